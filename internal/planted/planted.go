@@ -8,22 +8,6 @@
 // lies is planted there instead, and costs nothing here.
 package planted
 
-// Machine are bugs of pkg/replica/machine, and sizes of its tables.
-type Machine struct {
-	// NoSequence: a batch is accepted whatever its sequence is.
-	NoSequence bool
-	// NewOffsets: a duplicate is answered with the offsets that it would get if it were new.
-	NewOffsets bool
-	// ExpireByClock: producers are forgotten by the clock of each node.
-	ExpireByClock bool
-	// ApplyAgain: an entry that was applied is applied again.
-	ApplyAgain bool
-	// LoseKeys: a machine that is restored has no request keys.
-	LoseKeys bool
-	// MaxProducers and MaxKeys are the sizes of the tables; 0: as in production.
-	MaxProducers, MaxKeys int
-}
-
 // Storage are bugs of pkg/commitlog.
 type Storage struct {
 	// CutAnyDamage: recovery takes every frame of the last segment that does not

@@ -46,6 +46,19 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 			apierr.NotLeader{Term: math.MaxUint64}, codes.FailedPrecondition, "NOT_LEADER",
 			map[string]string{"leader": "", "address": "", "term": "18446744073709551615"}, apierr.RetryElsewhere,
 		},
+		"conflict": {
+			apierr.Conflict{Topic: "a", Expected: 1, Next: 2}, codes.FailedPrecondition, "CONFLICT",
+			map[string]string{"topic": "a", "expected": "1", "next": "2"}, apierr.RetryNever,
+		},
+		"topic not found": {
+			apierr.TopicNotFound{Topic: "a", Why: "deleted: create it"}, codes.NotFound, "TOPIC_NOT_FOUND",
+			map[string]string{"topic": "a"}, apierr.RetryNever,
+		},
+		"topic exists": {apierr.TopicExists{Topic: "a"}, codes.AlreadyExists, "TOPIC_EXISTS", map[string]string{"topic": "a"}, apierr.RetryNever},
+		"topic limit": {
+			apierr.TopicLimit{Topic: "a", Limit: "max", Why: "too many"}, codes.ResourceExhausted, "TOPIC_LIMIT",
+			map[string]string{"topic": "a", "limit": "max"}, apierr.RetryNever,
+		},
 		"draining": {apierr.Draining{}, codes.Unavailable, "DRAINING", nil, apierr.RetryElsewhere},
 		"out of range": {
 			apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 3, Next: 9}, codes.OutOfRange, "OFFSET_OUT_OF_RANGE",

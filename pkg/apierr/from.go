@@ -117,6 +117,16 @@ func (i Info) Err() error {
 		return Fenced{Epoch: uint32(u(KeyEpoch))}
 	case ReasonUnknownProducer:
 		return UnknownProducer{}
+	case ReasonConflict:
+		return Conflict{Topic: i.Metadata[KeyTopic], Expected: u(KeyExpected), Next: u(KeyNext)}
+	case ReasonTopicNotFound:
+		_, why, _ := strings.Cut(i.Message, ": ")
+		return TopicNotFound{Topic: i.Metadata[KeyTopic], Why: why}
+	case ReasonTopicExists:
+		return TopicExists{Topic: i.Metadata[KeyTopic]}
+	case ReasonTopicLimit:
+		_, why, _ := strings.Cut(i.Message, ": ")
+		return TopicLimit{Topic: i.Metadata[KeyTopic], Limit: i.Metadata[KeyLimit], Why: why}
 	case ReasonResumeFailed:
 		return ResumeFailed{Offset: u(KeyOffset)}
 	}

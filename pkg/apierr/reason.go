@@ -26,6 +26,10 @@ const (
 	ReasonFailed          Reason = "FAILED" // of administration only
 	ReasonNotRead         Reason = "NOT_READ"
 	ReasonOtherCluster    Reason = "OTHER_CLUSTER"
+	ReasonConflict        Reason = "CONFLICT"
+	ReasonTopicNotFound   Reason = "TOPIC_NOT_FOUND"
+	ReasonTopicExists     Reason = "TOPIC_EXISTS"
+	ReasonTopicLimit      Reason = "TOPIC_LIMIT"
 )
 
 // Keys of the ErrorInfo metadata. Numbers are decimal.
@@ -47,6 +51,9 @@ const (
 	KeySeen         = "seen"           // how far clients of the answering proxy have seen the log
 	KeyServed       = "served"         // uuid of the cluster that a proxy serves
 	KeyFound        = "found"          // uuid of the cluster that the nodes belong to which it finds
+	KeyTopic        = "topic"          // name of a topic
+	KeyExpected     = "expected"       // the offset that a conditional append asked for
+	KeyPosition     = "position"       // how many records, of all topics, the answering node shows
 )
 
 // Retry says what may be done with a produce that ended in an error.
@@ -73,7 +80,8 @@ func RetryOf(r Reason) Retry {
 	case ReasonOverloaded, ReasonFailed, ReasonOtherCluster:
 		return RetryLater
 	case ReasonInvalid, ReasonRequestIDReused, ReasonFenced, ReasonUnknownProducer, ReasonSequenceGap,
-		ReasonOutOfRange, ReasonBehind, ReasonPositionUnknown, ReasonResumeFailed, ReasonNotRead:
+		ReasonOutOfRange, ReasonBehind, ReasonPositionUnknown, ReasonResumeFailed, ReasonNotRead,
+		ReasonConflict, ReasonTopicNotFound, ReasonTopicExists, ReasonTopicLimit:
 		return RetryNever
 	default:
 		return RetrySameSequence

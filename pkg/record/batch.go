@@ -8,7 +8,8 @@ import (
 
 // Batch is a run of consecutive records, as the log stores them.
 type Batch struct {
-	First     Offset // of the first record
+	First     Offset   // of the first record
+	Position  Position // of the first record
 	Count     uint32
 	Records   []byte // Count times {uvarint length, record}
 	Timestamp int64  // when the leader accepted it, in unix ns; 0 if the node does not say
@@ -16,6 +17,9 @@ type Batch struct {
 
 // Next returns the offset behind the batch.
 func (b Batch) Next() Offset { return b.First + Offset(b.Count) }
+
+// End returns the position behind the batch.
+func (b Batch) End() Position { return b.Position + Position(b.Count) }
 
 // Has reports whether the record at offset is in the batch.
 func (b Batch) Has(offset Offset) bool {

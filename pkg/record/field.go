@@ -7,12 +7,12 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Part is the kind of message that a StructureError is about.
-type Part uint8
+// Message is the kind of message that a StructureError is about.
+type Message uint8
 
-// The parts of what a producer sends.
+// The messages that a producer sends.
 const (
-	InRequest Part = iota
+	InRequest Message = iota
 	InRecord
 	InHeader
 )
@@ -23,7 +23,7 @@ var ErrNotUTF8 = errors.New("header key is not UTF-8")
 // StructureError names a field that some protobuf decoders refuse, or read differently
 // from others.
 type StructureError struct {
-	In    Part
+	In    Message
 	Field protowire.Number // 0 if the field's tag is malformed
 	// Type is the wire type that the field has, and Want the one that it must have.
 	Type, Want protowire.Type
@@ -76,7 +76,7 @@ func firstField(b []byte) field {
 }
 
 // refusal returns the *StructureError for f, which is refused or has not the wanted type.
-func (f field) refusal(in Part, want protowire.Type) error {
+func (f field) refusal(in Message, want protowire.Type) error {
 	e := &StructureError{In: in, Field: f.num, Type: f.typ, Want: want}
 	switch {
 	case f.num > protowire.MaxValidNumber: // ConsumeTag accepts it, decoders do not

@@ -1,0 +1,61 @@
+package apierr
+
+import (
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Conflict refuses a conditional append: the record would get the offset Next, not Expected.
+type Conflict struct {
+	Topic          string
+	Expected, Next uint64
+}
+
+func (e Conflict) Error() string {
+	return fmt.Sprintf("the next offset of topic %q is %d, not %d", e.Topic, e.Next, e.Expected)
+}
+
+// GRPCStatus is the value on the wire. The code is not Aborted, which says that an outcome is unknown.
+func (e Conflict) GRPCStatus() *status.Status {
+	return build(codes.FailedPrecondition, ReasonConflict, e.Error(),
+		map[string]string{KeyTopic: e.Topic, KeyExpected: num(e.Expected), KeyNext: num(e.Next)})
+}
+
+// TopicNotFound says that the topic does not exist, or is not the one that the caller has read before.
+// Why may say more.
+type TopicNotFound struct{ Topic, Why string }
+
+func (e TopicNotFound) Error() string {
+	if e.Why == "" {
+		return fmt.Sprintf("topic %q not found", e.Topic)
+	}
+	return fmt.Sprintf("topic %q not found: %s", e.Topic, e.Why)
+}
+
+// GRPCStatus is the value on the wire.
+func (e TopicNotFound) GRPCStatus() *status.Status {
+	return build(codes.NotFound, ReasonTopicNotFound, e.Error(), map[string]string{KeyTopic: e.Topic})
+}
+
+// TopicExists refuses to create a topic a second time.
+type TopicExists struct{ Topic string }
+
+func (e TopicExists) Error() string { return fmt.Sprintf("topic %q exists already", e.Topic) }
+
+// GRPCStatus is the value on the wire.
+func (e TopicExists) GRPCStatus() *status.Status {
+	return build(codes.AlreadyExists, ReasonTopicExists, e.Error(), map[string]string{KeyTopic: e.Topic})
+}
+
+// TopicLimit refuses to create a topic. Limit is "max", "creations_per_minute", "state" or "share", and
+// Why says what to do.
+type TopicLimit struct{ Topic, Limit, Why string }
+
+func (e TopicLimit) Error() string { return fmt.Sprintf("topic %q not created: %s", e.Topic, e.Why) }
+
+// GRPCStatus is the value on the wire.
+func (e TopicLimit) GRPCStatus() *status.Status {
+	return build(codes.ResourceExhausted, ReasonTopicLimit, e.Error(), map[string]string{KeyTopic: e.Topic, KeyLimit: e.Limit})
+}

@@ -1,0 +1,60 @@
+package record
+
+import "fmt"
+
+const (
+	// DefaultTopic is the topic of programs that name none. It always exists.
+	DefaultTopic = "default"
+	// DefaultTopicID is its id. Other topics have higher ones.
+	DefaultTopicID = 1
+	// MaxTopicName is the length of the longest name of a topic.
+	MaxTopicName = 128
+	// MaxParts is how many parts a batch may have. The cluster remembers a bit for each.
+	MaxParts = 64
+)
+
+// CheckTopic returns an *InvalidError unless name is 1 to 128 of [A-Za-z0-9._-], and begins with a
+// letter or a digit.
+func CheckTopic(name string) error {
+	switch {
+	case name == "":
+		return &InvalidError{"topic", `the name is empty; the unnamed log is "default"`}
+	case len(name) > MaxTopicName:
+		return &InvalidError{"topic", fmt.Sprintf("the name has %d bytes, at most %d", len(name), MaxTopicName)}
+	}
+	for i, c := range name {
+		switch {
+		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
+		case c != '.' && c != '_' && c != '-':
+			return &InvalidError{"topic", fmt.Sprintf("%q contains %q; a name has only A-Z a-z 0-9 . _ -", name, c)}
+		case i == 0:
+			return &InvalidError{"topic", fmt.Sprintf("%q must begin with a letter or a digit", name)}
+		}
+	}
+	return nil
+}
+
+// Part is the records of a batch for one topic. A part and the joined parts behind it are a group,
+// which is appended as a whole or not at all.
+type Part struct {
+	Topic   string
+	Count   uint32
+	Records []byte // Count times {uvarint length, record}
+
+	Key         Key    // of the group's request id, on its first part; zero: it has none
+	Expected    Offset // the offset that the first record must get, if Conditional
+	Conditional bool
+	Joined      bool // the part belongs to the group of the part before it
+	// Refused says that the leader has refused the part, and with it its group. The part has no
+	// records. It goes into the log all the same, so that its producer's sequence moves on.
+	Refused bool
+}
+
+// GroupLen returns how many parts the group has with which parts begin.
+func GroupLen(parts []Part) int {
+	n := 1
+	for n < len(parts) && parts[n].Joined {
+		n++
+	}
+	return n
+}
