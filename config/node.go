@@ -43,6 +43,9 @@ type Node struct {
 	Limits Limits    `hcl:"limits,block"`
 	Admin  NodeAdmin `hcl:"admin,block"`
 
+	Topics   Topics  `hcl:"topics,block"`
+	Declared []Topic `hcl:"topic,block" reload:"yes"`
+
 	Autopilot Autopilot `hcl:"autopilot,block"`
 
 	Register []Register `hcl:"register,block"`
@@ -122,7 +125,7 @@ type Log struct {
 }
 
 // Retain is what the cluster keeps, by the settings of the leader: use the same on all nodes.
-// 0: no limit. A reload that keeps less deletes at once.
+// 0: no limit. A reload that keeps less deletes at once. Topics with an age of their own are exempt.
 type Retain struct {
 	// The age of records by the leader's clock, not by their timestamps. Pauses while no
 	// majority's clocks are within a minute of the leader's.
@@ -216,6 +219,7 @@ func DefaultNode() Node {
 			DeadServerGrace:    10 * time.Minute,
 			MinQuorum:          3,
 		},
+		Topics:       Topics{Max: 10_000, Create: true, CreationsPerMinute: 1000},
 		Telemetry:    defaultTelemetry(),
 		DrainTimeout: 30 * time.Second,
 		LogLevel:     "info",

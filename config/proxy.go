@@ -59,7 +59,10 @@ type Proxy struct {
 type Listener struct {
 	// host:port, unix:///path or an absolute path.
 	Address string `hcl:"address,optional"`
-	TLS     TLS    `hcl:"tls,block"`
+	// The topic that the service log.v1.Log reads and writes here, for clients that cannot name
+	// one. Empty: "default".
+	Topic string `hcl:"topic,optional"`
+	TLS   TLS    `hcl:"tls,block"`
 }
 
 // Network splits Address for net.Listen: ("unix", path) or ("tcp", host:port).

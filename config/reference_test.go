@@ -42,6 +42,7 @@ func TestReference(t *testing.T) {
 	node, proxy := config.DefaultNode(), config.DefaultProxy()
 	proxy.Discovery = []config.Discovery{{}} // so that its settings are listed
 	node.Register = []config.Register{{}}
+	node.Declared = []config.Topic{{}}
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(referenceHead, "~", "`"))
 	listed := map[reflect.Type]string{}

@@ -16,7 +16,7 @@ func (v *verdict) texts(c reflect.Value, path string) {
 		name, kind := tag(c.Type().Field(i))
 		f, path := c.Field(i), join(path, name)
 		switch {
-		case name == "" || isSecret(name):
+		case name == "" || kind == "label" || isSecret(name):
 		case kind == "block" && f.Kind() == reflect.Slice:
 			for j := range f.Len() {
 				v.texts(f.Index(j), join(path, f.Index(j).Field(0).String()))

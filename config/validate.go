@@ -76,9 +76,7 @@ func (c *Node) Validate() error {
 	if c.Raft.AnnounceInterval != 0 {
 		within(v, "raft.announce_interval", c.Raft.AnnounceInterval, 100*time.Millisecond, time.Hour)
 	}
-	if c.Retain.Age != 0 { // clocks may differ by a minute
-		within(v, "retain.age", c.Retain.Age, time.Minute, 100*365*24*time.Hour)
-	}
+	v.age("retain.age", c.Retain.Age)
 	if least := minRetained * c.Log.SegmentSize; c.Retain.Size != 0 && c.Retain.Size < least {
 		v.add("retain.size", "%v is too little: at least %d segments are needed, %v (log.segment_size is %v)",
 			c.Retain.Size, minRetained, least, c.Log.SegmentSize)
@@ -92,6 +90,7 @@ func (c *Node) Validate() error {
 	v.rates(c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
 	within(v, "autopilot.dead_server_grace", c.Autopilot.DeadServerGrace, time.Second, 30*24*time.Hour)
 	within(v, "autopilot.min_quorum", c.Autopilot.MinQuorum, 1, 99)
+	v.topics(c.Topics, c.Declared)
 	v.register(c.Register)
 	within(v, "drain_timeout", c.DrainTimeout, 0, time.Hour)
 	v.telemetry(c.Telemetry)
@@ -243,6 +242,9 @@ const maxSocketPath = len(syscall.RawSockaddrUnix{}.Path) - 1
 func (v *verdict) listener(l Listener) {
 	const path = "listener.address"
 	v.tls("listener.tls", l.TLS, false)
+	if l.Topic != "" {
+		v.topicName("listener.topic", l.Topic)
+	}
 	if !v.required(path, l.Address) {
 		return
 	}

@@ -1,0 +1,78 @@
+package config
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// maxTopicMetrics is how many topics may have metrics of their own.
+const maxTopicMetrics = 50
+
+// Topics bounds the topics of the cluster. The leader's limits apply: use the same on all nodes.
+// A lower limit deletes nothing.
+type Topics struct {
+	// How many topics may exist. Long names fill the 1.8 MB for their state sooner.
+	Max int `hcl:"max,optional" reload:"yes"`
+	// Whether clients may create topics, by writing or with CreateTopic. Administrators always may.
+	Create bool `hcl:"create,optional" reload:"yes"`
+	// How many topics all clients together may create in a minute.
+	CreationsPerMinute int `hcl:"creations_per_minute,optional" reload:"yes"`
+	// Up to 50 topics for which this node has the metrics logd_topic_*.
+	Metrics []string `hcl:"metrics,optional" reload:"yes"`
+}
+
+// Topic is a topic that the leader creates whenever it is missing: use the same blocks on all
+// nodes. Removing a block changes nothing in the cluster. A block counts as a use of topics,
+// after which versions without them cannot run the nodes.
+type Topic struct {
+	// The name: 1 to 128 letters, digits, dots, underscores and hyphens.
+	Name string `hcl:"name,label" reload:"yes"`
+	// How long the topic keeps records, whatever retain says. The disk keeps all later records
+	// of other topics as long. A shorter age deletes at once. 0: the age stays as it is, and
+	// logd topic set can change it.
+	RetainAge time.Duration `hcl:"retain_age,optional" reload:"yes"`
+}
+
+func (v *verdict) topics(t Topics, declared []Topic) {
+	within(v, "topics.max", t.Max, 1, 100_000)
+	within(v, "topics.creations_per_minute", t.CreationsPerMinute, 1, 1_000_000)
+	if len(t.Metrics) > maxTopicMetrics {
+		v.add("topics.metrics", "%d names: at most %d topics can have metrics of their own", len(t.Metrics), maxTopicMetrics)
+	}
+	for i, name := range t.Metrics {
+		v.topicName("topics.metrics", name)
+		if slices.Contains(t.Metrics[:i], name) {
+			v.add("topics.metrics", "%q is listed twice", name)
+		}
+	}
+	named := 0
+	for _, d := range declared {
+		path := "topic." + d.Name
+		if v.topicName(path, d.Name) && d.Name != record.DefaultTopic {
+			named++
+		}
+		v.age(path+".retain_age", d.RetainAge)
+	}
+	if t.Max > 0 && named > t.Max {
+		v.add("topics.max", "%d is too few for the %d topic blocks", t.Max, named)
+	}
+}
+
+// topicName reports an invalid name, and returns whether the name is valid.
+func (v *verdict) topicName(path, name string) bool {
+	var invalid *record.InvalidError
+	if errors.As(record.CheckTopic(name), &invalid) {
+		v.add(path, "%s", invalid.Why)
+	}
+	return invalid == nil
+}
+
+// age reports an age of records that is neither 0 nor at least the minute by which clocks may differ.
+func (v *verdict) age(path string, age time.Duration) {
+	if age != 0 {
+		within(v, path, age, time.Minute, 100*365*24*time.Hour)
+	}
+}

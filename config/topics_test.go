@@ -1,0 +1,60 @@
+package config_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+)
+
+func TestTopicsFromSeveralSources(t *testing.T) {
+	dir := t.TempDir()
+	plain, err := config.LoadNode(config.From{Paths: []string{write(t, dir, "a.hcl", minimal)}})
+	require.NoError(t, err)
+	write(t, dir, "b.hcl", "topics { max = 5 }\ntopic \"eu.orders\" { retain_age = \"1h\" }\ntopic \"audit\" {}\n")
+	write(t, dir, "c.json", `{"topic": {"eu.orders": {"retain_age": "168h"}}}`)
+	c, err := config.LoadNode(config.From{Paths: []string{dir}, Environ: []string{"LOGD_TOPICS_CREATE=false", "LOGD_TOPICS_METRICS=audit, default"}})
+	require.NoError(t, err)
+	require.Equal(t, config.Topics{Max: 5, CreationsPerMinute: 1000, Metrics: []string{"audit", "default"}}, c.Topics)
+	require.Equal(t, []config.Topic{{Name: "eu.orders", RetainAge: 168 * time.Hour}, {Name: "audit"}}, c.Declared)
+
+	live, restart := plain.Changed(c)
+	require.Equal(t, []string{"topic", "topics.create", "topics.max", "topics.metrics"}, live)
+	require.Empty(t, restart)
+}
+
+func TestMistakesInTopics(t *testing.T) {
+	many := ""
+	for i := range 51 {
+		many += fmt.Sprintf(`"t%d",`, i)
+	}
+	for text, want := range map[string]string{
+		`topics { max = 0 }`:                   "topics.max: 0 is out of range",
+		`topics { creations_per_minute = 0 }`:  "topics.creations_per_minute: 0 is out of range",
+		`topics { metrics = ["orders*"] }`:     `topics.metrics: "orders*" contains '*'`,
+		`topics { metrics = ["a", "b", "a"] }`: `"a" is listed twice`,
+		`topics { metrics = [` + many + `] }`:  "51 names: at most 50",
+		`topic "a/b" {}`:                       `topic.a/b: "a/b" contains '/'`,
+		`topic "orders " {}`:                   `"orders " contains ' '`,
+		`topic "" {}`:                          "the name is empty",
+		`topic "a" { retain_age = "7s" }`:      "topic.a.retain_age: 7s is out of range",
+		`topic "a" { retain_age = 7 }`:         "7 is not a duration",
+		"topic \"a\" {}\ntopic \"a\" {}":       "There is a topic a block in this file already",
+
+		"topics { max = 1 }\ntopic \"a\" {}\ntopic \"b\" {}": "1 is too few for the 2 topic blocks",
+	} {
+		_, err := config.LoadNode(config.From{Paths: []string{write(t, t.TempDir(), "n.hcl", minimal+text+"\n")}})
+		require.Len(t, problems(t, err), 1, text)
+		require.ErrorContains(t, err, want)
+		require.ErrorContains(t, err, "n.hcl:1", "the message names the line")
+	}
+
+	p := validProxy()
+	p.Listener.Topic = "orders"
+	require.NoError(t, p.Validate())
+	p.Listener.Topic = "-orders"
+	require.ErrorContains(t, p.Validate(), `listener.topic: "-orders" must begin with a letter or a digit`)
+}
