@@ -15,6 +15,7 @@ const (
 	appendRecords       = 5
 	appendKey           = 6
 	appendTraceparent   = 7
+	appendParts         = 8
 )
 
 // maxTraceparent is the length of a traceparent of the only version that exists.
@@ -29,6 +30,7 @@ type AppendRequest struct {
 	Key           Key    // of the only record's request id; zero: it has none
 	Traceparent   []byte // the span that the batch belongs to; empty: it is not traced
 	Records       []byte // Count times {uvarint length, record}
+	Parts         []Part // in place of Key and Records; Count is the sum of their counts
 }
 
 // InvalidError refuses the value of a message's field. No retry makes it valid.
@@ -38,6 +40,9 @@ func (e *InvalidError) Error() string { return e.Field + ": " + e.Why }
 
 // Head encodes r up to the bytes of its records, which r need not have: size is how many
 // bytes the sender writes behind the head. Records are thus sent from where they are.
+//
+// If r has Parts, the head ends before them and size is ignored: see AppendPartHead. Such a
+// request lacks the field records, so a node without topics refuses it.
 func (r *AppendRequest) Head(size int) []byte {
 	b := make([]byte, 0, 80+len(r.Traceparent))
 	b = protowire.AppendTag(b, appendProducer, protowire.BytesType)
@@ -56,18 +61,21 @@ func (r *AppendRequest) Head(size int) []byte {
 		b = protowire.AppendTag(b, appendTraceparent, protowire.BytesType)
 		b = protowire.AppendBytes(b, r.Traceparent)
 	}
+	if len(r.Parts) > 0 {
+		return b
+	}
 	b = protowire.AppendTag(b, appendRecords, protowire.BytesType)
 	return protowire.AppendVarint(b, uint64(size))
 }
 
-// ParseAppend decodes an AppendRequest, whose Records and Traceparent are parts of b. The
-// records are unchecked. The error is a *StructureError or an *InvalidError.
+// ParseAppend decodes an AppendRequest, whose records and Traceparent refer to b. It checks
+// the names of topics, but not the records. The error is a *StructureError or an *InvalidError.
 func ParseAppend(b []byte) (r AppendRequest, err error) {
 	for len(b) > 0 {
 		f := firstField(b)
 		want := f.typ
 		switch f.num {
-		case appendProducer, appendRecords, appendKey, appendTraceparent:
+		case appendProducer, appendRecords, appendKey, appendTraceparent, appendParts:
 			want = protowire.BytesType
 		case appendEpoch, appendFirstSequence, appendCount:
 			want = protowire.VarintType
@@ -89,6 +97,8 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 			r.Records, _ = protowire.ConsumeBytes(value)
 		case appendKey:
 			r.Key, err = id16(value, "request_key")
+		case appendParts:
+			err = r.addPart(value)
 		case appendTraceparent:
 			if r.Traceparent, _ = protowire.ConsumeBytes(value); len(r.Traceparent) > maxTraceparent {
 				r.Traceparent = nil // a batch is not refused for its trace
@@ -106,6 +116,8 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 		return r, &InvalidError{"request_key", fmt.Sprintf("a batch with a request key holds one record, not %d", r.Count)}
 	case r.FirstSequence+uint64(r.Count) < r.FirstSequence:
 		return r, &InvalidError{"first_sequence", "the sequence overflows"}
+	case len(r.Parts) > 0:
+		return r, r.checkParts()
 	}
 	return r, nil
 }
@@ -114,6 +126,10 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 // other than zero.
 func id16(value []byte, field string) (id [16]byte, err error) {
 	b, _ := protowire.ConsumeBytes(value)
+	return asID(b, field)
+}
+
+func asID(b []byte, field string) (id [16]byte, err error) {
 	switch {
 	case len(b) == 0:
 		return id, nil

@@ -88,3 +88,36 @@ func (f field) refusal(in Message, want protowire.Type) error {
 	}
 	return e
 }
+
+// A schema has the wire types of a request's fields, which are numbered from 1 without gaps.
+type schema []protowire.Type
+
+// each calls fn with the number and value of each field of the request b that s knows, until fn
+// fails. The value is in data or in n, by the field's type. Its own error is a *StructureError.
+func (s schema) each(b []byte, fn func(num protowire.Number, data []byte, n uint64) error) error {
+	for len(b) > 0 {
+		f := firstField(b)
+		want, known := f.typ, f.num >= 1 && int(f.num) <= len(s)
+		if known {
+			want = s[f.num-1]
+		}
+		if f.end < 0 || f.typ != want {
+			return f.refusal(InRequest, want)
+		}
+		var err error
+		switch {
+		case !known:
+		case want == protowire.BytesType:
+			data, _ := protowire.ConsumeBytes(b[f.start:f.end])
+			err = fn(f.num, data, 0)
+		default:
+			n, _ := protowire.ConsumeVarint(b[f.start:f.end])
+			err = fn(f.num, nil, n)
+		}
+		if err != nil {
+			return err
+		}
+		b = b[f.end:]
+	}
+	return nil
+}

@@ -4,6 +4,7 @@ import "google.golang.org/protobuf/encoding/protowire"
 
 const (
 	produceResponseOffset = 1
+	batchResponseOffsets  = 1
 	consumeResponseRecord = 2
 )
 
@@ -14,6 +15,20 @@ func AppendProduceResponse(b []byte, offset Offset) []byte {
 	}
 	b = protowire.AppendTag(b, produceResponseOffset, protowire.VarintType)
 	return protowire.AppendVarint(b, uint64(offset))
+}
+
+// AppendProduceBatchResponse appends a log.v1.ProduceBatchResponse to b.
+func AppendProduceBatchResponse(b []byte, offsets []Offset) []byte {
+	size := 0
+	for _, o := range offsets {
+		size += protowire.SizeVarint(uint64(o))
+	}
+	b = protowire.AppendTag(b, batchResponseOffsets, protowire.BytesType)
+	b = protowire.AppendVarint(b, uint64(size))
+	for _, o := range offsets {
+		b = protowire.AppendVarint(b, uint64(o))
+	}
+	return b
 }
 
 // ConsumeResponseSize returns the size of a log.v1.ConsumeResponse with a record of size

@@ -1,0 +1,148 @@
+package record
+
+import (
+	"errors"
+	"fmt"
+	"math"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// Field numbers of node.v1.Part.
+const (
+	partTopic = iota + 1
+	partCount
+	partRecords
+	partExpected
+	partKey
+	partJoined
+)
+
+var partSchema = schema{
+	protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType,
+}
+
+// MaxPartHead is the most that AppendPartHead appends beside the name of the topic.
+const MaxPartHead = 56
+
+// AppendPartHead appends p to an encoded AppendRequest, up to the bytes of its records, which p
+// need not have: size is how many bytes the sender writes behind the head.
+//
+//	AppendRequest = Head | part's head | its records | part's head | its records ...
+func AppendPartHead(b []byte, p *Part, size int) []byte {
+	h := make([]byte, 0, MaxPartHead+MaxTopicName)
+	h = protowire.AppendTag(h, partTopic, protowire.BytesType)
+	h = protowire.AppendString(h, p.Topic)
+	h = protowire.AppendTag(h, partCount, protowire.VarintType)
+	h = protowire.AppendVarint(h, uint64(p.Count))
+	if p.Conditional {
+		h = protowire.AppendTag(h, partExpected, protowire.VarintType)
+		h = protowire.AppendVarint(h, uint64(p.Expected))
+	}
+	if p.Key != (Key{}) {
+		h = protowire.AppendTag(h, partKey, protowire.BytesType)
+		h = protowire.AppendBytes(h, p.Key[:])
+	}
+	if p.Joined {
+		h = protowire.AppendTag(h, partJoined, protowire.VarintType)
+		h = protowire.AppendVarint(h, 1)
+	}
+	h = protowire.AppendTag(h, partRecords, protowire.BytesType)
+	h = protowire.AppendVarint(h, uint64(size))
+
+	b = protowire.AppendTag(b, appendParts, protowire.BytesType)
+	b = protowire.AppendVarint(b, uint64(len(h)+size))
+	return append(b, h...)
+}
+
+var errTooManyParts = &InvalidError{"parts", fmt.Sprintf("a batch has at most %d parts", MaxParts)}
+
+// addPart decodes the value of a field parts, and appends the part to r.Parts.
+func (r *AppendRequest) addPart(value []byte) error {
+	if len(r.Parts) == MaxParts {
+		return errTooManyParts
+	}
+	var p Part
+	b, _ := protowire.ConsumeBytes(value)
+	err := partSchema.each(b, func(num protowire.Number, data []byte, n uint64) (err error) {
+		switch num {
+		case partTopic:
+			err = setTopic(&p.Topic, data)
+		case partCount:
+			if p.Count = uint32(n); n > math.MaxUint32 {
+				err = &InvalidError{"count", fmt.Sprintf("%d does not fit 32 bits", n)}
+			}
+		case partRecords:
+			p.Records = data
+		case partExpected:
+			p.Expected, p.Conditional = Offset(n), true
+		case partKey:
+			p.Key, err = asID(data, "request_key")
+		case partJoined:
+			p.Joined = n != 0
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+	case p.Joined && len(r.Parts) == 0:
+		err = &InvalidError{"joined", "the first part has none before it"}
+	case p.Joined && p.Key != Key{}:
+		err = &InvalidError{"request_key", "only the first part of a group has one"}
+	default:
+		err = p.checkComplete()
+	}
+	if err != nil {
+		return inPart(len(r.Parts), err)
+	}
+	r.Parts = append(r.Parts, p)
+	return nil
+}
+
+// checkParts returns an *InvalidError unless the other fields of r agree with its parts.
+func (r *AppendRequest) checkParts() error {
+	if len(r.Records) > 0 || r.Key != (Key{}) {
+		return &InvalidError{"parts", "a batch with parts has its records and request keys in them"}
+	}
+	var sum uint64
+	for i := range r.Parts {
+		sum += uint64(r.Parts[i].Count)
+	}
+	if sum != uint64(r.Count) {
+		return &InvalidError{"count", fmt.Sprintf("%d, but the parts have %d records", r.Count, sum)}
+	}
+	return nil
+}
+
+// checkComplete returns an *InvalidError if p lacks a topic or records.
+func (p *Part) checkComplete() error {
+	switch {
+	case p.Topic == "":
+		return CheckTopic("")
+	case p.Count == 0:
+		return &InvalidError{"records", "a part holds at least one record"}
+	}
+	return nil
+}
+
+// setTopic sets *topic, which is empty or valid, to name if that is valid. It allocates only if
+// the two differ.
+func setTopic(topic *string, name []byte) error {
+	if *topic == string(name) {
+		return nil
+	}
+	s := string(name)
+	if err := CheckTopic(s); err != nil {
+		return err
+	}
+	*topic = s
+	return nil
+}
+
+// inPart returns err as an *InvalidError that names part i.
+func inPart(i int, err error) error {
+	if e := new(InvalidError); errors.As(err, &e) {
+		return &InvalidError{fmt.Sprintf("parts[%d].%s", i, e.Field), e.Why}
+	}
+	return &InvalidError{fmt.Sprintf("parts[%d]", i), err.Error()}
+}

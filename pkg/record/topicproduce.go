@@ -1,0 +1,133 @@
+package record
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+const (
+	// MaxProduceBatch bounds the records of a log.v1.ProduceBatchRequest, in bytes.
+	MaxProduceBatch = 1 << 20
+	// Overhead is what each record counts there beside its own bytes. It covers the length and the
+	// timestamp with which the log stores the record.
+	Overhead = 16
+)
+
+// Field numbers of log.v1.TopicProduceRequest and log.v1.TopicRecords.
+const (
+	requestTopic    = 2
+	requestExpected = 3
+
+	recordsTopic    = 1
+	recordsRecords  = 2
+	recordsExpected = 3
+)
+
+var (
+	topicRequestSchema = schema{protowire.BytesType, protowire.BytesType, protowire.VarintType}
+	batchRequestSchema = schema{protowire.BytesType}
+	topicRecordsSchema = schema{protowire.BytesType, protowire.BytesType, protowire.VarintType}
+)
+
+// TopicRequest is a log.v1.TopicProduceRequest.
+type TopicRequest struct {
+	Topic       string
+	Record      []byte // unchecked, as OfRequest returns it
+	Expected    Offset // the offset that the record must get, if Conditional
+	Conditional bool
+}
+
+// ParseTopicProduce decodes a TopicProduceRequest and checks the name of its topic. last is the
+// Topic of an earlier result, or empty: the same name again costs no allocation. The error is a
+// *StructureError or an *InvalidError.
+func ParseTopicProduce(req []byte, last string) (r TopicRequest, err error) {
+	if r.Record, err = OfRequest(req); err != nil {
+		return r, err
+	}
+	err = topicRequestSchema.each(req, func(num protowire.Number, data []byte, n uint64) error {
+		switch num {
+		case requestTopic:
+			r.Topic = last
+			return setTopic(&r.Topic, data)
+		case requestExpected:
+			r.Expected, r.Conditional = Offset(n), true
+		}
+		return nil
+	})
+	if err == nil && r.Topic == "" {
+		err = CheckTopic("")
+	}
+	return r, err
+}
+
+// ParseProduceBatch decodes a log.v1.ProduceBatchRequest into one group of parts. It checks the
+// names, the limits of a batch, and each record, which has at most limit bytes. It copies the
+// records, since a batch has no tags between them, and does not stamp them. The error is a
+// *StructureError or an *InvalidError.
+func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
+	b := batchParser{limit: limit, records: make([]byte, 0, min(len(req), MaxProduceBatch))}
+	var parts []Part
+	err := batchRequestSchema.each(req, func(_ protowire.Number, data []byte, _ uint64) error {
+		if len(parts) == MaxParts {
+			return errTooManyParts
+		}
+		p, err := b.part(data)
+		if err != nil {
+			return inPart(len(parts), err)
+		}
+		p.Joined = len(parts) > 0
+		parts = append(parts, p)
+		return nil
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case len(parts) == 0:
+		return nil, &InvalidError{"parts", "a batch has at least one part"}
+	}
+	return parts, nil
+}
+
+// batchParser gathers the records of a ProduceBatchRequest.
+type batchParser struct {
+	limit   int    // bytes of a record
+	records []byte // of all parts so far
+	counted int    // towards MaxProduceBatch
+}
+
+// part decodes a log.v1.TopicRecords.
+func (b *batchParser) part(msg []byte) (p Part, err error) {
+	begin := len(b.records)
+	err = topicRecordsSchema.each(msg, func(num protowire.Number, data []byte, n uint64) error {
+		switch num {
+		case recordsTopic:
+			return setTopic(&p.Topic, data)
+		case recordsRecords:
+			if err := b.add(data); err != nil {
+				return &InvalidError{fmt.Sprintf("records[%d]", p.Count), err.Error()}
+			}
+			p.Count++
+		case recordsExpected:
+			p.Expected, p.Conditional = Offset(n), true
+		}
+		return nil
+	})
+	if err != nil {
+		return p, err
+	}
+	p.Records = b.records[begin:len(b.records):len(b.records)]
+	return p, p.checkComplete()
+}
+
+// add checks rec and appends it to b.records.
+func (b *batchParser) add(rec []byte) error {
+	if _, err := checkSized(rec, b.limit); err != nil {
+		return err
+	}
+	if b.counted += len(rec) + Overhead; b.counted > MaxProduceBatch {
+		return fmt.Errorf("with this record the batch exceeds %d bytes, counting %d more for each record", MaxProduceBatch, Overhead)
+	}
+	b.records = AppendToBatch(b.records, rec)
+	return nil
+}
