@@ -27,4 +27,10 @@ type Storage struct {
 	TrustPayloads bool
 	// TrustOffsets: the CRC of a record of the offset index is not looked at.
 	TrustOffsets bool
+	// WrongSkip: a skip pointer leads to the batch just before its own, whatever
+	// the topic of that is. Reads stay right, and report the index as damaged.
+	WrongSkip bool
+	// TrustLinks: a pointer of the offset index is followed to any batch. With
+	// WrongSkip, a reader gets records of another topic.
+	TrustLinks bool
 }

@@ -40,15 +40,15 @@ func FuzzFrame(f *testing.F) {
 }
 
 func FuzzOffsetRecord(f *testing.F) {
-	f.Add(appendBatch(nil, &batch{Applied: Applied{FirstOffset: 1, Count: 2, Index: 3, Pos: 4, Len: 5, Timestamp: 6}, newest: 7, place: 64}))
+	f.Add(plainFormat.append(nil, &batch{Applied: Applied{FirstOffset: 1, Count: 2, Index: 3, Pos: 4, Len: 5, Timestamp: 6}, newest: 7, place: 64}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) < offsetRecordBytes {
+		if len(b) < plainFormat.bytes() {
 			return
 		}
 		binary.LittleEndian.PutUint32(b[48:], crc(b[:48]))
-		if r, ok := decodeBatch(b); ok {
+		if r := (batch{}); plainFormat.decode(b, 0, &r) {
 			require.NotZero(t, r.Count)
-			require.Equal(t, b[:52], appendBatch(nil, &r)[:52], "one encoding only")
+			require.Equal(t, b[:52], plainFormat.append(nil, &r)[:52], "one encoding only")
 		}
 	})
 }

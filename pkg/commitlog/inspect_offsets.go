@@ -1,7 +1,6 @@
 package commitlog
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/vfs"
@@ -19,30 +18,31 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 		if err != nil {
 			return fmt.Errorf("read %s: %w", n.path(o.File), err)
 		}
-		le := binary.LittleEndian
+		h, ok := decodeOffsetHeader(b)
+		size := h.format.bytes()
 		switch {
-		case len(b) < offsetRecordBytes || string(b[:8]) != offsetMagic || crc(b[:24]) != le.Uint32(b[24:]) || !allZeros(b[28:offsetRecordBytes]):
+		case !ok || !allZeros(b[offsetHeaderBytes:size]):
 			n.find(FindOffsets, o.File, 0, 0, "header does not verify")
 			return nil
-		case le.Uint64(b[8:]) != o.First:
+		case h.first != o.First:
 			n.find(FindOffsets, o.File, 8, 0, "belongs to another file")
 			return nil
-		case le.Uint64(b[16:]) != n.Floor:
+		case h.floor != n.Floor:
 			return nil // of a log that was emptied
 		case begun && o.First != next, !begun && o.First > n.Start.Offset:
 			n.find(FindOffsets, o.File, 0, 0, fmt.Sprintf("begins with offset %d where %d must come next", o.First, max(next, n.Start.Offset)))
 			return nil
 		}
 		next, begun = o.First, true
-		for at := int64(offsetRecordBytes); at < int64(len(b)); at += offsetRecordBytes {
+		for at := int64(size); at < int64(len(b)); at += int64(size) {
 			rest := b[at:]
 			var r batch
-			ok := len(rest) >= offsetRecordBytes
-			if ok {
-				r, ok = decodeBatch(rest)
+			ok := len(rest) >= size && h.format.decode(rest, int(at)/size-1, &r)
+			if r.isFiller() {
+				newest = 0
 			}
 			switch {
-			case !ok || !allZeros(rest[52:offsetRecordBytes]):
+			case !ok || !allZeros(rest[h.format.checked()+4:size]):
 				n.find(FindOffsets, o.File, at, 0, fmt.Sprintf("record of offset %d does not verify", next))
 				return nil
 			case r.FirstOffset != next || r.newest < max(newest, r.Timestamp):

@@ -75,7 +75,8 @@ func (l *Log) DamagedOffsets() []OffsetDamage { return l.offsets.damage() }
 // again, durably. batches are what the state machine accepted of its offsets, as
 // published before: the caller replays them from a checkpoint at or below first. An
 // *OffsetGapError says that they are not exactly the file's, and changes nothing.
-// Readers go on meanwhile.
+// Readers go on meanwhile. For a file that begins below the log's start, first and
+// the batches may begin at the start, as OffsetDamage.First does.
 func (l *Log) RepairOffsets(first uint64, batches []Applied) error {
 	return l.disk.report(l.offsets.repair(first, batches))
 }

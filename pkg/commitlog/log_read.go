@@ -76,16 +76,9 @@ func (l *Log) read(off uint64, maxBytes int, list *[]batch, room func(int) []byt
 		l.mu.RUnlock()
 		return nil, ErrClosed
 	}
-	for i := range found {
-		b := &found[i]
-		it, ok := l.cache.get(b.Index)
-		if !ok {
-			break
-		}
-		if out, ok = b.cut(out, it.entry.Data); !ok {
-			l.mu.RUnlock()
-			return nil, l.noRecords(b)
-		}
+	if out, err = l.cutCached(out, found); err != nil {
+		l.mu.RUnlock()
+		return nil, err
 	}
 	if len(out) > 0 {
 		l.mu.RUnlock()
@@ -111,6 +104,22 @@ func (l *Log) read(off uint64, maxBytes int, list *[]batch, room func(int) []byt
 	defer s.handle.drop()
 	l.metrics.misses.Inc()
 	return l.readFrames(s, near(found, int64(maxBytes)), out, room)
+}
+
+// cutCached appends to out the batches at the head of found whose entries the tail cache has; mu
+// is held.
+func (l *Log) cutCached(out []RecordBatch, found []batch) ([]RecordBatch, error) {
+	for i := range found {
+		b := &found[i]
+		it, ok := l.cache.get(b.Index)
+		if !ok {
+			break
+		}
+		if out, ok = b.cut(out, it.entry.Data); !ok {
+			return out, l.noRecords(b)
+		}
+	}
+	return out, nil
 }
 
 // near drops batches from the end of found that are too far away to be read together with
@@ -214,12 +223,19 @@ func (b *batch) cut(out []RecordBatch, data []byte) (_ []RecordBatch, ok bool) {
 	if end > uint64(len(data)) {
 		return out, false
 	}
-	return append(out, RecordBatch{
+	return append(out, b.with(data[b.Pos:end:end])), true
+}
+
+// with returns b as a reader gets it.
+func (b *batch) with(records []byte) RecordBatch {
+	return RecordBatch{
 		FirstOffset: b.FirstOffset,
 		Count:       b.Count,
 		Timestamp:   b.Timestamp,
-		Records:     data[b.Pos:end:end],
-	}), true
+		Records:     records,
+		Topic:       b.Link.Topic,
+		TopicOffset: b.Link.Offset,
+	}
 }
 
 // noRecords returns the error of an offset index that places b where no records are.

@@ -19,7 +19,7 @@ import (
 // (publish), asks it where an offset is (find), and names the offset to go back to
 // (rewind). The index asks the log only where an entry is, by entryPlaces.
 //
-// Its files are derived from the entries and never trusted (I9). offsetfile.go
+// Its files are derived from the entries and never trusted (I9). offsets_format.go
 // draws them.
 //
 // There are two locks. publishing is held by whatever changes the index, across
@@ -38,7 +38,6 @@ type offsetIndex struct {
 	publishing sync.Mutex
 	current    *offsetFile // gets the next batch; nil: that batch creates it; guarded by publishing
 	buf        []byte      // encode buffer of publish, reused; guarded by publishing
-	fresh      []batch     // batches of one publish, reused; guarded by publishing
 	// unwritten counts the newest batches of recent that a full disk keeps out of
 	// the files; guarded by publishing.
 	unwritten int
@@ -77,145 +76,6 @@ func (x *offsetIndex) check() error {
 	if x.closed {
 		return ErrClosed
 	}
-	return nil
-}
-
-// publish makes batches readable, in offset order, and skips those that are
-// readable already. It returns the highest entry among all of them. An
-// *OffsetGapError changes nothing. Nothing is synced.
-func (x *offsetIndex) publish(batches []Applied) (applied uint64, err error) {
-	x.publishing.Lock()
-	defer x.publishing.Unlock()
-	if err := x.check(); err != nil {
-		return 0, err
-	}
-	next, newest := x.next, x.newestTime()
-	x.fresh = x.fresh[:0]
-	for i := range batches {
-		b := batch{Applied: batches[i]}
-		applied = max(applied, b.Index)
-		if b.Count == 0 || b.next() <= next {
-			continue
-		}
-		if b.FirstOffset != next {
-			return 0, &OffsetGapError{Want: next, Got: b.FirstOffset}
-		}
-		place, err := x.entries.placeOf(b.Index)
-		if err != nil {
-			return 0, fmt.Errorf("publish offset %d in entry %d: %w", b.FirstOffset, b.Index, err)
-		}
-		newest = max(newest, b.Timestamp)
-		b.place, b.newest = place, newest
-		x.fresh = append(x.fresh, b)
-		next = b.next()
-	}
-	if len(x.fresh) > 0 {
-		if err := x.add(); err != nil {
-			return 0, err
-		}
-	}
-	if applied > x.applied.Load() {
-		x.applied.Store(applied)
-	}
-	return applied, nil
-}
-
-// newestTime returns the highest timestamp published; publishing is held.
-func (x *offsetIndex) newestTime() int64 {
-	switch {
-	case len(x.recent) > 0:
-		return x.recent[len(x.recent)-1].newest
-	case len(x.sealed) > 0:
-		return x.sealed[len(x.sealed)-1].newest
-	}
-	return 0
-}
-
-// add makes the fresh batches readable and writes them to the files. If the disk
-// is full they stay in memory alone: the index can be derived again, so a full disk
-// must not end the node. publishing is held.
-func (x *offsetIndex) add() error {
-	x.mu.Lock()
-	x.recent = append(x.recent, x.fresh...)
-	x.next = x.recent[len(x.recent)-1].next()
-	x.wake()
-	x.mu.Unlock()
-	x.unwritten += len(x.fresh)
-	var full *NoSpaceError
-	if err := x.write(); !errors.As(err, &full) {
-		return err
-	}
-	if x.metrics.noSpace.Inc(); x.unwritten == len(x.fresh) {
-		x.logger.Warn("the disk is full: the offset index grows in memory only", "err", full)
-	}
-	return nil
-}
-
-// write writes the unwritten batches to the files. A *NoSpaceError leaves the rest
-// to the next call. publishing is held.
-func (x *offsetIndex) write() error {
-	for x.unwritten > 0 {
-		written := len(x.recent) - x.unwritten
-		switch {
-		case x.current == nil:
-			f, err := x.createFile(x.recent[0].FirstOffset)
-			if err != nil {
-				return err
-			}
-			x.current = f
-		case written >= x.perFile:
-			if err := x.seal(written); err != nil {
-				return err
-			}
-		default:
-			n := min(x.unwritten, x.perFile-written)
-			if err := x.writeBatches(x.recent[written:written+n], written); err != nil {
-				return err
-			}
-			x.unwritten -= n
-		}
-	}
-	return nil
-}
-
-// writeBatches writes batches behind the first n of the current file.
-func (x *offsetIndex) writeBatches(batches []batch, n int) error {
-	f := x.current
-	x.buf = x.buf[:0]
-	for i := range batches {
-		x.buf = appendBatch(x.buf, &batches[i])
-	}
-	switch n, err := f.handle.file.WriteAt(x.buf, f.place(n)); {
-	case isFull(err):
-		return &NoSpaceError{Err: err} // the next call writes all of them again
-	case err != nil || n < len(x.buf):
-		return x.disk.fail("write", f.path, shortWrite(err))
-	}
-	return nil
-}
-
-// seal syncs and maps the current file, which holds the first n batches of recent.
-// The next batch begins another file. publishing is held.
-func (x *offsetIndex) seal(n int) error {
-	f := x.current
-	if err := f.handle.file.Sync(); err != nil {
-		return x.disk.fail("sync", f.path, err)
-	}
-	if !f.synced {
-		if err := x.disk.syncDir(); err != nil {
-			return err
-		}
-	}
-	if err := f.mapInto(x.disk.fs); err != nil {
-		return x.disk.fail("map", f.path, err)
-	}
-	last := &x.recent[n-1]
-	f.count, f.next, f.newest = n, last.next(), last.newest
-	x.current = nil
-	x.mu.Lock()
-	x.sealed = append(slices.Clone(x.sealed), f)
-	x.recent = slices.Clone(x.recent[n:])
-	x.mu.Unlock()
 	return nil
 }
 

@@ -1,7 +1,6 @@
 package commitlog
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -13,83 +12,12 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// The offset index is in files <first offset>.off (decimal), little endian. Each has a header,
-// and a record for each applied batch, in offset order.
-//
-//	 0        8       16       24    28     56
-//	+--------+-------+--------+-----+-------+
-//	| magic  | first | floor  | crc | zeros |     header
-//	|        | u64   | u64    | u32 |       |
-//	+--------+-------+--------+-----+-------+
-//	 0        8       16      24         32     36    40    44      48    52   56
-//	+--------+-------+-------+----------+------+-----+-----+-------+-----+------+
-//	| first  | entry | time  | newest   | count| pos | len | place | crc | zero |
-//	| offset | index | i64   | time i64 | u32  | u32 | u32 | /8 u32| u32 | u32  |
-//	+--------+-------+-------+----------+------+-----+-----+-------+-----+------+
-//
-// newest time is the highest time of this and all earlier records, so that a search by time
-// is possible. place is that of the entry's frame in its segment. pos and len say where in
-// the entry's data the batch's records are. floor is that of the start record under which
-// the file was created.
-//
-// These files are derived and never trusted (I9). They are written in place and synced
-// late. A record that does not verify ends the index. A place counts only if the frame
-// there says that it is the entry.
-const (
-	offsetMagic       = "LOGDOFF1"
-	offsetRecordBytes = 56 // the header is as long
-	offsetSuffix      = ".off"
-)
-
-// batch is a record of the offset index.
-type batch struct {
-	Applied
-	newest int64 // highest Timestamp of this and all earlier batches
-	place  int64 // of the entry's frame in its segment
-}
-
-// next returns the offset behind the batch.
-func (b *batch) next() uint64 { return b.FirstOffset + uint64(b.Count) }
-
-// appendBatch appends the record of b to buf.
-func appendBatch(buf []byte, b *batch) []byte {
-	var r [offsetRecordBytes]byte
-	le := binary.LittleEndian
-	le.PutUint64(r[0:], b.FirstOffset)
-	le.PutUint64(r[8:], b.Index)
-	le.PutUint64(r[16:], uint64(b.Timestamp))
-	le.PutUint64(r[24:], uint64(b.newest))
-	le.PutUint32(r[32:], b.Count)
-	le.PutUint32(r[36:], b.Pos)
-	le.PutUint32(r[40:], b.Len)
-	le.PutUint32(r[44:], uint32(b.place/frameAlign))
-	le.PutUint32(r[48:], crc(r[:48]))
-	return append(buf, r[:]...)
-}
-
-// decodeBatch decodes the record that r begins with.
-func decodeBatch(r []byte) (b batch, ok bool) {
-	le := binary.LittleEndian
-	b = batch{
-		Applied: Applied{
-			FirstOffset: le.Uint64(r[0:]),
-			Index:       le.Uint64(r[8:]),
-			Timestamp:   int64(le.Uint64(r[16:])),
-			Count:       le.Uint32(r[32:]),
-			Pos:         le.Uint32(r[36:]),
-			Len:         le.Uint32(r[40:]),
-		},
-		newest: int64(le.Uint64(r[24:])),
-		place:  int64(le.Uint32(r[44:])) * frameAlign,
-	}
-	return b, b.Count > 0 && crc(r[:48]) == le.Uint32(r[48:])
-}
-
 // offsetFile is a file of the offset index.
 type offsetFile struct {
 	name   string
 	path   string
 	first  uint64 // its first offset
+	format offsetFormat
 	handle *handle
 	trust  bool // a planted bug: records are not verified
 
@@ -102,44 +30,45 @@ type offsetFile struct {
 	synced bool // the file's name is durable; guarded by offsetIndex.publishing
 }
 
-// encodeOffsetHeader returns the header of the file that begins with the offset
-// first and was created under the start record with floor.
-func encodeOffsetHeader(first, floor uint64) []byte {
-	h := make([]byte, offsetRecordBytes)
-	copy(h, offsetMagic)
-	binary.LittleEndian.PutUint64(h[8:], first)
-	binary.LittleEndian.PutUint64(h[16:], floor)
-	binary.LittleEndian.PutUint32(h[24:], crc(h[:24]))
-	return h
+// header returns the file's header under the start record with floor.
+func (f *offsetFile) header(floor uint64) []byte {
+	return offsetHeader{f.format, f.first, floor}.encode()
 }
 
 func offsetFileName(first uint64) string { return fmt.Sprintf("%020d%s", first, offsetSuffix) }
 
 // place returns where in the file record n is.
-func (f *offsetFile) place(n int) int64 { return int64(n+1) * offsetRecordBytes }
+func (f *offsetFile) place(n int) int64 { return int64(n+1) * int64(f.format.bytes()) }
 
 // at returns record n of a sealed file.
-func (f *offsetFile) at(n int) (batch, error) {
-	var room [offsetRecordBytes]byte
-	r := room[:]
+func (f *offsetFile) at(n int) (b batch, err error) {
+	err = f.read(n, &b)
+	return b, err
+}
+
+// read sets b to record n of a sealed file.
+func (f *offsetFile) read(n int, b *batch) error {
+	var r []byte
 	if f.data != nil {
-		r = f.data[f.place(n):][:offsetRecordBytes]
-	} else if err := readFull(f.handle.file, r, f.place(n)); err != nil {
-		return batch{}, fmt.Errorf("read %s: %w", f.path, err)
+		r = f.data[f.place(n):]
+	} else {
+		r = make([]byte, f.format.bytes())
+		if err := readFull(f.handle.file, r, f.place(n)); err != nil {
+			return fmt.Errorf("read %s: %w", f.path, err)
+		}
 	}
-	b, ok := decodeBatch(r)
-	if !ok && !f.trust {
-		return b, &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record"}
+	if !f.format.decode(r, n, b) && !f.trust {
+		return &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record"}
 	}
-	return b, nil
+	return nil
 }
 
 // search returns the number of the first record for which after is true, and count if there is
 // none. after must be false up to some record, and true from there on.
 func (f *offsetFile) search(after func(*batch) bool) (n int, err error) {
+	var b batch
 	n = sort.Search(f.count, func(i int) bool {
-		b, e := f.at(i)
-		if e != nil {
+		if e := f.read(i, &b); e != nil {
 			err = e
 			return true
 		}
@@ -193,8 +122,10 @@ func (f *offsetFile) load() (recs []batch, err error) {
 		return nil, fmt.Errorf("read %s: %w", f.path, err)
 	}
 	f.next, f.newest = f.first, 0
-	for b = b[min(offsetRecordBytes, len(b)):]; len(b) >= offsetRecordBytes; b = b[offsetRecordBytes:] {
-		r, ok := decodeBatch(b)
+	recs = make([]batch, 0, len(b)/f.format.bytes())
+	for n := 0; f.place(n+1) <= size; n++ {
+		var r batch
+		ok := f.format.decode(b[f.place(n):], n, &r)
 		if !ok && !(f.trust && r.Count > 0) || r.FirstOffset != f.next {
 			break
 		}
@@ -219,22 +150,22 @@ func (f *offsetFile) mapInto(fsys vfs.FS) error {
 }
 
 // createFile creates the file that begins with the offset first.
-func (x *offsetIndex) createFile(first uint64) (*offsetFile, error) {
+func (x *offsetIndex) createFile(first uint64, format offsetFormat) (*offsetFile, error) {
 	name := offsetFileName(first)
-	f := &offsetFile{name: name, path: x.disk.path(name), first: first}
+	f := &offsetFile{name: name, path: x.disk.path(name), first: first, format: format}
 	file, err := x.disk.fs.Create(f.path)
 	if err != nil {
 		return nil, x.disk.failUnlessFull("create", f.path, err)
 	}
 	f.handle = newHandle(file)
-	n, err := file.WriteAt(encodeOffsetHeader(first, x.start.floor), 0)
+	n, err := file.WriteAt(f.header(x.start.floor), 0)
 	if isFull(err) {
 		if rerr := errors.Join(f.handle.release(), x.disk.fs.Remove(f.path)); rerr != nil {
 			return nil, x.disk.fail("remove", f.path, rerr)
 		}
 		return nil, &NoSpaceError{Err: err}
 	}
-	if err != nil || n < offsetRecordBytes {
+	if err != nil || n < format.bytes() {
 		return nil, x.disk.fail("write", f.path, errors.Join(shortWrite(err), f.handle.release()))
 	}
 	return f, nil
@@ -253,17 +184,14 @@ func (x *offsetIndex) openFile(name string) (f *offsetFile, ok bool, err error) 
 		return nil, false, fmt.Errorf("open %s: %w", f.path, err)
 	}
 	f.handle = newHandle(file)
-	var h [offsetRecordBytes]byte
-	n, err := file.ReadAt(h[:], 0)
-	switch {
-	case n < len(h) && (err == nil || errors.Is(err, io.EOF)):
-		return f, false, nil
-	case n < len(h):
+	b := make([]byte, linkedFormat.bytes())
+	n, err := file.ReadAt(b, 0)
+	if n < len(b) && err != nil && !errors.Is(err, io.EOF) {
 		return f, false, fmt.Errorf("read %s: %w", f.path, err)
 	}
-	le := binary.LittleEndian
-	return f, string(h[:8]) == offsetMagic && crc(h[:24]) == le.Uint32(h[24:]) &&
-		le.Uint64(h[8:]) == first && le.Uint64(h[16:]) == x.start.floor, nil
+	h, ok := decodeOffsetHeader(b[:n])
+	f.format = h.format
+	return f, ok && h.first == first && h.floor == x.start.floor, nil
 }
 
 // remove removes a file that is no part of the index any more, and lets go of it

@@ -16,7 +16,7 @@ func (x *offsetIndex) recover(start startRecord) error {
 	names = sortOffsetNames(names)
 	x.start, x.next, x.lowest = start, start.Offset, start.Offset
 	for i, name := range names {
-		usable, err := x.recoverFile(name, i+1 == len(names))
+		usable, err := x.recoverFile(name, names[i+1:])
 		if err != nil {
 			return err
 		}
@@ -45,8 +45,8 @@ func (x *offsetIndex) recover(start startRecord) error {
 }
 
 // recoverFile adds a file to the index. usable is false if the index ends before
-// the file. last says that no file follows it.
-func (x *offsetIndex) recoverFile(name string, last bool) (usable bool, err error) {
+// the file. later are the files behind it.
+func (x *offsetIndex) recoverFile(name string, later []string) (usable bool, err error) {
 	f, ok, err := x.openFile(name)
 	giveUp := func() (bool, error) {
 		if f == nil {
@@ -70,8 +70,8 @@ func (x *offsetIndex) recoverFile(name string, last bool) (usable bool, err erro
 		return giveUp() // only the first file may begin below the start
 	}
 	sealed := false
-	if !last {
-		if err = x.openSealed(f); err != nil && !errors.Is(err, errDamagedFile) {
+	if len(later) > 0 {
+		if err = x.openSealed(f, later[0]); err != nil && !errors.Is(err, errDamagedFile) {
 			return giveUp()
 		}
 		sealed = err == nil
@@ -95,18 +95,19 @@ func (x *offsetIndex) recoverFile(name string, last bool) (usable bool, err erro
 	return true, nil
 }
 
-// openSealed reads the first and the last record of a full file, maps it, and sets
+// openSealed reads the first and the last record of a sealed file, maps it, and sets
 // what a sealed file has. It reads nothing else, so that a long log opens as fast as
 // a short one. That suffices: the file was synced before another one began, and
 // later damage shows when it is read or scrubbed. errDamagedFile if the file is not
-// full or not whole.
-func (x *offsetIndex) openSealed(f *offsetFile) error {
-	f.count = x.perFile
+// whole. A file that is not full is whole if the file named following begins at its end,
+// as after the change of formats, or if the log needs nothing of it.
+func (x *offsetIndex) openSealed(f *offsetFile, following string) error {
 	size, err := f.handle.file.Size()
 	if err != nil {
 		return fmt.Errorf("size of %s: %w", f.path, err)
 	}
-	if size < f.place(f.count) {
+	f.count = min(x.perFile, int(size)/f.format.bytes()-1)
+	if f.count < 1 {
 		return errDamagedFile
 	}
 	last, err := f.at(f.count - 1)
@@ -117,7 +118,8 @@ func (x *offsetIndex) openSealed(f *offsetFile) error {
 	if err != nil {
 		return orDamagedFile(err)
 	}
-	if first.FirstOffset != f.first {
+	if first.FirstOffset != f.first ||
+		f.count < x.perFile && last.next() > x.start.Offset && offsetFileName(last.next()) != following {
 		return errDamagedFile
 	}
 	if err := f.mapInto(x.disk.fs); err != nil {

@@ -2,7 +2,6 @@ package commitlog
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/logd-io/logd/pkg/vfs"
@@ -10,7 +9,7 @@ import (
 
 // OffsetDamage is a sealed file of the offset index that cannot be read
 // everywhere: some of the offsets in [First, Next) are not found. The entries
-// are not concerned.
+// are not concerned. First is the log's start if the file begins below that.
 type OffsetDamage struct {
 	First, Next uint64
 	Path        string
@@ -21,7 +20,11 @@ type OffsetDamage struct {
 func (x *offsetIndex) damage() []OffsetDamage {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return slices.Clone(x.damaged)
+	list := slices.Clone(x.damaged)
+	for i := range list {
+		list[i].First = max(list[i].First, x.start.Offset)
+	}
+	return list
 }
 
 // noteIfDamaged notes damage to f if err, which a read of f met, says so. It
@@ -46,6 +49,7 @@ func (x *offsetIndex) noteDamage(f *offsetFile, reason string) {
 	list := append(slices.Clone(x.damaged), d)
 	slices.SortFunc(list, func(a, b OffsetDamage) int { return cmp.Compare(a.First, b.First) })
 	x.setDamaged(list)
+	d.First = max(d.First, x.start.Offset)
 	x.mu.Unlock()
 	x.logger.Error("offset file is damaged", "file", d.Path, "first", d.First, "next", d.Next, "reason", d.Reason)
 	if x.onDamage != nil {
@@ -65,7 +69,7 @@ func (x *offsetIndex) forgetDamage(from, to uint64) {
 	x.setDamaged(slices.DeleteFunc(slices.Clone(x.damaged), func(d OffsetDamage) bool { return from <= d.First && d.First < to }))
 }
 
-// repair writes the sealed file that begins with the offset first again, durably,
+// repair writes the sealed file that has the offset first again, durably,
 // from the batches that were published for it. An *OffsetGapError says that these
 // are not exactly the file's, and changes nothing. Readers go on meanwhile.
 func (x *offsetIndex) repair(first uint64, batches []Applied) error {
@@ -74,33 +78,18 @@ func (x *offsetIndex) repair(first uint64, batches []Applied) error {
 	if err := x.check(); err != nil {
 		return err
 	}
-	i := slices.IndexFunc(x.sealed, func(f *offsetFile) bool { return f.first == first })
+	i := slices.IndexFunc(x.sealed, func(f *offsetFile) bool { return f.first <= first && first < f.next })
 	if i < 0 {
 		return nil // retention removed it meanwhile, or a rewind unsealed it
 	}
 	old := x.sealed[i]
-	var newest int64
-	if i > 0 {
-		newest = x.sealed[i-1].newest
+	records, err := x.rederive(i, batches)
+	if err != nil {
+		return err
 	}
-	next := first
-	b := encodeOffsetHeader(first, x.start.floor)
-	for j := range batches {
-		r := batch{Applied: batches[j]}
-		if r.FirstOffset != next || r.Count == 0 {
-			return &OffsetGapError{Want: next, Got: r.FirstOffset}
-		}
-		place, err := x.entries.placeOf(r.Index)
-		if err != nil {
-			return fmt.Errorf("repair offset %d in entry %d: %w", r.FirstOffset, r.Index, err)
-		}
-		newest = max(newest, r.Timestamp)
-		r.place, r.newest = place, newest
-		b = appendBatch(b, &r)
-		next = r.next()
-	}
-	if next != old.next || len(batches) != old.count {
-		return &OffsetGapError{Want: old.next, Got: next}
+	b := old.header(x.start.floor)
+	for j := range records {
+		b = old.format.append(b, &records[j])
 	}
 	if err := vfs.WriteFileAtomic(x.disk.fs, old.path, b); err != nil {
 		return x.disk.failUnlessFull("write", old.path, err)
@@ -109,8 +98,8 @@ func (x *offsetIndex) repair(first uint64, batches []Applied) error {
 	if err != nil {
 		return x.disk.fail("open", old.path, err)
 	}
-	f := &offsetFile{name: old.name, path: old.path, first: first, handle: newHandle(file),
-		count: old.count, next: next, newest: newest, synced: true}
+	f := &offsetFile{name: old.name, path: old.path, first: old.first, format: old.format, handle: newHandle(file),
+		count: old.count, next: old.next, newest: records[len(records)-1].newest, synced: true}
 	if err := f.mapInto(x.disk.fs); err != nil {
 		f.handle.drop()
 		return x.disk.fail("map", f.path, err)
@@ -118,9 +107,41 @@ func (x *offsetIndex) repair(first uint64, batches []Applied) error {
 	x.mu.Lock()
 	x.sealed = slices.Clone(x.sealed)
 	x.sealed[i] = f
-	x.forgetDamage(first, first+1)
+	x.forgetDamage(f.first, f.next)
 	x.mu.Unlock()
 	old.handle.drop()
 	x.logger.Info("offset file repaired", "file", f.path)
 	return nil
+}
+
+// rederive returns the records of sealed file i, made of its batches. publishing is held.
+func (x *offsetIndex) rederive(i int, batches []Applied) ([]batch, error) {
+	old := x.sealed[i]
+	for len(batches) > 0 && batches[0].FirstOffset+uint64(batches[0].Count) <= x.start.Offset {
+		batches = batches[1:]
+	}
+	v := view{sealed: x.sealed[:i], start: x.start.Offset, next: old.first}
+	defer v.release()
+	if len(batches) > 0 && batches[0].FirstOffset <= x.start.Offset {
+		// The entries below the start are gone. Fillers take the slots and offsets of their
+		// batches, so that the file keeps its name and size.
+		end := batches[0].FirstOffset
+		for left := old.count - len(batches); left > 0 && v.next+uint64(left) <= end; left-- {
+			count := uint32((end - v.next) / uint64(left))
+			b := batch{Applied: Applied{FirstOffset: v.next, Count: count, Index: x.start.Index}, slot: len(v.recent)}
+			v.recent, v.next = append(v.recent, b), b.next()
+		}
+	}
+	for j := range batches {
+		if err := x.derive(&v, &batches[j]); err != nil {
+			return nil, err
+		}
+		if b := &v.recent[len(v.recent)-1]; b.format() != old.format {
+			return nil, &OffsetGapError{Want: old.next, Got: b.FirstOffset}
+		}
+	}
+	if v.next != old.next || len(v.recent) != old.count {
+		return nil, &OffsetGapError{Want: old.next, Got: v.next}
+	}
+	return v.recent, nil
 }

@@ -9,7 +9,8 @@ import (
 )
 
 // scrub verifies the whole index: every record, and that it leads to the entry that
-// it names. It notes damage to sealed files and writes the current file again if that
+// it names and to earlier batches of its topic.
+// It notes damage to sealed files and writes the current file again if that
 // is damaged. step is called before that many bytes are read; its error ends the
 // scrub.
 func (x *offsetIndex) scrub(step func(bytes int64) error) error {
@@ -40,22 +41,24 @@ func (x *offsetIndex) scrub(step func(bytes int64) error) error {
 // scrubSealed verifies a sealed file, up to the first damage. floor is what its
 // header must say.
 func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) error) error {
-	const some = windowBytes / offsetRecordBytes
-	header := make([]byte, offsetRecordBytes)
+	size := f.format.bytes()
+	some := windowBytes / size
+	header := make([]byte, offsetHeaderBytes)
 	if err := readFull(f.handle.file, header, 0); err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read %s: %w", f.path, err)
 	}
-	if want := encodeOffsetHeader(f.first, floor); !bytes.Equal(header[:28], want[:28]) {
+	if !bytes.HasPrefix(f.header(floor), header) {
 		x.noteDamage(f, "header")
 		return nil
 	}
 	next := f.first
 	var buf []byte
+	var b batch
 	for n := range f.count {
 		if n%some == 0 {
 			// It reads the file, not the mapping: a disk that cannot be read is then an
 			// error and no signal.
-			buf = make([]byte, min(some, f.count-n)*offsetRecordBytes)
+			buf = make([]byte, min(some, f.count-n)*size)
 			if err := step(int64(len(buf))); err != nil {
 				return err
 			}
@@ -63,7 +66,7 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 				return fmt.Errorf("read %s: %w", f.path, err)
 			}
 		}
-		b, ok := decodeBatch(buf[n%some*offsetRecordBytes:])
+		ok := f.format.decode(buf[n%some*size:], n, &b)
 		switch {
 		case !ok:
 			x.noteDamage(f, fmt.Sprintf("record %d does not verify", n))
@@ -76,6 +79,12 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 		if reason := x.entries.misplacement(&b); reason != "" {
 			x.noteDamage(f, fmt.Sprintf("record %d: %s", n, reason))
 			return nil
+		}
+		if f.format == linkedFormat {
+			// look notes the damage, which may be in the file that a pointer leads to.
+			if err := x.look(func(v *view) error { return v.verifyLinks(&b) }); err != nil && !isCorrupt(err) {
+				return err
+			}
 		}
 	}
 	return nil
@@ -102,9 +111,9 @@ func (x *offsetIndex) scrubCurrent(step func(int64) error) error {
 	if x.current != f {
 		return nil // sealed meanwhile: the next pass reads it
 	}
-	want := encodeOffsetHeader(f.first, x.start.floor)
+	want := f.header(x.start.floor)
 	for i := range x.recent[:len(x.recent)-x.unwritten] {
-		want = appendBatch(want, &x.recent[i])
+		want = f.format.append(want, &x.recent[i])
 	}
 	got := make([]byte, len(want))
 	err := readFull(f.handle.file, got, 0)

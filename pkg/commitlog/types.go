@@ -14,7 +14,7 @@ import (
 const (
 	DefaultSegmentBytes = 64 << 20
 	DefaultCacheBytes   = 64 << 20
-	// DefaultOffsetBatches makes a file of the offset index 1.75 MiB.
+	// DefaultOffsetBatches makes a file of the offset index 1.75 MiB, or 3.25 MiB with links.
 	DefaultOffsetBatches = 32 << 10
 	// MaxEntryBytes limits the data of one entry, and with it the memory that
 	// damaged data can make a decoder allocate.
@@ -84,6 +84,29 @@ type Applied struct {
 	Index       uint64
 	Pos, Len    uint32
 	Timestamp   int64 // unix ns
+	Link        Link
+}
+
+// Link places a batch in a topic. Batches from before the first use of topics have the zero
+// Link. All batches behind the first linked one are linked.
+//
+// Where topics are concerned, the log's own offsets are called positions.
+type Link struct {
+	Topic    uint64 // id, never 0, never reused
+	Offset   uint64 // of the batch's first record in its topic; a topic may begin with any
+	Previous uint64 // position behind the topic's previous linked batch; 0: none
+	Bytes    uint64 // of the records of all earlier batches of the topic: the sum of their Len
+	CRC      uint32 // CRC-32C of the batch's records, so that they can be read without the rest of the entry
+}
+
+// Chain names the linked batches of one topic at one moment. The caller keeps it: the log has no
+// state for a topic.
+type Chain struct {
+	Topic uint64
+	End   uint64 // position behind its newest batch, at most Visible; 0: none
+	Next  uint64 // offset behind its newest batch
+	Bytes uint64 // of all its batches
+	Floor uint64 // records at positions below max(Floor, Lowest) are given up; may lie inside a batch
 }
 
 // RecordBatch is a batch that Read returns. Records is Count × {uvarint length,
@@ -93,6 +116,8 @@ type RecordBatch struct {
 	Count       uint32
 	Timestamp   int64 // unix ns
 	Records     []byte
+	// Topic and TopicOffset are Link.Topic and Link.Offset. FirstOffset is the position.
+	Topic, TopicOffset uint64
 }
 
 // SlowSync is how long an fdatasync takes that an operator should hear of: about a

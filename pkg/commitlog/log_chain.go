@@ -1,0 +1,194 @@
+package commitlog
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"sort"
+)
+
+// ReadChain returns whole consecutive batches of a topic, beginning with the one that has the
+// topic's offset: as many as fit in maxBytes, but at least one. It may return fewer than there
+// are. An *OutOfRangeError is in the topic's offsets. room is as for ReadInto; nil: the heap.
+//
+// ReadChain reads only the topic's parts of entries, and verifies them against Link.CRC. It reports
+// damage as Read does, and never waits for a writer.
+func (l *Log) ReadChain(c Chain, offset uint64, maxBytes int, room func(int) []byte) ([]RecordBatch, error) {
+	if err := l.check(); err != nil {
+		return nil, err
+	}
+	if room == nil {
+		room = heap
+	}
+	list := batchPool.Get().(*[]batch)
+	defer batchPool.Put(list)
+	for {
+		found, err := l.offsets.findChain(c, offset, min(maxBytes, maxReadBytes), *list)
+		*list = found[:0]
+		if err != nil {
+			return nil, err
+		}
+		if out := l.readParts(found, room); len(out) > 0 {
+			return out, nil
+		}
+		out, err := l.readWithEntry(&found[0], offset, room)
+		var expired *OutOfRangeError
+		if !errors.As(err, &expired) {
+			return out, err
+		}
+		// The record expired during the read: look again, for the topic's own range.
+	}
+}
+
+// SeekChain returns the offset of the topic's first readable record at or after position, and
+// Link.Bytes of its batch. It returns c.Next and c.Bytes if there is no such record.
+func (l *Log) SeekChain(c Chain, position uint64) (offset, bytes uint64, err error) {
+	if err := l.check(); err != nil {
+		return 0, 0, err
+	}
+	return l.offsets.seekChain(c, position)
+}
+
+// BatchAt returns the published batch that has position, or an *OutOfRangeError. It finds every
+// batch from Start on, also below Lowest, and earlier ones while the index has them.
+func (l *Log) BatchAt(position uint64) (Applied, error) {
+	if err := l.check(); err != nil {
+		return Applied{}, err
+	}
+	return l.offsets.batchAt(position)
+}
+
+// readWithEntry returns b, which has the topic's offset and could not be read alone, from its
+// whole entry. That shows whether the entry or the index is damaged, and notes it.
+func (l *Log) readWithEntry(b *batch, offset uint64, room func(int) []byte) ([]RecordBatch, error) {
+	out, err := l.ReadInto(b.FirstOffset+offset-b.Link.Offset, 0, room)
+	if err != nil {
+		return nil, err
+	}
+	if crc(out[0].Records) != b.Link.CRC {
+		return nil, l.offsets.refute(b, fmt.Sprintf("the records at position %d have another checksum than their link", b.FirstOffset))
+	}
+	return out[:1], nil
+}
+
+// partGap is how many bytes between two parts are cheaper to read than a second read is.
+const partGap = 4 << 10
+
+// stretch is a run of one topic's batches in a segment, which one read fetches.
+type stretch struct {
+	segment    *segment // held
+	batches    []batch
+	begin, end int64 // places
+	records    int64 // bytes that belong to the batches
+}
+
+// isDense reports whether at least half of the stretch is records. Such a stretch is read into
+// the caller's memory. Any other fits a window, from which its records are copied.
+func (s *stretch) isDense() bool { return s.end-s.begin <= 2*s.records }
+
+// memory returns how many bytes of the caller's memory the stretch takes.
+func (s *stretch) memory() int64 {
+	if s.isDense() {
+		return s.end - s.begin
+	}
+	return s.records
+}
+
+// recordsPlace returns where in its segment the records of b begin.
+func (b *batch) recordsPlace() int64 { return b.place + frameHeaderBytes + int64(b.Pos) }
+
+// readParts returns the batches with their records, up to the first one that it cannot read or
+// verify, for whatever reason.
+func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
+	out := make([]RecordBatch, 0, len(found))
+	l.mu.RLock()
+	out, _ = l.cutCached(out, found) // a batch that its entry lacks ends them
+	segments, damage, start := l.segments, l.damage, l.start.Index
+	l.mu.RUnlock()
+	if len(out) > 0 {
+		l.metrics.hits.Inc()
+		return out
+	}
+	l.metrics.misses.Inc()
+	for i := range found {
+		if index := found[i].Index; index <= start || len(damage.runs) > 0 && damage.at(index) != nil {
+			found = found[:i]
+			break
+		}
+	}
+	stretches, size := planStretches(segments, found)
+	if len(stretches) == 0 {
+		return nil
+	}
+	memory, whole := room(int(size)), true
+	for i := range stretches {
+		s := &stretches[i]
+		if whole {
+			out, whole = s.read(out, memory[:s.memory()])
+			memory = memory[s.memory():]
+		}
+		s.segment.handle.drop()
+	}
+	return out
+}
+
+// planStretches divides batches into stretches, up to the first batch whose segment is gone. It
+// also returns the memory that they take. The caller drops the segment of each.
+func planStretches(segments []*segment, found []batch) (stretches []stretch, size int64) {
+	for len(found) > 0 {
+		n := sort.Search(len(segments), func(i int) bool { return segments[i].first > found[0].Index })
+		if n == 0 || found[0].Len > MaxEntryBytes || !segments[n-1].handle.acquire() {
+			break
+		}
+		nextSegment := uint64(math.MaxUint64)
+		if n < len(segments) {
+			nextSegment = segments[n].first
+		}
+		s := stretch{segment: segments[n-1], begin: found[0].recordsPlace(), end: found[0].recordsPlace()}
+		taken := 0
+		for taken < len(found) && found[taken].Index < nextSegment && s.take(&found[taken]) {
+			taken++
+		}
+		s.batches, found = found[:taken], found[taken:]
+		stretches, size = append(stretches, s), size+s.memory()
+	}
+	return stretches, size
+}
+
+// take extends the stretch to the end of b, and reports false if b is too far away for that.
+func (s *stretch) take(b *batch) bool {
+	gap := b.recordsPlace() - s.end
+	longer := stretch{begin: s.begin, end: b.recordsPlace() + int64(b.Len), records: s.records + int64(b.Len)}
+	if gap < 0 || gap > partGap || !longer.isDense() && longer.end-longer.begin > windowBytes {
+		return false
+	}
+	s.end, s.records = longer.end, longer.records
+	return true
+}
+
+// read appends the batches that verify to out, with their records in memory. whole reports whether
+// these are all.
+func (s *stretch) read(out []RecordBatch, memory []byte) (_ []RecordBatch, whole bool) {
+	buf, dense := memory, s.isDense()
+	if !dense {
+		w := newWindow(s.segment, s.end)
+		defer w.free()
+		buf = w.room[:s.end-s.begin]
+	}
+	if readFull(s.segment.handle.file, buf, s.begin) != nil {
+		return out, false
+	}
+	for i := range s.batches {
+		b := &s.batches[i]
+		records := buf[b.recordsPlace()-s.begin:][:b.Len:b.Len]
+		if crc(records) != b.Link.CRC && !s.segment.trust {
+			return out, false
+		}
+		if !dense {
+			copy(memory, records)
+			records, memory = memory[:b.Len:b.Len], memory[b.Len:]
+		}
+		out = append(out, b.with(records))
+	}
+	return out, true
+}

@@ -1,0 +1,254 @@
+package commitlog
+
+import (
+	"fmt"
+	"math/bits"
+	"slices"
+)
+
+// shortcuts are what a node adds to a Link, so that a search need not visit every batch of the
+// topic. They differ from node to node, and only the speed of a search depends on them.
+//
+// The skips form a skew-binary list: a batch skips to its previous one, or to where two skips
+// from that one lead. So they span 1, 1, 3, 1, 1, 3, 7, … batches, a new one takes two lookups,
+// and a search takes O(log n) hops.
+type shortcuts struct {
+	skip  uint64 // position behind an earlier batch of the topic; 0: none
+	depth uint32 // batches of the topic before this one, as far as this node could count them
+
+	previousSlot, skipSlot uint16 // where in their files the two records probably are
+}
+
+// isLongSkip reports whether the batch at depth skips more than one batch: the smallest term is
+// above 1 when depth is written as a sum of the largest possible numbers 2^k-1.
+func isLongSkip(depth uint32) bool {
+	rest := uint64(depth)
+	for rest > 2 {
+		rest -= 1<<(bits.Len64(rest+1)-1) - 1
+	}
+	return rest == 0
+}
+
+// shortcutsOf returns the shortcuts of b, which follows the batches of the view. It leaves out
+// what depends on a record that is below the start or unreadable.
+func (v *view) shortcutsOf(b *batch) shortcuts {
+	var previous, middle batch
+	if b.Link.Previous <= v.start || v.previous(b, noSlot, &previous) != nil {
+		return shortcuts{}
+	}
+	s := shortcuts{depth: previous.depth + 1, previousSlot: uint16(previous.slot)}
+	switch {
+	case !isLongSkip(s.depth):
+		s.skip, s.skipSlot = b.Link.Previous, s.previousSlot
+	case previous.skip > v.start && v.skipped(&previous, &middle) == nil:
+		s.skip, s.skipSlot = middle.skip, middle.skipSlot
+	}
+	return s
+}
+
+// hop sets to to the batch that ends at the position end, and verifies that it is an earlier one
+// of the topic of from.
+func (v *view) hop(from *batch, end uint64, slot int, to *batch) error {
+	if end <= from.FirstOffset {
+		if err := v.locate(end-1, slot, to); err != nil {
+			return err
+		}
+		if v.trust || to.next() == end && to.Link.Topic == from.Link.Topic && to.topicNext() <= from.Link.Offset {
+			return nil
+		}
+	}
+	return v.blame(from.FirstOffset, from.slot,
+		fmt.Sprintf("the batch at position %d points to %d, where no earlier batch of its topic ends", from.FirstOffset, end))
+}
+
+// skipped sets to to the batch that from skips to.
+func (v *view) skipped(from, to *batch) error { return v.hop(from, from.skip, int(from.skipSlot), to) }
+
+// previous sets to to the batch before from in its topic, and verifies that the offsets continue.
+func (v *view) previous(from *batch, slot int, to *batch) error {
+	if err := v.hop(from, from.Link.Previous, slot, to); err != nil {
+		return err
+	}
+	if to.topicNext() != from.Link.Offset && !v.trust {
+		return v.blame(from.FirstOffset, from.slot,
+			fmt.Sprintf("the batch at position %d has offset %d of its topic, but the one before it ends at %d", from.FirstOffset, from.Link.Offset, to.topicNext()))
+	}
+	return nil
+}
+
+// verifyLinks follows both pointers of b, unless they lead below the start.
+func (v *view) verifyLinks(b *batch) error {
+	var to batch
+	if b.Link.Previous > v.start {
+		if err := v.previous(b, int(b.previousSlot), &to); err != nil {
+			return err
+		}
+	}
+	if b.skip > v.start && b.skip != b.Link.Previous {
+		return v.skipped(b, &to)
+	}
+	return nil
+}
+
+// head sets b to the newest batch of c, which has one above the start.
+func (v *view) head(c Chain, b *batch) error {
+	if c.End > v.next {
+		return &OffsetGapError{Want: v.next, Got: c.End}
+	}
+	if err := v.locate(c.End-1, noSlot, b); err != nil {
+		return err
+	}
+	if b.next() != c.End || b.Link.Topic != c.Topic || b.topicNext() != c.Next {
+		return v.blame(b.FirstOffset, b.slot, fmt.Sprintf("no batch of topic %d ends at position %d and offset %d", c.Topic, c.End, c.Next))
+	}
+	return nil
+}
+
+// descend moves b back to the oldest batch of its topic that ends above the position floor and
+// reaches the goal. b is such a batch.
+func (v *view) descend(b *batch, floor uint64, g goal) error {
+	var to batch
+	tooFar := floor // skips to here and below are known to be of no use
+	for b.Link.Previous > floor && !g.isFirst(b) {
+		if b.skip > tooFar && b.skip != b.Link.Previous {
+			// The search goes on without a skip that fails. The view remembers the damage.
+			if err := v.skipped(b, &to); err == nil && g.isReached(&to) {
+				*b = to
+				continue
+			} else if err == nil {
+				tooFar = b.skip
+			}
+		}
+		if err := v.previous(b, int(b.previousSlot), &to); err != nil {
+			return err
+		}
+		if !g.isReached(&to) {
+			break
+		}
+		*b = to
+	}
+	return nil
+}
+
+// goal is a point in a topic. A batch reaches it if it ends above both offset and position, or
+// above bytes. Every batch reaches the zero goal.
+type goal struct {
+	offset, position uint64
+	bytes            uint64 // 0: bytes do not count
+}
+
+func (g goal) isReached(b *batch) bool {
+	return b.topicNext() > g.offset && b.next() > g.position || g.bytes > 0 && b.Link.Bytes+uint64(b.Len) > g.bytes
+}
+
+// isFirst reports whether the link of b shows that no earlier batch reaches g.
+func (g goal) isFirst(b *batch) bool {
+	return (b.Link.Offset <= g.offset || b.Link.Previous <= g.position) && (g.bytes == 0 || b.Link.Bytes <= g.bytes)
+}
+
+// topicOffsetFrom returns the topic's offset of the first record of b at or after position.
+func (b *batch) topicOffsetFrom(position uint64) uint64 {
+	return b.Link.Offset + max(position, b.FirstOffset) - b.FirstOffset
+}
+
+// seek is Log.SeekChain.
+func (v *view) seek(c Chain, position uint64) (offset, bytes uint64, err error) {
+	floor := max(position, c.Floor, v.lowest)
+	if c.End <= floor {
+		return c.Next, c.Bytes, nil
+	}
+	var b batch
+	if err := v.head(c, &b); err != nil {
+		return 0, 0, err
+	}
+	if err := v.descend(&b, floor, goal{}); err != nil {
+		return 0, 0, err
+	}
+	return b.topicOffsetFrom(floor), b.Link.Bytes, nil
+}
+
+// One read of a topic ends when it has both readRecords records and spans readPositions of the
+// log. That bounds the list of a busy topic's batches, and the disk reads for a rare topic.
+const (
+	readRecords   = 512
+	readPositions = 32 << 10
+)
+
+// follow fills dst, which is empty, with batches of c: the one that has offset, and those behind
+// it while they take at most maxBytes together.
+func (v *view) follow(c Chain, offset uint64, maxBytes int, dst []batch) ([]batch, error) {
+	floor := max(c.Floor, v.lowest)
+	if offset >= c.Next || c.End <= floor {
+		lowest, _, err := v.seek(c, 0)
+		if err != nil {
+			return dst, err
+		}
+		return dst, &OutOfRangeError{Offset: offset, Lowest: lowest, Next: c.Next}
+	}
+	var head batch
+	if err := v.head(c, &head); err != nil {
+		return dst, err
+	}
+	first := head
+	if err := v.descend(&first, floor, goal{offset: offset}); err != nil {
+		return dst, err
+	}
+	if lowest := first.topicOffsetFrom(floor); offset < lowest {
+		return dst, &OutOfRangeError{Offset: offset, Lowest: lowest, Next: c.Next}
+	}
+	dst = append(dst, first)
+	if first.next() == c.End || int(first.Len) >= maxBytes {
+		return dst, nil
+	}
+	return v.extend(dst, &head, maxBytes), nil
+}
+
+// extend appends to the one batch in dst those that follow it, up to b at most, which it changes.
+// Pointers lead only back, so it searches for the last batch and walks back from there. After an
+// error it appends nothing: a later read meets the error if it needs that record.
+func (v *view) extend(dst []batch, b *batch, maxBytes int) []batch {
+	first := dst[0]
+	enough := goal{first.Link.Offset + readRecords, first.FirstOffset + readPositions, first.Link.Bytes + uint64(maxBytes)}
+	if enough.isReached(b) && v.descend(b, first.next(), enough) != nil {
+		return dst
+	}
+	for dst = append(dst, *b); b.Link.Previous > first.next(); dst = append(dst, *b) {
+		if v.previous(&dst[len(dst)-1], int(b.previousSlot), b) != nil {
+			return dst[:1]
+		}
+	}
+	if b.Link.Offset != first.topicNext() {
+		return dst[:1]
+	}
+	slices.Reverse(dst[1:])
+	for i := range dst {
+		if maxBytes -= int(dst[i].Len); maxBytes < 0 {
+			return dst[:i]
+		}
+	}
+	return dst
+}
+
+// findChain is find for the batches of one topic, by the topic's offsets. It overwrites dst.
+func (x *offsetIndex) findChain(c Chain, offset uint64, maxBytes int, dst []batch) ([]batch, error) {
+	err := x.look(func(v *view) (err error) {
+		dst, err = v.follow(c, offset, maxBytes, dst[:0])
+		return err
+	})
+	return dst, err
+}
+
+// seekChain is Log.SeekChain.
+func (x *offsetIndex) seekChain(c Chain, position uint64) (offset, bytes uint64, err error) {
+	err = x.look(func(v *view) (err error) {
+		offset, bytes, err = v.seek(c, position)
+		return err
+	})
+	return offset, bytes, err
+}
+
+// refute notes the record of b as damaged, since its entry contradicts it, and returns the error
+// for the reader. The caller holds no lock.
+func (x *offsetIndex) refute(b *batch, reason string) error {
+	return x.look(func(v *view) error { return v.blame(b.FirstOffset, b.slot, reason) })
+}

@@ -1,0 +1,180 @@
+package commitlog
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// The offset index is in files <first offset>.off (decimal), little endian. Each has a header,
+// and a record for each applied batch, in offset order. The header is as long as a record.
+//
+//	 0        8       16       24    28
+//	+--------+-------+--------+-----+-------+
+//	| magic  | first | floor  | crc | zeros |     header
+//	|        | u64   | u64    | u32 |       |
+//	+--------+-------+--------+-----+-------+
+//	 0        8       16      24         32     36    40    44      48    52   56
+//	+--------+-------+-------+----------+------+-----+-----+-------+-----+------+
+//	| first  | entry | time  | newest   | count| pos | len | place | crc | zero |    LOGDOFF1
+//	| offset | index | i64   | time i64 | u32  | u32 | u32 | /8 u32| u32 | u32  |
+//	+--------+-------+-------+----------+------+-----+-----+-------+-----+------+
+//
+// newest time is the highest time of this and all earlier records, so that a search by time
+// is possible. place is that of the entry's frame in its segment. pos and len say where in
+// the entry's data the batch's records are. floor is that of the start record under which
+// the file was created.
+//
+// Linked batches are in files with the magic LOGDOFF2. Their records begin with the same 48 bytes:
+//
+//	 48      56       64         72      80     88        92      96         98         100 104
+//	+-------+--------+----------+-------+------+---------+-------+----------+----------+-----+
+//	| topic | offset | previous | bytes | skip | records | depth | previous | skip     | crc |
+//	| u64   | u64    | u64      | u64   | u64  | crc u32 | u32   | slot u16 | slot u16 | u32 |
+//	+-------+--------+----------+-------+------+---------+-------+----------+----------+-----+
+//
+// Link and shortcuts describe these fields. A file has one format, so the last one of LOGDOFF1
+// may be short. The name of the next file says where it ends.
+//
+// These files are derived and never trusted (I9). They are written in place and synced
+// late. A record that does not verify ends the index. A place counts only if the frame
+// there says that it is the entry, or if the records there have the checksum of the link.
+const (
+	offsetSuffix      = ".off"
+	offsetHeaderBytes = 28 // without the zeros
+)
+
+// offsetFormat is the format of a file of the index. Its value is the size of a record.
+type offsetFormat int
+
+const (
+	plainFormat  offsetFormat = 56
+	linkedFormat offsetFormat = 104
+)
+
+// bytes returns the size of a record, and of the header.
+func (f offsetFormat) bytes() int { return int(f) }
+
+// checked returns how many bytes of a record come before its checksum.
+func (f offsetFormat) checked() int {
+	if f == linkedFormat {
+		return 100
+	}
+	return 48
+}
+
+func (f offsetFormat) magic() string {
+	if f == linkedFormat {
+		return "LOGDOFF2"
+	}
+	return "LOGDOFF1"
+}
+
+// batch is a record of the offset index.
+type batch struct {
+	Applied
+	shortcuts
+	newest int64 // highest Timestamp of this and all earlier batches
+	place  int64 // of the entry's frame in its segment
+	slot   int   // number of the record in its file; not stored
+}
+
+// next returns the offset behind the batch.
+func (b *batch) next() uint64 { return b.FirstOffset + uint64(b.Count) }
+
+// topicNext returns the offset behind a linked batch in its topic.
+func (b *batch) topicNext() uint64 { return b.Link.Offset + uint64(b.Count) }
+
+// isFiller reports whether a repair wrote the record in place of one below the log's start.
+func (b *batch) isFiller() bool { return b.place == 0 }
+
+// format returns the format of the files that can hold b.
+func (b *batch) format() offsetFormat {
+	if b.Link.Topic != 0 {
+		return linkedFormat
+	}
+	return plainFormat
+}
+
+// append appends the record of b to buf.
+func (f offsetFormat) append(buf []byte, b *batch) []byte {
+	begin := len(buf)
+	buf = slices.Grow(buf, f.bytes())[:begin+f.bytes()]
+	r := buf[begin:]
+	clear(r)
+	le := binary.LittleEndian
+	le.PutUint64(r[0:], b.FirstOffset)
+	le.PutUint64(r[8:], b.Index)
+	le.PutUint64(r[16:], uint64(b.Timestamp))
+	le.PutUint64(r[24:], uint64(b.newest))
+	le.PutUint32(r[32:], b.Count)
+	le.PutUint32(r[36:], b.Pos)
+	le.PutUint32(r[40:], b.Len)
+	le.PutUint32(r[44:], uint32(b.place/frameAlign))
+	if f == linkedFormat {
+		le.PutUint64(r[48:], b.Link.Topic)
+		le.PutUint64(r[56:], b.Link.Offset)
+		le.PutUint64(r[64:], b.Link.Previous)
+		le.PutUint64(r[72:], b.Link.Bytes)
+		le.PutUint64(r[80:], b.skip)
+		le.PutUint32(r[88:], b.Link.CRC)
+		le.PutUint32(r[92:], b.depth)
+		le.PutUint16(r[96:], b.previousSlot)
+		le.PutUint16(r[98:], b.skipSlot)
+	}
+	le.PutUint32(r[f.checked():], crc(r[:f.checked()]))
+	return buf
+}
+
+// decode sets b to the record that r begins with, which is record slot of its file. It reports
+// whether the record verifies.
+func (f offsetFormat) decode(r []byte, slot int, b *batch) bool {
+	le := binary.LittleEndian
+	b.FirstOffset = le.Uint64(r[0:])
+	b.Index = le.Uint64(r[8:])
+	b.Timestamp = int64(le.Uint64(r[16:]))
+	b.newest = int64(le.Uint64(r[24:]))
+	b.Count = le.Uint32(r[32:])
+	b.Pos = le.Uint32(r[36:])
+	b.Len = le.Uint32(r[40:])
+	b.place = int64(le.Uint32(r[44:])) * frameAlign
+	b.slot, b.Link, b.shortcuts = slot, Link{}, shortcuts{}
+	if f == linkedFormat {
+		b.Link.Topic = le.Uint64(r[48:])
+		b.Link.Offset = le.Uint64(r[56:])
+		b.Link.Previous = le.Uint64(r[64:])
+		b.Link.Bytes = le.Uint64(r[72:])
+		b.skip = le.Uint64(r[80:])
+		b.Link.CRC = le.Uint32(r[88:])
+		b.depth = le.Uint32(r[92:])
+		b.previousSlot = le.Uint16(r[96:])
+		b.skipSlot = le.Uint16(r[98:])
+	}
+	return b.Count > 0 && crc(r[:f.checked()]) == le.Uint32(r[f.checked():])
+}
+
+// offsetHeader is the header of a file of the index.
+type offsetHeader struct {
+	format offsetFormat
+	first  uint64 // the file's first offset
+	floor  uint64 // of the start record under which the file was created
+}
+
+func (h offsetHeader) encode() []byte {
+	b := make([]byte, h.format.bytes())
+	copy(b, h.format.magic())
+	binary.LittleEndian.PutUint64(b[8:], h.first)
+	binary.LittleEndian.PutUint64(b[16:], h.floor)
+	binary.LittleEndian.PutUint32(b[24:], crc(b[:24]))
+	return b
+}
+
+// decodeOffsetHeader decodes the header that b begins with. ok is false if it does not verify.
+func decodeOffsetHeader(b []byte) (h offsetHeader, ok bool) {
+	le := binary.LittleEndian
+	for _, f := range []offsetFormat{plainFormat, linkedFormat} {
+		if len(b) >= f.bytes() && string(b[:8]) == f.magic() {
+			return offsetHeader{f, le.Uint64(b[8:]), le.Uint64(b[16:])}, crc(b[:24]) == le.Uint32(b[24:])
+		}
+	}
+	return h, false
+}

@@ -1,0 +1,173 @@
+package commitlog
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// publish makes batches readable, in offset order, and skips those that are
+// readable already. It returns the highest entry among all of them. An
+// *OffsetGapError changes nothing. Nothing is synced.
+func (x *offsetIndex) publish(batches []Applied) (applied uint64, err error) {
+	x.publishing.Lock()
+	defer x.publishing.Unlock()
+	if err := x.check(); err != nil {
+		return 0, err
+	}
+	v, err := x.view()
+	if err != nil {
+		return 0, err
+	}
+	defer v.release()
+	for i := range batches {
+		b := &batches[i]
+		applied = max(applied, b.Index)
+		if b.Count == 0 || b.FirstOffset+uint64(b.Count) <= v.next {
+			continue
+		}
+		if err := x.derive(&v, b); err != nil {
+			return 0, err
+		}
+	}
+	if len(v.recent) > len(x.recent) {
+		if err := x.add(v.recent); err != nil {
+			return 0, err
+		}
+	}
+	if applied > x.applied.Load() {
+		x.applied.Store(applied)
+	}
+	return applied, nil
+}
+
+// derive appends the record of a to the recent ones of v. Other views do not see it: they end
+// before it. publishing is held.
+func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
+	if a.FirstOffset != v.next || a.Count == 0 {
+		return &OffsetGapError{Want: v.next, Got: a.FirstOffset}
+	}
+	b := batch{Applied: *a}
+	if b.place, err = x.entries.placeOf(b.Index); err != nil {
+		return fmt.Errorf("publish offset %d in entry %d: %w", b.FirstOffset, b.Index, err)
+	}
+	if n := len(v.recent); n > 0 {
+		last := &v.recent[n-1]
+		b.newest = last.newest
+		if last.slot+1 < x.perFile && (last.format() == b.format() || last.isFiller()) {
+			b.slot = last.slot + 1
+		}
+	} else if n := len(v.sealed); n > 0 {
+		b.newest = v.sealed[n-1].newest
+	}
+	b.newest = max(b.newest, b.Timestamp)
+	if b.Link.Topic != 0 {
+		b.shortcuts = v.shortcutsOf(&b)
+		if x.planted.WrongSkip && b.skip != 0 {
+			b.skip = b.FirstOffset
+		}
+	}
+	v.recent, v.next = append(v.recent, b), b.next()
+	return nil
+}
+
+// add makes the new batches at the end of recent readable and writes them. If the disk
+// is full they stay in memory alone: the index can be derived again, so a full disk
+// must not end the node. publishing is held.
+func (x *offsetIndex) add(recent []batch) error {
+	fresh := len(recent) - len(x.recent)
+	x.mu.Lock()
+	x.recent = recent
+	x.next = x.recent[len(x.recent)-1].next()
+	x.wake()
+	x.mu.Unlock()
+	x.unwritten += fresh
+	var full *NoSpaceError
+	if err := x.write(); !errors.As(err, &full) {
+		return err
+	}
+	if x.metrics.noSpace.Inc(); x.unwritten == fresh {
+		x.logger.Warn("the disk is full: the offset index grows in memory only", "err", full)
+	}
+	return nil
+}
+
+// write writes the unwritten batches to the files. A *NoSpaceError leaves the rest
+// to the next call. publishing is held.
+func (x *offsetIndex) write() error {
+	for x.unwritten > 0 {
+		written := len(x.recent) - x.unwritten
+		format := x.recent[written].format()
+		switch {
+		case x.current == nil:
+			f, err := x.createFile(x.recent[0].FirstOffset, format)
+			if err != nil {
+				return err
+			}
+			x.current = f
+		case written == 0 && format != x.current.format:
+			empty := x.current
+			x.current = nil
+			if err := x.remove(empty); err != nil {
+				return err
+			}
+		case written >= x.perFile || format != x.current.format:
+			if err := x.seal(written); err != nil {
+				return err
+			}
+		default:
+			n := 1
+			for n < min(x.unwritten, x.perFile-written) && x.recent[written+n].format() == format {
+				n++
+			}
+			if err := x.writeBatches(x.recent[written:written+n], written); err != nil {
+				return err
+			}
+			x.unwritten -= n
+		}
+	}
+	return nil
+}
+
+// writeBatches writes batches behind the first n of the current file.
+func (x *offsetIndex) writeBatches(batches []batch, n int) error {
+	f := x.current
+	x.buf = x.buf[:0]
+	for i := range batches {
+		x.buf = f.format.append(x.buf, &batches[i])
+	}
+	switch n, err := f.handle.file.WriteAt(x.buf, f.place(n)); {
+	case isFull(err):
+		return &NoSpaceError{Err: err} // the next call writes all of them again
+	case err != nil || n < len(x.buf):
+		return x.disk.fail("write", f.path, shortWrite(err))
+	}
+	return nil
+}
+
+// seal syncs and maps the current file, which holds the first n batches of recent.
+// The next batch begins another file. publishing is held.
+func (x *offsetIndex) seal(n int) error {
+	f := x.current
+	if err := f.handle.file.Sync(); err != nil {
+		return x.disk.fail("sync", f.path, err)
+	}
+	if !f.synced {
+		if err := x.disk.syncDir(); err != nil {
+			return err
+		}
+	}
+	if err := f.mapInto(x.disk.fs); err != nil {
+		return x.disk.fail("map", f.path, err)
+	}
+	last := &x.recent[n-1]
+	f.count, f.next, f.newest = n, last.next(), last.newest
+	x.current = nil
+	// The next file is likely to get as many batches, and the call that fills it some more.
+	rest := append(make([]batch, 0, n+n/16), x.recent[n:]...)
+	x.mu.Lock()
+	x.sealed = append(slices.Clone(x.sealed), f)
+	x.recent = rest
+	x.mu.Unlock()
+	return nil
+}
