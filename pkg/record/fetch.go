@@ -13,11 +13,13 @@ const (
 	fetchVisible = 2
 	fetchLowest  = 3
 	fetchCluster = 4
+	fetchTopicID = 5
 
 	batchFirst     = 1
 	batchCount     = 2
 	batchRecords   = 3
 	batchTimestamp = 4
+	batchPosition  = 5
 )
 
 // ErrFetched is the error for a node.v1.FetchResponse that does not parse.
@@ -27,6 +29,17 @@ var ErrFetched = errors.New("malformed answer of a node")
 // they are pieces of their own. If cluster is not empty, the response has what a backup
 // needs: the cluster's uuid, and the timestamps of the batches.
 func FetchResponse(batches []Batch, visible Position, lowest Offset, cluster string) [][]byte {
+	return fetchResponse(batches, visible, fetchLowest, uint64(lowest), cluster)
+}
+
+// TopicFetchResponse is FetchResponse for FetchTopic and FetchTopicStream, which tell the topic's
+// id in place of its lowest offset.
+func TopicFetchResponse(batches []Batch, visible Position, topicID uint64, cluster string) [][]byte {
+	return fetchResponse(batches, visible, fetchTopicID, topicID, cluster)
+}
+
+// fetchResponse returns a response that has value in the given field.
+func fetchResponse(batches []Batch, visible Position, field protowire.Number, value uint64, cluster string) [][]byte {
 	out := make([][]byte, 0, 2*len(batches)+1)
 	for _, b := range batches {
 		inner := protowire.AppendTag(nil, batchFirst, protowire.VarintType)
@@ -37,6 +50,10 @@ func FetchResponse(batches []Batch, visible Position, lowest Offset, cluster str
 			inner = protowire.AppendTag(inner, batchTimestamp, protowire.VarintType)
 			inner = protowire.AppendVarint(inner, uint64(b.Timestamp))
 		}
+		if uint64(b.Position) != uint64(b.First) {
+			inner = protowire.AppendTag(inner, batchPosition, protowire.VarintType)
+			inner = protowire.AppendVarint(inner, uint64(b.Position))
+		}
 		inner = protowire.AppendTag(inner, batchRecords, protowire.BytesType)
 		inner = protowire.AppendVarint(inner, uint64(len(b.Records)))
 		head := protowire.AppendTag(make([]byte, 0, len(inner)+12), fetchBatches, protowire.BytesType)
@@ -45,8 +62,8 @@ func FetchResponse(batches []Batch, visible Position, lowest Offset, cluster str
 	}
 	tail := protowire.AppendTag(nil, fetchVisible, protowire.VarintType)
 	tail = protowire.AppendVarint(tail, uint64(visible))
-	tail = protowire.AppendTag(tail, fetchLowest, protowire.VarintType)
-	tail = protowire.AppendVarint(tail, uint64(lowest))
+	tail = protowire.AppendTag(tail, field, protowire.VarintType)
+	tail = protowire.AppendVarint(tail, value)
 	if cluster != "" {
 		tail = protowire.AppendTag(tail, fetchCluster, protowire.BytesType)
 		tail = protowire.AppendString(tail, cluster)
@@ -88,28 +105,35 @@ func EachBatch(resp []byte, fn func(Batch) error) error {
 
 // Visible returns the position up to which the answering node shows the log, from a
 // FetchResponse that EachBatch accepted, or 0 if the response does not say.
-func Visible(resp []byte) (visible Position) {
+func Visible(resp []byte) Position { return Position(fetchNumber(resp, fetchVisible)) }
+
+// TopicID returns the id of the topic that a FetchResponse is about, or 0 if the response does
+// not say.
+func TopicID(resp []byte) uint64 { return fetchNumber(resp, fetchTopicID) }
+
+// fetchNumber returns the value of a numeric field of a FetchResponse.
+func fetchNumber(resp []byte, field protowire.Number) (value uint64) {
 	for len(resp) > 0 {
 		num, typ, n := protowire.ConsumeTag(resp)
 		if n < 0 {
-			return visible
+			return value
 		}
 		resp = resp[n:]
-		if num == fetchVisible && typ == protowire.VarintType {
-			v, _ := protowire.ConsumeVarint(resp)
-			visible = Position(v)
+		if num == field && typ == protowire.VarintType {
+			value, _ = protowire.ConsumeVarint(resp)
 		}
 		if n = protowire.ConsumeFieldValue(num, typ, resp); n < 0 {
-			return visible
+			return value
 		}
 		resp = resp[n:]
 	}
-	return visible
+	return value
 }
 
 // parseBatch accepts fields that nodes of later versions may add, groups among them, since
 // a node's answer is not stored.
 func parseBatch(v []byte) (b Batch, err error) {
+	hasPosition := false
 	for len(v) > 0 {
 		num, typ, n := protowire.ConsumeTag(v)
 		if n < 0 {
@@ -127,6 +151,9 @@ func parseBatch(v []byte) (b Batch, err error) {
 		case num == batchTimestamp && typ == protowire.VarintType:
 			number, n = protowire.ConsumeVarint(v)
 			b.Timestamp = int64(number)
+		case num == batchPosition && typ == protowire.VarintType:
+			number, n = protowire.ConsumeVarint(v)
+			b.Position, hasPosition = Position(number), true
 		case num == batchRecords && typ == protowire.BytesType:
 			b.Records, n = protowire.ConsumeBytes(v)
 		default:
@@ -137,14 +164,18 @@ func parseBatch(v []byte) (b Batch, err error) {
 		}
 		v = v[n:]
 	}
-	if b.Next() < b.First {
+	if !hasPosition {
+		b.Position = Position(b.First) // a node leaves it out if both are the same number
+	}
+	if b.Next() < b.First || b.End() < b.Position {
 		return b, ErrFetched
 	}
 	return b, nil
 }
 
-// At returns the record at offset in an encoded FetchResponse, as a part of resp.
-func At(resp []byte, offset Offset) (found []byte, err error) {
+// At returns the record at offset in an encoded FetchResponse, as a part of resp, and the
+// position behind it.
+func At(resp []byte, offset Offset) (found []byte, end Position, err error) {
 	ok := false
 	err = EachBatch(resp, func(b Batch) error {
 		if ok || !b.Has(offset) {
@@ -157,7 +188,7 @@ func At(resp []byte, offset Offset) (found []byte, err error) {
 				return ErrFetched
 			}
 			if at == offset {
-				ok = true
+				ok, end = true, b.PositionOf(offset+1)
 				return nil
 			}
 		}
@@ -165,5 +196,5 @@ func At(resp []byte, offset Offset) (found []byte, err error) {
 	if err == nil && !ok {
 		err = fmt.Errorf("%w: offset %d is not in it", ErrFetched, offset)
 	}
-	return found, err
+	return found, end, err
 }

@@ -127,7 +127,8 @@ func FuzzStoredBatch(f *testing.F) {
 // What the hand-written decoder makes of a node's answer is what protobuf does.
 func FuzzFetchResponse(f *testing.F) {
 	b, err := proto.Marshal(&nodev1.FetchResponse{
-		Batches: []*nodev1.Batch{{FirstOffset: 3, Count: 2, Records: []byte{1, 'a', 0}}, {FirstOffset: 5, Count: 1, Records: []byte{0}}}, Visible: 9, Lowest: 1,
+		Batches: []*nodev1.Batch{{FirstOffset: 3, Count: 2, Records: []byte{1, 'a', 0}}, {FirstOffset: 5, Count: 1, Records: []byte{0}, Position: proto.Uint64(0)}},
+		Visible: 9, Lowest: 1, TopicId: 7,
 	})
 	require.NoError(f, err)
 	f.Add(b)
@@ -160,13 +161,19 @@ func FuzzFetchResponse(f *testing.F) {
 			require.Equal(t, []any{w.GetFirstOffset(), w.GetCount(), string(w.GetRecords()), w.GetTimestamp()}, []any{uint64(got[i].First), got[i].Count, string(got[i].Records), got[i].Timestamp})
 		}
 		require.Equal(t, record.Position(m.GetVisible()), record.Visible(b))
+		require.Equal(t, m.GetTopicId(), record.TopicID(b))
+		require.Equal(t, m.GetTopicId(), record.TopicID(bytes.Join(record.TopicFetchResponse(got, 1, m.GetTopicId(), ""), nil)))
 
 		var back nodev1.FetchResponse
 		require.NoError(t, proto.Unmarshal(bytes.Join(record.FetchResponse(got, record.Position(m.GetVisible()), record.Offset(m.GetLowest()), "c"), nil), &back))
 		require.Len(t, back.GetBatches(), len(got))
 		for i, w := range back.GetBatches() {
+			position := m.GetBatches()[i].Position
+			if position != nil && *position == w.GetFirstOffset() {
+				position = nil
+			}
 			require.True(t, proto.Equal(&nodev1.Batch{
-				FirstOffset: uint64(got[i].First), Count: got[i].Count, Records: got[i].Records, Timestamp: got[i].Timestamp,
+				FirstOffset: uint64(got[i].First), Count: got[i].Count, Records: got[i].Records, Timestamp: got[i].Timestamp, Position: position,
 			}, w))
 		}
 		require.Equal(t, []any{m.GetVisible(), m.GetLowest(), "c"}, []any{back.GetVisible(), back.GetLowest(), back.GetClusterId()})

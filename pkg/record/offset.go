@@ -15,3 +15,6 @@ func (o Offset) Position() Position { return Position(o) }
 
 // Offset returns the offset of the first record that the position does not cover.
 func (p Position) Offset() Offset { return Offset(p) }
+
+// PositionOf returns the position of the record at offset, which is in the batch or right behind it.
+func (b Batch) PositionOf(offset Offset) Position { return b.Position + Position(offset-b.First) }

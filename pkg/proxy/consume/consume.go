@@ -61,7 +61,7 @@ func (svc *Service) Consume(ctx context.Context, req *logv1.ConsumeRequest, by *
 			return err
 		}
 		defer m.Free()
-		rec, err := record.At(m.Bytes(), offset)
+		rec, _, err := record.At(m.Bytes(), offset)
 		if err != nil {
 			svc.relay.Logger.Error("a node answered a fetch wrongly", "node", up.ID(), "offset", offset, "err", err)
 			return err
@@ -107,7 +107,7 @@ func (svc *Service) Read(ctx context.Context, principal string, offset record.Of
 			return err
 		}
 		defer m.Free()
-		b, err := record.At(m.Bytes(), offset)
+		b, _, err := record.At(m.Bytes(), offset)
 		if err != nil {
 			return err
 		}

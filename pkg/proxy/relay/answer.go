@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/throttle"
@@ -64,4 +66,10 @@ func WithPushback(ctx context.Context, err error) error {
 // Shorten returns the time that a client has left, less a margin in which the answer reaches it.
 func Shorten(left time.Duration) time.Duration {
 	return left - min(left/10, 250*time.Millisecond)
+}
+
+// NoTopics returns the error for a call that needs topics, which the leader with that id has
+// answered with UNIMPLEMENTED.
+func NoTopics(leader string) error {
+	return status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without topics; upgrade all nodes first", leader)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/route"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Tables has the newest routing table. A *route.Holder is one.
@@ -35,6 +36,8 @@ type Config struct {
 	// Principal returns the principal of a client's call. An error refuses the call.
 	// Nil: it is "local" for every call.
 	Principal func(context.Context) (string, error)
+	// Topic is the topic that log.v1.Log reads and writes; record.DefaultTopic.
+	Topic string
 	// HoldTimeout is the longest that a call waits for a leader, or a read for any node; 10 s.
 	HoldTimeout time.Duration
 	Rates       *throttle.Throttle // of each principal; calls are counted before they come here; nil: none
@@ -69,6 +72,9 @@ func New(cfg Config) (*Relay, error) {
 	}
 	if cfg.Principal == nil {
 		cfg.Principal = func(context.Context) (string, error) { return "local", nil }
+	}
+	if cfg.Topic == "" {
+		cfg.Topic = record.DefaultTopic
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
