@@ -467,7 +467,7 @@ type FetchRequest struct {
 	// follower asks the leader for it.
 	Linearizable bool `protobuf:"varint,6,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
 	// FetchStream only: batches come with their timestamps, and responses name the
-	// cluster.
+	// cluster. A cluster with named topics refuses it, since the backup would lack them.
 	ForBackup bool `protobuf:"varint,7,opt,name=for_backup,json=forBackup,proto3" json:"for_backup,omitempty"`
 	Positions bool `protobuf:"varint,8,opt,name=positions,proto3" json:"positions,omitempty"`
 	// FetchTopic and FetchTopicStream only.
@@ -738,6 +738,392 @@ func (x *Batch) GetPosition() uint64 {
 	return 0
 }
 
+type PlanBackupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty: all topics.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// How long the node may take to catch up with the leader, as in FetchRequest.
+	WaitMs        uint32 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlanBackupRequest) Reset() {
+	*x = PlanBackupRequest{}
+	mi := &file_node_v1_node_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlanBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlanBackupRequest) ProtoMessage() {}
+
+func (x *PlanBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlanBackupRequest.ProtoReflect.Descriptor instead.
+func (*PlanBackupRequest) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *PlanBackupRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PlanBackupRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+type BackupPlan struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The records lie at the positions [begin, end).
+	Begin uint64 `protobuf:"varint,2,opt,name=begin,proto3" json:"begin,omitempty"`
+	End   uint64 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
+	// Sorted by name.
+	Topics        []*BackupTopic `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupPlan) Reset() {
+	*x = BackupPlan{}
+	mi := &file_node_v1_node_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupPlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupPlan) ProtoMessage() {}
+
+func (x *BackupPlan) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupPlan.ProtoReflect.Descriptor instead.
+func (*BackupPlan) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *BackupPlan) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *BackupPlan) GetBegin() uint64 {
+	if x != nil {
+		return x.Begin
+	}
+	return 0
+}
+
+func (x *BackupPlan) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *BackupPlan) GetTopics() []*BackupTopic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+type BackupTopic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id    uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The backup has the offsets [first, next).
+	First uint64 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`
+	Next  uint64 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
+	// How long the topic keeps records. 0: the cluster's retention applies.
+	RetainNanos   int64 `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupTopic) Reset() {
+	*x = BackupTopic{}
+	mi := &file_node_v1_node_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupTopic) ProtoMessage() {}
+
+func (x *BackupTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupTopic.ProtoReflect.Descriptor instead.
+func (*BackupTopic) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *BackupTopic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *BackupTopic) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *BackupTopic) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *BackupTopic) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *BackupTopic) GetRetainNanos() int64 {
+	if x != nil {
+		return x.RetainNanos
+	}
+	return 0
+}
+
+type FetchBackupRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Plan  *BackupPlan            `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
+	// How long the node may take to reach the end of the plan, as in FetchRequest.
+	WaitMs        uint32 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchBackupRequest) Reset() {
+	*x = FetchBackupRequest{}
+	mi := &file_node_v1_node_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchBackupRequest) ProtoMessage() {}
+
+func (x *FetchBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchBackupRequest.ProtoReflect.Descriptor instead.
+func (*FetchBackupRequest) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *FetchBackupRequest) GetPlan() *BackupPlan {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *FetchBackupRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+// FetchBackupResponse has no batches if the node has met only records outside the plan.
+type FetchBackupResponse struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Batches []*BackupBatch         `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
+	// The plan's records below this position have been sent.
+	Position      uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchBackupResponse) Reset() {
+	*x = FetchBackupResponse{}
+	mi := &file_node_v1_node_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchBackupResponse) ProtoMessage() {}
+
+func (x *FetchBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchBackupResponse.ProtoReflect.Descriptor instead.
+func (*FetchBackupResponse) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *FetchBackupResponse) GetBatches() []*BackupBatch {
+	if x != nil {
+		return x.Batches
+	}
+	return nil
+}
+
+func (x *FetchBackupResponse) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+// BackupBatch is a Batch of a topic.
+type BackupBatch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	FirstOffset   uint64                 `protobuf:"varint,2,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	Count         uint32                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Records       []byte                 `protobuf:"bytes,4,opt,name=records,proto3" json:"records,omitempty"`
+	Timestamp     int64                  `protobuf:"varint,5,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupBatch) Reset() {
+	*x = BackupBatch{}
+	mi := &file_node_v1_node_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupBatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupBatch) ProtoMessage() {}
+
+func (x *BackupBatch) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupBatch.ProtoReflect.Descriptor instead.
+func (*BackupBatch) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *BackupBatch) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *BackupBatch) GetFirstOffset() uint64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *BackupBatch) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *BackupBatch) GetRecords() []byte {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *BackupBatch) GetTimestamp() int64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
 type OffsetsRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Time      *int64                 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
@@ -750,7 +1136,7 @@ type OffsetsRequest struct {
 
 func (x *OffsetsRequest) Reset() {
 	*x = OffsetsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +1148,7 @@ func (x *OffsetsRequest) String() string {
 func (*OffsetsRequest) ProtoMessage() {}
 
 func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +1161,7 @@ func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsRequest.ProtoReflect.Descriptor instead.
 func (*OffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *OffsetsRequest) GetTime() int64 {
@@ -813,7 +1199,7 @@ type OffsetsResponse struct {
 
 func (x *OffsetsResponse) Reset() {
 	*x = OffsetsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -825,7 +1211,7 @@ func (x *OffsetsResponse) String() string {
 func (*OffsetsResponse) ProtoMessage() {}
 
 func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -838,7 +1224,7 @@ func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsResponse.ProtoReflect.Descriptor instead.
 func (*OffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OffsetsResponse) GetLowest() uint64 {
@@ -890,7 +1276,7 @@ type WatchClusterRequest struct {
 
 func (x *WatchClusterRequest) Reset() {
 	*x = WatchClusterRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -902,7 +1288,7 @@ func (x *WatchClusterRequest) String() string {
 func (*WatchClusterRequest) ProtoMessage() {}
 
 func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -915,7 +1301,7 @@ func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
 func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchClusterRequest) GetHeartbeatMs() uint32 {
@@ -962,7 +1348,7 @@ type ClusterView struct {
 
 func (x *ClusterView) Reset() {
 	*x = ClusterView{}
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1360,7 @@ func (x *ClusterView) String() string {
 func (*ClusterView) ProtoMessage() {}
 
 func (x *ClusterView) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1373,7 @@ func (x *ClusterView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterView.ProtoReflect.Descriptor instead.
 func (*ClusterView) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClusterView) GetClusterId() string {
@@ -1072,7 +1458,7 @@ type Peer struct {
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1470,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1483,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Peer) GetId() string {
@@ -1133,7 +1519,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1531,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1544,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JoinRequest) GetId() string {
@@ -1191,7 +1577,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1589,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1602,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1238,7 +1624,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1636,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1649,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -1295,7 +1681,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1693,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1706,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 type StatsRequest struct {
@@ -1331,7 +1717,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1343,7 +1729,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1356,7 +1742,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 type StatsResponse struct {
@@ -1406,7 +1792,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1804,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1817,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StatsResponse) GetNodeId() string {
@@ -1642,7 +2028,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +2040,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +2053,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Hold) GetTerm() uint64 {
@@ -1712,7 +2098,7 @@ type Autopilot struct {
 
 func (x *Autopilot) Reset() {
 	*x = Autopilot{}
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1724,7 +2110,7 @@ func (x *Autopilot) String() string {
 func (*Autopilot) ProtoMessage() {}
 
 func (x *Autopilot) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1737,7 +2123,7 @@ func (x *Autopilot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autopilot.ProtoReflect.Descriptor instead.
 func (*Autopilot) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Autopilot) GetHealthy() bool {
@@ -1784,7 +2170,7 @@ type ServerHealth struct {
 
 func (x *ServerHealth) Reset() {
 	*x = ServerHealth{}
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1796,7 +2182,7 @@ func (x *ServerHealth) String() string {
 func (*ServerHealth) ProtoMessage() {}
 
 func (x *ServerHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1809,7 +2195,7 @@ func (x *ServerHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerHealth.ProtoReflect.Descriptor instead.
 func (*ServerHealth) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ServerHealth) GetId() string {
@@ -1893,7 +2279,7 @@ type FetchEntriesRequest struct {
 
 func (x *FetchEntriesRequest) Reset() {
 	*x = FetchEntriesRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1905,7 +2291,7 @@ func (x *FetchEntriesRequest) String() string {
 func (*FetchEntriesRequest) ProtoMessage() {}
 
 func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1918,7 +2304,7 @@ func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesRequest.ProtoReflect.Descriptor instead.
 func (*FetchEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FetchEntriesRequest) GetFirst() uint64 {
@@ -1950,7 +2336,7 @@ type FetchEntriesResponse struct {
 
 func (x *FetchEntriesResponse) Reset() {
 	*x = FetchEntriesResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +2348,7 @@ func (x *FetchEntriesResponse) String() string {
 func (*FetchEntriesResponse) ProtoMessage() {}
 
 func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +2361,7 @@ func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesResponse.ProtoReflect.Descriptor instead.
 func (*FetchEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FetchEntriesResponse) GetEntries() []*Entry {
@@ -2023,7 +2409,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2421,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2434,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Entry) GetIndex() uint64 {
@@ -2102,7 +2488,7 @@ type FetchCheckpointRequest struct {
 
 func (x *FetchCheckpointRequest) Reset() {
 	*x = FetchCheckpointRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2500,7 @@ func (x *FetchCheckpointRequest) String() string {
 func (*FetchCheckpointRequest) ProtoMessage() {}
 
 func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2513,7 @@ func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FetchCheckpointRequest) GetMaxIndex() uint64 {
@@ -2154,7 +2540,7 @@ type FetchCheckpointResponse struct {
 
 func (x *FetchCheckpointResponse) Reset() {
 	*x = FetchCheckpointResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +2552,7 @@ func (x *FetchCheckpointResponse) String() string {
 func (*FetchCheckpointResponse) ProtoMessage() {}
 
 func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +2565,7 @@ func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *FetchCheckpointResponse) GetIndex() uint64 {
@@ -2239,7 +2625,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2251,7 +2637,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2264,7 +2650,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 type ReadIndexResponse struct {
@@ -2280,7 +2666,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2678,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2691,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReadIndexResponse) GetTerm() uint64 {
@@ -2340,7 +2726,7 @@ type CompareHashRequest struct {
 
 func (x *CompareHashRequest) Reset() {
 	*x = CompareHashRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2352,7 +2738,7 @@ func (x *CompareHashRequest) String() string {
 func (*CompareHashRequest) ProtoMessage() {}
 
 func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2365,7 +2751,7 @@ func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashRequest.ProtoReflect.Descriptor instead.
 func (*CompareHashRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CompareHashRequest) GetIndex() uint64 {
@@ -2393,7 +2779,7 @@ type CompareHashResponse struct {
 
 func (x *CompareHashResponse) Reset() {
 	*x = CompareHashResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2405,7 +2791,7 @@ func (x *CompareHashResponse) String() string {
 func (*CompareHashResponse) ProtoMessage() {}
 
 func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2418,7 +2804,7 @@ func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashResponse.ProtoReflect.Descriptor instead.
 func (*CompareHashResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CompareHashResponse) GetKnown() bool {
@@ -2448,7 +2834,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2460,7 +2846,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2473,7 +2859,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TransferLeadershipRequest) GetTargetId() string {
@@ -2499,7 +2885,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2897,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2910,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -2543,7 +2929,7 @@ type RemovePeerRequest struct {
 
 func (x *RemovePeerRequest) Reset() {
 	*x = RemovePeerRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2555,7 +2941,7 @@ func (x *RemovePeerRequest) String() string {
 func (*RemovePeerRequest) ProtoMessage() {}
 
 func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2568,7 +2954,7 @@ func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerRequest.ProtoReflect.Descriptor instead.
 func (*RemovePeerRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RemovePeerRequest) GetId() string {
@@ -2586,7 +2972,7 @@ type RemovePeerResponse struct {
 
 func (x *RemovePeerResponse) Reset() {
 	*x = RemovePeerResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2598,7 +2984,7 @@ func (x *RemovePeerResponse) String() string {
 func (*RemovePeerResponse) ProtoMessage() {}
 
 func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2611,7 +2997,7 @@ func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerResponse.ProtoReflect.Descriptor instead.
 func (*RemovePeerResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 type ListKeysRequest struct {
@@ -2622,7 +3008,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2634,7 +3020,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2647,7 +3033,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 type InstallKeyRequest struct {
@@ -2660,7 +3046,7 @@ type InstallKeyRequest struct {
 
 func (x *InstallKeyRequest) Reset() {
 	*x = InstallKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +3058,7 @@ func (x *InstallKeyRequest) String() string {
 func (*InstallKeyRequest) ProtoMessage() {}
 
 func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +3071,7 @@ func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallKeyRequest.ProtoReflect.Descriptor instead.
 func (*InstallKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *InstallKeyRequest) GetKey() []byte {
@@ -2706,7 +3092,7 @@ type UseKeyRequest struct {
 
 func (x *UseKeyRequest) Reset() {
 	*x = UseKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2718,7 +3104,7 @@ func (x *UseKeyRequest) String() string {
 func (*UseKeyRequest) ProtoMessage() {}
 
 func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2731,7 +3117,7 @@ func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseKeyRequest.ProtoReflect.Descriptor instead.
 func (*UseKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UseKeyRequest) GetId() string {
@@ -2759,7 +3145,7 @@ type RemoveKeyRequest struct {
 
 func (x *RemoveKeyRequest) Reset() {
 	*x = RemoveKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2771,7 +3157,7 @@ func (x *RemoveKeyRequest) String() string {
 func (*RemoveKeyRequest) ProtoMessage() {}
 
 func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2784,7 +3170,7 @@ func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveKeyRequest.ProtoReflect.Descriptor instead.
 func (*RemoveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RemoveKeyRequest) GetId() string {
@@ -2816,7 +3202,7 @@ type Keyring struct {
 
 func (x *Keyring) Reset() {
 	*x = Keyring{}
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +3214,7 @@ func (x *Keyring) String() string {
 func (*Keyring) ProtoMessage() {}
 
 func (x *Keyring) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +3227,7 @@ func (x *Keyring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyring.ProtoReflect.Descriptor instead.
 func (*Keyring) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Keyring) GetKeys() []*GossipKey {
@@ -2886,7 +3272,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2898,7 +3284,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2911,7 +3297,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GossipKey) GetId() string {
@@ -3000,7 +3386,35 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\arecords\x18\x03 \x01(\fR\arecords\x12\x1c\n" +
 	"\ttimestamp\x18\x04 \x01(\x03R\ttimestamp\x12\x1f\n" +
 	"\bposition\x18\x05 \x01(\x04H\x00R\bposition\x88\x01\x01B\v\n" +
-	"\t_position\"f\n" +
+	"\t_position\"B\n" +
+	"\x11PlanBackupRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x17\n" +
+	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"\x81\x01\n" +
+	"\n" +
+	"BackupPlan\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
+	"\x05begin\x18\x02 \x01(\x04R\x05begin\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\x04R\x03end\x12,\n" +
+	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\"~\n" +
+	"\vBackupTopic\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
+	"\x05first\x18\x03 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04next\x18\x04 \x01(\x04R\x04next\x12!\n" +
+	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\"V\n" +
+	"\x12FetchBackupRequest\x12'\n" +
+	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
+	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"a\n" +
+	"\x13FetchBackupResponse\x12.\n" +
+	"\abatches\x18\x01 \x03(\v2\x14.node.v1.BackupBatchR\abatches\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\x94\x01\n" +
+	"\vBackupBatch\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\ffirst_offset\x18\x02 \x01(\x04R\vfirstOffset\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\rR\x05count\x12\x18\n" +
+	"\arecords\x18\x04 \x01(\fR\arecords\x12\x1c\n" +
+	"\ttimestamp\x18\x05 \x01(\x03R\ttimestamp\"f\n" +
 	"\x0eOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x1c\n" +
 	"\tpositions\x18\x02 \x01(\bR\tpositions\x12\x14\n" +
@@ -3171,7 +3585,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tGossipKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03has\x18\x02 \x01(\rR\x03has\x12\x16\n" +
-	"\x06speaks\x18\x03 \x01(\rR\x06speaks2\xe5\v\n" +
+	"\x06speaks\x18\x03 \x01(\rR\x06speaks2\xf4\f\n" +
 	"\x04Node\x12?\n" +
 	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x128\n" +
 	"\x05Fetch\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x00\x12@\n" +
@@ -3181,7 +3595,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"FetchTopic\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x00\x12E\n" +
 	"\x10FetchTopicStream\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x000\x01\x12C\n" +
 	"\fTopicOffsets\x12\x17.node.v1.OffsetsRequest\x1a\x18.node.v1.OffsetsResponse\"\x00\x12M\n" +
-	"\fEnableTopics\x12\x1c.node.v1.EnableTopicsRequest\x1a\x1d.node.v1.EnableTopicsResponse\"\x00\x12F\n" +
+	"\fEnableTopics\x12\x1c.node.v1.EnableTopicsRequest\x1a\x1d.node.v1.EnableTopicsResponse\"\x00\x12?\n" +
+	"\n" +
+	"PlanBackup\x12\x1a.node.v1.PlanBackupRequest\x1a\x13.node.v1.BackupPlan\"\x00\x12L\n" +
+	"\vFetchBackup\x12\x1b.node.v1.FetchBackupRequest\x1a\x1c.node.v1.FetchBackupResponse\"\x000\x01\x12F\n" +
 	"\fWatchCluster\x12\x1c.node.v1.WatchClusterRequest\x1a\x14.node.v1.ClusterView\"\x000\x01\x125\n" +
 	"\x04Join\x12\x14.node.v1.JoinRequest\x1a\x15.node.v1.JoinResponse\"\x00\x12>\n" +
 	"\aPromise\x12\x17.node.v1.PromiseRequest\x1a\x18.node.v1.PromiseResponse\"\x00\x128\n" +
@@ -3211,7 +3628,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -3222,100 +3639,113 @@ var file_node_v1_node_proto_goTypes = []any{
 	(*FetchRequest)(nil),               // 6: node.v1.FetchRequest
 	(*FetchResponse)(nil),              // 7: node.v1.FetchResponse
 	(*Batch)(nil),                      // 8: node.v1.Batch
-	(*OffsetsRequest)(nil),             // 9: node.v1.OffsetsRequest
-	(*OffsetsResponse)(nil),            // 10: node.v1.OffsetsResponse
-	(*WatchClusterRequest)(nil),        // 11: node.v1.WatchClusterRequest
-	(*ClusterView)(nil),                // 12: node.v1.ClusterView
-	(*Peer)(nil),                       // 13: node.v1.Peer
-	(*JoinRequest)(nil),                // 14: node.v1.JoinRequest
-	(*JoinResponse)(nil),               // 15: node.v1.JoinResponse
-	(*PromiseRequest)(nil),             // 16: node.v1.PromiseRequest
-	(*PromiseResponse)(nil),            // 17: node.v1.PromiseResponse
-	(*StatsRequest)(nil),               // 18: node.v1.StatsRequest
-	(*StatsResponse)(nil),              // 19: node.v1.StatsResponse
-	(*Hold)(nil),                       // 20: node.v1.Hold
-	(*Autopilot)(nil),                  // 21: node.v1.Autopilot
-	(*ServerHealth)(nil),               // 22: node.v1.ServerHealth
-	(*FetchEntriesRequest)(nil),        // 23: node.v1.FetchEntriesRequest
-	(*FetchEntriesResponse)(nil),       // 24: node.v1.FetchEntriesResponse
-	(*Entry)(nil),                      // 25: node.v1.Entry
-	(*FetchCheckpointRequest)(nil),     // 26: node.v1.FetchCheckpointRequest
-	(*FetchCheckpointResponse)(nil),    // 27: node.v1.FetchCheckpointResponse
-	(*ReadIndexRequest)(nil),           // 28: node.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 29: node.v1.ReadIndexResponse
-	(*CompareHashRequest)(nil),         // 30: node.v1.CompareHashRequest
-	(*CompareHashResponse)(nil),        // 31: node.v1.CompareHashResponse
-	(*TransferLeadershipRequest)(nil),  // 32: node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 33: node.v1.TransferLeadershipResponse
-	(*RemovePeerRequest)(nil),          // 34: node.v1.RemovePeerRequest
-	(*RemovePeerResponse)(nil),         // 35: node.v1.RemovePeerResponse
-	(*ListKeysRequest)(nil),            // 36: node.v1.ListKeysRequest
-	(*InstallKeyRequest)(nil),          // 37: node.v1.InstallKeyRequest
-	(*UseKeyRequest)(nil),              // 38: node.v1.UseKeyRequest
-	(*RemoveKeyRequest)(nil),           // 39: node.v1.RemoveKeyRequest
-	(*Keyring)(nil),                    // 40: node.v1.Keyring
-	(*GossipKey)(nil),                  // 41: node.v1.GossipKey
+	(*PlanBackupRequest)(nil),          // 9: node.v1.PlanBackupRequest
+	(*BackupPlan)(nil),                 // 10: node.v1.BackupPlan
+	(*BackupTopic)(nil),                // 11: node.v1.BackupTopic
+	(*FetchBackupRequest)(nil),         // 12: node.v1.FetchBackupRequest
+	(*FetchBackupResponse)(nil),        // 13: node.v1.FetchBackupResponse
+	(*BackupBatch)(nil),                // 14: node.v1.BackupBatch
+	(*OffsetsRequest)(nil),             // 15: node.v1.OffsetsRequest
+	(*OffsetsResponse)(nil),            // 16: node.v1.OffsetsResponse
+	(*WatchClusterRequest)(nil),        // 17: node.v1.WatchClusterRequest
+	(*ClusterView)(nil),                // 18: node.v1.ClusterView
+	(*Peer)(nil),                       // 19: node.v1.Peer
+	(*JoinRequest)(nil),                // 20: node.v1.JoinRequest
+	(*JoinResponse)(nil),               // 21: node.v1.JoinResponse
+	(*PromiseRequest)(nil),             // 22: node.v1.PromiseRequest
+	(*PromiseResponse)(nil),            // 23: node.v1.PromiseResponse
+	(*StatsRequest)(nil),               // 24: node.v1.StatsRequest
+	(*StatsResponse)(nil),              // 25: node.v1.StatsResponse
+	(*Hold)(nil),                       // 26: node.v1.Hold
+	(*Autopilot)(nil),                  // 27: node.v1.Autopilot
+	(*ServerHealth)(nil),               // 28: node.v1.ServerHealth
+	(*FetchEntriesRequest)(nil),        // 29: node.v1.FetchEntriesRequest
+	(*FetchEntriesResponse)(nil),       // 30: node.v1.FetchEntriesResponse
+	(*Entry)(nil),                      // 31: node.v1.Entry
+	(*FetchCheckpointRequest)(nil),     // 32: node.v1.FetchCheckpointRequest
+	(*FetchCheckpointResponse)(nil),    // 33: node.v1.FetchCheckpointResponse
+	(*ReadIndexRequest)(nil),           // 34: node.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 35: node.v1.ReadIndexResponse
+	(*CompareHashRequest)(nil),         // 36: node.v1.CompareHashRequest
+	(*CompareHashResponse)(nil),        // 37: node.v1.CompareHashResponse
+	(*TransferLeadershipRequest)(nil),  // 38: node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 39: node.v1.TransferLeadershipResponse
+	(*RemovePeerRequest)(nil),          // 40: node.v1.RemovePeerRequest
+	(*RemovePeerResponse)(nil),         // 41: node.v1.RemovePeerResponse
+	(*ListKeysRequest)(nil),            // 42: node.v1.ListKeysRequest
+	(*InstallKeyRequest)(nil),          // 43: node.v1.InstallKeyRequest
+	(*UseKeyRequest)(nil),              // 44: node.v1.UseKeyRequest
+	(*RemoveKeyRequest)(nil),           // 45: node.v1.RemoveKeyRequest
+	(*Keyring)(nil),                    // 46: node.v1.Keyring
+	(*GossipKey)(nil),                  // 47: node.v1.GossipKey
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
 	2,  // 1: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
 	8,  // 2: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
-	13, // 3: node.v1.ClusterView.peers:type_name -> node.v1.Peer
-	13, // 4: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	21, // 5: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	20, // 6: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	22, // 7: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	25, // 8: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	41, // 9: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 10: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	6,  // 11: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	6,  // 12: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	9,  // 13: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	6,  // 14: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	6,  // 15: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	9,  // 16: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	3,  // 17: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	11, // 18: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	14, // 19: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	16, // 20: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	18, // 21: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	23, // 22: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	26, // 23: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	28, // 24: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	30, // 25: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	32, // 26: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	34, // 27: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	36, // 28: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	37, // 29: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	38, // 30: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	39, // 31: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	5,  // 32: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	7,  // 33: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	7,  // 34: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	10, // 35: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	7,  // 36: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	7,  // 37: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	10, // 38: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	4,  // 39: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	12, // 40: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	15, // 41: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	17, // 42: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	19, // 43: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	24, // 44: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	27, // 45: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	29, // 46: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	31, // 47: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	33, // 48: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	35, // 49: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	40, // 50: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	40, // 51: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	40, // 52: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	40, // 53: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	32, // [32:54] is the sub-list for method output_type
-	10, // [10:32] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	11, // 3: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
+	10, // 4: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
+	14, // 5: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
+	19, // 6: node.v1.ClusterView.peers:type_name -> node.v1.Peer
+	19, // 7: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
+	27, // 8: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	26, // 9: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	28, // 10: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	31, // 11: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	47, // 12: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 13: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	6,  // 14: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	6,  // 15: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	15, // 16: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	6,  // 17: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	6,  // 18: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	15, // 19: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	3,  // 20: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	9,  // 21: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	12, // 22: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	17, // 23: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	20, // 24: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	22, // 25: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	24, // 26: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	29, // 27: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	32, // 28: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	34, // 29: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	36, // 30: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	38, // 31: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	40, // 32: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	42, // 33: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	43, // 34: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	44, // 35: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	45, // 36: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	5,  // 37: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	7,  // 38: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	7,  // 39: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	16, // 40: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	7,  // 41: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	7,  // 42: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	16, // 43: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	4,  // 44: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	10, // 45: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	13, // 46: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	18, // 47: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	21, // 48: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	23, // 49: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	25, // 50: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	30, // 51: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	33, // 52: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	35, // 53: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	37, // 54: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	39, // 55: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	41, // 56: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	46, // 57: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	46, // 58: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	46, // 59: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	46, // 60: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	37, // [37:61] is the sub-list for method output_type
+	13, // [13:37] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -3325,15 +3755,15 @@ func file_node_v1_node_proto_init() {
 	}
 	file_node_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
 	file_node_v1_node_proto_msgTypes[8].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[9].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[10].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[15].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   42,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

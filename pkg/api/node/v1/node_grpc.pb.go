@@ -35,6 +35,8 @@ const (
 	Node_FetchTopicStream_FullMethodName   = "/node.v1.Node/FetchTopicStream"
 	Node_TopicOffsets_FullMethodName       = "/node.v1.Node/TopicOffsets"
 	Node_EnableTopics_FullMethodName       = "/node.v1.Node/EnableTopics"
+	Node_PlanBackup_FullMethodName         = "/node.v1.Node/PlanBackup"
+	Node_FetchBackup_FullMethodName        = "/node.v1.Node/FetchBackup"
 	Node_WatchCluster_FullMethodName       = "/node.v1.Node/WatchCluster"
 	Node_Join_FullMethodName               = "/node.v1.Node/Join"
 	Node_Promise_FullMethodName            = "/node.v1.Node/Promise"
@@ -78,6 +80,13 @@ type NodeClient interface {
 	// EnableTopics has the leader switch the cluster to the formats of topics, for good.
 	// A proxy sends batches with parts only after this call has succeeded.
 	EnableTopics(ctx context.Context, in *EnableTopicsRequest, opts ...grpc.CallOption) (*EnableTopicsResponse, error)
+	// PlanBackup fixes what a backup contains: the topics at one position, behind
+	// everything that was acknowledged before the call. It is refused unless the caller
+	// may consume each of them.
+	PlanBackup(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (*BackupPlan, error)
+	// FetchBackup sends the records of a plan in the order of their positions, and ends.
+	// The node keeps no plan: to resume, the caller sends the part that it still lacks.
+	FetchBackup(ctx context.Context, in *FetchBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchBackupResponse], error)
 	// WatchCluster sends the cluster as this node sees it: at once, and again whenever
 	// anything but the offsets changes. The request says how often else.
 	WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterView], error)
@@ -227,9 +236,38 @@ func (c *nodeClient) EnableTopics(ctx context.Context, in *EnableTopicsRequest, 
 	return out, nil
 }
 
+func (c *nodeClient) PlanBackup(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (*BackupPlan, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BackupPlan)
+	err := c.cc.Invoke(ctx, Node_PlanBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeClient) FetchBackup(ctx context.Context, in *FetchBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchBackupResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_FetchBackup_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[FetchBackupRequest, FetchBackupResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_FetchBackupClient = grpc.ServerStreamingClient[FetchBackupResponse]
+
 func (c *nodeClient) WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterView], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_WatchCluster_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_WatchCluster_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -278,7 +316,7 @@ func (c *nodeClient) Stats(ctx context.Context, in *StatsRequest, opts ...grpc.C
 
 func (c *nodeClient) FetchEntries(ctx context.Context, in *FetchEntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchEntriesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_FetchEntries_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[5], Node_FetchEntries_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -412,6 +450,13 @@ type NodeServer interface {
 	// EnableTopics has the leader switch the cluster to the formats of topics, for good.
 	// A proxy sends batches with parts only after this call has succeeded.
 	EnableTopics(context.Context, *EnableTopicsRequest) (*EnableTopicsResponse, error)
+	// PlanBackup fixes what a backup contains: the topics at one position, behind
+	// everything that was acknowledged before the call. It is refused unless the caller
+	// may consume each of them.
+	PlanBackup(context.Context, *PlanBackupRequest) (*BackupPlan, error)
+	// FetchBackup sends the records of a plan in the order of their positions, and ends.
+	// The node keeps no plan: to resume, the caller sends the part that it still lacks.
+	FetchBackup(*FetchBackupRequest, grpc.ServerStreamingServer[FetchBackupResponse]) error
 	// WatchCluster sends the cluster as this node sees it: at once, and again whenever
 	// anything but the offsets changes. The request says how often else.
 	WatchCluster(*WatchClusterRequest, grpc.ServerStreamingServer[ClusterView]) error
@@ -483,6 +528,12 @@ func (UnimplementedNodeServer) TopicOffsets(context.Context, *OffsetsRequest) (*
 }
 func (UnimplementedNodeServer) EnableTopics(context.Context, *EnableTopicsRequest) (*EnableTopicsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EnableTopics not implemented")
+}
+func (UnimplementedNodeServer) PlanBackup(context.Context, *PlanBackupRequest) (*BackupPlan, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanBackup not implemented")
+}
+func (UnimplementedNodeServer) FetchBackup(*FetchBackupRequest, grpc.ServerStreamingServer[FetchBackupResponse]) error {
+	return status.Error(codes.Unimplemented, "method FetchBackup not implemented")
 }
 func (UnimplementedNodeServer) WatchCluster(*WatchClusterRequest, grpc.ServerStreamingServer[ClusterView]) error {
 	return status.Error(codes.Unimplemented, "method WatchCluster not implemented")
@@ -665,6 +716,35 @@ func _Node_EnableTopics_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Node_PlanBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).PlanBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_PlanBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).PlanBackup(ctx, req.(*PlanBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Node_FetchBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(FetchBackupRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(NodeServer).FetchBackup(m, &grpc.GenericServerStream[FetchBackupRequest, FetchBackupResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_FetchBackupServer = grpc.ServerStreamingServer[FetchBackupResponse]
 
 func _Node_WatchCluster_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(WatchClusterRequest)
@@ -932,6 +1012,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Node_EnableTopics_Handler,
 		},
 		{
+			MethodName: "PlanBackup",
+			Handler:    _Node_PlanBackup_Handler,
+		},
+		{
 			MethodName: "Join",
 			Handler:    _Node_Join_Handler,
 		},
@@ -995,6 +1079,11 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "FetchTopicStream",
 			Handler:       _Node_FetchTopicStream_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "FetchBackup",
+			Handler:       _Node_FetchBackup_Handler,
 			ServerStreams: true,
 		},
 		{
