@@ -53,10 +53,12 @@ func (e OutOfRange) Error() string {
 }
 
 // GRPCStatus is the value on the wire, with the sentence book clients show.
-func (e OutOfRange) GRPCStatus() *status.Status {
-	return build(codes.OutOfRange, ReasonOutOfRange, e.Error(), map[string]string{
-		KeyOffset: num(e.Offset), KeyLowest: num(e.Lowest), KeyNext: num(e.Next),
-	}, &errdetails.LocalizedMessage{
+func (e OutOfRange) GRPCStatus() *status.Status { return e.status(map[string]string{}) }
+
+// status adds the range to md, and returns the status with that metadata.
+func (e OutOfRange) status(md map[string]string) *status.Status {
+	md[KeyOffset], md[KeyLowest], md[KeyNext] = num(e.Offset), num(e.Lowest), num(e.Next)
+	return build(codes.OutOfRange, ReasonOutOfRange, e.Error(), md, &errdetails.LocalizedMessage{
 		Locale:  "en-US",
 		Message: fmt.Sprintf("The requested offset is outside the log's range: %d", e.Offset),
 	})

@@ -59,3 +59,8 @@ func (e TopicLimit) Error() string { return fmt.Sprintf("topic %q not created: %
 func (e TopicLimit) GRPCStatus() *status.Status {
 	return build(codes.ResourceExhausted, ReasonTopicLimit, e.Error(), map[string]string{KeyTopic: e.Topic, KeyLimit: e.Limit})
 }
+
+// At returns e with the position that the answering node shows, under KeyPosition. Nodes send it to proxies.
+func (e OutOfRange) At(position uint64) error {
+	return e.status(map[string]string{KeyPosition: num(position)}).Err()
+}

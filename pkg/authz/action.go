@@ -12,7 +12,7 @@ type Action uint8
 const (
 	Produce     Action = iota // append records
 	Consume                   // read records, and learn where the log begins and ends
-	Admin                     // operate the cluster
+	Admin                     // operate the cluster; on a topic: create, set and delete it
 	Join                      // join the cluster as a node
 	Impersonate               // make calls for others, as a proxy does for its clients
 )

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -57,6 +58,7 @@ func ByRole() *Authorizer {
 type Grant struct {
 	caller Caller
 	method string
+	topic  string // set by CheckTopic
 	by     *version
 }
 
@@ -74,27 +76,46 @@ func (g Grant) Method() string { return g.method }
 
 // Check decides whether the caller may call the method with that full name. Its error is a
 // *DeniedError. It allocates nothing if these rules have allowed the same caller before.
+//
+// If the requests of the method name their topics, a right on any topic is enough here, and the
+// handler calls CheckTopic for each name.
 func (a *Authorizer) Check(c Caller, method string) (Grant, error) {
-	v := a.inForce.Load()
-	if denied := v.check(c, method); denied != nil {
-		a.metrics.denied.WithLabelValues(denied.label()).Inc()
-		return Grant{}, denied
-	}
-	return Grant{c, method, v}, nil
+	return a.Renew(Grant{caller: c, method: method})
+}
+
+// CheckTopic decides whether the call of g may use a topic, whose name must be valid. It returns
+// a grant that lasts only as long as the right on that topic.
+func (a *Authorizer) CheckTopic(g Grant, topic string) (Grant, error) {
+	g.topic = topic
+	return a.Renew(g)
 }
 
 // Renew decides again about a call in progress, by the rules that are in force now.
-func (a *Authorizer) Renew(g Grant) (Grant, error) { return a.Check(g.caller, g.method) }
+func (a *Authorizer) Renew(g Grant) (Grant, error) {
+	g.by = a.inForce.Load()
+	if denied := g.by.check(g.caller, g.method, g.topic); denied != nil {
+		a.metrics.denied.WithLabelValues(denied.label()).Inc()
+		return Grant{}, denied
+	}
+	return g, nil
+}
 
-func (v *version) check(c Caller, method string) *DeniedError {
+// Can returns whether the principal of the call may do one of the actions on a topic, by the rules
+// that made the grant. It counts no refusal.
+func (g Grant) Can(topic string, actions ...Action) bool {
+	return g.by != nil && g.by.canAny(g.caller, topic, actions)
+}
+
+// check returns the refusal of a call, or nil. Without a topic, the method's rule names the object.
+func (v *version) check(c Caller, method, topic string) *DeniedError {
 	deny := func(r reason, a Action) *DeniedError {
-		return &DeniedError{Caller: c, Method: method, Action: a, reason: r}
+		return &DeniedError{Caller: c, Method: method, Action: a, Topic: topic, reason: r}
 	}
 	if c.Proxied {
 		if c.Role != proxy {
 			return deny(notAProxy, Impersonate)
 		}
-		if !v.can(c.Name, possible[proxy], granted[proxy], Impersonate) {
+		if !v.can(c.Name, everything, possible[proxy], granted[proxy], Impersonate) {
 			return deny(notAllowed, Impersonate)
 		}
 	}
@@ -105,36 +126,39 @@ func (v *version) check(c Caller, method string) *DeniedError {
 	if !slices.Contains(r.roles, c.Role) {
 		return deny(wrongRole, 0)
 	}
-	actions, may, has := r.actions, possible[c.Role], granted[c.Role]
+	actions, object := r.actions, cmp.Or(topic, r.object)
 	switch {
 	case c.Proxied:
-		may, has = represented, represented
 	case c.Role == proxy && r.principal:
 		return deny(noPrincipal, 0)
 	case c.Role == proxy && len(actions) > 0:
-		actions = impersonates // a proxy makes its own calls only in order to serve others
+		actions, object = impersonates, everything // a proxy makes its own calls only in order to serve others
 	case c.Role == admin && len(actions) == 0:
 		actions = operates
 	}
-	if len(actions) == 0 {
+	if len(actions) == 0 || v.canAny(c, object, actions) {
 		return nil
-	}
-	for _, a := range actions {
-		if v.can(c.subject(), may, has, a) {
-			return nil
-		}
 	}
 	return deny(notAllowed, actions[0])
 }
 
+// canAny returns whether the principal of a call is allowed one of the actions on the object.
+func (v *version) canAny(c Caller, object string, actions []Action) bool {
+	may, has := represented, represented
+	if !c.Proxied {
+		may, has = possible[c.Role], granted[c.Role]
+	}
+	return slices.ContainsFunc(actions, func(a Action) bool { return v.can(c.subject(), object, may, has, a) })
+}
+
 // can returns whether the subject is allowed an action. Without a policy, that is an action in
 // granted. A policy decides otherwise, but only about the actions in possible.
-func (v *version) can(subject string, possible, granted actionSet, a Action) bool {
+func (v *version) can(subject, object string, possible, granted actionSet, a Action) bool {
 	switch {
 	case !possible.has(a):
 		return false
 	case v.policy == nil:
 		return granted.has(a)
 	}
-	return v.policy.allows(subject, a)
+	return v.policy.allows(subject, object, a)
 }

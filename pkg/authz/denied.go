@@ -7,6 +7,7 @@ type DeniedError struct {
 	Caller Caller
 	Method string
 	Action Action // the action that was not allowed; unset if the role was wrong
+	Topic  string // the topic that the request named, if the refusal is about one
 	reason reason
 }
 
@@ -29,10 +30,14 @@ func (e *DeniedError) Error() string {
 	case noPrincipal:
 		return fmt.Sprintf("%s: %s has to say for whom (logd-original-principal)", e.Method, c.Name)
 	}
-	if c.Proxied && e.Action != Impersonate {
-		return fmt.Sprintf("%s: %s, for whom %s speaks, may not %s", e.Method, c.Principal, c.Name, e.Action)
+	what := e.Action.String()
+	if e.Topic != "" && e.Action != Impersonate {
+		what += fmt.Sprintf(" on topic %q", e.Topic)
 	}
-	return fmt.Sprintf("%s: %s may not %s", e.Method, c.Name, e.Action)
+	if c.Proxied && e.Action != Impersonate {
+		return fmt.Sprintf("%s: %s, for whom %s speaks, may not %s", e.Method, c.Principal, c.Name, what)
+	}
+	return fmt.Sprintf("%s: %s may not %s", e.Method, c.Name, what)
 }
 
 // label returns the denied action as metrics show it.

@@ -5,9 +5,9 @@
 //
 //   - A method that is not listed is refused to everybody. So a method that is added to a .proto stays closed until its rule is written.
 //   - A policy cannot grant an action that the role excludes.
-//   - One version of the policy decides about a call, never a mixture of two.
+//   - One version of the policy makes a decision, never a mixture of two.
 //
-// The server asks once per call, and again for each open stream after the policy has changed.
+// The server asks once per call and per topic that it names, and again for each open stream after the policy has changed.
 // This package reads neither certificates nor requests, and writes no audit log.
 //
 // Importable, not promised.

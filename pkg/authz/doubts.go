@@ -13,12 +13,16 @@ func Doubts(f Files, node string) (doubts []string) {
 	if err != nil {
 		return nil
 	}
-	if p.index["*"] != 0 {
+	if len(p.index["*"]) > 0 {
 		doubts = append(doubts, fmt.Sprintf("%s: a rule for the subject * allows nothing to anybody: only the object may be *; "+
 			"name those who may, or a group of them (g, <name>, <group>)", f.Policy))
 	}
-	if !p.allows(node, Join) {
+	if !p.allows(node, everything, Join) {
 		doubts = append(doubts, fmt.Sprintf("%s: no rule lets this node, %s, join: the other nodes refuse it; add p, %s, *, join", f.Policy, node, node))
+	}
+	if pattern := idlePattern(p.enforcer.GetModel()); pattern != "" {
+		doubts = append(doubts, fmt.Sprintf("%s: the rule for %q matches no topic: replace r.obj == p.obj with keyMatch(r.obj, p.obj) in %s",
+			f.Policy, pattern, f.Model))
 	}
 	return doubts
 }

@@ -14,13 +14,15 @@ import (
 	"github.com/casbin/casbin/v3/persist"
 
 	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Files names the casbin model and the policy. An empty Model stands for DefaultModel.
 type Files struct{ Model, Policy string }
 
-// DefaultModel is the model of the book "Distributed Services with Go", extended by groups: with
-// the line `g, alice, writers` in the policy, rules for writers also apply to alice.
+// DefaultModel is the model of the book "Distributed Services with Go", extended by groups and
+// patterns. With the line `g, alice, writers` in the policy, rules for writers also apply to alice. A
+// rule for `orders.*` applies to all topics whose names begin with "orders.".
 const DefaultModel = `[request_definition]
 r = sub, obj, act
 
@@ -34,7 +36,7 @@ g = _, _
 e = some(where (p.eft == allow))
 
 [matchers]
-m = g(r.sub, p.sub) && r.obj == p.obj && r.act == p.act
+m = g(r.sub, p.sub) && keyMatch(r.obj, p.obj) && r.act == p.act
 `
 
 // maxFile is the largest file that is read, in bytes.
@@ -139,27 +141,28 @@ func (f Files) compile(src sources) (p *policy, err error) {
 	}
 	if err == nil {
 		// Some errors in the matcher appear only when it is used.
-		_, err = e.Enforce("nobody", object, Produce.String())
+		_, err = e.Enforce("nobody", everything, Produce.String())
 	}
 	if err != nil {
 		first, _, _ := strings.Cut(err.Error(), "\n") // after a panic in casbin, the other lines are a stack
 		return nil, &FileError{Path: blamed, Err: errors.New(first)}
 	}
 	p = &policy{enforcer: e, known: make(map[question]bool), failed: func(error) {}}
+	p.canDeny, p.anyMatcher = canDeny(m), anyTopicMatcher(m)
 	if f.Model == "" {
 		p.index = index(m)
 	}
 	return p, nil
 }
 
-// index returns the actions that the rules of a policy under DefaultModel allow to each subject
+// index returns the rights that the rules of a policy under DefaultModel give to each subject
 // or group by name.
-func index(m model.Model) map[string]actionSet {
-	by := make(map[string]actionSet)
+func index(m model.Model) map[string][]right {
+	by := make(map[string][]right)
 	for _, rule := range m["p"]["p"].Policy {
 		for a, name := range actionNames {
 			if rule[2] == name {
-				by[rule[0]] |= setOf(Action(a))
+				by[rule[0]] = append(by[rule[0]], right{rule[1], Action(a)})
 			}
 		}
 	}
@@ -249,10 +252,13 @@ func (f Files) checkRule(fields []string) error {
 	switch {
 	case fields[1] == "":
 		return errors.New("the rule names no subject")
-	case fields[2] != object:
-		return fmt.Errorf("object %q: there is one log, and it is written %s", fields[2], object)
 	case !isAction(fields[3]):
 		return fmt.Errorf("action %q: one of %s", fields[3], actionList())
+	case fields[2] == everything:
+	case fields[3] == Join.String() || fields[3] == Impersonate.String():
+		return fmt.Errorf("object %q: %s is not about a topic, so its object is %s", fields[2], fields[3], everything)
+	case record.CheckTopic(strings.TrimSuffix(fields[2], "*")) != nil:
+		return fmt.Errorf("object %q: a topic's name, the beginning of one followed by *, or * alone", fields[2])
 	}
 	return nil
 }

@@ -21,17 +21,22 @@ type rule struct {
 	actions []Action
 	// principal: a proxy that calls the method has to name the principal.
 	principal bool
+	// object is what the caller needs the action on. With anyTopic, the handler asks again for each
+	// topic that the request names.
+	object string
 }
 
 var (
 	users    = []string{client, proxy, admin}
 	insiders = []string{proxy, storage, admin}
+	keepers  = []string{storage, admin}
 	nodes    = []string{storage}
 	admins   = []string{admin}
 
 	produces     = []Action{Produce}
 	consumes     = []Action{Consume}
 	either       = []Action{Produce, Consume, Admin}
+	creates      = []Action{Produce, Admin}
 	joins        = []Action{Join}
 	operates     = []Action{Admin}
 	impersonates = []Action{Impersonate}
@@ -40,42 +45,56 @@ var (
 
 // rules maps full method names to their rules. It is never changed.
 var rules = map[string]rule{
-	"/log.v1.Log/Produce":       {users, produces, true},
-	"/log.v1.Log/Consume":       {users, consumes, true},
-	"/log.v1.Log/ConsumeStream": {users, consumes, true},
-	"/log.v1.Log/ProduceStream": {users, produces, true},
-	"/log.v1.Log/GetServers":    {users, either, false}, // a caller that may do anything has to find the servers
-	"/log.v1.Log/GetOffsets":    {users, consumes, false},
+	"/log.v1.Log/Produce":       {users, produces, true, defaultTopic},
+	"/log.v1.Log/Consume":       {users, consumes, true, defaultTopic},
+	"/log.v1.Log/ConsumeStream": {users, consumes, true, defaultTopic},
+	"/log.v1.Log/ProduceStream": {users, produces, true, defaultTopic},
+	"/log.v1.Log/GetServers":    {users, either, false, anyTopic}, // a caller that may do anything has to find the servers
+	"/log.v1.Log/GetOffsets":    {users, consumes, false, defaultTopic},
 
-	"/node.v1.Node/Append":             {insiders, produces, true},
-	"/node.v1.Node/Fetch":              {insiders, consumes, true},
-	"/node.v1.Node/FetchStream":        {insiders, consumes, true},
-	"/node.v1.Node/FetchTopic":         {insiders, consumes, true},
-	"/node.v1.Node/FetchTopicStream":   {insiders, consumes, true},
-	"/node.v1.Node/TopicOffsets":       {insiders, consumes, true},
-	"/node.v1.Node/EnableTopics":       {insiders, produces, true},
-	"/node.v1.Node/Offsets":            {insiders, consumes, false},
-	"/node.v1.Node/WatchCluster":       {insiders, byRoleOnly, false},
-	"/node.v1.Node/Stats":              {insiders, byRoleOnly, false},
-	"/node.v1.Node/Join":               {nodes, joins, false},
-	"/node.v1.Node/Promise":            {nodes, joins, false},
-	"/node.v1.Node/FetchEntries":       {nodes, byRoleOnly, false},
-	"/node.v1.Node/FetchCheckpoint":    {nodes, byRoleOnly, false},
-	"/node.v1.Node/ReadIndex":          {nodes, byRoleOnly, false},
-	"/node.v1.Node/CompareHash":        {nodes, byRoleOnly, false},
-	"/node.v1.Node/TransferLeadership": {admins, operates, false},
-	"/node.v1.Node/RemovePeer":         {admins, operates, false},
-	"/node.v1.Node/ListKeys":           {admins, operates, false},
-	"/node.v1.Node/InstallKey":         {admins, operates, false},
-	"/node.v1.Node/UseKey":             {admins, operates, false},
-	"/node.v1.Node/RemoveKey":          {admins, operates, false},
+	"/log.v1.Topics/Produce":       {users, produces, true, anyTopic},
+	"/log.v1.Topics/ProduceBatch":  {users, produces, true, anyTopic},
+	"/log.v1.Topics/ProduceStream": {users, produces, true, anyTopic},
+	"/log.v1.Topics/Consume":       {users, consumes, true, anyTopic},
+	"/log.v1.Topics/ConsumeStream": {users, consumes, true, anyTopic},
+	"/log.v1.Topics/GetOffsets":    {users, consumes, true, anyTopic},
+	"/log.v1.Topics/ListTopics":    {users, either, true, anyTopic},
+	"/log.v1.Topics/CreateTopic":   {users, creates, true, anyTopic},
+	"/log.v1.Topics/SetTopic":      {admins, operates, true, anyTopic},
+	"/log.v1.Topics/DeleteTopic":   {admins, operates, true, anyTopic},
+
+	"/node.v1.Node/Append":             {insiders, produces, true, anyTopic},
+	"/node.v1.Node/Fetch":              {insiders, consumes, true, defaultTopic},
+	"/node.v1.Node/FetchStream":        {insiders, consumes, true, defaultTopic},
+	"/node.v1.Node/FetchTopic":         {insiders, consumes, true, anyTopic},
+	"/node.v1.Node/FetchTopicStream":   {insiders, consumes, true, anyTopic},
+	"/node.v1.Node/TopicOffsets":       {insiders, consumes, true, anyTopic},
+	"/node.v1.Node/EnableTopics":       {insiders, produces, true, anyTopic},
+	"/node.v1.Node/Offsets":            {insiders, consumes, false, defaultTopic},
+	"/node.v1.Node/PlanBackup":         {keepers, consumes, false, anyTopic},
+	"/node.v1.Node/FetchBackup":        {keepers, consumes, false, anyTopic},
+	"/node.v1.Node/WatchCluster":       {insiders, byRoleOnly, false, everything},
+	"/node.v1.Node/Stats":              {insiders, byRoleOnly, false, everything},
+	"/node.v1.Node/Join":               {nodes, joins, false, everything},
+	"/node.v1.Node/Promise":            {nodes, joins, false, everything},
+	"/node.v1.Node/FetchEntries":       {nodes, byRoleOnly, false, everything},
+	"/node.v1.Node/FetchCheckpoint":    {nodes, byRoleOnly, false, everything},
+	"/node.v1.Node/ReadIndex":          {nodes, byRoleOnly, false, everything},
+	"/node.v1.Node/CompareHash":        {nodes, byRoleOnly, false, everything},
+	"/node.v1.Node/TransferLeadership": {admins, operates, false, everything},
+	"/node.v1.Node/RemovePeer":         {admins, operates, false, everything},
+	"/node.v1.Node/ListKeys":           {admins, operates, false, everything},
+	"/node.v1.Node/InstallKey":         {admins, operates, false, everything},
+	"/node.v1.Node/UseKey":             {admins, operates, false, everything},
+	"/node.v1.Node/RemoveKey":          {admins, operates, false, everything},
 }
 
 // Audited returns whether every call of the method belongs in the audit log, even if it is
-// allowed. That is so if the method changes the cluster.
+// allowed. That is so if the method changes the cluster. The handler audits a change of a topic, since it
+// knows the name.
 func Audited(method string) bool {
 	a := rules[method].actions
-	return len(a) == 1 && (a[0] == Admin || a[0] == Join)
+	return rules[method].object == everything && len(a) == 1 && (a[0] == Admin || a[0] == Join)
 }
 
 // public lists the services that every role may call. They reveal nothing that needs protection.

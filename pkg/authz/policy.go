@@ -1,14 +1,12 @@
 package authz
 
 import (
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/casbin/casbin/v3"
 )
-
-// object is the object of every action, since there is only one log.
-const object = "*"
 
 // maxKnown limits the decisions that are remembered. Anybody with a certificate can choose names,
 // and so can proxies.
@@ -17,12 +15,15 @@ const maxKnown = 4096
 // question is what a policy decides about.
 type question struct {
 	subject string
+	object  string
 	action  Action
 }
 
 // policy decides by one version of the files, and remembers its decisions.
 type policy struct {
-	failed func(error) // called if casbin fails
+	failed     func(error) // called if casbin fails
+	canDeny    bool        // the model has rules that deny
+	anyMatcher string      // decides about anyTopic
 
 	mu    sync.RWMutex
 	known map[question]bool // guarded by mu; at most maxKnown
@@ -30,14 +31,18 @@ type policy struct {
 	// asking is held during a decision. Casbin gets one question at a time, and only once if many
 	// streams ask the same.
 	asking   sync.Mutex
-	enforcer *casbin.Enforcer     // guarded by asking
-	index    map[string]actionSet // under DefaultModel: the allowed actions by subject; otherwise nil
+	enforcer *casbin.Enforcer   // guarded by asking
+	index    map[string][]right // under DefaultModel: the rights by subject; otherwise nil
 }
 
-// allows returns whether the policy allows the action to the subject. If casbin fails, it does
-// not.
-func (p *policy) allows(subject string, a Action) bool {
-	q := question{subject, a}
+// allows returns whether the policy allows the action on the object to the subject. If casbin
+// fails, it does not. A right on everything takes one remembered decision for all topics.
+func (p *policy) allows(subject, object string, a Action) bool {
+	return !p.canDeny && p.answer(question{subject, everything, a}) || p.answer(question{subject, object, a})
+}
+
+// answer returns the decision about q, from memory if it is there.
+func (p *policy) answer(q question) bool {
 	if ok, known := p.recall(q); known {
 		return ok
 	}
@@ -46,12 +51,12 @@ func (p *policy) allows(subject string, a Action) bool {
 	if ok, known := p.recall(q); known {
 		return ok // another goroutine has asked meanwhile
 	}
-	ok, err := p.decide(subject, a)
+	ok, err := p.decide(q)
 	if err != nil {
 		ok = false
 		p.failed(err)
 	}
-	q.subject = strings.Clone(subject) // the string may be part of a larger one, which would stay in memory
+	q.subject, q.object = strings.Clone(q.subject), strings.Clone(q.object) // a string may be part of a larger one, which would stay in memory
 	p.remember(q, ok)
 	return ok
 }
@@ -59,20 +64,33 @@ func (p *policy) allows(subject string, a Action) bool {
 // decide asks casbin. Under DefaultModel, it only asks for the subject's groups, and looks the
 // rules up itself. Casbin would run its matcher for every rule, which takes milliseconds for a
 // thousand rules.
-func (p *policy) decide(subject string, a Action) (bool, error) {
+func (p *policy) decide(q question) (bool, error) {
 	if p.index == nil {
-		return p.enforcer.Enforce(subject, object, a.String())
+		return p.enforce(q)
 	}
-	if p.index[subject].has(a) {
+	has := func(name string) bool {
+		return slices.ContainsFunc(p.index[name], func(r right) bool { return r.covers(q.object, q.action) })
+	}
+	if has(q.subject) {
 		return true, nil
 	}
-	groups, err := p.enforcer.GetImplicitRolesForUser(subject)
-	for _, g := range groups {
-		if p.index[g].has(a) {
-			return true, err
-		}
+	groups, err := p.enforcer.GetImplicitRolesForUser(q.subject)
+	return slices.ContainsFunc(groups, has), err
+}
+
+// enforce decides by the operator's model. It asks about the object * as well as about the topic, so
+// that a rule for * covers every topic even if the matcher compares objects with ==. A rule that
+// denies either of them wins.
+func (p *policy) enforce(q question) (bool, error) {
+	all, rule, err := p.enforcer.EnforceEx(q.subject, everything, q.action.String())
+	switch {
+	case err != nil, q.object == everything, !all && len(rule) > 0, all && q.object == anyTopic:
+		return all, err
+	case q.object == anyTopic:
+		return p.enforcer.EnforceWithMatcher(p.anyMatcher, q.subject, everything, q.action.String())
 	}
-	return false, err
+	one, rule, err := p.enforcer.EnforceEx(q.subject, q.object, q.action.String())
+	return one || all && len(rule) == 0, err
 }
 
 func (p *policy) recall(q question) (ok, known bool) {

@@ -131,6 +131,9 @@ func (s *Server) appendStream(stream grpc.ServerStream) error {
 		if err != nil {
 			return submitted{}, invalid(err)
 		}
+		if _, err := s.authz.CheckTopic(by.grant, record.DefaultTopic); err != nil {
+			return submitted{}, s.refused(by, by.grant.Method(), err)
+		}
 		now := s.cfg.Clock().UnixNano()
 		// The proxy has checked the records, too. The node does not rely on it, since a record
 		// cannot be taken out of the log again.

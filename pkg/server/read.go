@@ -45,13 +45,13 @@ func (s *Server) read(off record.Offset, limit int, r *room) ([]record.Batch, er
 
 // from returns the part of the batch from off on.
 func from(g commitlog.RecordBatch, off record.Offset) (record.Batch, error) {
-	b := record.Batch{First: record.Offset(g.FirstOffset), Count: g.Count, Records: g.Records, Timestamp: g.Timestamp}
+	b := record.Batch{First: record.Offset(g.FirstOffset), Position: record.Position(g.FirstOffset), Count: g.Count, Records: g.Records, Timestamp: g.Timestamp}
 	for b.First < off && b.Count > 0 {
 		_, rest, err := record.Cut(b.Records)
 		if err != nil {
 			return b, err
 		}
-		b.First, b.Count, b.Records = b.First+1, b.Count-1, rest
+		b.First, b.Position, b.Count, b.Records = b.First+1, b.Position+1, b.Count-1, rest
 	}
 	if b.Count == 0 {
 		return b, fmt.Errorf("batch at %d ends before %d", g.FirstOffset, off)

@@ -1,0 +1,63 @@
+package authz
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/casbin/casbin/v3/model"
+	"github.com/casbin/casbin/v3/util"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// The object of a question is the name of a topic, or one of these.
+const (
+	everything   = "*" // the cluster with all its topics
+	anyTopic     = "?" // at least one topic, which need not exist
+	defaultTopic = record.DefaultTopic
+)
+
+// right is a rule of a policy under DefaultModel, without its subject.
+type right struct {
+	pattern string
+	action  Action
+}
+
+func (r right) covers(object string, a Action) bool {
+	return r.action == a && (object == anyTopic || util.KeyMatch(object, r.pattern))
+}
+
+// canDeny returns whether the rules of a model have an effect, which may be deny.
+func canDeny(m model.Model) bool { return slices.Contains(m["p"]["p"].Tokens, "p_eft") }
+
+// anyTopicMatcher returns the model's matcher with every test of the request's object passed by the
+// rules that allow. A test is a comparison with ==, or a call whose first argument is the object.
+// The result only admits a call: the model's own matcher decides about each topic.
+func anyTopicMatcher(m model.Model) string {
+	const operand = `(?:\w+|"[^"]*"|'[^']*')`
+	const sum = operand + `(?:\s*\+\s*` + operand + `)*`
+	object := regexp.QuoteMeta(m["r"]["r"].Tokens[1])
+	tests := regexp.MustCompile(fmt.Sprintf(`\w+\(\s*%[1]s\s*,\s*%[2]s\s*\)|\b%[1]s\s*==\s*%[2]s|%[2]s\s*==\s*%[1]s\b`, object, sum))
+	passed := "true"
+	if canDeny(m) {
+		passed = `(p_eft != "deny")`
+	}
+	return tests.ReplaceAllLiteralString(m["m"]["m"].Value, passed)
+}
+
+// idlePattern returns an object such as orders.* from the rules of a model that compares objects only
+// with ==, or "" if there is none.
+func idlePattern(m model.Model) string {
+	matcher, column := m["m"]["m"].Value, slices.Index(m["p"]["p"].Tokens, "p_obj")
+	if column < 0 || strings.Count(matcher, "r_obj") != 1 || !strings.Contains(matcher, "r_obj == p_obj") {
+		return ""
+	}
+	for _, rule := range m["p"]["p"].Policy {
+		if object := rule[column]; object != everything && strings.HasSuffix(object, "*") {
+			return object
+		}
+	}
+	return ""
+}

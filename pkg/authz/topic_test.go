@@ -1,0 +1,134 @@
+package authz_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/authz"
+)
+
+const (
+	produceTo   = "/log.v1.Topics/Produce"
+	consumeFrom = "/log.v1.Topics/ConsumeStream"
+	deleteTopic = "/log.v1.Topics/DeleteTopic"
+	appends     = "/node.v1.Node/Append"
+)
+
+func mayOn(a *authz.Authorizer, c authz.Caller, method, topic string) bool {
+	g, err := a.Check(c, method)
+	if err == nil {
+		_, err = a.CheckTopic(g, topic)
+	}
+	return err == nil
+}
+
+// matching returns the book's model with another test of the object.
+func matching(test string) string { return strings.Replace(bookModel, "r.obj == p.obj", test, 1) }
+
+// denying returns the model with rules that allow or deny, and another effect.
+func denying(model, effect string) string {
+	return strings.NewReplacer("p = sub, obj, act", "p = sub, obj, act, eft", "some(where (p.eft == allow))", effect).Replace(model)
+}
+
+const (
+	unlessDenied = "!some(where (p.eft == deny))"
+	allowAndDeny = "some(where (p.eft == allow)) && " + unlessDenied
+)
+
+func TestFilesThatNameNoTopicAnswerAlikeForEveryTopic(t *testing.T) {
+	const both = "p, bob, *, produce, deny\np, bob, *, produce, allow\np, root, *, produce, allow\n"
+	for name, tc := range map[string]struct{ model, policy string }{
+		"built in":       {"", bookPolicy},
+		"the book":       {bookModel, bookPolicy},
+		"no object":      {matching("true"), "p, root, log, produce\n"},
+		"a literal":      {matching(`r.obj == "*"`), bookPolicy},
+		"an expression":  {matching("regexMatch(r.obj, p.obj)"), `p, root, ^\*$, produce`},
+		"other words":    {strings.ReplaceAll(bookModel, "obj", "thing"), bookPolicy},
+		"unless denied":  {denying(bookModel, unlessDenied), "p, bob, *, produce, deny\n"},
+		"allow and deny": {denying(bookModel, allowAndDeny), both},
+		"priority":       {denying(bookModel, "priority(p.eft) || deny"), both},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := open(t, tc.model, tc.policy)
+			for user, want := range map[string]bool{"root": true, "bob": false} {
+				c := named("admin", user)
+				for _, m := range []string{produce, appends} {
+					require.Equal(t, want, may(a, c, m), "%s: %s", m, user)
+				}
+				for _, topic := range []string{"default", "orders"} {
+					require.Equal(t, want, mayOn(a, c, produceTo, topic), "%s: %s", topic, user)
+				}
+			}
+		})
+	}
+}
+
+func TestRightsOnTopics(t *testing.T) {
+	for _, model := range []string{"", authz.DefaultModel} {
+		a := open(t, model, `p, shop, orders.*, produce
+g, alice, shop
+p, alice, audit, consume
+p, bob, default, produce
+p, ops, orders.*, admin
+p, gateway, *, impersonate
+`)
+		for _, alice := range []authz.Caller{named("client", "alice"), through("gateway", "alice")} {
+			for topic, want := range map[string]bool{"orders.eu": true, "orders": false, "orders-eu": false, "audit": false, "default": false} {
+				require.Equal(t, want, mayOn(a, alice, produceTo, topic), topic)
+				require.Equal(t, topic == "audit", mayOn(a, alice, consumeFrom, topic), topic)
+			}
+			require.False(t, mayOn(a, alice, consumeFrom, "audit2"))
+			require.False(t, may(a, alice, produce))
+			require.False(t, may(a, alice, consume))
+			require.True(t, may(a, alice, "/log.v1.Log/GetServers"))
+		}
+		require.True(t, may(a, through("gateway", "alice"), appends))
+		require.False(t, may(a, through("gateway", "alice"), "/node.v1.Node/Fetch"))
+		require.False(t, may(a, through("gateway", "carol"), appends))
+		require.True(t, may(a, named("client", "bob"), produce))
+
+		require.True(t, mayOn(a, named("admin", "ops"), deleteTopic, "orders.eu"))
+		require.False(t, mayOn(a, named("admin", "ops"), deleteTopic, "audit"))
+		require.False(t, mayOn(a, through("gateway", "ops"), deleteTopic, "orders.eu"))
+		require.False(t, may(a, named("admin", "ops"), "/node.v1.Node/RemovePeer"))
+	}
+}
+
+func TestOtherModelsDecideAboutTopics(t *testing.T) {
+	for name, tc := range map[string]struct{ model, policy string }{
+		"the book":      {bookModel, "p, alice, alice.1, produce"},
+		"an expression": {matching("regexMatch(r.obj, p.obj)"), `p, alice, ^alice\.[0-9]$, produce`},
+		"her own names": {matching(`keyMatch(r.obj, r.sub + ".*")`), "p, alice, own, produce"},
+		"all but one":   {denying(bookModel, allowAndDeny), "p, alice, *, produce, allow\np, alice, audit, produce, deny"},
+		"some but one":  {denying(authz.DefaultModel, allowAndDeny), "p, alice, a*, produce, allow\np, alice, audit, produce, deny"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := open(t, tc.model, tc.policy)
+			require.True(t, mayOn(a, named("admin", "alice"), appends, "alice.1"))
+			require.False(t, mayOn(a, named("admin", "alice"), appends, "audit"))
+			require.False(t, may(a, named("admin", "bob"), appends))
+		})
+	}
+}
+
+func TestDecisionsAboutTopicsAreBounded(t *testing.T) {
+	a := open(t, "", bookPolicy+"p, alice, t7*, produce\n")
+	for i := range 10_000 {
+		require.True(t, mayOn(a, named("client", "root"), produceTo, fmt.Sprint("t", i)))
+	}
+	require.Equal(t, 1, authz.Known(a))
+	for i := range 10_000 {
+		topic := fmt.Sprint("t", i)
+		require.Equal(t, topic[1] == '7', mayOn(a, named("client", "alice"), produceTo, topic))
+	}
+	require.LessOrEqual(t, authz.Known(a), 4096)
+}
+
+func TestAPatternThatTheModelCannotMatchIsDoubted(t *testing.T) {
+	const policy = "p, n1, *, join\np, alice, orders.*, produce\n"
+	require.Empty(t, authz.Doubts(write(t, authz.DefaultModel, policy).Files, "n1"))
+	require.Contains(t, fmt.Sprint(authz.Doubts(write(t, bookModel, policy).Files, "n1")), `"orders.*" matches no topic`)
+}
