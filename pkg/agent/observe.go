@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/internal/adminpage"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
@@ -137,9 +138,9 @@ func (o *observer) lookAtStats(st replica.Stats, slow uint64) {
 	}
 	switch {
 	case st.DiskLow && !was.DiskLow:
-		o.events.Addf("disk", events.Error, o.id, "the disk is below its reserve: %s are free, and %s are to stay so", bytesOf(st.DiskFree), bytesOf(st.DiskReserve))
+		o.events.Addf("disk", events.Error, o.id, "the disk is below its reserve: %s are free, and %s are to stay so", adminpage.Bytes(st.DiskFree), adminpage.Bytes(st.DiskReserve))
 	case was.DiskLow && !st.DiskLow:
-		o.events.Addf("disk", events.Info, o.id, "the disk is above its reserve again: %s are free", bytesOf(st.DiskFree))
+		o.events.Addf("disk", events.Info, o.id, "the disk is above its reserve again: %s are free", adminpage.Bytes(st.DiskFree))
 	}
 	if st.Lowest > was.Lowest {
 		o.events.Add(events.Event{Kind: "retention", Node: o.id, Count: st.Lowest - was.Lowest,
@@ -149,17 +150,4 @@ func (o *observer) lookAtStats(st replica.Stats, slow uint64) {
 		o.events.Add(events.Event{Kind: "slow_sync", Severity: events.Warning, Node: o.id, Count: slow - o.slow,
 			Text: fmt.Sprintf("the disk took %v or longer to sync, %d times", commitlog.SlowSync, slow-o.slow)})
 	}
-}
-
-// bytesOf formats a size for people.
-func bytesOf(n uint64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	f, i := float64(n)/unit, 0
-	for ; f >= unit && i < 4; i++ {
-		f /= unit
-	}
-	return fmt.Sprintf("%.1f %ciB", f, "KMGTP"[i])
 }

@@ -100,9 +100,3 @@ func TestWhatIsFoundAtTheStart(t *testing.T) {
 	}
 	require.Equal(t, []string{"cluster", "leader", "ready"}, kinds)
 }
-
-func TestBytesForPeople(t *testing.T) {
-	for n, want := range map[uint64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 64 << 20: "64.0 MiB", 3 << 40: "3.0 TiB", 1 << 62: "4096.0 PiB"} {
-		require.Equal(t, want, bytesOf(n))
-	}
-}

@@ -36,7 +36,7 @@ const (
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// Config says what a Page shows. Its functions must not block, except for Tail.Read.
+// Config says what a Page shows. Its functions must not block for long, except for Tail.Read.
 type Config struct {
 	View   func() *View
 	Status func() any // the answer of /api/status, sent once a second in /api/events

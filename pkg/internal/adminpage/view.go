@@ -1,5 +1,7 @@
 package adminpage
 
+import "fmt"
+
 // View is the content of the page. The template and the script of the page both show it.
 type View struct {
 	Program string   `json:"program"`
@@ -73,4 +75,17 @@ type Cell struct {
 type Fact struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
+}
+
+// Bytes formats a size for people.
+func Bytes(n uint64) string {
+	const unit = 1024
+	if n < unit {
+		return fmt.Sprintf("%d B", n)
+	}
+	f, i := float64(n)/unit, 0
+	for ; f >= unit && i < 4; i++ {
+		f /= unit
+	}
+	return fmt.Sprintf("%.1f %ciB", f, "KMGTP"[i])
 }

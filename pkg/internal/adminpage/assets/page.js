@@ -70,6 +70,7 @@ function table(t) {
     set(cell, c.text);
     dress(cell, c.tone + (t.columns[i].numeric && i > 0 ? ' number' : ''));
   }));
+  set($(t.id + '-empty'), t.empty);
   $(t.id + '-empty').hidden = t.rows.length > 0;
 }
 

@@ -1,0 +1,149 @@
+package adminpage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	topicsShown   = 20
+	topicsEvery   = 2 * time.Second        // the shortest pause between two listings
+	topicsTimeout = 5 * time.Second        // for one listing
+	topicsStale   = time.Minute            // an older listing is not shown, and gives no rate
+	topicsWait    = 500 * time.Millisecond // how long a viewer waits for the first listing
+	// topicsRest is how many times as long as a listing the pause after it is, so that an open
+	// page costs a cluster with many topics little.
+	topicsRest = 10
+)
+
+// Topic is what the page shows of a topic.
+type Topic struct {
+	ID           uint64
+	Name         string
+	Lowest, Next uint64
+	Bytes        uint64        // of the records in [Lowest, Next)
+	Held         uint64        // the disk space that cannot be freed while the topic keeps its oldest record
+	LastWrite    int64         // unix nanoseconds; 0: never
+	Age          time.Duration // 0: the cluster's retention applies
+}
+
+// Topics makes the table of the topics that were written last. It lists topics only while the page
+// has a viewer.
+type Topics struct {
+	list    func(context.Context) ([]Topic, error)
+	measure func(*Topic) error
+	wanted  chan struct{} // one token: a viewer has asked since the last listing began
+	last    atomic.Pointer[listing]
+}
+
+// listing is the topics at one moment. It is immutable.
+type listing struct {
+	at       time.Time
+	next     map[uint64]uint64 // by topic id
+	rows     []Row
+	empty    string        // why there are no rows
+	replaced chan struct{} // closed when there is a newer listing
+}
+
+// NewTopics returns a table of what list returns. If measure is not nil, it sets Lowest, Bytes and
+// Held of the topics that are shown. Both functions may block.
+func NewTopics(list func(context.Context) ([]Topic, error), measure func(*Topic) error) *Topics {
+	t := &Topics{list: list, measure: measure, wanted: make(chan struct{}, 1)}
+	t.last.Store(&listing{replaced: make(chan struct{})})
+	return t
+}
+
+// Run lists the topics for viewers until ctx ends, and returns nil.
+func (t *Topics) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-t.wanted:
+		case <-ctx.Done():
+			return nil
+		}
+		was, began := t.last.Load(), time.Now()
+		t.last.Store(t.look(ctx, was))
+		close(was.replaced)
+		pause, cancel := context.WithTimeout(ctx, min(max(topicsEvery, topicsRest*time.Since(began)), topicsStale/4))
+		<-pause.Done()
+		cancel()
+	}
+}
+
+// look returns a new listing, with the rates since was.
+func (t *Topics) look(ctx context.Context, was *listing) *listing {
+	ctx, cancel := context.WithTimeout(ctx, topicsTimeout)
+	defer cancel()
+	all, err := t.list(ctx)
+	l := &listing{at: time.Now(), rows: []Row{}, empty: "This process may see no topic.", replaced: make(chan struct{})}
+	if err != nil {
+		l.empty = "The topics cannot be listed: " + err.Error()
+		return l
+	}
+	l.next = make(map[uint64]uint64, len(all))
+	for _, topic := range all {
+		l.next[topic.ID] = topic.Next
+	}
+	slices.SortFunc(all, func(a, b Topic) int {
+		return cmp.Or(cmp.Compare(b.LastWrite, a.LastWrite), cmp.Compare(a.Name, b.Name))
+	})
+	for _, topic := range all[:min(len(all), topicsShown)] {
+		l.rows = append(l.rows, t.row(topic, l.at, was))
+	}
+	return l
+}
+
+func (t *Topics) row(topic Topic, now time.Time, was *listing) Row {
+	written, rate, lowest, size, held, age := "never", "–", "–", "–", "–", "–"
+	if topic.LastWrite != 0 {
+		written = max(now.Sub(time.Unix(0, topic.LastWrite)), 0).Round(time.Second).String() + " ago"
+	}
+	if before, ok := was.next[topic.ID]; ok && before <= topic.Next && now.Sub(was.at) < topicsStale {
+		rate = fmt.Sprintf("%.1f", float64(topic.Next-before)/now.Sub(was.at).Seconds())
+	}
+	if t.measure == nil || t.measure(&topic) == nil {
+		lowest, size, held = strconv.FormatUint(topic.Lowest, 10), Bytes(topic.Bytes), Bytes(topic.Held)
+	}
+	if topic.Age > 0 {
+		age = topic.Age.String()
+	}
+	return Row{Key: topic.Name, Cells: []Cell{
+		{Text: topic.Name}, {Text: written}, {Text: rate}, {Text: lowest}, {Text: strconv.FormatUint(topic.Next, 10)},
+		{Text: size}, {Text: held}, {Text: age},
+	}}
+}
+
+// Table returns the newest listing and asks for the next. If there is no recent one, it waits for
+// up to half a second.
+func (t *Topics) Table() Table {
+	l := t.last.Load()
+	select {
+	case t.wanted <- struct{}{}:
+	default:
+	}
+	if time.Since(l.at) >= topicsStale {
+		timer := time.NewTimer(topicsWait)
+		defer timer.Stop()
+		select {
+		case <-l.replaced:
+			l = t.last.Load()
+		case <-timer.C:
+			l = &listing{rows: []Row{}, empty: "The list of topics has not arrived yet."}
+		}
+	}
+	return Table{
+		ID: "topics", Caption: "Topics", Rows: l.rows, Empty: l.empty,
+		Note: fmt.Sprintf("The %d topics that were written last; logd topic list shows all. "+
+			"A topic holds the disk space from its oldest record on, with the later records of other topics.", topicsShown),
+		Columns: []Column{
+			{Name: "Topic"}, {Name: "Last write", Numeric: true}, {Name: "Records/s", Numeric: true},
+			{Name: "Lowest offset", Numeric: true}, {Name: "Next offset", Numeric: true},
+			{Name: "Size", Numeric: true}, {Name: "Holds", Numeric: true}, {Name: "Own retention", Numeric: true},
+		},
+	}
+}
