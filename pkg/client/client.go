@@ -22,8 +22,9 @@ const DefaultAddress = "127.0.0.1:8410"
 
 // Client is one connection. It is safe for concurrent use.
 type Client struct {
-	conn *grpc.ClientConn
-	log  logv1.LogClient
+	conn   *grpc.ClientConn
+	log    logv1.LogClient
+	topics logv1.TopicsClient
 }
 
 // Target turns host:port, or a unix socket as unix:///path or /path, into what
@@ -69,7 +70,7 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}
-	return &Client{conn: conn, log: logv1.NewLogClient(conn)}, nil
+	return &Client{conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn)}, nil
 }
 
 // soon is grpc's pace of connecting again, but for its longest pause.
@@ -89,27 +90,18 @@ func (c *Client) Close() error { return c.conn.Close() }
 // to anybody before the call: an offset it finds outside the log (OFFSET_OUT_OF_RANGE)
 // is outside it. It costs the cluster a round trip to the leader and a majority.
 func (c *Client) ReadLinearizable(ctx context.Context, offset uint64) (*logv1.Record, error) {
-	return c.read(ctx, &logv1.ConsumeRequest{Offset: offset, Linearizable: true})
+	return c.Log().ReadLinearizable(ctx, offset)
 }
 
 // Read returns the record at offset. Outside the log the error is an apierr.OutOfRange. Through a
 // proxy it sees at least what this client has written and read before.
 func (c *Client) Read(ctx context.Context, offset uint64) (*logv1.Record, error) {
-	return c.read(ctx, &logv1.ConsumeRequest{Offset: offset})
-}
-
-func (c *Client) read(ctx context.Context, req *logv1.ConsumeRequest) (*logv1.Record, error) {
-	res, err := c.log.Consume(ctx, req)
-	if err == nil && res.GetRecord() == nil {
-		err = errors.New("the server sent no record")
-	}
-	return res.GetRecord(), err
+	return c.Log().Read(ctx, offset)
 }
 
 // Produce appends one record and returns its offset. The record is not changed.
 func (c *Client) Produce(ctx context.Context, record *logv1.Record) (uint64, error) {
-	res, err := c.log.Produce(ctx, &logv1.ProduceRequest{Record: record})
-	return res.GetOffset(), err
+	return c.Log().Produce(ctx, record)
 }
 
 // Servers are the servers a client may talk to.
@@ -123,20 +115,11 @@ type Offsets struct{ Lowest, Next uint64 }
 
 // Offsets asks where the log begins and ends.
 func (c *Client) Offsets(ctx context.Context) (Offsets, error) {
-	res, err := c.log.GetOffsets(ctx, &logv1.GetOffsetsRequest{})
-	return Offsets{Lowest: res.GetLowest(), Next: res.GetNext()}, err
+	return c.Log().Offsets(ctx)
 }
 
 // OffsetAt is the first offset whose batch was appended at or after t, or the
 // next offset when there is none.
 func (c *Client) OffsetAt(ctx context.Context, t time.Time) (uint64, error) {
-	ns := t.UnixNano()
-	res, err := c.log.GetOffsets(ctx, &logv1.GetOffsetsRequest{Time: &ns})
-	if err != nil {
-		return 0, err
-	}
-	if res.AtTime == nil {
-		return 0, errors.New("the server does not tell offsets by time")
-	}
-	return res.GetAtTime(), nil
+	return c.Log().OffsetAt(ctx, t)
 }

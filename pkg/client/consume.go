@@ -16,15 +16,20 @@ import (
 // Unavailable when the server stops. Called again with the offset after the last record,
 // it leaves none out and repeats none. fn owns the record.
 func (c *Client) Consume(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
-	return c.consume(ctx, from, func(string) {}, fn)
+	return c.Log().Consume(ctx, from, fn)
+}
+
+// Consume is [Client.Consume] for the topic.
+func (t *Topic) Consume(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
+	return t.consume(ctx, from, func(string) {}, fn)
 }
 
 // consume is Consume that calls begun with the position that the server says the client has,
 // empty if it says none, before it calls fn.
-func (c *Client) consume(ctx context.Context, from uint64, begun func(position string), fn func(*logv1.Record) error) error {
+func (t *Topic) consume(ctx context.Context, from uint64, begun func(position string), fn func(*logv1.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream on every way out
-	stream, err := c.log.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from})
+	stream, err := t.consumeStream(ctx, from)
 	if err != nil {
 		return err
 	}
@@ -48,15 +53,27 @@ func (c *Client) consume(ctx context.Context, from uint64, begun func(position s
 	}
 }
 
+func (t *Topic) consumeStream(ctx context.Context, from uint64) (logv1.Log_ConsumeStreamClient, error) {
+	if !t.named {
+		return t.client.log.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from})
+	}
+	return t.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: t.name, TopicId: t.id, Offset: from})
+}
+
 // errRange ends a bounded consume.
 var errRange = errors.New("end of range")
 
 // ConsumeRange is Consume of [from, to): it ends after the record before to.
 func (c *Client) ConsumeRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
+	return c.Log().ConsumeRange(ctx, from, to, fn)
+}
+
+// ConsumeRange is [Client.ConsumeRange] for the topic.
+func (t *Topic) ConsumeRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
 	if from >= to {
 		return nil
 	}
-	err := c.Consume(ctx, from, func(r *logv1.Record) error {
+	err := t.Consume(ctx, from, func(r *logv1.Record) error {
 		if r.GetOffset() < to {
 			if err := fn(r); err != nil {
 				return err

@@ -60,6 +60,12 @@ func passes(err error) bool {
 // call, or when another cluster has taken the place of the one that it reads: the same offset
 // is another record there.
 func (c *Client) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
+	return c.Log().Follow(ctx, from, fn)
+}
+
+// Follow is [Client.Follow] for the topic. It ends with TOPIC_NOT_FOUND when the topic is deleted,
+// also if a new topic has taken the name while the server was away.
+func (t *Topic) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
 	reading := ctx // says which cluster's log it is, once that is known
 	ours := func(position string) {
 		if position != "" {
@@ -69,11 +75,15 @@ func (c *Client) Follow(ctx context.Context, from uint64, fn func(*logv1.Record)
 	}
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
 		var own error // fn's
-		err := c.consume(reading, from, ours, func(r *logv1.Record) error {
-			from, pause = r.GetOffset()+1, pauseLeast
-			own = fn(r)
-			return own
-		})
+		pinned, err := t.Pin(ctx)
+		if err == nil {
+			t = pinned
+			err = t.consume(reading, from, ours, func(r *logv1.Record) error {
+				from, pause = r.GetOffset()+1, pauseLeast
+				own = fn(r)
+				return own
+			})
+		}
 		var invalid apierr.Invalid
 		info, _ := apierr.From(err)
 		switch {

@@ -3,6 +3,8 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"fmt"
 
 	"google.golang.org/grpc/metadata"
 
@@ -20,21 +22,73 @@ import (
 // With an error whose reason is OUTCOME_UNKNOWN, or that has none, the record may be in the log.
 // That is the error if it was so after any attempt, whatever the last one said.
 func (c *Client) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Record) (uint64, error) {
+	return c.Log().ProduceOnce(ctx, requestID, rec)
+}
+
+// ProduceOnce is [Client.ProduceOnce] for the topic.
+func (t *Topic) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Record) (uint64, error) {
+	return once(ctx, requestID, func(ctx context.Context) (uint64, error) { return t.Produce(ctx, rec) })
+}
+
+// ProduceAt is ProduceOnce with a condition: it appends the record at exactly that offset, or fails
+// with CONFLICT. A repeat of a record that was appended succeeds. If requestID is empty, ProduceAt
+// takes a random one.
+func (t *Topic) ProduceAt(ctx context.Context, requestID string, offset uint64, rec *logv1.Record) error {
+	req := &logv1.TopicProduceRequest{Topic: t.name, Record: rec, ExpectedOffset: &offset}
+	_, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context) (*logv1.ProduceResponse, error) {
+		return t.client.topics.Produce(ctx, req)
+	})
+	return err
+}
+
+// Part returns records for the topic as a part of a [Client.ProduceBatch].
+func (t *Topic) Part(records ...*logv1.Record) *logv1.TopicRecords {
+	return &logv1.TopicRecords{Topic: t.name, Records: records}
+}
+
+// PartAt is Part with a condition: the batch fails with CONFLICT unless the first record gets that offset.
+func (t *Topic) PartAt(offset uint64, records ...*logv1.Record) *logv1.TopicRecords {
+	return &logv1.TopicRecords{Topic: t.name, Records: records, ExpectedOffset: &offset}
+}
+
+// ProduceBatch appends all of the parts or none, and returns the offset of each part's first record.
+// A batch has at most 64 parts and 1 MiB. Repeats and errors are those of ProduceOnce. If requestID
+// is empty, ProduceBatch takes a random one.
+func (c *Client) ProduceBatch(ctx context.Context, requestID string, parts ...*logv1.TopicRecords) ([]uint64, error) {
+	res, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context) (*logv1.ProduceBatchResponse, error) {
+		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts})
+	})
+	if err == nil && len(res.GetOffsets()) != len(parts) {
+		return nil, fmt.Errorf("the server sent %d offsets for %d parts", len(res.GetOffsets()), len(parts))
+	}
+	return res.GetOffsets(), err
+}
+
+// once repeats a produce with a request id until it succeeds, fails for good, or ctx ends.
+func once[T any](ctx context.Context, requestID string, produce func(context.Context) (T, error)) (T, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
 	var unknown error // of the newest attempt that may have appended the record
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
-		offset, err := c.Produce(ctx, rec)
-		if err == nil {
-			return offset, nil
-		}
+		res, err := produce(ctx)
 		info, _ := apierr.From(err)
+		if err == nil || isTaken(info) {
+			return res, err
+		}
 		if info.Reason == apierr.ReasonOutcomeUnknown || !apierr.Answered(err) && !RefusedByTLS(err) {
 			unknown = err
 		}
 		if !repeatable(err) || !rest(ctx, max(pause, info.RetryAfter())) {
-			return 0, cmp.Or(unknown, err)
+			return res, cmp.Or(unknown, err)
 		}
 	}
+}
+
+// isTaken returns whether another record has the expected offset. That settles earlier attempts as
+// well: the cluster looks at the request id first, and an attempt still under way meets the same conflict.
+func isTaken(info apierr.Info) bool {
+	next, _ := info.Uint(apierr.KeyNext)
+	expected, _ := info.Uint(apierr.KeyExpected)
+	return info.Reason == apierr.ReasonConflict && next > expected
 }
 
 // repeatable returns whether a produce with a request id may succeed if it is sent again.

@@ -28,7 +28,7 @@ var ErrProducerClosed = errors.New("producer is closed")
 // Producer sends records on one stream without waiting for each. One goroutine
 // at a time may Send; Progress may be called by any.
 type Producer struct {
-	stream logv1.Log_ProduceStreamClient
+	stream *ProduceStream
 	cancel context.CancelFunc
 	window chan struct{} // one place per record under way; its capacity is the window
 	done   chan struct{} // closed when receiving has ended
@@ -42,11 +42,16 @@ type Producer struct {
 // Producer opens a stream that lives as long as ctx, until Close. window 0 means
 // DefaultWindow.
 func (c *Client) Producer(ctx context.Context, window int) (*Producer, error) {
+	return c.Log().Producer(ctx, window)
+}
+
+// Producer is [Client.Producer] for the topic.
+func (t *Topic) Producer(ctx context.Context, window int) (*Producer, error) {
 	if window <= 0 {
 		window = DefaultWindow
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	stream, err := c.log.ProduceStream(ctx)
+	stream, err := t.ProduceStream(ctx)
 	if err != nil {
 		cancel()
 		return nil, err
@@ -64,7 +69,7 @@ func (c *Client) Producer(ctx context.Context, window int) (*Producer, error) {
 func (p *Producer) receive() {
 	defer close(p.done)
 	for {
-		res, err := p.stream.Recv()
+		offset, err := p.stream.Recv()
 		p.mu.Lock()
 		switch {
 		case errors.Is(err, io.EOF) && p.progress.Acked < p.progress.Sent:
@@ -79,10 +84,10 @@ func (p *Producer) receive() {
 			p.err = err
 		default:
 			if p.progress.Acked == 0 {
-				p.progress.First = res.GetOffset()
+				p.progress.First = offset
 			}
 			p.progress.Acked++
-			p.progress.Last = res.GetOffset()
+			p.progress.Last = offset
 		}
 		p.mu.Unlock()
 		if err != nil {
@@ -111,7 +116,7 @@ func (p *Producer) Send(ctx context.Context, record *logv1.Record) error {
 	}
 	p.progress.Sent++ // before it can be answered
 	p.mu.Unlock()
-	if err := p.stream.Send(&logv1.ProduceRequest{Record: record}); err != nil {
+	if err := p.stream.Send(record); err != nil {
 		<-p.done // what broke it comes from the receiving side
 		return p.broken()
 	}

@@ -1,0 +1,70 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// Topics returns, sorted by name, the topics that begin with prefix and on which the caller has any
+// right. Like Create, SetRetention, Describe and Delete of a Topic, it needs a proxy or the leader.
+func (c *Client) Topics(ctx context.Context, prefix string) (all []*logv1.Topic, _ error) {
+	for after := ""; ; after = all[len(all)-1].GetName() {
+		page, err := c.topics.ListTopics(ctx, &logv1.ListTopicsRequest{Prefix: prefix, After: after})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, page.GetTopics()...)
+		if !page.GetMore() || len(page.GetTopics()) == 0 {
+			return all, nil
+		}
+	}
+}
+
+// Describe returns the topic's offsets, size and settings.
+func (t *Topic) Describe(ctx context.Context) (*logv1.Topic, error) {
+	// A name sorts before all others that begin with it.
+	page, err := t.client.topics.ListTopics(ctx, &logv1.ListTopicsRequest{Prefix: t.name, Limit: 1})
+	if err != nil {
+		return nil, err
+	}
+	if found := page.GetTopics(); len(found) > 0 && found[0].GetName() == t.name {
+		return found[0], nil
+	}
+	return nil, apierr.TopicNotFound{Topic: t.name, Why: "it does not exist, or you have no right on it"}
+}
+
+// Create creates the topic without records, or fails with TOPIC_EXISTS. age is as for SetRetention.
+func (t *Topic) Create(ctx context.Context, age time.Duration) (*logv1.Topic, error) {
+	seconds, err := retainSeconds(age)
+	if err != nil {
+		return nil, err
+	}
+	return t.client.topics.CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: t.name, RetainSeconds: seconds})
+}
+
+// SetRetention sets how long the topic keeps records, in whole seconds. With 0, the cluster's
+// retention applies. It needs the right to administer.
+func (t *Topic) SetRetention(ctx context.Context, age time.Duration) (*logv1.Topic, error) {
+	seconds, err := retainSeconds(age)
+	if err != nil {
+		return nil, err
+	}
+	return t.client.topics.SetTopic(ctx, &logv1.SetTopicRequest{Topic: t.name, RetainSeconds: &seconds})
+}
+
+func retainSeconds(age time.Duration) (uint64, error) {
+	if age < 0 || age%time.Second != 0 {
+		return 0, apierr.Invalid{Field: "retain_seconds", Why: age.String() + " is negative or has a fraction of a second"}
+	}
+	return uint64(age / time.Second), nil
+}
+
+// Delete deletes the topic with its records. It returns the remaining topic that holds the most
+// disk space, or nil if none holds any.
+func (t *Topic) Delete(ctx context.Context) (holdsMost *logv1.Topic, _ error) {
+	res, err := t.client.topics.DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: t.name, TopicId: t.id})
+	return res.GetHoldsMost(), err
+}

@@ -1,0 +1,113 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// Topic reads and writes one topic over a Client's connection. It never changes, and is safe for
+// concurrent use.
+type Topic struct {
+	client *Client
+	named  bool // false: calls go to the service Log
+	name   string
+	id     uint64 // 0: whichever topic has the name
+}
+
+// Topic returns the topic with that name. It makes no call: the first write creates the topic, and
+// until then reads fail with TOPIC_NOT_FOUND.
+func (c *Client) Topic(name string) *Topic { return &Topic{client: c, named: true, name: name} }
+
+// Log returns the topic that the Client's own methods use: "default", or the topic of the proxy's
+// listener. It also works with servers that lack topics. It has no id and takes no conditions.
+func (c *Client) Log() *Topic { return &Topic{client: c} }
+
+// ID returns the id that Pin or WithID has set, or 0.
+func (t *Topic) ID() uint64 { return t.id }
+
+// WithID returns a Topic that reads records from, and deletes, only the topic with that id. If the
+// name means a new topic, those calls fail with TOPIC_NOT_FOUND. A consumer that stores its offset
+// stores the id beside it.
+func (t *Topic) WithID(id uint64) *Topic {
+	pinned := *t
+	pinned.id = id
+	return &pinned
+}
+
+// Pin is WithID with the id that the topic has at the moment. It returns t if t has an id already.
+func (t *Topic) Pin(ctx context.Context) (*Topic, error) {
+	if !t.named || t.id != 0 {
+		return t, nil
+	}
+	res, err := t.offsets(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	return t.WithID(res.GetTopicId()), nil
+}
+
+// Produce is [Client.Produce] for the topic.
+func (t *Topic) Produce(ctx context.Context, record *logv1.Record) (uint64, error) {
+	if !t.named {
+		res, err := t.client.log.Produce(ctx, &logv1.ProduceRequest{Record: record})
+		return res.GetOffset(), err
+	}
+	res, err := t.client.topics.Produce(ctx, &logv1.TopicProduceRequest{Topic: t.name, Record: record})
+	return res.GetOffset(), err
+}
+
+// Read is [Client.Read] for the topic.
+func (t *Topic) Read(ctx context.Context, offset uint64) (*logv1.Record, error) {
+	return t.read(ctx, offset, false)
+}
+
+// ReadLinearizable is [Client.ReadLinearizable] for the topic.
+func (t *Topic) ReadLinearizable(ctx context.Context, offset uint64) (*logv1.Record, error) {
+	return t.read(ctx, offset, true)
+}
+
+func (t *Topic) read(ctx context.Context, offset uint64, linearizable bool) (_ *logv1.Record, err error) {
+	var res *logv1.ConsumeResponse
+	if t.named {
+		res, err = t.client.topics.Consume(ctx, &logv1.TopicConsumeRequest{Topic: t.name, TopicId: t.id, Offset: offset, Linearizable: linearizable})
+	} else {
+		res, err = t.client.log.Consume(ctx, &logv1.ConsumeRequest{Offset: offset, Linearizable: linearizable})
+	}
+	if err == nil && res.GetRecord() == nil {
+		err = errors.New("the server sent no record")
+	}
+	return res.GetRecord(), err
+}
+
+// Offsets is [Client.Offsets] for the topic.
+func (t *Topic) Offsets(ctx context.Context) (Offsets, error) {
+	res, err := t.offsets(ctx, nil)
+	return Offsets{Lowest: res.GetLowest(), Next: res.GetNext()}, err
+}
+
+// OffsetAt is [Client.OffsetAt] for the topic.
+func (t *Topic) OffsetAt(ctx context.Context, at time.Time) (uint64, error) {
+	ns := at.UnixNano()
+	res, err := t.offsets(ctx, &ns)
+	if err != nil {
+		return 0, err
+	}
+	if res.AtTime == nil {
+		return 0, errors.New("the server does not tell offsets by time")
+	}
+	return res.GetAtTime(), nil
+}
+
+func (t *Topic) offsets(ctx context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
+	if t.named {
+		return t.client.topics.GetOffsets(ctx, &logv1.TopicOffsetsRequest{Topic: t.name, Time: unixNano})
+	}
+	res, err := t.client.log.GetOffsets(ctx, &logv1.GetOffsetsRequest{Time: unixNano})
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.TopicOffsetsResponse{Lowest: res.GetLowest(), Next: res.GetNext(), AtTime: res.AtTime}, nil
+}
