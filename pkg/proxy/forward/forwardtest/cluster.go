@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"net"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -37,23 +36,30 @@ type Cluster struct {
 	Mu        sync.Mutex
 	Leader    string // id of the node that leads; guarded by Mu, as are those below
 	term      uint64
-	Records   [][]byte      // encoded, by offset
+	Records   [][]byte      // of all topics, encoded, by position
 	Grew      chan struct{} // closed and replaced when Records grows
 	Producers map[string]*Producer
-	keys      map[string]uint64
+	keys      map[string]uint64 // request key → position
 	seen      map[string][]byte // (producer, epoch, sequence) → the batch, which must never change
 	Batches   []int             // the number of records of each batch, as appended
-	Lowest    uint64            // the oldest offset that nodes serve
+	Lowest    uint64            // the oldest offset of the default topic that nodes serve
+
+	Enabled           bool // the cluster has enabled topics
+	RefusalEndsStream bool // a planted bug: the refusal of a part ends the Append stream
+	topics            map[string]*topic
+	lastID            uint64
+	named             []uint64 // the positions of the records outside the default topic
+	deleted           map[string]bool
+	refused           map[string]error      // by topic
+	groups            map[string]keyedGroup // by first topic and request key
 }
 
 // Producer is what the log knows of a producer id.
 type Producer struct {
 	Epoch uint32
-	Next  uint64  // the next sequence number
-	Last  []batch // the last ones appended
+	Next  uint64                   // the next sequence number
+	Last  []*nodev1.AppendResponse // the last ones appended
 }
-
-type batch struct{ first, offset uint64 }
 
 // Node is a node of a Cluster. The hooks run on the goroutines of its handlers.
 type Node struct {
@@ -78,6 +84,9 @@ type Node struct {
 	OnFetch     func(*nodev1.FetchRequest) error
 	OnBatch     func(*nodev1.Batch) *nodev1.Batch // returns what a FetchStream sends; nil breaks the stream
 	NoHeartbeat bool
+	NoTopics    bool // the node is of a version without topics
+	OnEnable    func(*nodev1.EnableTopicsRequest) error
+	Enables     int           // calls of EnableTopics
 	tails       *ending       // of the FetchStreams that are open
 	Metadata    []metadata.MD // of each call
 	Fetches     []*nodev1.FetchRequest
@@ -101,6 +110,8 @@ func NewCluster(t testing.TB, ids ...string) *Cluster {
 	c := &Cluster{
 		t: t, Nodes: map[string]*Node{}, Order: ids, Grew: make(chan struct{}),
 		Producers: map[string]*Producer{}, keys: map[string]uint64{}, seen: map[string][]byte{},
+		topics: map[string]*topic{defaultTopic: {id: defaultTopicID}}, lastID: defaultTopicID,
+		deleted: map[string]bool{}, refused: map[string]error{}, groups: map[string]keyedGroup{},
 	}
 	for _, id := range ids {
 		n := &Node{c: c, id: id, dead: make(chan struct{}), tails: newEnding()}
@@ -219,43 +230,22 @@ func (c *Cluster) Publish() {
 // Lead makes id the leader of a new term, and tells proxies.
 func (c *Cluster) Lead(id string) { c.Elect(id); c.Publish() }
 
-// Fill puts n records into the log, record i with value "v<i>".
-func (c *Cluster) Fill(n int) {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	for range n {
-		raw, err := proto.Marshal(&logv1.Record{Value: []byte("v" + strconv.Itoa(len(c.Records)))})
-		require.NoError(c.t, err)
-		c.Records = append(c.Records, raw)
-	}
-	close(c.Grew)
-	c.Grew = make(chan struct{})
-}
+// Fill puts n records into the default topic, record i with value "v<i>".
+func (c *Cluster) Fill(n int) { c.FillTopic(defaultTopic, n) }
 
-// Values returns the values in the log.
-func (c *Cluster) Values() []string {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	var vs []string
-	for _, raw := range c.Records {
-		var r logv1.Record
-		require.NoError(c.t, proto.Unmarshal(raw, &r))
-		vs = append(vs, string(r.Value))
-	}
-	return vs
-}
+// Values returns the values in the default topic.
+func (c *Cluster) Values() []string { return c.TopicValues(defaultTopic) }
 
 // FillBig puts n records with BigValue into the log.
 func (c *Cluster) FillBig(n, size int) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
 	for range n {
-		raw, err := proto.Marshal(&logv1.Record{Value: BigValue(uint64(len(c.Records)), size)})
+		raw, err := proto.Marshal(&logv1.Record{Value: BigValue(c.next(defaultTopic), size)})
 		require.NoError(c.t, err)
 		c.Records = append(c.Records, raw)
 	}
-	close(c.Grew)
-	c.Grew = make(chan struct{})
+	c.wake()
 }
 
 // BigValue returns size bytes that begin with offset.

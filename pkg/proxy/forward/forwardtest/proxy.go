@@ -54,6 +54,7 @@ func (h *Hints) All() (leads, failed []string) {
 // Proxy is a Forwarder behind a gRPC server, and a client of it.
 type Proxy struct {
 	logv1.LogClient
+	Topics    logv1.TopicsClient
 	Forwarder *forward.Forwarder
 	Hints     *Hints
 	Registry  *prometheus.Registry
@@ -90,6 +91,7 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	}
 	p.Conn = p.Dial()
 	p.LogClient = logv1.NewLogClient(p.Conn)
+	p.Topics = logv1.NewTopicsClient(p.Conn)
 	p.Stop = sync.OnceFunc(func() {
 		for _, conn := range conns {
 			_ = conn.Close()

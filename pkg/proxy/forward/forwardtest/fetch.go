@@ -1,0 +1,268 @@
+package forwardtest
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// view is a topic as a node shows it to one caller at one moment.
+type view struct {
+	c            *Cluster
+	topic        *topic
+	id           uint64 // of the topic, if the caller named it
+	lowest, next uint64 // offsets
+	visible      uint64 // a position if positions is set, else next
+	positions    bool   // the caller knows positions, and the cluster has enabled topics
+	leads, lags  bool
+	leaderless   error // the refusal while no node leads
+	grew         chan struct{}
+}
+
+// look returns n's view of the topic with a name and, unless that is 0, an id. The name is empty
+// for the methods that have none.
+func (n *Node) look(name string, id uint64, positions bool) (view, error) {
+	n.Mu.Lock()
+	lag, lowest, old := n.Lag, n.Lowest, n.NoTopics
+	n.Mu.Unlock()
+	if old && name != "" {
+		return view{}, errNoTopics
+	}
+	c := n.c
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	all := uint64(len(c.Records))
+	t := c.topics[cmp.Or(name, defaultTopic)]
+	v := view{
+		c: c, topic: t, visible: all - min(all, lag), positions: (positions || name != "") && c.Enabled && !old,
+		leads: c.Leader == n.id, lags: min(all, lag) > 0, grew: c.Grew,
+	}
+	switch missing := t == nil || id != 0 && id != t.id; {
+	case missing && v.leads:
+		return v, apierr.TopicNotFound{Topic: name}
+	case missing, t.id != defaultTopicID && lag > 0 && v.visible <= t.created:
+		return v, apierr.Behind{Visible: v.visible}
+	}
+	v.lowest, v.next = t.lowest, c.nextAt(t, v.visible)
+	if t.id == defaultTopicID {
+		v.lowest = max(v.lowest, c.Lowest, lowest)
+	}
+	if name != "" {
+		v.id = t.id
+	}
+	if !v.positions {
+		v.visible = v.next
+	}
+	if c.Leader == "" {
+		v.leaderless = c.notLeader()
+	}
+	return v, nil
+}
+
+// check returns the refusal of r, or nil.
+func (v view) check(r *nodev1.FetchRequest) error {
+	switch {
+	case r.Linearizable && v.leaderless != nil:
+		return v.leaderless
+	case r.Linearizable && v.lags:
+		return apierr.Behind{Visible: v.visible}
+	case r.Linearizable && r.Offset >= v.next:
+		return v.outOfRange(r.Offset)
+	case v.leads && r.MinPosition > v.visible:
+		return apierr.PositionUnknown{Visible: v.visible}
+	case r.MinPosition > v.visible, !v.leads && r.Offset > v.next:
+		return apierr.Behind{Visible: v.visible}
+	case r.Offset > v.next, r.Offset < v.lowest:
+		return v.outOfRange(r.Offset)
+	}
+	return nil
+}
+
+func (v view) outOfRange(offset uint64) error {
+	e := apierr.OutOfRange{Offset: offset, Lowest: v.lowest, Next: v.next}
+	if !v.positions {
+		return e
+	}
+	return e.At(v.visible)
+}
+
+// batchStart returns the offset at which the batch with the record at offset begins. Nodes send
+// whole batches.
+func (v view) batchStart(offset uint64) uint64 {
+	v.c.Mu.Lock()
+	defer v.c.Mu.Unlock()
+	for offset < v.next && offset%3 != 0 && v.c.positionOf(v.topic, offset-1)+1 == v.c.positionOf(v.topic, offset) {
+		offset--
+	}
+	return offset
+}
+
+// batch returns up to most records from first on, as far as their positions are consecutive.
+func (v view) batch(first, most uint64) *nodev1.Batch {
+	v.c.Mu.Lock()
+	defer v.c.Mu.Unlock()
+	b := &nodev1.Batch{FirstOffset: first}
+	at := v.c.positionOf(v.topic, first)
+	if v.positions && at != first {
+		b.Position = &at
+	}
+	for i := uint64(0); i < min(most, v.next-first) && v.c.positionOf(v.topic, first+i) == at+i; i++ {
+		b.Records = append(b.Records, frame(v.c.Records[at+i])...)
+		b.Count++
+	}
+	return b
+}
+
+func (v view) response(batches ...*nodev1.Batch) *nodev1.FetchResponse {
+	return &nodev1.FetchResponse{Batches: batches, Visible: v.visible, TopicId: v.id}
+}
+
+func (n *Node) began(ctx context.Context, r *nodev1.FetchRequest) error {
+	if err := n.alive(ctx); err != nil {
+		return err
+	}
+	md, _ := metadata.FromIncomingContext(ctx)
+	n.Mu.Lock()
+	n.Metadata = append(n.Metadata, md)
+	n.Fetches = append(n.Fetches, r)
+	hook := n.OnFetch
+	n.Mu.Unlock()
+	if hook != nil {
+		return hook(r)
+	}
+	return nil
+}
+
+// open begins a read, and returns the view or the refusal.
+func (n *Node) open(ctx context.Context, r *nodev1.FetchRequest, name string, id uint64) (view, error) {
+	if err := n.began(ctx, r); err != nil {
+		return view{}, err
+	}
+	v, err := n.look(name, id, r.Positions)
+	if err != nil {
+		return v, err
+	}
+	return v, v.check(r)
+}
+
+func (n *Node) Fetch(ctx context.Context, r *nodev1.FetchRequest) (*nodev1.FetchResponse, error) {
+	return n.fetch(ctx, r, "", 0)
+}
+
+func (n *Node) FetchTopic(ctx context.Context, r *nodev1.FetchRequest) (*nodev1.FetchResponse, error) {
+	return n.fetch(ctx, r, r.Topic, r.TopicId)
+}
+
+func (n *Node) fetch(ctx context.Context, r *nodev1.FetchRequest, name string, id uint64) (*nodev1.FetchResponse, error) {
+	v, err := n.open(ctx, r, name, id)
+	switch {
+	case err != nil:
+		return nil, err
+	case r.Offset < v.next:
+		return v.response(v.batch(v.batchStart(r.Offset), 3)), nil
+	case v.leads:
+		return nil, v.outOfRange(r.Offset)
+	}
+	return nil, apierr.Behind{Visible: v.visible}
+}
+
+func (n *Node) FetchStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
+	return n.tail(r, s, "", 0)
+}
+
+func (n *Node) FetchTopicStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
+	return n.tail(r, s, r.Topic, r.TopicId)
+}
+
+func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse], name string, id uint64) error {
+	ctx := s.Context()
+	v, err := n.open(ctx, r, name, id)
+	if err != nil {
+		return err
+	}
+	at := v.batchStart(r.Offset)
+	beat := time.NewTicker(time.Duration(r.HeartbeatMs) * time.Millisecond)
+	defer beat.Stop()
+	n.Mu.Lock()
+	end := n.tails
+	n.Mu.Unlock()
+	if name != "" && at == v.next { // the caller learns the topic's id at once
+		if err := s.Send(v.response()); err != nil {
+			return err
+		}
+	}
+	for {
+		if err := n.alive(ctx); err != nil {
+			return err
+		}
+		if v, err = n.look(name, v.id, r.Positions); err != nil {
+			return err
+		}
+		n.Mu.Lock() // after the log was looked at: what a test sets counts for what it appends then
+		dead, edit, noBeat := n.dead, n.OnBatch, n.NoHeartbeat
+		n.Mu.Unlock()
+		if at < v.next {
+			b := v.batch(at, 7)
+			at += uint64(b.Count)
+			if edit != nil {
+				b = edit(b)
+			}
+			if b == nil {
+				return ErrCut
+			}
+			if err := s.Send(v.response(b)); err != nil {
+				return err
+			}
+			continue
+		}
+		select {
+		case <-v.grew:
+		case <-beat.C:
+			if noBeat {
+				continue
+			}
+			if err := s.Send(v.response()); err != nil {
+				return err
+			}
+		case <-end.over:
+			return end.err
+		case <-dead:
+			return ErrCut
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (n *Node) Offsets(ctx context.Context, r *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
+	return n.offsets(ctx, r, "")
+}
+
+func (n *Node) TopicOffsets(ctx context.Context, r *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
+	return n.offsets(ctx, r, r.Topic)
+}
+
+func (n *Node) offsets(ctx context.Context, r *nodev1.OffsetsRequest, name string) (*nodev1.OffsetsResponse, error) {
+	if err := n.alive(ctx); err != nil {
+		return nil, err
+	}
+	v, err := n.look(name, 0, r.Positions)
+	if err != nil {
+		return nil, err
+	}
+	resp := &nodev1.OffsetsResponse{Lowest: v.lowest, Visible: v.visible, TopicId: v.id}
+	if v.next != v.visible {
+		resp.Next = &v.next
+	}
+	if r.Time != nil {
+		resp.AtTime = proto.Uint64(v.next / 2)
+	}
+	return resp, nil
+}

@@ -1,0 +1,132 @@
+package forwardtest
+
+import (
+	"bytes"
+	"fmt"
+
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// keyedGroup is what the log remembers of a group of parts with a request key.
+type keyedGroup struct {
+	records []byte
+	offsets []uint64
+}
+
+// Refuse has leaders refuse writes to a topic with err, as for a missing right or a limit. Nil
+// allows them again.
+func (c *Cluster) Refuse(name string, err error) {
+	c.Mu.Lock()
+	defer c.Mu.Unlock()
+	c.refused[name] = err
+}
+
+// split returns the records of a batch or part, or false if they are not count records.
+func split(records []byte, count uint32) (recs [][]byte, ok bool) {
+	for len(records) > 0 {
+		rec, n := protowire.ConsumeBytes(records)
+		if n < 0 {
+			return nil, false
+		}
+		recs, records = append(recs, rec), records[n:]
+	}
+	return recs, len(recs) == int(count)
+}
+
+// checkParts fails the test if a real node would refuse r as a whole.
+func (c *Cluster) checkParts(r *nodev1.AppendRequest) {
+	const maxParts, maxBytes, stamp = 64, 1 << 20, 11
+	count, size := uint32(0), 0
+	for i, p := range r.Parts {
+		if _, ok := split(p.Records, p.Count); !ok || p.Count == 0 || p.Topic == "" || p.Joined && (i == 0 || len(p.RequestKey) > 0) {
+			c.t.Errorf("part %d is malformed: %v", i, p)
+		}
+		count, size = count+p.Count, size+len(p.Records)+stamp*int(p.Count)
+	}
+	if len(r.Parts) > maxParts || size > maxBytes || count != r.Count || len(r.Records)+len(r.RequestKey) > 0 {
+		c.t.Errorf("a batch of %d records has %d parts with %d records and %d bytes, and %d bytes outside them",
+			r.Count, len(r.Parts), count, size, len(r.Records)+len(r.RequestKey))
+	}
+}
+
+// appendParts judges each group of parts by itself. It returns the results and the first refusal.
+// Mu is held.
+func (c *Cluster) appendParts(parts []*nodev1.Part, largest int) (results []*nodev1.PartResult, refusal error) {
+	for len(parts) > 0 {
+		n := 1
+		for n < len(parts) && parts[n].Joined {
+			n++
+		}
+		offsets, err := c.appendGroup(parts[:n], largest)
+		for i := range n {
+			r := new(nodev1.PartResult)
+			if err == nil {
+				r.Offset = offsets[i]
+			} else {
+				r.Error, _ = proto.Marshal(status.Convert(err).Proto())
+			}
+			results = append(results, r)
+		}
+		if refusal == nil {
+			refusal = err
+		}
+		parts = parts[n:]
+	}
+	return results, refusal
+}
+
+// appendGroup appends all parts of a group and returns their offsets, or appends none. Mu is held.
+func (c *Cluster) appendGroup(group []*nodev1.Part, largest int) (offsets []uint64, err error) {
+	var records []byte
+	for _, p := range group {
+		if err := c.checkPart(p, largest); err != nil {
+			return nil, err
+		}
+		records = append(records, p.Records...)
+	}
+	key := fmt.Sprintf("%s/%x", group[0].Topic, group[0].RequestKey)
+	if old, ok := c.groups[key]; ok {
+		if !bytes.Equal(old.records, records) || len(old.offsets) != len(group) {
+			return nil, apierr.RequestIDReused{Offset: old.offsets[0]}
+		}
+		return old.offsets, nil
+	}
+	added := map[string]uint64{}
+	for _, p := range group {
+		next := c.next(p.Topic) + added[p.Topic]
+		if p.ExpectedOffset != nil && *p.ExpectedOffset != next {
+			return nil, apierr.Conflict{Topic: p.Topic, Expected: *p.ExpectedOffset, Next: next}
+		}
+		offsets = append(offsets, next)
+		added[p.Topic] += uint64(p.Count)
+	}
+	for _, p := range group {
+		recs, _ := split(p.Records, p.Count)
+		for _, rec := range recs {
+			c.add(p.Topic, rec)
+		}
+	}
+	if len(group[0].RequestKey) > 0 {
+		c.groups[key] = keyedGroup{records, offsets}
+	}
+	return offsets, nil
+}
+
+// checkPart returns the refusal of p for its topic or for the size of a record. Mu is held.
+func (c *Cluster) checkPart(p *nodev1.Part, largest int) error {
+	if c.deleted[p.Topic] {
+		return apierr.TopicNotFound{Topic: p.Topic, Why: "it was deleted"}
+	}
+	recs, _ := split(p.Records, p.Count)
+	for i, rec := range recs {
+		if largest > 0 && len(rec) > largest {
+			return apierr.Invalid{Field: fmt.Sprintf("records[%d]", i), Why: "too large"}
+		}
+	}
+	return c.refused[p.Topic]
+}
