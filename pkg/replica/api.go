@@ -63,6 +63,10 @@ type Config struct {
 	// Retain is what the cluster keeps, as long as this node leads; give all nodes
 	// the same.
 	Retain Retain
+	// TopicLimits are in force as long as this node leads, likewise.
+	TopicLimits TopicLimits
+	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.
+	FormatOf func(ctx context.Context, id string) (uint32, error)
 	// Announce is how often a leader announces its state, so that the others
 	// compare theirs; negative: never.
 	Announce time.Duration
@@ -96,6 +100,12 @@ type Batch struct {
 	// Records holds Count times {uvarint length, message}. The replica keeps a
 	// reference until the batch is done; the caller must not change it.
 	Records []byte
+	// Parts take the place of Key and Records, which are for the default topic. Count is the sum of
+	// their counts. Each group of parts is appended or refused by itself.
+	Parts []record.Part
+	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an
+	// administrator, with neither a share nor a rate.
+	Creator uint64
 	// Timestamp is the leader's clock, unix ns; it answers "offset at a time".
 	Timestamp int64
 	// Commit, if it is set, takes how the batch was committed. It is the replica's until
@@ -118,6 +128,15 @@ type Result struct {
 	FirstOffset record.Offset
 	Count       uint32
 	Duplicate   bool
+	Position    record.Position // a node that shows it shows the batch
+	Parts       []PartResult    // of a batch with parts, in place of FirstOffset
+}
+
+// PartResult says where a part is in its topic, or why it is not.
+type PartResult struct {
+	Offset    record.Offset
+	Duplicate bool  // by its batch's sequence, or by its request key
+	Err       error // a *TopicError or ErrOutcomeUnknown, the same for a whole group
 }
 
 // Peer is one server of the Raft configuration.

@@ -2,13 +2,13 @@ package replica
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -31,6 +31,7 @@ const retryAfter = 50 * time.Millisecond
 type batcher struct {
 	apply    func(payload []byte) raft.ApplyFuture
 	notLead  func() error // the error for what was certainly not appended
+	batchAt  func(position uint64) (commitlog.Applied, error)
 	maxBytes int64
 	metrics  *metrics
 	bugs     bugs          // of tests
@@ -53,17 +54,6 @@ type batcher struct {
 	stop   chan struct{}  // closed after done
 }
 
-// proposal is an entry in flight. Its batches are groups[0] pendings in the
-// first, groups[1] in the second, and so on.
-type proposal struct {
-	future  raft.ApplyFuture
-	taken   bool // Raft took it, as far as can be known
-	waiting []*Pending
-	groups  []int
-	guessed []machine.Outcome // of planted bugs
-	acked   bool              // likewise
-}
-
 func newBatcher(apply func([]byte) raft.ApplyFuture, notLead func() error, maxBytes int64, done, stop chan struct{}, m *metrics) *batcher {
 	return &batcher{
 		apply: apply, notLead: notLead, maxBytes: maxBytes, metrics: m,
@@ -82,6 +72,9 @@ func (b *batcher) submit(batch Batch) (*Pending, error) {
 		born:  time.Now(),
 		size:  int64(len(batch.Records) + entry.HeaderSize(batch.Key != [16]byte{})),
 		done:  make(chan struct{}),
+	}
+	if batch.Parts != nil {
+		p.size += int64(entry.PartsSize(batch.Parts))
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -211,7 +204,7 @@ func (b *batcher) propose() {
 			pr.future = b.apply(payload)
 			pr.taken = endWith(pr.future, b.done)
 			if pr.acked = b.bugs.ackProposed && pr.taken; pr.acked {
-				pr.decide(pr.guessed)
+				pr.decide(pr.guessed, 0)
 			}
 			b.flight <- pr
 		}
@@ -239,7 +232,8 @@ func (b *batcher) collect() {
 					a.outcomes = pr.guessed
 				}
 				pr.committed(pr.future.Index(), a.term)
-				pr.decide(a.outcomes)
+				b.locate(a.outcomes)
+				pr.decide(a.outcomes, a.next)
 				b.metrics.count(pr)
 				continue
 			}
@@ -309,8 +303,20 @@ func (b *batcher) load() int64 {
 	return b.bytes
 }
 
-// mergeable reports that a batch carries nothing that must stay its own.
-func mergeable(b *Batch) bool { return b.Producer == [16]byte{} && b.Key == [16]byte{} }
+// locate turns the repeated parts among outcomes into duplicates, by looking their offsets up in the index.
+// A part stays Repeated if retention or damage has taken its record of the index.
+func (b *batcher) locate(outcomes []machine.Outcome) {
+	for _, o := range outcomes {
+		for i, p := range o.Parts {
+			if p.Verdict != machine.Repeated {
+				continue
+			}
+			if a, err := b.batchAt(uint64(p.Position)); err == nil && a.FirstOffset == uint64(p.Position) {
+				o.Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: record.Offset(a.Link.Offset)}
+			}
+		}
+	}
+}
 
 // take removes the batches of the next entry from the queue: as many as fit,
 // at least one. It returns nil if none waits.
@@ -337,79 +343,12 @@ func (b *batcher) take() *proposal {
 	if len(b.queue) == 0 {
 		b.queue = nil // let go of the array that waiting still uses
 	}
-	last := false
-	for _, p := range pr.waiting {
-		m := mergeable(&p.batch)
-		if m && last {
+	for i, p := range pr.waiting {
+		if i > 0 && canMerge(&pr.waiting[i-1].batch, &p.batch) {
 			pr.groups[len(pr.groups)-1]++
 		} else {
 			pr.groups = append(pr.groups, 1)
 		}
-		last = m
 	}
 	return pr
-}
-
-// encode builds the entry with one allocation. It copies the records, since Raft takes an
-// entry as one slice.
-func (pr *proposal) encode() []byte {
-	size := 1 + binary.MaxVarintLen32
-	for _, p := range pr.waiting {
-		size += int(p.size)
-	}
-	out := entry.BeginData(make([]byte, 0, size), len(pr.groups))
-	rest := pr.waiting
-	for _, n := range pr.groups {
-		group := rest[:n]
-		rest = rest[n:]
-		first := &group[0].batch
-		h := entry.Batch{
-			Producer: first.Producer, Owner: first.Owner, Epoch: first.Epoch,
-			FirstSeq: first.FirstSeq, Key: first.Key, Timestamp: first.Timestamp,
-		}
-		length := 0
-		for _, p := range group {
-			h.Count += p.batch.Count
-			h.Timestamp = max(h.Timestamp, p.batch.Timestamp)
-			length += len(p.batch.Records)
-		}
-		out = entry.AppendHeader(out, &h, length)
-		for _, p := range group {
-			out = append(out, p.batch.Records...)
-			p.batch.Records = nil
-		}
-	}
-	return out
-}
-
-// proposing notes the time for those batches that are traced.
-func (pr *proposal) proposing() {
-	for _, p := range pr.waiting {
-		if p.batch.Commit != nil {
-			p.batch.Commit.Proposed = time.Now()
-		}
-	}
-}
-
-// committed notes the commit for traces. It runs when the entry is applied, and before any producer
-// hears of it.
-func (pr *proposal) committed(index, term uint64) {
-	for _, p := range pr.waiting {
-		if c := p.batch.Commit; c != nil {
-			c.Visible, c.Index, c.Term, c.Batches = time.Now(), index, term, len(pr.waiting)
-		}
-	}
-}
-
-// decide hands the outcomes of an applied entry to its pendings.
-func (pr *proposal) decide(outcomes []machine.Outcome) {
-	rest := pr.waiting
-	for i, n := range pr.groups {
-		var base record.Offset
-		for _, p := range rest[:n] {
-			p.decide(outcomes[i], base)
-			base += record.Offset(p.batch.Count)
-		}
-		rest = rest[n:]
-	}
 }

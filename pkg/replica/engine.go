@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -30,6 +31,7 @@ type engine struct {
 	reads *reads
 
 	detector *detector
+	enabling *rounds.Group[struct{}] // attempts to enable topics
 
 	voters voters // what they answer this node while it leads
 	reach  reach  // what this node tells its leader
@@ -58,13 +60,14 @@ func (r *Replica) startEngine() (err error) {
 		stop:     make(chan struct{}),
 	}
 	e.reads = newReads(e.readRound, r.older)
+	e.enabling = rounds.New(e.enable)
 	e.voters.requests = make(chan passedOn, 1)
 	e.detector = &detector{e: e, metrics: r.compared, wake: make(chan struct{}, 1)}
 	snaps := r.store.Snapshots()
 	log := r.store.Log()
 	logger := newRaftLog(r.logger, e.stopping.Load)
 	e.fsm = &fsm{
-		log: log, cluster: r.cluster, fail: r.store.Fail, moved: e.moved, m: machine.New(),
+		log: log, topics: r.topics, cluster: r.cluster, fail: r.store.Fail, moved: e.moved, m: machine.New(),
 		checkpointEntries: r.cfg.CheckpointEntries, checkpointBytes: r.cfg.CheckpointBytes,
 		compared: e.detector.compared, probe: r.probe, settled: e.ready.Load,
 	}
@@ -83,6 +86,7 @@ func (r *Replica) startEngine() (err error) {
 			if err := log.Rewind(log.Start().Offset); err != nil {
 				return err
 			}
+			r.topics.Load(e.fsm.m)
 		}
 		r.store.Interrupted() // of the Raft before this one, which has ended
 		e.raft, err = r.newRaft(conf, e, snaps)
@@ -93,6 +97,7 @@ func (r *Replica) startEngine() (err error) {
 	}
 	e.batch = newBatcher(func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) },
 		e.notLeader, r.cfg.MaxInFlightBytes, e.done, e.stop, r.metrics)
+	e.batch.batchAt = log.BatchAt
 	e.batch.bugs, e.batch.next = r.probe.planted(), log.Visible
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if s, ok := o.Data.(raft.RaftState); ok && r.probe != nil && r.probe.state != nil {
@@ -195,6 +200,7 @@ func (r *Replica) stopEngine() {
 	close(e.stop)
 	r.unlessHung(func() {
 		e.reads.rounds.Close()
+		e.enabling.Close()
 		e.wg.Wait()
 	})
 	r.publish(r.idleView())
@@ -318,7 +324,7 @@ func (e *engine) checkpoint() error {
 	return err
 }
 
-// install decides about a checkpoint the leader sent (storage.md): what we hold
+// install decides about a checkpoint the leader sent: what we hold
 // is answered here, what we lack is installed with Raft stopped.
 func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state []byte) {
 	term := e.raft.CurrentTerm()

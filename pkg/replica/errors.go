@@ -1,12 +1,14 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 var (
@@ -65,6 +67,7 @@ func (e *OverloadedError) Error() string {
 type DiskLowError struct {
 	Low        []string // ids of voters below their reserve
 	Silent     []string // of voters that do not answer
+	Holder     string   // the topic that holds most disk space; "" without topics
 	RetryAfter time.Duration
 }
 
@@ -73,7 +76,11 @@ func (e *DiskLowError) Error() string {
 	if len(e.Silent) > 0 {
 		msg += ", and no answer from " + strings.Join(e.Silent, ", ")
 	}
-	return msg + ": free space in data_dir there, or keep less (retention, log.reserve)"
+	msg += ": free space in data_dir there, or keep less (retention, log.reserve)"
+	if e.Holder != "" {
+		msg += fmt.Sprintf("; topic %q holds most", e.Holder)
+	}
+	return msg
 }
 
 // GapError refuses a batch whose first sequence is not the one the state
@@ -138,3 +145,59 @@ func (e *FatalError) Error() string { return "fatal: " + e.Err.Error() }
 
 // Unwrap returns the fault itself.
 func (e *FatalError) Unwrap() error { return e.Err }
+
+// ErrTopicsDisabled refuses a batch with parts before EnableTopics has succeeded.
+var ErrTopicsDisabled = errors.New("topics are not enabled in this cluster")
+
+// FormatError refuses to enable topics, because some members might not read their entries.
+type FormatError struct{ Old, Silent []string }
+
+func (e *FormatError) Error() string {
+	msg := "the first use of topics, conditions or batches needs every node running a version that has them"
+	if len(e.Old) > 0 {
+		msg += "; upgrade " + strings.Join(e.Old, ", ")
+	}
+	if len(e.Silent) > 0 {
+		msg += "; no answer from " + strings.Join(e.Silent, ", ")
+	}
+	return msg
+}
+
+// TopicError refuses a group of parts, or a change of a topic. Nothing was appended or changed.
+type TopicError struct {
+	Topic   string
+	Verdict machine.Verdict
+	// Expected and Next are those of a Conflict. For KeyReused, Next is the offset of a record with the key.
+	Expected, Next record.Offset
+}
+
+// topicError returns the error of a verdict on a change; nil if it is accepted.
+func topicError(name string, v machine.Verdict) error {
+	if v == machine.Accepted {
+		return nil
+	}
+	return &TopicError{Topic: name, Verdict: v}
+}
+
+func (e *TopicError) Error() string {
+	return fmt.Sprintf("topic %q: %s", e.Topic, cmp.Or(e.Why(), e.Verdict.String()))
+}
+
+// Why returns advice for people, or "" if the verdict says everything.
+func (e *TopicError) Why() string {
+	switch e.Verdict {
+	case machine.Deleted:
+		return "it was deleted within the last hour; logd topic create brings the name back"
+	case machine.NotCreated:
+		return "only an administrator creates topics in this cluster (topics.create), with logd topic create"
+	case machine.TooMany:
+		return "the cluster has as many topics as topics.max allows; delete some, or raise it"
+	case machine.TooFast:
+		return "clients have created as many topics as topics.creations_per_minute allows; try again in a minute"
+	case machine.StateFull:
+		return "the cluster's table of topics is full (1.8 MB); delete some"
+	case machine.ShareFull:
+		return "the topics of this principal fill a tenth of the cluster's table; delete some, or have an administrator create it"
+	}
+	return ""
+}

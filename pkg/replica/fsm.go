@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -20,6 +21,7 @@ import (
 // from one goroutine at a time.
 type fsm struct {
 	log     *commitlog.Log
+	topics  *catalog.Catalog
 	cluster string      // the uuid this node is bound to
 	settled func() bool // it has caught up: what it has applied is of its cluster. nil: it has not
 	fail    func(error) // does not return
@@ -55,10 +57,14 @@ type due struct {
 type appliedData struct {
 	outcomes []machine.Outcome
 	term     uint64
+	next     record.Position // behind the entry
 }
 
 // appliedControl answers the future of a control entry.
-type appliedControl struct{ term uint64 }
+type appliedControl struct {
+	term    uint64
+	verdict machine.Verdict
+}
 
 var _ raft.BatchingFSM = (*fsm)(nil)
 
@@ -70,6 +76,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	defer f.mu.Unlock()
 	answers := make([]any, len(logs))
 	var d due
+	var update catalog.Update
 	f.made.Accepted = f.made.Accepted[:0]
 	lowest := f.m.Lowest
 	for i, l := range logs {
@@ -87,12 +94,16 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		case entry.IsControl(l.Data):
 			c, _ := entry.DecodeControl(l.Data) // the machine has found malformed ones
 			said = c.Announced
+			if c.Topic != nil {
+				update.Names = append(update.Names, c.Topic.Name)
+			}
+			update.Floors = update.Floors || c.Lowest > 0 || c.Floors != nil
 			if err == nil && f.settled != nil && f.settled() {
 				err = f.foreign()
 			}
-			answers[i] = &appliedControl{term: l.Term}
+			answers[i] = &appliedControl{term: l.Term, verdict: f.made.Change}
 		default:
-			answers[i] = &appliedData{term: l.Term, outcomes: f.made.Outcomes}
+			answers[i] = &appliedData{term: l.Term, outcomes: f.made.Outcomes, next: f.m.Next}
 		}
 		if err != nil {
 			f.fail(err)
@@ -107,11 +118,14 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	f.log.SetCommitted(f.m.Applied)
+	update.Accepted = f.made.Accepted
+	f.topics.Stage(f.m, update)
 	if len(f.made.Accepted) > 0 {
 		if err := f.log.Publish(f.made.Accepted); err != nil {
 			f.fail(fmt.Errorf("publish offsets: %w", err))
 		}
 	}
+	f.topics.Wake()
 	if f.m.Lowest != lowest {
 		f.log.SetLowest(uint64(f.m.Lowest))
 		d.retain = true
@@ -211,6 +225,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	f.log.SetCommitted(m.Applied)
 	f.log.SetLowest(max(uint64(m.Lowest), f.log.Start().Offset))
+	f.topics.Load(m)
 	f.m, f.notes = m, notes{}
 	f.applied.Store(m.Applied)
 	f.ckpt = progress{index: m.Applied, bytes: m.Bytes, next: m.Next}

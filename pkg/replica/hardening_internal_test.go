@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -25,7 +26,7 @@ func TestNothingIsAppliedAgain(t *testing.T) {
 			require.NoError(t, err)
 			defer log.Close()
 			f := &fsm{
-				log: log, m: machine.New(), moved: func(due) {}, checkpointEntries: 1 << 30, checkpointBytes: 1 << 40,
+				log: log, topics: catalog.New(log), m: machine.New(), moved: func(due) {}, checkpointEntries: 1 << 30, checkpointBytes: 1 << 40,
 				fail: func(err error) { t.Fatal(err) },
 			}
 			f.m.Plant(planted.Machine{ApplyAgain: off})

@@ -65,7 +65,7 @@ func TestAnonymousNeighboursAreMerged(t *testing.T) {
 	require.Equal(t, int64(9), hs[0].Timestamp, "a merged batch is as new as its newest record")
 	require.Equal(t, records("a", "b", "c"), payload[hs[0].Pos:hs[0].Pos+hs[0].Len])
 
-	pr.decide([]machine.Outcome{{Offset: 10}, {Offset: 13}, {Verdict: machine.Duplicate, Offset: 2}, {Offset: 14}, {Offset: 15}})
+	pr.decide([]machine.Outcome{{Offset: 10}, {Offset: 13}, {Verdict: machine.Duplicate, Offset: 2}, {Offset: 14}, {Offset: 15}}, 0)
 	want := []uint64{10, 11, 13, 2, 14, 15}
 	for i, p := range pr.waiting {
 		res, err := p.Result()

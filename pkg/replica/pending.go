@@ -41,10 +41,13 @@ func (p *Pending) Wait(ctx context.Context) (Result, error) {
 
 // decide ends the batch with the state machine's outcome. base is where its
 // records begin within the batch they were merged into.
-func (p *Pending) decide(o machine.Outcome, base record.Offset) {
+func (p *Pending) decide(o machine.Outcome, base record.Offset, next record.Position) {
 	switch o.Verdict {
 	case machine.Accepted, machine.Duplicate:
-		p.res = Result{FirstOffset: o.Offset + base, Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate}
+		p.res = Result{FirstOffset: o.Offset + base, Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate, Position: next}
+		if o.Parts != nil {
+			p.res.FirstOffset, p.res.Parts = 0, partResults(p.batch.Parts, o.Parts, base)
+		}
 	case machine.Gap:
 		p.err = &GapError{Want: o.Want, Got: p.batch.FirstSeq}
 	case machine.Fenced:
@@ -53,6 +56,30 @@ func (p *Pending) decide(o machine.Outcome, base record.Offset) {
 		p.err = &UnknownProducerError{}
 	}
 	close(p.done)
+}
+
+// partResults returns what the outcomes of parts mean for their producer.
+func partResults(parts []record.Part, outcomes []machine.PartOutcome, base record.Offset) []PartResult {
+	results := make([]PartResult, len(parts))
+	for from, to := 0, 0; from < len(parts); from = to {
+		to = from + record.GroupLen(parts[from:])
+		var err error
+		for _, o := range outcomes[from:to] {
+			switch o.Verdict {
+			case machine.Accepted, machine.Duplicate:
+			case machine.Repeated: // it was appended, at an offset that this node cannot tell
+				err = ErrOutcomeUnknown
+			default:
+				err = &TopicError{Topic: parts[o.Cause].Topic, Verdict: o.Verdict, Expected: parts[o.Cause].Expected, Next: o.Offset}
+			}
+		}
+		for i := from; i < to; i++ {
+			if results[i].Err = err; err == nil {
+				results[i] = PartResult{Offset: outcomes[i].Offset + base, Duplicate: outcomes[i].Verdict == machine.Duplicate}
+			}
+		}
+	}
+	return results
 }
 
 func (p *Pending) fail(err error) {

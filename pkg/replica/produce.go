@@ -37,7 +37,13 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if e.detector.doubted() {
 		return nil, ErrDraining // it may be this node that is wrong
 	}
-	r.reserve.note(int64(len(b.Records)))
+	if b.Parts != nil && !r.topics.IsEnabled() {
+		if !r.View().IsLeader || r.topics.IsEnabled() {
+			return nil, ErrDraining // a new leader has yet to apply its log
+		}
+		return nil, ErrTopicsDisabled
+	}
+	r.reserve.note(int64(b.recordBytes()))
 	return e.batch.submit(b)
 }
 
@@ -54,8 +60,8 @@ func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 // checkBatch refuses a batch that nodes could not apply. It counts the records although the
 // server has done so: a wrong count would shift every later offset, on all nodes and for good.
 func checkBatch(b *Batch) error {
-	if len(b.Records) > entry.MaxBatchBytes {
-		return &record.InvalidError{Field: "records", Why: fmt.Sprintf("%d bytes in one batch, more than %d", len(b.Records), entry.MaxBatchBytes)}
+	if b.recordBytes() > entry.MaxBatchBytes {
+		return &record.InvalidError{Field: "records", Why: fmt.Sprintf("%d bytes in one batch, more than %d", b.recordBytes(), entry.MaxBatchBytes)}
 	}
 	if b.Key != [16]byte{} && b.Count != 1 {
 		return &record.InvalidError{Field: "request_key", Why: "a keyed batch holds one record"}
@@ -63,7 +69,32 @@ func checkBatch(b *Batch) error {
 	if b.FirstSeq+uint64(b.Count) < b.FirstSeq {
 		return &record.InvalidError{Field: "first_sequence", Why: "sequences wrap around"}
 	}
-	return record.CheckBatch(b.Records, b.Count)
+	if len(b.Parts) == 0 {
+		b.Parts = nil
+		return record.CheckBatch(b.Records, b.Count)
+	}
+	if len(b.Records) > 0 || b.Key != (record.Key{}) {
+		return &record.InvalidError{Field: "parts", Why: "a batch with parts has neither records nor a request key of its own"}
+	}
+	for i := range b.Parts {
+		if p := &b.Parts[i]; !p.Refused {
+			if err := record.CheckBatch(p.Records, p.Count); err != nil {
+				return err
+			}
+		}
+	}
+	return entry.CheckParts(b.Parts, b.Count)
+}
+
+// recordBytes returns the size of all records that the batch brings into the log.
+func (b *Batch) recordBytes() int {
+	size := len(b.Records)
+	for i := range b.Parts {
+		if !b.Parts[i].Refused {
+			size += len(b.Parts[i].Records)
+		}
+	}
+	return size
 }
 
 // visible returns how much of the log this node shows.
@@ -117,9 +148,9 @@ func (r *Replica) Drain(ctx context.Context) error {
 	return e.batch.drained(ctx)
 }
 
-// SetLowest makes the cluster answer for no offset below off any more, on every
-// node; each then gives up what it can of its log. Only the leader may say so;
-// what Config.Retain makes it say is in retention.go.
+// SetLowest has all topics without an age of their own give up their records below
+// the position off. Each node then removes what it can of its log. Only the leader may
+// call it; retention.go does so by Config.Retain.
 func (r *Replica) SetLowest(ctx context.Context, off uint64) error {
 	e := r.engine.Load()
 	if e == nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -31,6 +32,7 @@ type Replica struct {
 	logger   hclog.Logger
 	metrics  *metrics
 	store    *raftstore.Store
+	topics   *catalog.Catalog
 	lock     io.Closer // of the data directory
 	rules    rules     // allRules, but for tests
 	reserve  *reserve  // of disk space
@@ -58,6 +60,7 @@ type Replica struct {
 
 	clocks   clocks // of the other nodes
 	keep     keep   // what retention is to leave
+	limits   atomic.Pointer[TopicLimits]
 	retained *retentionMetrics
 	compared *detectorMetrics
 
@@ -139,6 +142,8 @@ func Open(cfg Config) (_ *Replica, err error) {
 		return nil, errors.Join(err, r.store.Close())
 	}
 	r.repair.Store = r.store
+	r.topics = catalog.New(r.store.Log())
+	r.SetTopicLimits(cfg.TopicLimits)
 	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newest, r.logger)
 	r.startTerm = r.store.Term()
 	if r.store.HasState() {
@@ -356,6 +361,7 @@ func (r *Replica) Close() error {
 	default:
 		close(r.closing)
 	}
+	defer r.topics.Close()
 	running := r.running
 	r.closed = true
 	r.life.Unlock()

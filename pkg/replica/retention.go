@@ -2,10 +2,13 @@ package replica
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 const (
@@ -53,9 +56,10 @@ func (l Loss) Records() uint64 { return l.To - l.From }
 
 // Loss tells what would go if the cluster kept only what to says, beyond what goes
 // anyway: by this node's log, and its clock, whether it leads or not. An error is about
-// age alone, and what it says is then too little.
+// age alone, and what it says is then too little. With topics, From and To are positions, and the
+// figures include the records between them of topics with an age of their own, which stay.
 func (r *Replica) Loss(to Retain) (Loss, error) {
-	log, now := r.store.Log(), r.cfg.Clock()
+	log, now := floored{r.store.Log(), r.topics.Floors()[0]}, r.cfg.Clock()
 	is, _ := r.keep.get()
 	from, err := (&policy{Retain: is}).decide(log, now, true)
 	if err != nil {
@@ -102,6 +106,14 @@ type retained interface {
 	Expired(cutoff, future int64, was commitlog.Expiry) (commitlog.Expiry, error)
 }
 
+// floored is the log as the topics of one age see it.
+type floored struct {
+	*commitlog.Log
+	floor record.Position
+}
+
+func (f floored) Lowest() uint64 { return max(uint64(f.floor), f.Log.Lowest()) }
+
 // policy decides what the cluster gives up. It is the leader's, and begins anew
 // with each leadership.
 type policy struct {
@@ -134,8 +146,8 @@ func (p *policy) decide(log retained, now time.Time, clock bool) (lowest uint64,
 	return lowest, err
 }
 
-// retain is the leader's part in retention: it tells the cluster the lowest
-// offset to be kept. What each node then gives up is maintenance's.
+// retain is the leader's part in retention: it tells the cluster the floors of
+// the topics, and its limits for them. What each node then removes is maintenance's.
 func (e *engine) retain() {
 	r := e.r
 	ctx, cancel := context.WithCancel(context.Background())
@@ -143,7 +155,8 @@ func (e *engine) retain() {
 	tick := time.NewTicker(retainPeriod)
 	defer tick.Stop()
 	var (
-		p      *policy // nil while this node does not lead
+		p      *policy                           // nil while this node does not lead
+		byAge  = make(map[time.Duration]*policy) // of topics with an age of their own
 		term   uint64
 		since  time.Time // when it began to lead, or when the clocks last agreed
 		paused bool
@@ -151,12 +164,15 @@ func (e *engine) retain() {
 	for {
 		keep, changed := r.keep.get()
 		due := tick.C
-		if keep == (Retain{}) {
-			due, p = nil, nil
+		var enabled <-chan struct{}
+		if next := r.topics.Changed(); keep == (Retain{}) && !r.topics.IsEnabled() {
+			due, p, enabled = nil, nil, next
 			r.retained.paused.Set(0)
 		}
 		select {
 		case <-due:
+		case <-enabled:
+			continue
 		case <-changed:
 			continue
 		case <-e.stop:
@@ -170,9 +186,11 @@ func (e *engine) retain() {
 		}
 		if p == nil || term != v.Term || p.Retain != keep {
 			p, term, since, paused = &policy{Retain: keep}, v.Term, time.Now(), false
+			clear(byAge)
 		}
 		now := r.cfg.Clock()
-		clock := p.Age <= 0 || r.trusting || r.clocks.agree(r.cfg.ID, v.Peers, now)
+		floors := r.topics.Floors()
+		clock := p.Age <= 0 && len(floors) == 1 || r.trusting || r.clocks.agree(r.cfg.ID, v.Peers, now)
 		switch {
 		case clock:
 			if paused {
@@ -186,24 +204,56 @@ func (e *engine) retain() {
 			r.logger.Warn("retention by age is paused: no majority of voters has a clock within a minute of this leader's; check time synchronisation",
 				"node", r.cfg.ID, "clock", now.UTC(), "differences", r.clocks.differences(r.cfg.ID, v.Peers, now))
 		}
-		was := r.store.Log().Lowest()
-		lowest, err := p.decide(r.store.Log(), now, clock)
-		if err != nil {
-			r.logger.Warn("the age of records cannot be told", "node", r.cfg.ID, "err", err)
+		bounded, cancel := context.WithTimeout(ctx, retainTimeout)
+		e.enforceLimits(bounded)
+		if lowest, ok := r.nextFloor(p, floors[0], now, clock); ok {
+			e.raise(bounded, entry.SetLowest(uint64(lowest)), "lowest", lowest, "was", floors[0])
 		}
-		if lowest <= was {
+		if raised := r.agedFloors(byAge, floors, now, clock); raised != nil {
+			e.raise(bounded, entry.SetFloors(raised), "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
+		}
+		cancel()
+	}
+}
+
+// nextFloor returns the position to which p raises a floor, if it does.
+func (r *Replica) nextFloor(p *policy, floor record.Position, now time.Time, clock bool) (record.Position, bool) {
+	log := floored{r.store.Log(), floor}
+	lowest, err := p.decide(log, now, clock)
+	if err != nil {
+		r.logger.Warn("the age of records cannot be told", "node", r.cfg.ID, "err", err)
+	}
+	return record.Position(lowest), lowest > log.Lowest()
+}
+
+// agedFloors returns the floors to raise of topics with an age of their own. It keeps a policy for each
+// such age in byAge.
+func (r *Replica) agedFloors(byAge map[time.Duration]*policy, floors map[time.Duration]record.Position, now time.Time, clock bool) (raised []entry.Floor) {
+	maps.DeleteFunc(byAge, func(age time.Duration, _ *policy) bool { _, used := floors[age]; return !used })
+	for age, floor := range floors {
+		if age == 0 {
 			continue
 		}
-		bounded, cancel := context.WithTimeout(ctx, retainTimeout)
-		err = r.SetLowest(bounded, lowest)
-		cancel()
-		if err != nil {
-			r.logger.Debug("lowest offset not moved", "offset", lowest, "err", err)
-			continue // the next leader decides anew
+		if byAge[age] == nil {
+			byAge[age] = &policy{Retain: Retain{Age: age}}
 		}
-		r.retained.moves.Inc()
-		r.logger.Info("lowest offset moved", "node", r.cfg.ID, "lowest", lowest, "was", was)
+		if to, ok := r.nextFloor(byAge[age], floor, now, clock); ok {
+			raised = append(raised, entry.Floor{Age: age, Position: to})
+		}
 	}
+	return raised
+}
+
+// raise commits an entry that raises floors, and logs it with those fields. After a failure the next round,
+// or the next leader, decides anew.
+func (e *engine) raise(ctx context.Context, data []byte, fields ...any) {
+	logger := e.r.logger.With("node", e.r.cfg.ID)
+	if _, err := e.control(ctx, data, "raise floors"); err != nil {
+		logger.Debug("lowest offset not moved", "err", err)
+		return
+	}
+	e.r.retained.moves.Inc()
+	logger.Info("lowest offset moved", fields...)
 }
 
 const (

@@ -3,12 +3,14 @@ package replica
 import (
 	"errors"
 	"hash/crc32"
+	"reflect"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -139,7 +141,7 @@ func (o *oracle) applies(n *simNode, l *raft.Log, m *machine.Machine, outcomes [
 	case !entry.IsControl(l.Data):
 		o.records(id, l, outcomes, pub)
 	}
-	if o.found == nil && m.Next.Offset() != o.model.next {
+	if o.found == nil && record.Offset(m.Next) != o.model.next {
 		o.violated("offsets", "%s ends at offset %d after entry %d, %d was expected", id, m.Next, l.Index, o.model.next)
 	}
 }
@@ -150,7 +152,7 @@ func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub
 	i := 0
 	err := entry.Batches(l.Data, func(h *entry.Batch) {
 		want := o.model.decide(l.Index, h)
-		if i >= len(outcomes) || outcomes[i] != want {
+		if i >= len(outcomes) || !reflect.DeepEqual(outcomes[i], want) {
 			o.violated("once", "%s decides %+v about batch %d of entry %d, producer %x, sequence %d; right is %+v",
 				id, outcomes, i, l.Index, h.Producer[:2], h.FirstSeq, want)
 		}

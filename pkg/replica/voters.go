@@ -153,6 +153,9 @@ func (e *engine) room() error {
 	if !self && (len(refusal.Low) == 0 || above > voters/2) {
 		return nil
 	}
+	if t, ok := e.r.topics.Holder(); ok {
+		refusal.Holder = t.Name
+	}
 	e.r.metrics.diskRefused.Inc()
 	return refusal
 }

@@ -8,12 +8,15 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// Control is a decoded control entry. One of Cluster, Announced and Lowest is set.
+// Control is a decoded control entry. One field is set, or Cluster and Former.
 type Control struct {
 	Cluster   string
 	Former    string // the cluster that this one takes the place of; "" for none
 	Lowest    uint64
 	Announced *Announcement
+	Limits    *Limits
+	Topic     *TopicChange
+	Floors    []Floor
 }
 
 func (c Control) String() string {
@@ -22,6 +25,12 @@ func (c Control) String() string {
 		return fmt.Sprintf("cluster %s, recovered of %s", c.Cluster, c.Former)
 	case c.Cluster != "":
 		return "cluster " + c.Cluster
+	case c.Limits != nil:
+		return fmt.Sprintf("at most %d topics, %d new ones a minute, created by writing: %t", c.Limits.Max, c.Limits.PerMinute, !c.Limits.NoCreate)
+	case c.Topic != nil:
+		return c.Topic.String()
+	case c.Floors != nil:
+		return fmt.Sprintf("floors, as {age position}: %v", c.Floors)
 	case c.Announced != nil:
 		return fmt.Sprintf("state %016x of %s; before it: entry %d", c.Announced.Digest, c.Announced.By, c.Announced.Index)
 	}
@@ -51,7 +60,7 @@ func Succeed(former, uuid string) []byte {
 	return append(append([]byte{kindControl, controlSucceed}, former...), uuid...)
 }
 
-// SetLowest returns the control entry that sets the lowest offset of the log.
+// SetLowest returns the control entry that raises the floor of all topics without an age of their own.
 func SetLowest(off uint64) []byte {
 	return binary.LittleEndian.AppendUint64([]byte{kindControl, controlLowest}, off)
 }
@@ -90,6 +99,8 @@ func DecodeControl(payload []byte) (Control, error) {
 		return Control{Announced: &Announcement{
 			Index: binary.LittleEndian.Uint64(body), Digest: binary.LittleEndian.Uint64(body[8:]), By: string(body[16:]),
 		}}, nil
+	case controlLimits, controlTopic, controlFloors:
+		return decodeTopics(payload[1], body)
 	default:
 		return Control{}, &unknownKind{fmt.Sprintf("control entry of type %d", payload[1])}
 	}

@@ -9,6 +9,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 const (
@@ -29,12 +31,14 @@ const (
 //
 //	control  kind u8 = 2 | type u8 | body
 //	  cluster  type 1 | uuid, 36 characters
-//	  lowest   type 2 | offset u64
+//	  lowest   type 2 | position u64
 //	  announce type 3 | index u64 | fingerprint u64 | node id
 //	           index is the announcement before, 0 for none; the fingerprint, whose
 //	           lowest byte is its version, is of the announcing leader's state just
 //	           after it
 //	  succeed  type 4 | former uuid, 36 characters | uuid, 36 characters
+//
+// parts.go and topics.go draw the entries that a cluster writes once it has enabled topics.
 const (
 	kindData    = 1
 	kindControl = 2
@@ -45,9 +49,11 @@ const (
 	controlSucceed = 4
 
 	flagKeyed = 1
+	flagParts = 2
 
-	batchFixed = 16 + 8 + 4 + 8 + 4 + 1 + 8 + 4
-	keyBytes   = 16
+	batchFixed   = 16 + 8 + 4 + 8 + 4 + 1 + 8 + 4
+	batchFlagsAt = 16 + 8 + 4 + 8 + 4
+	keyBytes     = 16
 )
 
 // ErrMalformed refuses what is no entry of any version.
@@ -91,7 +97,8 @@ func BeginData(dst []byte, batches int) []byte {
 	return binary.AppendUvarint(append(dst, kindData), uint64(batches))
 }
 
-// Batch is a batch of a data entry. Its records are payload[Pos:Pos+Len].
+// Batch is a batch of a data entry. Without parts, its records are payload[Pos:Pos+Len] and belong to
+// the default topic.
 type Batch struct {
 	Producer  [16]byte
 	Owner     uint64
@@ -101,6 +108,10 @@ type Batch struct {
 	Key       [16]byte
 	Timestamp int64
 	Pos, Len  uint32
+
+	Parts   []record.Part
+	PartPos []uint32 // where in the payload the records of each part begin
+	Creator uint64   // identifies the principal, for the limits on creating topics; 0: an administrator
 }
 
 // Keyed reports whether the batch has a request key.
@@ -131,8 +142,8 @@ func AppendHeader(dst []byte, h *Batch, n int) []byte {
 	return binary.LittleEndian.AppendUint32(dst, uint32(n))
 }
 
-// Batches calls each for every batch of a data entry, in order. It reads headers only and
-// allocates nothing. h is valid until each returns.
+// Batches calls each for every batch of a data entry, in order. It reads headers only, and
+// allocates only for parts. h is valid until each returns.
 func Batches(payload []byte, each func(h *Batch)) error {
 	if len(payload) == 0 {
 		return ErrMalformed
@@ -149,6 +160,8 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		return fmt.Errorf("%w: %d batches in %d bytes", ErrMalformed, n, len(payload))
 	}
 	var h Batch
+	var parts []record.Part // reused from batch to batch
+	var partPos []uint32
 	for range n {
 		p := payload[pos:]
 		if len(p) < batchFixed {
@@ -161,8 +174,8 @@ func Batches(payload []byte, each func(h *Batch)) error {
 			Count:    binary.LittleEndian.Uint32(p[36:]),
 		}
 		copy(h.Producer[:], p)
-		flags, at := p[40], 41
-		if flags&^flagKeyed != 0 {
+		flags, at := p[batchFlagsAt], batchFlagsAt+1
+		if flags&^(flagKeyed|flagParts) != 0 {
 			return &unknownKind{fmt.Sprintf("batch with flags %#x", flags)}
 		}
 		if flags&flagKeyed != 0 {
@@ -178,10 +191,17 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		h.Timestamp = int64(binary.LittleEndian.Uint64(p[at:]))
 		h.Len = binary.LittleEndian.Uint32(p[at+8:])
 		at += 12
-		if uint64(h.Len) > uint64(len(p)-at) || h.Count == 0 || h.Count > h.Len {
+		if uint64(h.Len) > uint64(len(p)-at) || h.Count == 0 || h.Count > h.Len && flags&flagParts == 0 {
 			return fmt.Errorf("%w: %d records in %d bytes at %d", ErrMalformed, h.Count, h.Len, pos)
 		}
 		h.Pos = uint32(pos + at)
+		if flags&flagParts != 0 {
+			h.Parts, h.PartPos = parts[:0], partPos[:0]
+			if err := h.decodeParts(p[at : at+int(h.Len)]); err != nil {
+				return err
+			}
+			parts, partPos = h.Parts, h.PartPos
+		}
 		each(&h)
 		pos += at + int(h.Len)
 	}

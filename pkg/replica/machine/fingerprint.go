@@ -1,5 +1,7 @@
 package machine
 
+import "hash/crc32"
+
 // printVersion is the lowest byte of every fingerprint. A change of what goes into a
 // fingerprint raises it, since fingerprints of two versions cannot be compared.
 const printVersion = 1
@@ -23,7 +25,10 @@ func (m *Machine) Fingerprint() uint64 {
 		h = mix(mixID(h, p.id), p.owner)
 		h = mix(mix(mix(h, uint64(p.epoch)), p.nextSeq), uint64(p.kept))
 		for _, r := range p.window[:p.kept] {
-			h = mix(mix(mix(h, r.firstSeq), uint64(r.at)), uint64(r.count))
+			h = mix(mix(mix(h, r.firstSeq), r.at), uint64(r.count))
+			if r.parts > 0 {
+				h = mix(mix(h, uint64(r.parts)), r.skipped)
+			}
 		}
 	}
 	const parts = 16
@@ -33,6 +38,9 @@ func (m *Machine) Fingerprint() uint64 {
 	for i := part * n / parts; i < (part+1)*n/parts; i++ {
 		key := m.keys.ring[(m.keys.head+i)%n]
 		h = mix(mixID(h, key), uint64(m.keys.byKey[key]))
+	}
+	if s := m.topics; s != nil {
+		h = mix(h, uint64(crc32.Checksum(s.encode(make([]byte, 0, s.size())), castagnoli)))
 	}
 	return h&^0xff | printVersion
 }

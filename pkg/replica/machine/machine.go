@@ -13,6 +13,8 @@
 package machine
 
 import (
+	"cmp"
+	"fmt"
 	"hash/crc32"
 
 	"github.com/logd-io/logd/internal/planted"
@@ -29,12 +31,13 @@ type Machine struct {
 	Applied uint64          // index of the last entry applied
 	term    uint64          // its term
 	Next    record.Position // of the next record
-	Lowest  record.Position // what lies below it was given up
+	Lowest  record.Position // no topic keeps a record below it
 	Bytes   uint64          // payload bytes applied since the beginning of the log
 	Hash    uint64          // over index, term and CRC of every entry applied
 
 	producers *producers
 	keys      *requestKeys
+	topics    *topics // nil until they are enabled
 	planted   planted.Machine
 }
 
@@ -53,10 +56,11 @@ func NewAt(cluster string, index, term uint64, first record.Position) *Machine {
 // Result is what a machine made of entries. Apply appends to both slices.
 type Result struct {
 	Outcomes []Outcome           // of each batch, in order
-	Accepted []commitlog.Applied // the batches that were accepted
+	Accepted []commitlog.Applied // the batches and parts that were accepted
+	Change   Verdict             // on the last control entry
 }
 
-// Apply returns the machine the next committed entry: the data of a command, or if config is true
+// Apply gives the machine the next committed entry: the data of a command, or if config is true
 // a configuration of Raft, which changes no offset. It returns false, and changes nothing, if the
 // entry was applied before (I3). After an error the machine must not be used.
 func (m *Machine) Apply(index, term uint64, config bool, data []byte, made *Result) (fresh bool, err error) {
@@ -71,18 +75,9 @@ func (m *Machine) Apply(index, term uint64, config bool, data []byte, made *Resu
 	switch {
 	case config:
 	case entry.IsControl(data):
-		err = m.control(data)
+		made.Change, err = m.control(data)
 	default:
-		err = entry.Batches(data, func(b *entry.Batch) {
-			o := m.decide(b)
-			if o.Verdict == Accepted {
-				made.Accepted = append(made.Accepted, commitlog.Applied{
-					FirstOffset: uint64(o.Offset), Count: b.Count, Index: index,
-					Pos: b.Pos, Len: b.Len, Timestamp: b.Timestamp,
-				})
-			}
-			made.Outcomes = append(made.Outcomes, o)
-		})
+		err = m.batches(index, data, made)
 	}
 	if err != nil {
 		return true, entry.Located(index, term, err)
@@ -102,58 +97,98 @@ func mix(h, v uint64) uint64 {
 	return h ^ h>>31
 }
 
-// decide returns the verdict on a batch and carries it out. Only an accepted batch takes offsets.
-func (m *Machine) decide(b *entry.Batch) Outcome {
-	o := Outcome{Verdict: Accepted, Count: b.Count}
-	sequenced := b.Producer != [16]byte{}
-	if sequenced && m.planted.ExpireByClock {
+// errNoTopics refuses an entry that no leader writes before it has enabled topics.
+var errNoTopics = fmt.Errorf("%w: topics are not enabled", entry.ErrMalformed)
+
+// batches carries out the data entry at index.
+func (m *Machine) batches(index uint64, data []byte, made *Result) error {
+	var early error
+	err := entry.Batches(data, func(b *entry.Batch) {
+		if b.Parts != nil {
+			if m.topics == nil {
+				early = errNoTopics
+				return
+			}
+			made.Outcomes = append(made.Outcomes, m.decideParts(b, index, made))
+			return
+		}
+		a := commitlog.Applied{FirstOffset: uint64(m.Next), Count: b.Count, Index: index, Pos: b.Pos, Len: b.Len, Timestamp: b.Timestamp}
+		o := m.decide(b)
+		if o.Verdict == Accepted {
+			if m.topics != nil {
+				m.topics.link(m.topics.byID[0], &a, data[b.Pos:b.Pos+b.Len])
+			}
+			made.Accepted = append(made.Accepted, a)
+		}
+		made.Outcomes = append(made.Outcomes, o)
+	})
+	return cmp.Or(err, early)
+}
+
+// sequence returns the verdict on the sequence of a batch. For a duplicate it returns the remembered batch too.
+func (m *Machine) sequence(b *entry.Batch) (Outcome, remembered) {
+	if b.Producer == [16]byte{} || m.planted.NoSequence {
+		return Outcome{Verdict: Accepted, Count: b.Count}, remembered{}
+	}
+	if m.planted.ExpireByClock {
 		m.producers.expire()
 	}
-	if sequenced && !m.planted.NoSequence {
-		if o = m.producers.check(b); o.Verdict != Accepted {
-			if o.Verdict == Duplicate && m.planted.NewOffsets {
-				o.Offset = m.Next.Offset()
-			}
-			return o
-		}
+	return m.producers.check(b)
+}
+
+// decide returns the verdict on a batch without parts, and gives it positions if it is accepted.
+func (m *Machine) decide(b *entry.Batch) Outcome {
+	next := record.Offset(m.Next)
+	if m.topics != nil {
+		next = m.topics.byID[0].Next
 	}
-	o.Offset = m.Next.Offset()
+	o, _ := m.sequence(b)
+	if o.Verdict != Accepted {
+		if o.Verdict == Duplicate && m.planted.NewOffsets {
+			o.Offset = next
+		}
+		return o
+	}
+	o.Offset = next
 	if b.Keyed() {
 		if off, ok := m.keys.find(b.Key); ok {
 			// The record came before, through another proxy. The sequence moves
 			// on all the same, or this producer's next batch would be a gap.
 			o.Verdict, o.Offset = Duplicate, off
 		} else {
-			m.keys.add(b.Key, m.Next.Offset())
+			m.keys.add(b.Key, next)
 		}
 	}
-	if sequenced {
-		m.producers.append(b, o.Offset.Position())
-	}
+	m.producers.append(b, remembered{at: uint64(o.Offset)})
 	if o.Verdict == Accepted {
 		m.Next += record.Position(b.Count)
 	}
 	return o
 }
 
-// control carries out a control entry. An announcement changes nothing.
-func (m *Machine) control(data []byte) error {
+// control carries out a control entry and returns the verdict on it. An announcement changes nothing.
+func (m *Machine) control(data []byte) (Verdict, error) {
 	c, err := entry.DecodeControl(data)
-	if err != nil {
-		return err
-	}
 	switch {
+	case err != nil:
 	case c.Former != "" && (m.Cluster == c.Former || m.Cluster == ""):
 		m.Cluster = c.Cluster // what was recovered of a cluster is another one
 	case c.Cluster != "" && m.Cluster == "":
 		m.Cluster = c.Cluster
 	case c.Cluster != "" && m.Cluster != c.Cluster:
-		return &identity.MismatchError{Bound: m.Cluster, Got: c.Cluster}
+		err = &identity.MismatchError{Bound: m.Cluster, Got: c.Cluster}
+	case c.Limits != nil:
+		m.setLimits(*c.Limits)
+	case m.topics == nil && (c.Topic != nil || c.Floors != nil):
+		err = errNoTopics
+	case c.Topic != nil:
+		return m.change(c.Topic), nil
+	case c.Floors != nil:
+		m.raiseFloors(c.Floors...)
 	case c.Cluster == "" && c.Announced == nil:
-		// Never beyond the end: the lowest offset must stay one that a reader can wait for.
-		m.Lowest = max(m.Lowest, min(record.Position(c.Lowest), m.Next))
+		m.raiseFloors(entry.Floor{Position: record.Position(c.Lowest)})
 	}
-	return nil
+	return Accepted, err
 }
 
 // OffsetOf returns the offset of the record with a request key, if the machine remembers the key.

@@ -15,33 +15,6 @@ const (
 	Window = 5
 )
 
-// Verdict is what the machine decided about a batch.
-type Verdict uint8
-
-// The verdicts. Only an accepted batch gets offsets.
-const (
-	Accepted        Verdict = iota
-	Duplicate               // it is in the log already
-	Gap                     // its sequence is not the next one of its producer
-	Fenced                  // its producer has a newer epoch
-	UnknownProducer         // it continues a producer that the machine does not remember
-)
-
-// String returns the name that inspect commands show.
-func (v Verdict) String() string {
-	switch v {
-	case Accepted:
-		return "accepted"
-	case Duplicate:
-		return "duplicate"
-	case Gap:
-		return "gap"
-	case Fenced:
-		return "fenced"
-	}
-	return "unknown producer"
-}
-
 // Outcome is the verdict on a batch, with the facts that its producer is told.
 type Outcome struct {
 	Verdict Verdict
@@ -49,13 +22,18 @@ type Outcome struct {
 	Offset  record.Offset // of the first record, if accepted or duplicate
 	Want    uint64        // gap: the sequence that has to come next
 	Epoch   uint32        // fenced: the current epoch
+	Parts   []PartOutcome // of a batch with parts, if accepted or duplicate
 }
 
 // remembered is one batch a producer got appended.
 type remembered struct {
 	firstSeq uint64
-	at       record.Position // of the first record
-	count    uint32
+	// at is the offset of the first record. For a batch with parts it is the position from which on the
+	// accepted parts lie.
+	at      uint64
+	skipped uint64 // a bit for each part that took no positions
+	count   uint32
+	parts   uint8
 }
 
 // producer is what is kept of one producer id. Its state changes only with its
@@ -93,38 +71,42 @@ func newProducers(max int) *producers {
 	return &producers{byID: make(map[[16]byte]*producer), order: list.New(), max: max}
 }
 
-// check decides about h without changing the table.
-func (t *producers) check(h *entry.Batch) Outcome {
+// check decides about h without changing the table. For a duplicate it returns the remembered batch too.
+func (t *producers) check(h *entry.Batch) (_ Outcome, first remembered) {
 	p := t.byID[h.Producer]
 	switch {
 	case p == nil:
 		if h.FirstSeq != 0 {
-			return Outcome{Verdict: UnknownProducer}
+			return Outcome{Verdict: UnknownProducer}, first
 		}
-		return Outcome{Verdict: Accepted, Count: h.Count}
+		return Outcome{Verdict: Accepted, Count: h.Count}, first
 	case p.owner != h.Owner:
 		// The answer is the same as for an unknown id: the id belongs to another principal.
-		return Outcome{Verdict: UnknownProducer}
+		return Outcome{Verdict: UnknownProducer}, first
 	case h.Epoch < p.epoch:
-		return Outcome{Verdict: Fenced, Epoch: p.epoch}
+		return Outcome{Verdict: Fenced, Epoch: p.epoch}, first
 	case h.Epoch > p.epoch:
 		if h.FirstSeq != 0 {
-			return Outcome{Verdict: Gap}
+			return Outcome{Verdict: Gap}, first
 		}
-		return Outcome{Verdict: Accepted, Count: h.Count}
+		return Outcome{Verdict: Accepted, Count: h.Count}, first
 	case h.FirstSeq == p.nextSeq:
-		return Outcome{Verdict: Accepted, Count: h.Count}
+		return Outcome{Verdict: Accepted, Count: h.Count}, first
 	}
 	for _, r := range p.window[:p.kept] {
-		if r.firstSeq == h.FirstSeq && r.count == h.Count {
-			return Outcome{Verdict: Duplicate, Offset: r.at.Offset(), Count: r.count}
+		if r.firstSeq == h.FirstSeq && r.count == h.Count && int(r.parts) == len(h.Parts) {
+			return Outcome{Verdict: Duplicate, Offset: record.Offset(r.at), Count: r.count}, r
 		}
 	}
-	return Outcome{Verdict: Gap, Want: p.nextSeq}
+	return Outcome{Verdict: Gap, Want: p.nextSeq}, first
 }
 
-// append notes that h, which check accepted, is in the log at that position.
-func (t *producers) append(h *entry.Batch, at record.Position) {
+// append notes that h, which check accepted, is in the log where r says. It ignores a batch without a
+// producer.
+func (t *producers) append(h *entry.Batch, r remembered) {
+	if h.Producer == [16]byte{} {
+		return
+	}
 	p := t.byID[h.Producer]
 	if p == nil {
 		p = &producer{id: h.Producer, owner: h.Owner, epoch: h.Epoch}
@@ -133,7 +115,8 @@ func (t *producers) append(h *entry.Batch, at record.Position) {
 	if h.Epoch > p.epoch {
 		p.epoch, p.nextSeq, p.kept = h.Epoch, 0, 0
 	}
-	p.remember(remembered{firstSeq: h.FirstSeq, at: at, count: h.Count})
+	r.firstSeq, r.count = h.FirstSeq, h.Count
+	p.remember(r)
 	t.order.MoveToBack(p.place)
 }
 

@@ -22,8 +22,11 @@ func (k *requestKeys) find(key [16]byte) (offset record.Offset, ok bool) {
 	return offset, ok
 }
 
-// add remembers a key that find did not know.
+// add remembers a key, unless it is known.
 func (k *requestKeys) add(key [16]byte, offset record.Offset) {
+	if _, known := k.byKey[key]; known {
+		return
+	}
 	if len(k.ring) < k.max {
 		k.ring = append(k.ring, key)
 	} else {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
@@ -25,8 +26,12 @@ var ErrMalformed = errors.New("malformed checkpoint state")
 // Encode returns the whole state, as checkpoints hold it.
 func (m *Machine) Encode() []byte {
 	size := 2 + len(m.Cluster) + 6*8 + 8 + m.producers.order.Len()*(37+Window*20) + len(m.keys.ring)*24
+	version := byte(stateVersion)
+	if m.topics != nil {
+		version, size = topicsVersion, size+m.producers.order.Len()*Window*9+m.topics.size()
+	}
 	b := make([]byte, 0, size)
-	b = append(b, stateVersion, byte(len(m.Cluster)))
+	b = append(b, version, byte(len(m.Cluster)))
 	b = append(b, m.Cluster...)
 	for _, v := range []uint64{m.Applied, m.term, uint64(m.Next), uint64(m.Lowest), m.Bytes, m.Hash} {
 		b = binary.LittleEndian.AppendUint64(b, v)
@@ -41,8 +46,11 @@ func (m *Machine) Encode() []byte {
 		b = append(b, byte(p.kept))
 		for _, r := range p.window[:p.kept] {
 			b = binary.LittleEndian.AppendUint64(b, r.firstSeq)
-			b = binary.LittleEndian.AppendUint64(b, uint64(r.at))
+			b = binary.LittleEndian.AppendUint64(b, r.at)
 			b = binary.LittleEndian.AppendUint32(b, r.count)
+			if m.topics != nil {
+				b = entry.AppendU64(append(b, r.parts), r.skipped)
+			}
 		}
 	}
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(m.keys.ring)))
@@ -50,71 +58,60 @@ func (m *Machine) Encode() []byte {
 		b = append(b, key[:]...)
 		b = binary.LittleEndian.AppendUint64(b, uint64(offset))
 	})
-	return b
-}
-
-// cursor reads fixed fields; bad is set once by the first read past the end.
-type cursor struct {
-	b   []byte
-	bad bool
-}
-
-func (c *cursor) take(n int) []byte {
-	if c.bad || n > len(c.b) {
-		c.bad = true
-		return make([]byte, min(n, 255))
+	if m.topics != nil {
+		b = m.topics.encode(b)
 	}
-	p := c.b[:n]
-	c.b = c.b[n:]
-	return p
-}
-
-func (c *cursor) u8() byte    { return c.take(1)[0] }
-func (c *cursor) u32() uint32 { return binary.LittleEndian.Uint32(c.take(4)) }
-func (c *cursor) u64() uint64 { return binary.LittleEndian.Uint64(c.take(8)) }
-func (c *cursor) id() (id [16]byte) {
-	copy(id[:], c.take(16))
-	return id
+	return b
 }
 
 // Decode reads what encode wrote. Arbitrary bytes give an error, never
 // an allocation beyond a few times their own size.
 func Decode(b []byte) (*Machine, error) {
-	c := &cursor{b: b}
-	if v := c.u8(); v != stateVersion {
+	c := &entry.Fields{Rest: b}
+	v := c.U8()
+	if v != stateVersion && v != topicsVersion {
 		return nil, fmt.Errorf("%w: version %d", ErrMalformed, v)
 	}
 	m := New()
-	m.Cluster = string(c.take(int(c.u8())))
-	m.Applied, m.term = c.u64(), c.u64()
-	m.Next, m.Lowest = record.Position(c.u64()), record.Position(c.u64())
-	m.Bytes, m.Hash = c.u64(), c.u64()
-	n := c.u32()
+	m.Cluster = c.Name()
+	m.Applied, m.term = c.U64(), c.U64()
+	m.Next, m.Lowest = record.Position(c.U64()), record.Position(c.U64())
+	m.Bytes, m.Hash = c.U64(), c.U64()
+	n := c.U32()
 	if n > maxProducers {
 		return nil, fmt.Errorf("%w: %d producers", ErrMalformed, n)
 	}
 	for range n {
-		p := &producer{id: c.id(), owner: c.u64(), epoch: c.u32(), nextSeq: c.u64(), kept: int(c.u8())}
-		if c.bad || p.kept > Window || m.producers.byID[p.id] != nil {
+		p := &producer{id: c.ID(), owner: c.U64(), epoch: c.U32(), nextSeq: c.U64(), kept: int(c.U8())}
+		if c.Short || p.kept > Window || m.producers.byID[p.id] != nil {
 			return nil, fmt.Errorf("%w: producer", ErrMalformed)
 		}
 		for i := range p.kept {
-			p.window[i] = remembered{firstSeq: c.u64(), at: record.Position(c.u64()), count: c.u32()}
+			p.window[i] = remembered{firstSeq: c.U64(), at: c.U64(), count: c.U32()}
+			if v == topicsVersion {
+				p.window[i].parts, p.window[i].skipped = c.U8(), c.U64()
+			}
 		}
 		m.producers.insert(p)
 	}
-	n = c.u32()
-	if n > maxKeys || c.bad {
+	n = c.U32()
+	if n > maxKeys || c.Short {
 		return nil, fmt.Errorf("%w: %d request keys", ErrMalformed, n)
 	}
 	for range n {
-		key, off := c.id(), record.Offset(c.u64())
-		if _, ok := m.keys.find(key); ok || c.bad {
+		key, off := c.ID(), record.Offset(c.U64())
+		if _, ok := m.keys.find(key); ok || c.Short {
 			return nil, fmt.Errorf("%w: request key", ErrMalformed)
 		}
 		m.keys.add(key, off)
 	}
-	if c.bad || len(c.b) != 0 || (m.Cluster != "" && identity.CheckCluster(m.Cluster) != nil) {
+	if v == topicsVersion {
+		var err error
+		if m.topics, err = decodeTopics(c, m.Next); err != nil {
+			return nil, err
+		}
+	}
+	if !c.IsDone() || (m.Cluster != "" && identity.CheckCluster(m.Cluster) != nil) {
 		return nil, ErrMalformed
 	}
 	return m, nil

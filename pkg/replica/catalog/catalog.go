@@ -1,0 +1,266 @@
+// Package catalog shows the topics of one node to its readers. It finds a topic by name, reads it by
+// offset, and wakes the readers that wait at its end.
+//
+// The state machine knows where each topic ends, and the log knows what is readable. The catalog copies
+// the first and goes by the second, so that a reader waits neither for the machine nor for the disk:
+//
+//	c.Stage(m, changes)   // before the log publishes what m has accepted
+//	log.Publish(accepted) // the one step in which records of all topics appear
+//	c.Wake()
+//
+// Not promised to importers outside this repository.
+package catalog
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+var (
+	// ErrNotFound says that this node knows no such topic. The cluster may.
+	ErrNotFound = errors.New("no such topic on this node")
+	// ErrRestoring says that this node is restoring a checkpoint, and does not know its topics.
+	ErrRestoring = errors.New("the node is restoring its state")
+)
+
+// Log is what the catalog needs of a *commitlog.Log.
+type Log interface {
+	Visible() uint64
+	Lowest() uint64
+	Wait(ctx context.Context, position uint64) error
+	OffsetAt(unixNano int64) uint64
+	BatchAt(position uint64) (commitlog.Applied, error)
+	ReadInto(position uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
+	ReadChain(c commitlog.Chain, offset uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
+	SeekChain(c commitlog.Chain, position uint64) (offset, bytes uint64, err error)
+	BytesBelow(position uint64) int64
+}
+
+// Topic is a topic at the moment when the node showed the log up to Visible.
+type Topic struct {
+	machine.Topic
+	Visible record.Position
+
+	// The topic's records below split are from before topics were enabled, and take about splitBytes.
+	split      record.Position
+	splitBytes uint64
+}
+
+// Catalog is the topics of one node. All methods may be called concurrently, but Load, Stage and Wake
+// by one goroutine at a time.
+type Catalog struct {
+	log     Log
+	enabled atomic.Bool // written under mu
+
+	mu      sync.RWMutex // guards all below; never held across a write to the disk
+	summary machine.Summary
+	bytes   uint64 // of all entries applied
+	slots   map[string]*slot
+	holder  *slot // see Holder; nil: no topic has records
+	// The slots describe the log if it ends at one of these two positions.
+	published, staged record.Position
+	written           []*slot // by the staged batches
+	changes           uint64  // summary.Changes, as of the last Wake
+	changed           signal  // by a Load, and with changes
+	closed            bool
+}
+
+// slot is a topic in the catalog.
+type slot struct {
+	staged    machine.Topic
+	published machine.Topic // counts until the log shows staged.End; zero: the topic is new
+	grew      signal
+}
+
+// signal wakes the goroutines that wait for the next event. It has a channel only while some do.
+type signal struct{ c chan struct{} }
+
+func (s *signal) next() <-chan struct{} {
+	if s.c == nil {
+		s.c = make(chan struct{})
+	}
+	return s.c
+}
+
+func (s *signal) fire() {
+	if s.c != nil {
+		close(s.c)
+		s.c = nil
+	}
+}
+
+// New returns the catalog of a log. Until Load it knows only a log without topics.
+func New(log Log) *Catalog { return &Catalog{log: log, slots: make(map[string]*slot)} }
+
+// IsEnabled reports whether the cluster has enabled topics, as far as this node has applied the log.
+func (c *Catalog) IsEnabled() bool { return c.enabled.Load() }
+
+// Find returns the topic with that name, ErrNotFound or ErrRestoring.
+func (c *Catalog) Find(name string) (Topic, error) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.find(name)
+}
+
+// find is Find with mu held.
+func (c *Catalog) find(name string) (Topic, error) {
+	visible, err := c.visible()
+	if err != nil {
+		return Topic{}, err
+	}
+	return c.at(name, visible)
+}
+
+// visible returns how much the log shows, or ErrRestoring if the slots do not describe that; mu is held.
+func (c *Catalog) visible() (record.Position, error) {
+	visible := record.Position(c.log.Visible())
+	if visible == c.published || visible == c.staged {
+		return visible, nil
+	}
+	if !c.enabled.Load() {
+		// A log without topics needs no description, and is read even while Raft waits for a repair.
+		if newest, err := c.log.BatchAt(uint64(visible) - 1); err == nil && newest.Link.Topic == 0 {
+			return visible, nil
+		}
+	}
+	return 0, ErrRestoring
+}
+
+// at returns a topic of the log that ends at visible; mu is held.
+func (c *Catalog) at(name string, visible record.Position) (Topic, error) {
+	t := Topic{Visible: visible}
+	if s := c.slots[name]; s != nil {
+		if t.Topic = s.staged; t.End > visible {
+			t.Topic = s.published
+		}
+	}
+	switch {
+	case t.ID == record.DefaultTopicID:
+		t.split, t.splitBytes = c.summary.Split, c.summary.SplitBytes
+	case name == record.DefaultTopic: // it is the whole log
+		t.Topic = machine.Topic{
+			ID: record.DefaultTopicID, Name: name, Next: record.Offset(visible), End: visible,
+			Floor: record.Position(c.log.Lowest()), Bytes: c.bytes,
+		}
+		t.split, t.splitBytes = visible, c.bytes
+	case t.ID == 0:
+		return Topic{}, ErrNotFound
+	}
+	return t, nil
+}
+
+// List returns all topics of one moment, by name, or ErrRestoring.
+func (c *Catalog) List() ([]Topic, error) {
+	c.mu.RLock()
+	visible, err := c.visible()
+	list := make([]Topic, 1, len(c.slots)+1)
+	list[0], _ = c.at(record.DefaultTopic, visible)
+	for name := range c.slots {
+		if t, err := c.at(name, visible); err == nil && name != record.DefaultTopic {
+			list = append(list, t)
+		}
+	}
+	c.mu.RUnlock()
+	if err != nil {
+		return nil, err
+	}
+	if t := &list[0]; t.LastWrite == 0 && t.HasRecords() {
+		if newest, err := c.log.BatchAt(uint64(t.End) - 1); err == nil {
+			t.LastWrite = newest.Timestamp
+		}
+	}
+	slices.SortFunc(list, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
+	return list, nil
+}
+
+// Wait blocks until the record of t at offset is readable, and returns the topic as it is then. It returns
+// ErrNotFound once t is deleted, and the cause of ctx when that ends.
+func (c *Catalog) Wait(ctx context.Context, t Topic, offset record.Offset) (Topic, error) {
+	for {
+		now, event, err := c.look(&t, offset)
+		switch {
+		case err != nil:
+		case event != nil:
+			err = await(ctx, event)
+		case offset < now.Next:
+			return now, nil
+		default:
+			err = c.log.Wait(ctx, uint64(offset))
+		}
+		if err != nil {
+			return t, err
+		}
+	}
+}
+
+// look returns t as it is, and the event to wait for if it lacks offset. A log without topics has no
+// event here: the log's own Wait serves.
+func (c *Catalog) look(t *Topic, offset record.Offset) (now Topic, event <-chan struct{}, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now, err = c.find(t.Name)
+	s := c.slots[t.Name]
+	switch {
+	case c.closed:
+		return now, nil, commitlog.ErrClosed
+	case now.ID == t.ID && (offset < now.Next || s == nil):
+		return now, nil, nil
+	case s != nil && s.staged.ID == t.ID:
+		return now, s.grew.next(), nil
+	case errors.Is(err, ErrRestoring), t.ID >= c.summary.NextID: // the node replays its log, and comes to t again
+		return now, c.changed.next(), nil
+	}
+	return now, nil, ErrNotFound
+}
+
+func await(ctx context.Context, event <-chan struct{}) error {
+	select {
+	case <-event:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Changes returns how often a topic was created, changed or deleted. These changes take no position.
+func (c *Catalog) Changes() uint64 {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.changes
+}
+
+// Changed returns a channel that is closed when Changes or IsEnabled may have changed.
+func (c *Catalog) Changed() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.changed.next()
+}
+
+// WaitChanges blocks until Changes is at least n, or ctx ends.
+func (c *Catalog) WaitChanges(ctx context.Context, n uint64) error {
+	for {
+		changed := c.Changed()
+		if c.Changes() >= n {
+			return nil
+		}
+		if err := await(ctx, changed); err != nil {
+			return err
+		}
+	}
+}
+
+// Close ends all calls of Wait with commitlog.ErrClosed.
+func (c *Catalog) Close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = true
+	c.wakeAll()
+}

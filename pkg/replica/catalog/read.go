@@ -1,0 +1,95 @@
+package catalog
+
+import (
+	"errors"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// chain returns the batches that t has got since topics were enabled.
+func (t *Topic) chain() commitlog.Chain {
+	c := commitlog.Chain{Topic: t.ID, Next: uint64(t.Next), Bytes: t.Bytes, Floor: uint64(t.Floor)}
+	if t.End > t.split {
+		c.End = uint64(t.End)
+	}
+	return c
+}
+
+// Read returns whole batches of t, beginning with the one that has offset: as many as fit in maxBytes, but
+// at least one. room is that of commitlog.Log.ReadInto. A *commitlog.OutOfRangeError has the topic's
+// offsets.
+func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(int) []byte) ([]record.Batch, error) {
+	var got []commitlog.RecordBatch
+	var err error
+	unlinked := record.Position(offset) < t.split
+	switch {
+	case offset >= t.Next, unlinked && record.Position(offset) < t.Floor:
+		return nil, c.outOfRange(t, offset)
+	case unlinked:
+		got, err = c.log.ReadInto(uint64(offset), maxBytes, room)
+	default:
+		got, err = c.log.ReadChain(t.chain(), uint64(offset), maxBytes, room)
+	}
+	switch {
+	case err == nil:
+	case record.Position(c.log.Visible()) < t.Visible:
+		return nil, ErrRestoring
+	case errors.As(err, new(*commitlog.OutOfRangeError)):
+		return nil, c.outOfRange(t, offset)
+	default:
+		return nil, err
+	}
+	batches := make([]record.Batch, 0, len(got))
+	for _, g := range got {
+		b := record.Batch{
+			First: record.Offset(g.TopicOffset), Position: record.Position(g.FirstOffset),
+			Count: g.Count, Records: g.Records, Timestamp: g.Timestamp,
+		}
+		if unlinked {
+			if g.Topic != 0 {
+				break
+			}
+			b.First = record.Offset(g.FirstOffset)
+		}
+		batches = append(batches, b)
+	}
+	return batches, nil
+}
+
+func (c *Catalog) outOfRange(t Topic, offset record.Offset) error {
+	lowest, err := c.Lowest(t)
+	if err != nil {
+		return err
+	}
+	return &commitlog.OutOfRangeError{Offset: uint64(offset), Lowest: uint64(lowest), Next: uint64(t.Next)}
+}
+
+// seek returns the offset of the first readable record of t from position on, or t.Next, and how many of
+// t.Bytes came before it.
+func (c *Catalog) seek(t *Topic, position record.Position) (record.Offset, uint64, error) {
+	position = max(position, t.Floor, record.Position(c.log.Lowest()))
+	switch {
+	case position >= t.End:
+		return t.Next, t.Bytes, nil
+	case position < t.split: // these records count as equally large
+		return record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split)), nil
+	}
+	offset, bytes, err := c.log.SeekChain(t.chain(), uint64(position))
+	if err != nil && record.Position(c.log.Visible()) < t.Visible {
+		err = ErrRestoring
+	}
+	return record.Offset(offset), bytes, err
+}
+
+// Lowest returns the lowest readable offset of t, or t.Next if it has no records.
+func (c *Catalog) Lowest(t Topic) (record.Offset, error) {
+	offset, _, err := c.seek(&t, 0)
+	return offset, err
+}
+
+// OffsetAt returns the lowest readable offset of t that was appended at or after unixNano, or t.Next.
+func (c *Catalog) OffsetAt(t Topic, unixNano int64) (record.Offset, error) {
+	offset, _, err := c.seek(&t, record.Position(c.log.OffsetAt(unixNano)))
+	return offset, err
+}

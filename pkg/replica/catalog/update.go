@@ -1,0 +1,130 @@
+package catalog
+
+import (
+	"cmp"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Update is what some entries did to the topics.
+type Update struct {
+	Accepted []commitlog.Applied
+	Names    []string // of topics that control entries named
+	Floors   bool     // floors may have risen
+}
+
+// Load replaces all topics with those of m. The log shows exactly what m has accepted.
+func (c *Catalog) Load(m *machine.Machine) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.wakeAll()
+	clear(c.slots)
+	c.holder = nil
+	c.stage(m, Update{Floors: true})
+	c.wake()
+}
+
+// Stage copies the changed topics of m. Readers see their new records when the log publishes them.
+func (c *Catalog) Stage(m *machine.Machine, u Update) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stage(m, u)
+}
+
+func (c *Catalog) stage(m *machine.Machine, u Update) {
+	c.staged, c.summary, c.bytes = m.Next, m.Summary(), m.Bytes
+	if !c.enabled.Swap(m.HasTopics()) {
+		u.Floors = true // no topic has a slot yet
+	}
+	if !m.HasTopics() {
+		return
+	}
+	search := u.Floors // for the holder
+	for _, name := range u.Names {
+		t, exists := m.Topic(name)
+		if s := c.slots[name]; s != nil {
+			search = search || s.staged.HasRecords()
+			if s.staged.ID != t.ID {
+				delete(c.slots, name)
+				s.grew.fire()
+			}
+		}
+		if exists {
+			c.put(t)
+		}
+	}
+	for i := range u.Accepted {
+		if t, ok := m.TopicByID(u.Accepted[i].Link.Topic); ok {
+			c.consider(c.put(t))
+		}
+	}
+	if u.Floors {
+		for t := range m.Topics() {
+			c.put(t)
+		}
+	}
+	if search {
+		c.holder = nil
+		for _, s := range c.slots {
+			c.consider(s)
+		}
+	}
+}
+
+// put stages one topic and returns its slot; mu is held.
+func (c *Catalog) put(t machine.Topic) *slot {
+	s := c.slots[t.Name]
+	if s == nil {
+		s = new(slot)
+		c.slots[t.Name] = s
+	}
+	if t.End != s.staged.End {
+		s.published = s.staged
+		c.written = append(c.written, s)
+	}
+	s.staged = t
+	return s
+}
+
+// consider makes s the holder if it holds more disk space, or as much for longer; mu is held.
+func (c *Catalog) consider(s *slot) {
+	t := &s.staged
+	if !t.HasRecords() {
+		return
+	}
+	if c.holder != nil {
+		h := &c.holder.staged
+		if cmp.Or(cmp.Compare(t.Floor, h.Floor), cmp.Compare(h.Age, t.Age), cmp.Compare(t.ID, h.ID)) >= 0 {
+			return
+		}
+	}
+	c.holder = s
+}
+
+// Wake wakes the readers of the topics that the log has just published records of.
+func (c *Catalog) Wake() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.wake()
+}
+
+func (c *Catalog) wake() {
+	c.published = c.staged
+	for _, s := range c.written {
+		s.grew.fire()
+	}
+	c.written = c.written[:0]
+	if c.changes != c.summary.Changes {
+		c.changes = c.summary.Changes
+		c.changed.fire()
+	}
+}
+
+// wakeAll has every waiting reader look again; mu is held.
+func (c *Catalog) wakeAll() {
+	for _, s := range c.slots {
+		s.grew.fire()
+	}
+	c.changed.fire()
+}

@@ -1,0 +1,77 @@
+package catalog
+
+import (
+	"math"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Usage says how near the named topics are to their limits. MaxTopics is 0 until topics are enabled.
+type Usage struct{ Topics, MaxTopics, StateBytes, MaxStateBytes int }
+
+// Usage returns the figures of this moment.
+func (c *Catalog) Usage() Usage {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return Usage{
+		Topics: max(len(c.slots)-1, 0), MaxTopics: int(c.summary.Limits.Max),
+		StateBytes: c.summary.StateBytes, MaxStateBytes: machine.MaxTopicBytes,
+	}
+}
+
+// Limits returns the limits in force, which are zero until topics are enabled.
+func (c *Catalog) Limits() entry.Limits {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.summary.Limits
+}
+
+// Extent is how much a topic keeps.
+type Extent struct {
+	Lowest record.Offset
+	Bytes  uint64 // of its readable records; an estimate for those from before topics were enabled
+	Held   uint64 // of the full segments that this node cannot remove because of them; at least Bytes
+}
+
+// Extent returns how much t keeps.
+func (c *Catalog) Extent(t Topic) (Extent, error) {
+	lowest, gone, err := c.seek(&t, 0)
+	if err != nil || lowest == t.Next {
+		return Extent{Lowest: lowest}, err
+	}
+	held := c.log.BytesBelow(math.MaxUint64) - c.log.BytesBelow(max(uint64(t.Floor), c.log.Lowest()))
+	return Extent{Lowest: lowest, Bytes: t.Bytes - gone, Held: max(uint64(max(held, 0)), t.Bytes-gone)}, nil
+}
+
+// Holder returns the topic that holds most disk space: the one with the lowest floor. There is none until
+// topics are enabled, and while no topic has records.
+func (c *Catalog) Holder() (Topic, bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if c.holder == nil {
+		return Topic{}, false
+	}
+	t, err := c.find(c.holder.staged.Name)
+	return t, err == nil
+}
+
+// Floors returns, for each age, the lowest floor of the topics with that age that have records. The age 0,
+// of topics that follow the cluster's retention, is always there.
+func (c *Catalog) Floors() map[time.Duration]record.Position {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if !c.enabled.Load() {
+		return map[time.Duration]record.Position{0: record.Position(c.log.Lowest())}
+	}
+	floors := map[time.Duration]record.Position{0: c.staged}
+	for _, s := range c.slots {
+		t := &s.staged
+		if floor, ok := floors[t.Age]; t.HasRecords() && (!ok || t.Floor < floor) {
+			floors[t.Age] = t.Floor
+		}
+	}
+	return floors
+}

@@ -1,0 +1,142 @@
+package entry
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// A batch with flagParts has no request key, and this in place of its records:
+//
+//	parts  creator u64 | part...
+//	part   flags u8 | name length u8 | topic name | count u32
+//	       | request key 16B, if flags&1 | expected offset u64, if flags&2
+//	       | records length u32 | records
+//
+// flags&4 joins a part to the one before it. A part with flags&8 was refused by the leader, and has
+// neither a name nor records.
+const (
+	partKeyed = 1 << iota
+	partConditional
+	partJoined
+	partRefused
+	partFlags = 1<<iota - 1
+
+	partFixed = 1 + 1 + 4 + 4
+)
+
+// PartsSize returns at least as many bytes as the parts take behind the header of their batch.
+func PartsSize(parts []record.Part) int {
+	size := 8
+	for i := range parts {
+		size += partFixed + keyBytes + 8 + len(parts[i].Topic) + len(parts[i].Records)
+	}
+	return size
+}
+
+// AppendParts appends the batch h with its parts, which CheckParts accepts. The pieces in more continue
+// the records of the last part, whose Count includes them.
+func AppendParts(dst []byte, h *Batch, more ...[]byte) []byte {
+	le := binary.LittleEndian
+	flagsAt := len(dst) + batchFlagsAt
+	dst = AppendHeader(dst, h, 0)
+	dst[flagsAt] = flagParts
+	begin := len(dst)
+	dst = AppendU64(dst, h.Creator)
+	for i, p := range h.Parts {
+		if p.Refused {
+			p.Topic, p.Records = "", nil
+		}
+		keyed := p.Key != record.Key{}
+		dst = append(dst, bit(keyed, partKeyed)|bit(p.Conditional, partConditional)|bit(p.Joined, partJoined)|bit(p.Refused, partRefused))
+		dst = le.AppendUint32(AppendName(dst, p.Topic), p.Count)
+		if keyed {
+			dst = append(dst, p.Key[:]...)
+		}
+		if p.Conditional {
+			dst = AppendU64(dst, uint64(p.Expected))
+		}
+		dst = le.AppendUint32(dst, 0)
+		records := len(dst)
+		dst = append(dst, p.Records...)
+		if i == len(h.Parts)-1 {
+			for _, piece := range more {
+				dst = append(dst, piece...)
+			}
+		}
+		le.PutUint32(dst[records-4:], uint32(len(dst)-records))
+	}
+	le.PutUint32(dst[begin-4:], uint32(len(dst)-begin))
+	return dst
+}
+
+func bit(set bool, value byte) byte {
+	if set {
+		return value
+	}
+	return 0
+}
+
+// CheckParts returns a *record.InvalidError unless parts can be those of a batch of count records. It
+// does not look into the records.
+func CheckParts(parts []record.Part, count uint32) error {
+	invalid := func(format string, args ...any) error {
+		return &record.InvalidError{Field: "parts", Why: fmt.Sprintf(format, args...)}
+	}
+	if len(parts) == 0 || len(parts) > record.MaxParts {
+		return invalid("a batch has 1 to %d parts, not %d", record.MaxParts, len(parts))
+	}
+	var sum uint64
+	for i := range parts {
+		p := &parts[i]
+		sum += uint64(p.Count)
+		switch {
+		case p.Count == 0, !p.Refused && uint64(p.Count) > uint64(len(p.Records)):
+			return invalid("part %d has %d records in %d bytes", i, p.Count, len(p.Records))
+		case p.Joined && (i == 0 || p.Key != record.Key{}):
+			return invalid("part %d is joined, and is the first or has a request key", i)
+		case !p.Refused:
+			if err := record.CheckTopic(p.Topic); err != nil {
+				return err
+			}
+		}
+	}
+	if sum != uint64(count) {
+		return invalid("the parts have %d records, and the batch %d", sum, count)
+	}
+	return nil
+}
+
+// decodeParts fills in the parts of h from body, which begins at h.Pos of its entry.
+func (h *Batch) decodeParts(body []byte) error {
+	f := Fields{Rest: body}
+	h.Creator = f.U64()
+	for len(f.Rest) > 0 && !f.Short && len(h.Parts) < record.MaxParts {
+		flags := f.U8()
+		if flags&^partFlags != 0 {
+			return &unknownKind{fmt.Sprintf("part with flags %#x", flags)}
+		}
+		p := record.Part{
+			Topic: f.Name(), Count: f.U32(),
+			Conditional: flags&partConditional != 0, Joined: flags&partJoined != 0, Refused: flags&partRefused != 0,
+		}
+		if flags&partKeyed != 0 {
+			p.Key = f.ID()
+		}
+		if p.Conditional {
+			p.Expected = record.Offset(f.U64())
+		}
+		size := f.U32()
+		h.PartPos = append(h.PartPos, h.Pos+uint32(len(body)-len(f.Rest)))
+		p.Records = f.Take(int(size))
+		h.Parts = append(h.Parts, p)
+	}
+	if !f.IsDone() || h.Keyed() {
+		return fmt.Errorf("%w: parts at %d", ErrMalformed, h.Pos)
+	}
+	if err := CheckParts(h.Parts, h.Count); err != nil {
+		return fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package entry
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// The control entries about topics. Ages and times are nanoseconds.
+//
+//	limits  type 5 | max u32 | per minute u32 | no create u8
+//	topic   type 6 | op u8 | name length u8 | name | id u64 | age i64 | first offset u64
+//	        | creator u64 | time i64
+//	floors  type 7 | {age i64, position u64}...
+const (
+	controlLimits = 5
+	controlTopic  = 6
+	controlFloors = 7
+)
+
+// Limits bound the creation of topics.
+type Limits struct {
+	Max       uint32 // named topics
+	PerMinute uint32 // creations by all clients together; those of administrators do not count
+	NoCreate  bool   // only administrators create topics
+}
+
+// Append appends the limits as entries and checkpoints hold them.
+func (l Limits) Append(dst []byte) []byte {
+	le := binary.LittleEndian
+	return append(le.AppendUint32(le.AppendUint32(dst, l.Max), l.PerMinute), bit(l.NoCreate, 1))
+}
+
+// Limits returns what Limits.Append wrote.
+func (f *Fields) Limits() Limits {
+	return Limits{Max: f.U32(), PerMinute: f.U32(), NoCreate: f.U8() != 0}
+}
+
+// SetLimits returns the control entry that puts limits in force. The first one of a log enables topics.
+func SetLimits(l Limits) []byte { return l.Append([]byte{kindControl, controlLimits}) }
+
+// Op is the kind of a TopicChange.
+type Op uint8
+
+// The changes of a topic.
+const (
+	Create Op = iota + 1
+	SetAge
+	Delete
+)
+
+// TopicChange creates, changes or deletes a topic.
+type TopicChange struct {
+	Op      Op
+	Name    string
+	ID      uint64        // SetAge, Delete: the id that the topic must have; 0: any
+	Age     time.Duration // Create, SetAge: how long the topic keeps records; 0: as the cluster does
+	First   record.Offset // Create: the offset of the first record
+	Creator uint64        // Create: as in Batch
+	Time    int64         // the leader's clock, unix ns
+}
+
+func (c *TopicChange) String() string {
+	switch c.Op {
+	case Create:
+		return fmt.Sprintf("create topic %s at offset %d, age %s", c.Name, c.First, c.Age)
+	case SetAge:
+		return fmt.Sprintf("set topic %s to age %s", c.Name, c.Age)
+	}
+	return "delete topic " + c.Name
+}
+
+// Check returns a *record.InvalidError unless nodes can apply the change.
+func (c *TopicChange) Check() error {
+	switch {
+	case c.Age < 0:
+		return &record.InvalidError{Field: "retain_seconds", Why: "the age is negative"}
+	case c.Op == Delete && c.Name == record.DefaultTopic:
+		return &record.InvalidError{Field: "topic", Why: `"default" cannot be deleted`}
+	}
+	return record.CheckTopic(c.Name)
+}
+
+// ChangeTopic returns the control entry of a change that Check accepts.
+func ChangeTopic(c TopicChange) []byte {
+	b := AppendName([]byte{kindControl, controlTopic, byte(c.Op)}, c.Name)
+	return AppendU64(b, c.ID, uint64(c.Age), uint64(c.First), c.Creator, uint64(c.Time))
+}
+
+// Floor has all topics with that age give up their records below Position.
+type Floor struct {
+	Age      time.Duration
+	Position record.Position
+}
+
+// SetFloors returns the control entry that raises one or more floors.
+func SetFloors(floors []Floor) []byte {
+	b := []byte{kindControl, controlFloors}
+	for _, f := range floors {
+		b = AppendU64(b, uint64(f.Age), uint64(f.Position))
+	}
+	return b
+}
+
+// decodeTopics reads the body of a control entry about topics.
+func decodeTopics(typ byte, body []byte) (c Control, err error) {
+	f := Fields{Rest: body}
+	switch typ {
+	case controlLimits:
+		c.Limits = new(f.Limits())
+	case controlTopic:
+		c.Topic = &TopicChange{
+			Op: Op(f.U8()), Name: f.Name(), ID: f.U64(), Age: time.Duration(f.U64()),
+			First: record.Offset(f.U64()), Creator: f.U64(), Time: int64(f.U64()),
+		}
+		if op := c.Topic.Op; op < Create || op > Delete {
+			return Control{}, &unknownKind{fmt.Sprintf("change %d of a topic", op)}
+		}
+		err = c.Topic.Check()
+	default:
+		for !f.Short && (len(f.Rest) > 0 || c.Floors == nil) {
+			c.Floors = append(c.Floors, Floor{time.Duration(f.U64()), record.Position(f.U64())})
+		}
+	}
+	if err != nil || !f.IsDone() {
+		return Control{}, fmt.Errorf("%w: control entry of type %d", ErrMalformed, typ)
+	}
+	return c, nil
+}

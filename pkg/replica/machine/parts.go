@@ -1,0 +1,182 @@
+package machine
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// PartOutcome is the verdict on a part. All parts of a group have the same.
+type PartOutcome struct {
+	Verdict  Verdict
+	Offset   record.Offset   // Accepted, Duplicate: of its first record; Conflict: what the cause would have got
+	Position record.Position // Repeated: of its first record
+	Cause    int             // of a refusal: the number, in the batch, of the part that met it
+}
+
+// decideParts returns the verdict on a batch with parts in the entry at index, and carries it out.
+func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcome {
+	o, first := m.sequence(b)
+	if o.Verdict != Accepted && o.Verdict != Duplicate {
+		return o
+	}
+	o.Offset, o.Parts = 0, make([]PartOutcome, len(b.Parts))
+	if o.Verdict == Duplicate {
+		m.repeat(b, first, o.Parts)
+		return o
+	}
+	r := remembered{at: uint64(m.Next), parts: uint8(len(b.Parts))}
+	for from, to := 0, 0; from < len(b.Parts); from = to {
+		to = from + record.GroupLen(b.Parts[from:])
+		m.judge(b, from, to, o.Parts)
+		for i := from; i < to; i++ {
+			if o.Parts[i].Verdict != Accepted {
+				r.skipped |= 1 << i
+				continue
+			}
+			p := &b.Parts[i]
+			t := m.topics.byName[p.Topic]
+			if t == nil {
+				t = m.topics.create(p.Topic, b.Creator, b.Timestamp)
+			}
+			if key := b.Parts[from].Key; key != (record.Key{}) {
+				m.keys.add(keyIn(t, key, i-from), t.Next)
+			}
+			if m.planted.OffsetIsPosition {
+				o.Parts[i].Offset = record.Offset(m.Next)
+			}
+			a := commitlog.Applied{
+				FirstOffset: uint64(m.Next), Count: p.Count, Index: index,
+				Pos: b.PartPos[i], Len: uint32(len(p.Records)), Timestamp: b.Timestamp,
+			}
+			m.topics.link(t, &a, p.Records)
+			m.Next = t.End
+			made.Accepted = append(made.Accepted, a)
+		}
+	}
+	if r.skipped == 0 || !m.planted.RefusalEndsBatch {
+		m.producers.append(b, r)
+	}
+	return o
+}
+
+// repeat fills in the outcomes of a batch that was applied before, and changes nothing. The machine
+// remembers which parts it skipped, but not why, so it judges those again.
+func (m *Machine) repeat(b *entry.Batch, first remembered, out []PartOutcome) {
+	at := record.Position(first.at)
+	for from, to := 0, 0; from < len(b.Parts); from = to {
+		to = from + record.GroupLen(b.Parts[from:])
+		m.judge(b, from, to, out)
+		for i := from; i < to; i++ {
+			switch {
+			case first.skipped&(1<<i) == 0:
+				out[i] = PartOutcome{Verdict: Repeated, Position: at}
+				at += record.Position(b.Parts[i].Count)
+			case out[i].Verdict == Accepted:
+				out[i] = PartOutcome{Verdict: Lapsed, Cause: from}
+			}
+		}
+	}
+}
+
+// judge fills in the outcomes of the group b.Parts[from:to], and changes nothing. The request key counts
+// before conditions, so that a client that repeats itself hears its own offsets and no conflict.
+func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
+	group, out := b.Parts[from:to], out[from:to]
+	refuse := func(v Verdict, cause int, next record.Offset) {
+		for i := range out {
+			out[i] = PartOutcome{Verdict: v, Cause: from + cause, Offset: next}
+		}
+	}
+	for i := range group {
+		if group[i].Refused {
+			refuse(Refused, i, 0)
+			return
+		}
+	}
+	if known, cause := m.recall(group, out); known == len(group) {
+		return
+	} else if known > 0 {
+		refuse(KeyReused, cause, out[cause].Offset)
+		return
+	}
+	s := m.topics
+	var fresh, size int // topics that the group creates
+	for i := range group {
+		p := &group[i]
+		var next record.Offset
+		for _, earlier := range group[:i] {
+			if earlier.Topic == p.Topic {
+				next += record.Offset(earlier.Count)
+			}
+		}
+		v := Accepted
+		switch t := s.byName[p.Topic]; {
+		case t != nil:
+			next += t.Next
+		case next > 0: // an earlier part creates it
+		case s.isDeleted(p.Topic, b.Timestamp):
+			v = Deleted
+		case s.Limits.NoCreate && b.Creator != 0:
+			v = NotCreated
+		default:
+			fresh, size = fresh+1, size+stateSize(p.Topic)
+			v = m.admit(fresh, size, b.Creator, b.Timestamp)
+		}
+		if v == Accepted && p.Conditional && p.Expected != next {
+			v = Conflict
+		}
+		if v != Accepted {
+			refuse(v, i, next)
+			return
+		}
+		out[i] = PartOutcome{Offset: next}
+	}
+}
+
+// recall marks as duplicates the parts of a group that the machine knows by the group's request key. It
+// returns their number, and the last of them.
+func (m *Machine) recall(group []record.Part, out []PartOutcome) (known, last int) {
+	if group[0].Key == (record.Key{}) {
+		return 0, 0
+	}
+	for i := range group {
+		if t := m.topics.byName[group[i].Topic]; t != nil {
+			if offset, ok := m.keys.find(keyIn(t, group[0].Key, i)); ok {
+				out[i] = PartOutcome{Verdict: Duplicate, Offset: offset}
+				known, last = known+1, i
+			}
+		}
+	}
+	return known, last
+}
+
+// keyIn returns the key under which the machine remembers part n of a group. It depends on the topic's
+// id, so a request id counts neither for another topic nor for a later one of the same name. A first
+// part for the default topic has the key of a batch without parts.
+func keyIn(t *Topic, key record.Key, n int) record.Key {
+	if t.ID != record.DefaultTopicID || n > 0 {
+		le := binary.LittleEndian
+		le.PutUint64(key[:], le.Uint64(key[:])^mix(mix(0, t.ID), uint64(n)))
+	}
+	return key
+}
+
+// link makes the accepted batch a, which has those records, the newest one of t.
+func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
+	a.Link = commitlog.Link{Topic: t.ID, Offset: uint64(t.Next), Bytes: t.Bytes, CRC: crc32.Checksum(records, castagnoli)}
+	if t.End > s.Split {
+		a.Link.Previous = uint64(t.End)
+	}
+	at := record.Position(a.FirstOffset)
+	if !t.HasRecords() {
+		t.Floor = at // the topic holds no disk space below its first record
+	}
+	t.Next += record.Offset(a.Count)
+	t.End = at + record.Position(a.Count)
+	t.Bytes += uint64(len(records))
+	t.LastWrite = a.Timestamp
+}

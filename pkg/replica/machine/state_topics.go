@@ -1,0 +1,67 @@
+package machine
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// The state has version 2 once topics are enabled. Each remembered batch of a producer then ends with
+// {parts u8, skipped u64}, and behind the keys come the topics:
+//
+//	max u32 | per minute u32 | no create u8
+//	| split u64 | split bytes u64 | next id u64 | changes u64 | minute i64 | created u64
+//	| topics u64  | topic...   (by id)
+//	| deleted u64 | {name length u8, name, time i64}...   (oldest first)
+//	topic: name length u8 | name | id u64 | next u64 | end u64 | floor u64 | bytes u64
+//	       | last write i64 | age i64 | creator u64
+const topicsVersion = 2
+
+// stateSize returns how many bytes the topic with that name takes in the state.
+func stateSize(name string) int { return 1 + len(name) + 8*8 }
+
+// encode appends the table to b.
+func (s *topics) encode(b []byte) []byte {
+	b = entry.AppendU64(s.Limits.Append(b), uint64(s.Split), s.SplitBytes, s.NextID, s.Changes, uint64(s.minute), s.created, uint64(len(s.byID)))
+	for _, t := range s.byID {
+		b = entry.AppendU64(entry.AppendName(b, t.Name),
+			t.ID, uint64(t.Next), uint64(t.End), uint64(t.Floor), t.Bytes, uint64(t.LastWrite), uint64(t.Age), t.Creator)
+	}
+	b = entry.AppendU64(b, uint64(len(s.deleted)))
+	for _, d := range s.deleted {
+		b = entry.AppendU64(entry.AppendName(b, d.name), uint64(d.time))
+	}
+	return b
+}
+
+// size returns at least as many bytes as encode appends.
+func (s *topics) size() int { return 128 + s.StateBytes + len(s.deleted)*(1+record.MaxTopicName+8) }
+
+// decodeTopics reads the table of a log that ends at next.
+func decodeTopics(f *entry.Fields, next record.Position) (*topics, error) {
+	s := newTopics()
+	s.Summary = Summary{Limits: f.Limits(), Split: record.Position(f.U64()), SplitBytes: f.U64(), NextID: f.U64(), Changes: f.U64()}
+	s.minute, s.created = int64(f.U64()), f.U64()
+	var last uint64
+	for range f.U64() {
+		t := &Topic{
+			Name: f.Name(), ID: f.U64(), Next: record.Offset(f.U64()), End: record.Position(f.U64()), Floor: record.Position(f.U64()),
+			Bytes: f.U64(), LastWrite: int64(f.U64()), Age: time.Duration(f.U64()), Creator: f.U64(),
+		}
+		if f.Short || record.CheckTopic(t.Name) != nil || s.byName[t.Name] != nil || t.ID <= last || t.ID >= s.NextID || t.End > next {
+			return nil, fmt.Errorf("%w: topic %q", ErrMalformed, t.Name)
+		}
+		s.insert(t)
+		last = t.ID
+	}
+	deleted := f.U64()
+	if t := s.byName[record.DefaultTopic]; t == nil || t.ID != record.DefaultTopicID || deleted > maxDeleted || s.Split > next {
+		return nil, fmt.Errorf("%w: topics", ErrMalformed)
+	}
+	for range deleted {
+		s.deleted = append(s.deleted, deletion{f.Name(), int64(f.U64())})
+	}
+	return s, nil
+}

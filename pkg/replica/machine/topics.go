@@ -1,0 +1,252 @@
+package machine
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// These constants decide verdicts, so they are part of the format: nodes that differ in them diverge.
+const (
+	// MaxTopicBytes is how much of a checkpoint all topics together may take.
+	MaxTopicBytes = 1_800_000
+	// maxShare is how much the topics of one creator may take.
+	maxShare = MaxTopicBytes / 10
+	// For deletedFor, no write creates one of the last maxDeleted deleted names again.
+	deletedFor = time.Hour
+	maxDeleted = 512
+)
+
+// Topic is the state of one topic.
+type Topic struct {
+	ID        uint64 // never reused
+	Name      string
+	Next      record.Offset   // of its next record
+	End       record.Position // behind its newest record; 0: it never had one
+	Floor     record.Position // its records below it are given up
+	Bytes     uint64          // of all records that it ever got
+	LastWrite int64           // timestamp of its newest batch; 0: none since topics were enabled
+	Age       time.Duration   // how long it keeps records; 0: as the cluster does
+	Creator   uint64          // as in entry.Batch
+}
+
+// HasRecords reports whether the topic keeps any record.
+func (t *Topic) HasRecords() bool { return t.End > t.Floor }
+
+// Summary describes all topics together. It is zero until topics are enabled.
+type Summary struct {
+	Limits entry.Limits
+	// Split is the position at which topics were enabled. The records below it belong to the default
+	// topic, and their offsets are their positions. Their entries take SplitBytes.
+	Split      record.Position
+	SplitBytes uint64
+	NextID     uint64
+	Changes    uint64 // how often a topic was created, changed or deleted; enabling counts as one
+	StateBytes int    // what the topics take in a checkpoint
+}
+
+// deletion remembers a deleted name.
+type deletion struct {
+	name string
+	time int64
+}
+
+// topics is the table of topics.
+type topics struct {
+	Summary
+	byID    []*Topic // rising, so the default topic is the first
+	byName  map[string]*Topic
+	shares  map[uint64]int // StateBytes by creator
+	deleted []deletion     // oldest first
+	minute  int64          // since 1970, by the timestamps in entries
+	created uint64         // how many topics clients created in that minute
+}
+
+func newTopics() *topics {
+	return &topics{byName: make(map[string]*Topic), shares: make(map[uint64]int)}
+}
+
+// HasTopics reports whether topics are enabled. They stay so for good.
+func (m *Machine) HasTopics() bool { return m.topics != nil }
+
+// Summary describes the topics.
+func (m *Machine) Summary() Summary {
+	if m.topics == nil {
+		return Summary{}
+	}
+	return m.topics.Summary
+}
+
+// wholeLog returns the default topic of a machine without topics.
+func (m *Machine) wholeLog() Topic {
+	return Topic{ID: record.DefaultTopicID, Name: record.DefaultTopic, Next: record.Offset(m.Next), End: m.Next, Floor: m.Lowest, Bytes: m.Bytes}
+}
+
+// Topics returns all topics by id. The default topic is always among them.
+func (m *Machine) Topics() iter.Seq[Topic] {
+	return func(yield func(Topic) bool) {
+		if m.topics == nil {
+			yield(m.wholeLog())
+			return
+		}
+		for _, t := range m.topics.byID {
+			if !yield(*t) {
+				return
+			}
+		}
+	}
+}
+
+// Topic returns the topic with that name, if it exists.
+func (m *Machine) Topic(name string) (Topic, bool) {
+	switch {
+	case m.topics == nil && name == record.DefaultTopic:
+		return m.wholeLog(), true
+	case m.topics == nil || m.topics.byName[name] == nil:
+		return Topic{}, false
+	}
+	return *m.topics.byName[name], true
+}
+
+// TopicByID returns the topic with that id, if topics are enabled and it exists.
+func (m *Machine) TopicByID(id uint64) (Topic, bool) {
+	if m.topics != nil {
+		if i, ok := m.topics.search(id); ok {
+			return *m.topics.byID[i], true
+		}
+	}
+	return Topic{}, false
+}
+
+func (s *topics) search(id uint64) (int, bool) {
+	return slices.BinarySearchFunc(s.byID, id, func(t *Topic, id uint64) int { return cmp.Compare(t.ID, id) })
+}
+
+// setLimits puts limits in force, and enables topics.
+func (m *Machine) setLimits(limits entry.Limits) {
+	if m.topics == nil {
+		m.topics = newTopics()
+		m.topics.Summary = Summary{Split: m.Next, SplitBytes: m.Bytes, NextID: record.DefaultTopicID + 1, Changes: 1}
+		m.topics.insert(new(m.wholeLog()))
+	}
+	m.topics.Limits = limits
+}
+
+// insert adds a topic whose id is higher than all others.
+func (s *topics) insert(t *Topic) {
+	s.byID = append(s.byID, t)
+	s.byName[t.Name] = t
+	s.StateBytes += stateSize(t.Name)
+	s.shares[t.Creator] += stateSize(t.Name)
+}
+
+// admit returns the verdict of the limits on creating n topics that take size bytes of state.
+func (m *Machine) admit(n, size int, creator uint64, now int64) Verdict {
+	s := m.topics
+	switch {
+	case uint64(len(s.byID)-1+n) > uint64(cmp.Or(m.planted.MaxTopics, s.Limits.Max)):
+		return TooMany
+	case s.StateBytes+size > MaxTopicBytes:
+		return StateFull
+	case creator == 0:
+	case s.shares[creator]+size > maxShare:
+		return ShareFull
+	case s.createdAt(now)+uint64(n) > uint64(s.Limits.PerMinute):
+		return TooFast
+	}
+	return Accepted
+}
+
+// createdAt returns how many topics clients have created in the minute of now. The minute before the
+// current one counts as the current one, since timestamps are not quite in order.
+func (s *topics) createdAt(now int64) uint64 {
+	if minute := now / int64(time.Minute); minute == s.minute || minute == s.minute-1 {
+		return s.created
+	}
+	return 0
+}
+
+// isDeleted reports whether the name was deleted recently.
+func (s *topics) isDeleted(name string, now int64) bool {
+	return slices.ContainsFunc(s.deleted, func(d deletion) bool { return d.name == name && now-d.time < int64(deletedFor) })
+}
+
+// create adds an empty topic that admit has accepted.
+func (s *topics) create(name string, creator uint64, now int64) *Topic {
+	t := &Topic{ID: s.NextID, Name: name, Creator: creator}
+	s.NextID++
+	s.Changes++
+	s.insert(t)
+	s.deleted = slices.DeleteFunc(s.deleted, func(d deletion) bool { return d.name == name })
+	if creator != 0 {
+		if s.created = s.createdAt(now) + 1; s.created == 1 {
+			s.minute = now / int64(time.Minute)
+		}
+	}
+	return t
+}
+
+// remove deletes a topic and remembers its name.
+func (s *topics) remove(t *Topic, now int64) {
+	i, _ := s.search(t.ID)
+	s.byID = slices.Delete(s.byID, i, i+1)
+	delete(s.byName, t.Name)
+	s.StateBytes -= stateSize(t.Name)
+	if s.shares[t.Creator] -= stateSize(t.Name); s.shares[t.Creator] == 0 {
+		delete(s.shares, t.Creator)
+	}
+	if s.deleted = append(s.deleted, deletion{t.Name, now}); len(s.deleted) > maxDeleted {
+		s.deleted = s.deleted[1:]
+	}
+	s.Changes++
+}
+
+// change returns the verdict on a change of a topic, and carries it out.
+func (m *Machine) change(c *entry.TopicChange) Verdict {
+	s := m.topics
+	t := s.byName[c.Name]
+	switch {
+	case c.Op == entry.Create && t != nil:
+		return Exists
+	case c.Op == entry.Create && s.Limits.NoCreate && c.Creator != 0:
+		return NotCreated
+	case c.Op == entry.Create:
+		if v := m.admit(1, stateSize(c.Name), c.Creator, c.Time); v != Accepted {
+			return v
+		}
+		t = s.create(c.Name, c.Creator, c.Time)
+		t.Age, t.Next = c.Age, c.First
+	case t == nil || c.ID != 0 && c.ID != t.ID:
+		return NotFound
+	case c.Op == entry.SetAge:
+		t.Age = c.Age
+		s.Changes++
+	default:
+		s.remove(t, c.Time)
+		m.raiseFloors()
+	}
+	return Accepted
+}
+
+// raiseFloors raises the floors of the topics with those ages, never beyond the end of the log. Then it
+// raises Lowest to the lowest floor of a topic that has records.
+func (m *Machine) raiseFloors(floors ...entry.Floor) {
+	byAge := make(map[time.Duration]record.Position, len(floors))
+	for _, f := range floors {
+		byAge[f.Age] = min(f.Position, m.Next)
+	}
+	if m.topics == nil {
+		m.Lowest = max(m.Lowest, byAge[0])
+		return
+	}
+	m.Lowest = m.Next
+	for _, t := range m.topics.byID {
+		if t.Floor = max(t.Floor, byAge[t.Age]); t.HasRecords() {
+			m.Lowest = min(m.Lowest, t.Floor)
+		}
+	}
+}

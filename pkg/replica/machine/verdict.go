@@ -1,0 +1,37 @@
+package machine
+
+// Verdict is what the machine decided about a batch, a part, or a change of a topic.
+type Verdict uint8
+
+// The verdicts. Only accepted records get offsets.
+const (
+	Accepted        Verdict = iota
+	Duplicate               // it is in the log already
+	Gap                     // its sequence is not the next one of its producer
+	Fenced                  // its producer has a newer epoch
+	UnknownProducer         // it continues a producer that the machine does not remember
+
+	Repeated   // the part was accepted when its batch came first; the index knows its offset
+	Lapsed     // the part was refused when its batch came first, for a reason that has passed
+	Refused    // the leader had refused the part
+	KeyReused  // the machine knows the request key for some parts of the group only
+	Conflict   // the part would not get the offset that it expects
+	NotFound   // the topic to change does not exist
+	Exists     // the topic to create does
+	Deleted    // the topic was deleted recently
+	NotCreated // Limits.NoCreate forbids creating the topic
+	TooMany    // Limits.Max is reached
+	TooFast    // Limits.PerMinute is reached
+	StateFull  // MaxTopicBytes is reached
+	ShareFull  // the creator's tenth of it is reached
+)
+
+var verdictNames = [...]string{
+	Accepted: "accepted", Duplicate: "duplicate", Gap: "gap", Fenced: "fenced", UnknownProducer: "unknown producer",
+	Repeated: "repeated", Lapsed: "refused before", Refused: "refused", KeyReused: "request id reused", Conflict: "conflict",
+	NotFound: "not found", Exists: "exists", Deleted: "deleted", NotCreated: "creation forbidden",
+	TooMany: "too many topics", TooFast: "too many creations", StateFull: "state full", ShareFull: "share full",
+}
+
+// String returns the name that inspect commands show.
+func (v Verdict) String() string { return verdictNames[v] }

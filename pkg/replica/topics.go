@@ -1,0 +1,197 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/logd-io/logd/pkg/internal/rounds"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+const (
+	// Format is the newest format of entries and checkpoints that this version reads. 2 has topics.
+	Format = 2
+	// DefaultMaxTopics and DefaultTopicsPerMinute stand for the zeros of TopicLimits.
+	DefaultMaxTopics       = 10_000
+	DefaultTopicsPerMinute = 1000
+
+	// formatTimeout is how long the leader waits for a member to say its format.
+	formatTimeout = 2 * time.Second
+)
+
+// TopicLimits bound the creation of topics.
+type TopicLimits = entry.Limits
+
+// Topics returns the topics, for reads. The catalog stays the same until Close.
+func (r *Replica) Topics() *catalog.Catalog { return r.topics }
+
+// SetTopicLimits changes the limits that this node puts in force when it leads, within a second.
+func (r *Replica) SetTopicLimits(l TopicLimits) {
+	l.Max, l.PerMinute = cmp.Or(l.Max, DefaultMaxTopics), cmp.Or(l.PerMinute, DefaultTopicsPerMinute)
+	r.limits.Store(&l)
+}
+
+// TopicLimits returns the limits that this node puts in force when it leads.
+func (r *Replica) TopicLimits() TopicLimits { return *r.limits.Load() }
+
+// EnableTopics switches the cluster to the format with topics, for good, unless it has done so. Only the
+// leader can, and only when every member says that it reads the format; otherwise the error is a
+// *FormatError (I29). Concurrent calls share one attempt.
+func (r *Replica) EnableTopics(ctx context.Context) error {
+	if r.topics.IsEnabled() {
+		return nil
+	}
+	e := r.engine.Load()
+	if e == nil {
+		return &NotLeaderError{}
+	}
+	_, err := e.enabling.Do(ctx)
+	if errors.Is(err, rounds.ErrClosed) || errors.Is(err, ErrOutcomeUnknown) {
+		return e.notLeader() // asking the next leader does no harm
+	}
+	return err
+}
+
+// enable is one attempt of EnableTopics.
+func (e *engine) enable(ctx context.Context, _ int) (none struct{}, err error) {
+	r := e.r
+	// A new leader may not have applied yet that its predecessor enabled topics.
+	if _, err := r.ReadIndex(ctx); err != nil || r.topics.IsEnabled() {
+		return none, err
+	}
+	if err := r.checkFormats(ctx, e.peers()); err != nil {
+		return none, err
+	}
+	if _, err := e.control(ctx, entry.SetLimits(r.TopicLimits()), "enable topics"); err != nil {
+		return none, err
+	}
+	r.logger.Info("topics are enabled: versions without topics cannot read this cluster's data from here on", "node", r.cfg.ID)
+	return none, nil
+}
+
+// checkFormats returns a *FormatError unless all those nodes say that they read Format.
+func (r *Replica) checkFormats(ctx context.Context, peers []Peer) error {
+	if r.cfg.FormatOf == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, formatTimeout)
+	defer cancel()
+	formats, errs := make([]uint32, len(peers)), make([]error, len(peers))
+	var asked sync.WaitGroup
+	for i, p := range peers {
+		if formats[i] = Format; p.ID != r.cfg.ID {
+			asked.Go(func() { formats[i], errs[i] = r.cfg.FormatOf(ctx, p.ID) })
+		}
+	}
+	asked.Wait()
+	var refusal FormatError
+	for i, p := range peers {
+		if errs[i] != nil {
+			refusal.Silent = append(refusal.Silent, p.ID)
+		} else if formats[i] < Format {
+			refusal.Old = append(refusal.Old, p.ID)
+		}
+	}
+	if refusal.Old == nil && refusal.Silent == nil {
+		return nil
+	}
+	return &refusal
+}
+
+// CreateTopic creates an empty topic that keeps records for age; 0 means as the cluster does. creator is
+// that of Batch. Like the other changes it is the leader's, enables topics, and is refused with a
+// *TopicError.
+func (r *Replica) CreateTopic(ctx context.Context, name string, age time.Duration, creator uint64) error {
+	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Create, Name: name, Age: age, Creator: creator})
+}
+
+// SetTopicAge changes how long a topic keeps records. Records that it has given up stay gone.
+func (r *Replica) SetTopicAge(ctx context.Context, name string, age time.Duration) error {
+	return r.changeTopic(ctx, entry.TopicChange{Op: entry.SetAge, Name: name, Age: age})
+}
+
+// DeleteTopic deletes a topic with its records, if it has that id or id is 0.
+func (r *Replica) DeleteTopic(ctx context.Context, name string, id uint64) error {
+	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Delete, Name: name, ID: id})
+}
+
+func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
+	if err := c.Check(); err != nil {
+		return err
+	}
+	e := r.engine.Load()
+	if e == nil {
+		return &NotLeaderError{}
+	}
+	if !r.topics.IsEnabled() {
+		if _, err := r.ReadIndex(ctx); err != nil {
+			return err
+		}
+	}
+	if !r.topics.IsEnabled() {
+		// Enabling cannot be undone, so a change without effect does not enable.
+		if v, void := voidWithoutTopics(&c, r.TopicLimits()); void {
+			return topicError(c.Name, v)
+		}
+		if err := r.EnableTopics(ctx); err != nil {
+			return err
+		}
+	}
+	if e.detector.doubted() {
+		return ErrDraining
+	}
+	if c.Op == entry.Create { // the other changes free disk space
+		if err := e.room(); err != nil {
+			return err
+		}
+	}
+	c.Time = r.cfg.Clock().UnixNano()
+	v, err := e.control(ctx, entry.ChangeTopic(c), c.String())
+	if err != nil {
+		return err
+	}
+	return topicError(c.Name, v)
+}
+
+// voidWithoutTopics reports whether c would change nothing in a cluster without topics, and the verdict on it.
+func voidWithoutTopics(c *entry.TopicChange, limits TopicLimits) (v machine.Verdict, void bool) {
+	switch named := c.Name != record.DefaultTopic; {
+	case c.Op == entry.Create && named:
+		return machine.NotCreated, limits.NoCreate && c.Creator != 0
+	case c.Op == entry.Create:
+		return machine.Exists, true
+	case named:
+		return machine.NotFound, true
+	}
+	return machine.Accepted, c.Age == 0
+}
+
+// control commits a control entry, and returns the state machine's verdict on it.
+func (e *engine) control(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
+	f := e.raft.Apply(data, 0)
+	if err := e.result(await(ctx, f, e.done), op); err != nil {
+		return 0, err
+	}
+	a, ok := f.Response().(*appliedControl)
+	if !ok {
+		return 0, fmt.Errorf("%s: %w", op, ErrOutcomeUnknown)
+	}
+	return a.verdict, nil
+}
+
+// enforceLimits has this leader replicate its limits, if others are in force (I30).
+func (e *engine) enforceLimits(ctx context.Context) {
+	r := e.r
+	if own := r.TopicLimits(); r.topics.IsEnabled() && r.topics.Limits() != own {
+		if _, err := e.control(ctx, entry.SetLimits(own), "set limits"); err != nil {
+			r.logger.Debug("limits of topics not set", "err", err) // the next round tries again
+		}
+	}
+}
