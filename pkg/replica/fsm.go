@@ -94,10 +94,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		case entry.IsControl(l.Data):
 			c, _ := entry.DecodeControl(l.Data) // the machine has found malformed ones
 			said = c.Announced
-			if c.Topic != nil {
-				update.Names = append(update.Names, c.Topic.Name)
-			}
-			update.Floors = update.Floors || c.Lowest > 0 || c.Floors != nil
+			update.Add(c)
 			if err == nil && f.settled != nil && f.settled() {
 				err = f.foreign()
 			}

@@ -53,6 +53,12 @@ var plantedBugs = []struct {
 			o.bugs.forgetful, o.length = true, 6*time.Minute
 			o.rules = func(r *rules) { r.recalls = false } // the marks alone would keep such a follower from leading
 		}},
+	{"position for offset", "a part is acknowledged with its position",
+		[]string{"once"}, func(o *simOptions) { o.bugs.machine.OffsetIsPosition = true }},
+	{"a refusal stops the sequence", "the batches behind one with a refused part are a gap",
+		[]string{"once"}, func(o *simOptions) { o.bugs.machine.RefusalEndsBatch = true }},
+	{"limit from the configuration", "each node limits topics by its own setting",
+		[]string{"once", "state machine safety"}, func(o *simOptions) { o.apart = func(h *simHost) { h.ownLimit = true } }},
 	{"configuration lost", "a checkpoint is restored without the newest member",
 		[]string{"configuration"}, func(o *simOptions) {
 			o.apart = func(h *simHost) { h.oldConfig = true }

@@ -40,8 +40,8 @@ type oracle struct {
 	anyReady bool // nodes may be ready too early: a test looks at what comes of it
 
 	model   *simModel
-	content []string // by offset
-	births  []uint64 // entry, by offset
+	content []string // by position
+	births  []uint64 // entry, by position
 	first   map[string]uint64
 	unknown map[string]int // anonymous records whose outcome a producer did not learn
 	acked   uint64         // offset behind the highest one acknowledged
@@ -140,8 +140,11 @@ func (o *oracle) applies(n *simNode, l *raft.Log, m *machine.Machine, outcomes [
 		o.note(id, "applies a configuration of .. servers at ..", uint64(len(o.config.Servers)), l.Index)
 	case !entry.IsControl(l.Data):
 		o.records(id, l, outcomes, pub)
+	default:
+		c, _ := entry.DecodeControl(l.Data) // the machine has applied it
+		o.model.control(c)
 	}
-	if o.found == nil && record.Offset(m.Next) != o.model.next {
+	if o.found == nil && m.Next != o.model.next {
 		o.violated("offsets", "%s ends at offset %d after entry %d, %d was expected", id, m.Next, l.Index, o.model.next)
 	}
 }
@@ -151,7 +154,7 @@ func (o *oracle) applies(n *simNode, l *raft.Log, m *machine.Machine, outcomes [
 func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub []commitlog.Applied) {
 	i := 0
 	err := entry.Batches(l.Data, func(h *entry.Batch) {
-		want := o.model.decide(l.Index, h)
+		want := o.model.decide(l.Index, h, l.Data[h.Pos:h.Pos+h.Len])
 		if i >= len(outcomes) || !reflect.DeepEqual(outcomes[i], want) {
 			o.violated("once", "%s decides %+v about batch %d of entry %d, producer %x, sequence %d; right is %+v",
 				id, outcomes, i, l.Index, h.Producer[:2], h.FirstSeq, want)
@@ -161,13 +164,29 @@ func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub
 			o.counts.Refused++
 			return
 		}
-		if len(pub) == 0 || pub[0].FirstOffset != uint64(len(o.content)) || pub[0].Count != h.Count || pub[0].Index != l.Index {
-			o.violated("offsets", "%s publishes %+v for %d records at offset %d", id, pub, h.Count, len(o.content))
-			return
+		parts := h.Parts
+		if parts == nil {
+			parts = []record.Part{{Topic: record.DefaultTopic, Count: h.Count, Key: h.Key, Records: l.Data[h.Pos : h.Pos+h.Len]}}
 		}
-		pub = pub[1:]
-		for _, msg := range texts(l.Data[h.Pos : h.Pos+h.Len]) {
-			o.born(id, h, l.Index, msg)
+		group := entry.Batch{Producer: h.Producer}
+		for j, p := range parts {
+			if !p.Joined {
+				group.Key = p.Key
+			}
+			if want.Parts != nil && want.Parts[j].Verdict != machine.Accepted {
+				continue
+			}
+			if len(pub) == 0 || pub[0].FirstOffset != uint64(len(o.content)) || pub[0].Count != p.Count || pub[0].Index != l.Index {
+				o.violated("offsets", "%s publishes %+v for %d records at position %d", id, pub, p.Count, len(o.content))
+				return
+			}
+			pub = pub[1:]
+			for _, msg := range texts(p.Records) {
+				if group.Keyed() && o.first[msg] < uint64(o.model.topic(p.Topic).records[0].position) {
+					delete(o.first, msg) // a request key does not count for a later topic of the same name
+				}
+				o.born(id, &group, l.Index, msg)
+			}
 		}
 	})
 	if err != nil || len(pub) > 0 {
@@ -214,11 +233,11 @@ func (o *oracle) acks(n *simNode, res Result, msgs []string, since uint64) {
 	}
 	for i, msg := range msgs {
 		off := uint64(res.FirstOffset) + uint64(i)
-		switch {
-		case off >= uint64(len(o.content)):
+		switch unnamed := o.model.topics[0].records; {
+		case off >= uint64(len(unnamed)):
 			o.violated("acknowledged", "%s acknowledges %q at offset %d, and no node has applied it", id, msg, off)
-		case o.content[off] != msg:
-			o.violated("acknowledged", "%s acknowledges %q at offset %d, where %q is", id, msg, off, o.content[off])
+		case unnamed[off].text != msg || unnamed[off].position >= res.Position:
+			o.violated("acknowledged", "%s acknowledges %q at offset %d, where %q is", id, msg, off, unnamed[off].text)
 		}
 		o.acked = max(o.acked, off+1)
 	}

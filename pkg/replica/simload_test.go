@@ -32,18 +32,19 @@ type openBatch struct {
 // simProxy is a producer as a proxy is one: a window of batches in flight, the
 // same sequence again until it is decided, through whoever leads.
 type simProxy struct {
-	w      *world
-	rng    *rand.Rand
-	number uint64
-	id     [16]byte
-	epoch  uint32
-	seq    uint64
-	made   int
-	open   []openBatch
-	flight []*Pending
-	on     *simNode // flight was submitted there; in open's order
-	keyed  *simKeys
-	next   func() uint64 // numbers for producer ids
+	w          *world
+	rng        *rand.Rand
+	number     uint64
+	id         [16]byte
+	epoch      uint32
+	seq        uint64
+	made       int
+	open       []openBatch
+	flight     []*Pending
+	on         *simNode // flight was submitted there; in open's order
+	keyed      *simKeys
+	keyedGroup []record.Part // the newest group with a request key
+	next       func() uint64 // numbers for producer ids
 }
 
 // simKeys are keyed records that another proxy may be asked for again.
@@ -84,6 +85,9 @@ func (p *simProxy) make(n *simNode) {
 	b.batch = Batch{Producer: p.id, Owner: 7, Epoch: p.epoch, FirstSeq: p.seq, Timestamp: time.Now().Add(n.host.skew).UnixNano()}
 	again, known := p.keyed.pick(p.rng)
 	switch k := p.rng.IntN(12); {
+	case k >= 6 && n.r.Topics().IsEnabled():
+		p.makeParts(n, &b.batch)
+		count = uint64(b.batch.Count)
 	case known && k == 0: // a client's repeat through another proxy
 		b.batch.Key, b.msgs, count = again.batch.Key, again.msgs, 1
 	case k < 3:
@@ -134,14 +138,24 @@ func (p *simProxy) twice(n *simNode, b *openBatch) {
 	if err != nil {
 		return
 	}
-	msgs := b.msgs
+	again := *b
+	again.since = 0
 	p.w.wg.Add(1)
 	go func() {
 		defer p.w.wg.Done()
 		if res, err := within(x, 5*time.Second); err == nil && n.alive.Load() {
-			p.w.o.acks(n, res, msgs, 0)
+			p.acked(n, &again, res)
 		}
 	}()
+}
+
+// acked has the oracle check the result of a batch.
+func (p *simProxy) acked(n *simNode, b *openBatch, res Result) {
+	if b.batch.Parts != nil {
+		p.w.o.acksParts(n, &b.batch, res)
+	} else {
+		p.w.o.acks(n, res, b.msgs, b.since)
+	}
 }
 
 func within(x *Pending, d time.Duration) (Result, error) {
@@ -163,7 +177,7 @@ func (p *simProxy) hear() bool {
 	first := &p.open[0]
 	switch {
 	case err == nil:
-		p.w.o.acks(p.on, res, first.msgs, first.since)
+		p.acked(p.on, first, res)
 		if first.batch.Key != [16]byte{} {
 			p.keyed.add(*first)
 		}

@@ -11,7 +11,9 @@ import (
 // simModel says what the state machine has to decide. It is written down a
 // second time, as simply as can be: lists, and everything is looked for.
 type simModel struct {
-	next      record.Offset
+	next      record.Position
+	topics    []*simTopic // all that ever existed, by id
+	limits    entry.Limits
 	producers []*simProducer // least recently appended first
 	keys      []simKey       // oldest first
 	gone      map[[16]byte]uint64
@@ -31,18 +33,44 @@ type simBatch struct {
 	firstSeq uint64
 	offset   record.Offset
 	count    uint32
+	placed   map[int]record.Position // of its accepted parts
 }
 
 type simKey struct {
 	key    [16]byte
+	topic  *simTopic
+	part   int // of its group
 	offset record.Offset
 }
 
 func newSimModel(maxProd, maxKeys int) *simModel {
-	return &simModel{maxProd: maxProd, maxKeys: maxKeys, gone: map[[16]byte]uint64{}, lost: map[[16]byte]uint64{}}
+	m := &simModel{maxProd: maxProd, maxKeys: maxKeys, gone: map[[16]byte]uint64{}, lost: map[[16]byte]uint64{}}
+	m.create(record.DefaultTopic, 0)
+	return m
 }
 
-func (m *simModel) decide(index uint64, h *entry.Batch) machine.Outcome {
+// recall returns the offset of the part of a group with that request key.
+func (m *simModel) recall(key record.Key, t *simTopic, part int) (record.Offset, bool) {
+	for _, k := range m.keys {
+		if k.key == key && k.topic == t && k.part == part {
+			return k.offset, true
+		}
+	}
+	return 0, false
+}
+
+// remember notes the request key, if there is one, of the part that t gets next.
+func (m *simModel) remember(index uint64, key record.Key, t *simTopic, part int) {
+	if key == (record.Key{}) {
+		return
+	}
+	if m.keys = append(m.keys, simKey{key, t, part, record.Offset(len(t.records))}); len(m.keys) > m.maxKeys {
+		m.lost[m.keys[0].key] = index
+		m.keys = m.keys[1:]
+	}
+}
+
+func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.Outcome {
 	var p *simProducer
 	at := -1
 	for i, x := range m.producers {
@@ -56,18 +84,17 @@ func (m *simModel) decide(index uint64, h *entry.Batch) machine.Outcome {
 			return o
 		}
 	}
-	o := machine.Outcome{Verdict: machine.Accepted, Count: h.Count, Offset: m.next}
-	for _, k := range m.keys {
-		if h.Keyed() && k.key == h.Key {
-			o.Verdict, o.Offset = machine.Duplicate, k.offset
-		}
-	}
-	if h.Keyed() && o.Verdict == machine.Accepted {
-		m.keys = append(m.keys, simKey{h.Key, m.next})
-		if len(m.keys) > m.maxKeys {
-			m.lost[m.keys[0].key] = index
-			m.keys = m.keys[1:]
-		}
+	o := machine.Outcome{Verdict: machine.Accepted, Count: h.Count}
+	var placed map[int]record.Position
+	switch offset, known := m.recall(h.Key, m.topics[0], 0); {
+	case h.Parts != nil:
+		o.Parts, placed = m.decideParts(index, h)
+	case known:
+		o.Verdict, o.Offset = machine.Duplicate, offset
+	default:
+		o.Offset = record.Offset(len(m.topics[0].records))
+		m.remember(index, h.Key, m.topics[0], 0)
+		m.append(m.topics[0], records)
 	}
 	if sequenced {
 		if p == nil {
@@ -78,15 +105,12 @@ func (m *simModel) decide(index uint64, h *entry.Batch) machine.Outcome {
 		if h.Epoch > p.epoch {
 			p.epoch, p.batches = h.Epoch, nil
 		}
-		p.batches = append(p.batches, simBatch{h.FirstSeq, o.Offset, h.Count})
+		p.batches = append(p.batches, simBatch{h.FirstSeq, o.Offset, h.Count, placed})
 		m.producers = append(m.producers, p)
 		if len(m.producers) > m.maxProd {
 			m.gone[m.producers[0].id] = index
 			m.producers = m.producers[1:]
 		}
-	}
-	if o.Verdict == machine.Accepted {
-		m.next += record.Offset(h.Count)
 	}
 	return o
 }
@@ -107,7 +131,7 @@ func (m *simModel) refuse(p *simProducer, h *entry.Batch) (machine.Outcome, bool
 	for i, b := range p.batches {
 		want = b.firstSeq + uint64(b.count)
 		if i >= len(p.batches)-machine.Window && b.firstSeq == h.FirstSeq && b.count == h.Count {
-			return machine.Outcome{Verdict: machine.Duplicate, Offset: b.offset, Count: b.count}, true
+			return machine.Outcome{Verdict: machine.Duplicate, Offset: b.offset, Count: b.count, Parts: m.repeatParts(h, b.placed)}, true
 		}
 	}
 	return machine.Outcome{Verdict: machine.Gap, Want: want}, h.FirstSeq != want

@@ -28,6 +28,7 @@ func (w *world) playRollbacks() {
 	w.begin(w.rollbacks)
 	w.begin(w.ghosts)
 	w.begin(w.retention)
+	w.topics()
 	w.pause(w.opt.length)
 }
 

@@ -92,6 +92,7 @@ func (w *world) final() {
 		w.mu.Lock()
 		n := w.hosts[id].node
 		w.mu.Unlock()
+		w.finalTopics(n)
 		log := n.r.Log()
 		w.o.mu.Lock()
 		all := uint64(len(w.o.content))
@@ -101,6 +102,10 @@ func (w *world) final() {
 		}
 		for off := log.Lowest(); off < log.Visible(); {
 			batches, err := log.Read(off, 1<<16)
+			if lowest := log.Lowest(); off < lowest { // the age of a topic has raised it
+				off = lowest
+				continue
+			}
 			if err != nil || len(batches) == 0 {
 				w.o.violate("committed stays readable", "%s at offset %d of [%d, %d): %v", id, off, log.Lowest(), log.Visible(), err)
 				return

@@ -17,6 +17,9 @@ func (h *simHost) probe(n *simNode) *probe {
 	o := h.w.o
 	bugs := h.w.opt.bugs
 	bugs.machine.MaxProducers, bugs.machine.MaxKeys = o.model.maxProd, o.model.maxKeys
+	if h.ownLimit {
+		bugs.machine.MaxTopics = h.maxTopics
+	}
 	return &probe{
 		bugs:          bugs,
 		commitTimeout: h.w.commit,

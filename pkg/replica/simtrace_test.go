@@ -8,9 +8,10 @@ import (
 
 // counts are what a run reports.
 type counts struct {
-	Entries, Applied, Acks, Repeats, Refused, Reads           int
-	Elections, Cuts, Installs, Restores, Crashes, Kills, Ends int
-	Members, Ghosts, Crafted, Retained, Faults, Rollbacks     int
+	Entries, Applied, Acks, Repeats, Refused, Reads             int
+	Elections, Cuts, Installs, Restores, Crashes, Kills, Ends   int
+	Members, Ghosts, Crafted, Retained, Faults, Rollbacks       int
+	TopicChanges, TopicReads, Parts, PartsRefused, PartsUnknown int
 }
 
 type event struct {

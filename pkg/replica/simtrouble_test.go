@@ -25,6 +25,7 @@ func (w *world) play() {
 	w.begin(w.leaders)
 	w.begin(w.retention)
 	w.begin(w.membership)
+	w.topics()
 	w.pause(w.opt.length)
 }
 

@@ -68,6 +68,9 @@ type simHost struct {
 	shows               bool // planted: shows what is stored
 	oldConfig           bool // planted: restores without the newest member
 
+	maxTopics uint32 // in its configuration
+	ownLimit  bool   // planted: it goes by maxTopics as a follower too
+
 	leaving atomic.Bool // it may find itself removed, in this life or a later one
 
 	// Guarded by world.mu.
@@ -110,8 +113,9 @@ func (w *world) add(id string) *simHost {
 	h := &simHost{
 		w: w, id: id, born: time.Now(), rng: rng, mem: memfs.New(),
 		segment: 1024 << rng.IntN(4), cache: 512 << rng.IntN(6), checkpoint: 6 << rng.IntN(5),
-		slow: time.Duration(100+rng.IntN(2000)) * time.Microsecond,
-		skew: time.Duration(rng.IntN(7200)-3600) * time.Second,
+		slow:      time.Duration(100+rng.IntN(2000)) * time.Microsecond,
+		skew:      time.Duration(rng.IntN(7200)-3600) * time.Second,
+		maxTopics: uint32(3 + len(w.ids)%2),
 	}
 	if w.opt.apart != nil {
 		w.opt.apart(h)
@@ -172,8 +176,9 @@ func (h *simHost) start() {
 	r, err := Open(Config{
 		ID: h.id, FS: n.disk.fs, Dir: "data", SegmentBytes: h.segment, CacheBytes: h.cache,
 		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.opt.log, Announce: 3 * time.Second,
-		Dial:      func(ctx context.Context, id string) (net.Conn, error) { return w.net.dial(ctx, n, id) },
-		ReadIndex: func(ctx context.Context, id string) (record.Position, error) { return w.net.readIndex(ctx, n, id) },
+		TopicLimits: TopicLimits{Max: h.maxTopics},
+		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return w.net.dial(ctx, n, id) },
+		ReadIndex:   func(ctx context.Context, id string) (record.Position, error) { return w.net.readIndex(ctx, n, id) },
 	})
 	if err != nil {
 		w.o.violate("opens", "%s: %v", h.id, err)
@@ -182,6 +187,7 @@ func (h *simHost) start() {
 	if w.opt.rules != nil {
 		w.opt.rules(&r.rules)
 	}
+	r.trusting = true // no node reports its clock here
 	n.r, r.probe = r, h.probe(n)
 	n.behind = w.o.committed()
 	n.alive.Store(true)

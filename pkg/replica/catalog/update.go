@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -12,6 +13,14 @@ type Update struct {
 	Accepted []commitlog.Applied
 	Names    []string // of topics that control entries named
 	Floors   bool     // floors may have risen
+}
+
+// Add notes a control entry.
+func (u *Update) Add(c entry.Control) {
+	if c.Topic != nil {
+		u.Names = append(u.Names, c.Topic.Name)
+	}
+	u.Floors = u.Floors || c.Lowest > 0 || c.Floors != nil
 }
 
 // Load replaces all topics with those of m. The log shows exactly what m has accepted.

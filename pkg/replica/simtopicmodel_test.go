@@ -1,0 +1,165 @@
+package replica
+
+import (
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// simTopic is a topic of the model: the list of all records that it ever got.
+type simTopic struct {
+	id      uint64
+	name    string
+	age     time.Duration
+	records []simRecord // by offset
+	lowest  int         // the records below it are given up
+	deleted *int64      // when; nil while it exists
+}
+
+type simRecord struct {
+	text     string
+	position record.Position
+}
+
+// newest returns the last topic that had the name, or nil.
+func (m *simModel) newest(name string) *simTopic {
+	for _, t := range slices.Backward(m.topics) {
+		if t.name == name {
+			return t
+		}
+	}
+	return nil
+}
+
+// topic returns the topic that has the name, or nil.
+func (m *simModel) topic(name string) *simTopic {
+	if t := m.newest(name); t != nil && t.deleted == nil {
+		return t
+	}
+	return nil
+}
+
+// room returns how many more topics the limit allows.
+func (m *simModel) room() int {
+	room := int(m.limits.Max)
+	for _, t := range m.topics[1:] {
+		if t.deleted == nil {
+			room--
+		}
+	}
+	return room
+}
+
+func (m *simModel) create(name string, age time.Duration) {
+	m.topics = append(m.topics, &simTopic{id: uint64(len(m.topics) + 1), name: name, age: age})
+}
+
+func (m *simModel) append(t *simTopic, records []byte) {
+	for _, text := range texts(records) {
+		t.records = append(t.records, simRecord{text, m.next})
+		m.next++
+	}
+}
+
+// control carries out a control entry.
+func (m *simModel) control(c entry.Control) {
+	if c.Limits != nil {
+		m.limits = *c.Limits
+	}
+	for _, f := range append(c.Floors, entry.Floor{Position: record.Position(c.Lowest)}) {
+		for _, t := range m.topics {
+			for t.age == f.Age && t.lowest < len(t.records) && t.records[t.lowest].position < f.Position {
+				t.lowest++
+			}
+		}
+	}
+	if c.Topic == nil {
+		return
+	}
+	switch t := m.topic(c.Topic.Name); {
+	case t == nil && c.Topic.Op == entry.Create && m.room() > 0:
+		m.create(c.Topic.Name, c.Topic.Age)
+	case t != nil && c.Topic.Op == entry.SetAge:
+		t.age = c.Topic.Age
+	case t != nil && c.Topic.Op == entry.Delete:
+		t.deleted = &c.Topic.Time
+	}
+}
+
+// judge returns the outcomes of the group of h that begins at from, and changes nothing.
+func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
+	group := h.Parts[from:][:record.GroupLen(h.Parts[from:])]
+	refusal := func(v machine.Verdict, cause int, offset record.Offset) []machine.PartOutcome {
+		return slices.Repeat([]machine.PartOutcome{{Verdict: v, Cause: from + cause, Offset: offset}}, len(group))
+	}
+	last := 0
+	for i, p := range group {
+		if p.Refused {
+			return refusal(machine.Refused, i, 0)
+		}
+		if offset, ok := m.recall(group[0].Key, m.topic(p.Topic), i); ok {
+			out, last = append(out, machine.PartOutcome{Verdict: machine.Duplicate, Offset: offset}), i
+		}
+	}
+	if len(out) == len(group) {
+		return out
+	} else if len(out) > 0 {
+		return refusal(machine.KeyReused, last, out[len(out)-1].Offset)
+	}
+	next, room := map[string]record.Offset{}, m.room()
+	for i, p := range group {
+		switch t := m.newest(p.Topic); {
+		case next[p.Topic] > 0:
+		case t != nil && t.deleted == nil:
+			next[p.Topic] = record.Offset(len(t.records))
+		case t != nil && h.Timestamp < *t.deleted+int64(time.Hour):
+			return refusal(machine.Deleted, i, 0)
+		case room <= 0:
+			return refusal(machine.TooMany, i, 0)
+		default:
+			room--
+		}
+		if p.Conditional && p.Expected != next[p.Topic] {
+			return refusal(machine.Conflict, i, next[p.Topic])
+		}
+		out = append(out, machine.PartOutcome{Offset: next[p.Topic]})
+		next[p.Topic] += record.Offset(p.Count)
+	}
+	return out
+}
+
+// decideParts carries out a new batch with parts. placed has the positions of the accepted ones.
+func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.PartOutcome, placed map[int]record.Position) {
+	placed = map[int]record.Position{}
+	for from := 0; from < len(h.Parts); from = len(out) {
+		out = append(out, m.judge(h, from)...)
+		for i := from; i < len(out) && out[i].Verdict == machine.Accepted; i++ {
+			p := h.Parts[i]
+			if m.topic(p.Topic) == nil {
+				m.create(p.Topic, 0)
+			}
+			placed[i] = m.next
+			m.remember(index, h.Parts[from].Key, m.topic(p.Topic), i-from)
+			m.append(m.topic(p.Topic), p.Records)
+		}
+	}
+	return out, placed
+}
+
+// repeatParts returns the outcomes of the parts of a batch that came before.
+func (m *simModel) repeatParts(h *entry.Batch, placed map[int]record.Position) (out []machine.PartOutcome) {
+	for from := 0; from < len(h.Parts); from = len(out) {
+		for _, o := range m.judge(h, from) {
+			if at, ok := placed[len(out)]; ok {
+				o = machine.PartOutcome{Verdict: machine.Repeated, Position: at}
+			} else if o.Verdict == machine.Accepted {
+				o = machine.PartOutcome{Verdict: machine.Lapsed, Cause: from}
+			}
+			out = append(out, o)
+		}
+	}
+	return out
+}

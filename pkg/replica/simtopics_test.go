@@ -1,0 +1,194 @@
+package replica
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+)
+
+// simNames are the topics of a simulation. Some nodes allow only three beside the default one.
+var simNames = []string{record.DefaultTopic, "a", "b", "c", "d"}
+
+func simName(rng *rand.Rand) string { return simNames[rng.IntN(len(simNames))] }
+
+// topics starts the clients of topics. Every fourth seed is a cluster that never enables them.
+func (w *world) topics() {
+	w.begin(w.topicReader)
+	if w.opt.seed%4 != 0 {
+		w.begin(w.administer)
+	}
+}
+
+// administer creates, changes and deletes topics. Its first change enables them, early in the run.
+func (w *world) administer(rng *rand.Rand) {
+	for pause := w.opt.length / 4; w.pause(time.Duration(rng.Int64N(int64(pause)))); pause = 4 * time.Second {
+		n := w.leader()
+		if n == nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		name, age := simName(rng), []time.Duration{0, 0, 3 * time.Second, 10 * time.Second}[rng.IntN(4)]
+		var err error
+		switch rng.IntN(6) {
+		case 0:
+			err = n.r.DeleteTopic(ctx, name, 0)
+		case 1:
+			err = n.r.SetTopicAge(ctx, name, age)
+		default:
+			err = n.r.CreateTopic(ctx, name, age, 0)
+		}
+		cancel()
+		if err == nil {
+			w.o.count(func(c *counts) { c.TopicChanges++ })
+		}
+	}
+}
+
+// makeParts gives b one to three groups of parts: plain, keyed, conditional, refused, and repeated ones.
+func (p *simProxy) makeParts(n *simNode, b *Batch) {
+	for range 1 + p.rng.IntN(3) {
+		group := p.keyedGroup
+		if group == nil || p.rng.IntN(8) > 0 {
+			group = p.makeGroup(n, p.seq+uint64(b.Count))
+		}
+		for _, part := range group {
+			b.Parts = append(b.Parts, part)
+			b.Count += part.Count
+		}
+	}
+}
+
+func (p *simProxy) makeGroup(n *simNode, seq uint64) []record.Part {
+	group := make([]record.Part, 1+p.rng.IntN(5)/2)
+	for i := range group {
+		part := &group[i]
+		*part = record.Part{Topic: simName(p.rng), Count: uint32(1 + p.rng.IntN(3)), Joined: i > 0, Refused: p.rng.IntN(40) == 0}
+		for range part.Count {
+			part.Records = append(part.Records, simFramed(fmt.Sprintf("%d.%d/%d", p.number, p.epoch, seq))...)
+			seq++
+		}
+		if p.rng.IntN(6) == 0 {
+			t, _ := n.r.Topics().Find(part.Topic) // a topic that it does not know begins at 0
+			part.Conditional, part.Expected = true, t.Next+record.Offset(p.rng.IntN(3)/2)
+		}
+	}
+	if p.rng.IntN(4) == 0 {
+		group[0].Key = record.Key{10, byte(p.epoch)}
+		binary.BigEndian.PutUint64(group[0].Key[8:], p.number<<24+seq)
+		p.keyedGroup = group
+	}
+	return group
+}
+
+// acksParts checks what a producer was told of a batch with parts: an acknowledged part is at its offset,
+// and a refused one is nowhere.
+func (o *oracle) acksParts(n *simNode, b *Batch, res Result) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !n.alive.Load() {
+		return
+	}
+	keyed := false
+	for i, p := range b.Parts {
+		keyed = p.Joined && keyed || p.Key != record.Key{}
+		r, want := res.Parts[i], texts(p.Records)
+		switch {
+		case r.Err == nil:
+			o.counts.Parts++
+			if !slices.ContainsFunc(o.model.topics, func(t *simTopic) bool { return t.name == p.Topic && t.has(r.Offset, want, res.Position) }) {
+				o.violated("acknowledged", "%s acknowledges %q at offset %d of %s, below position %d", n.id, want, r.Offset, p.Topic, res.Position)
+			}
+		case errors.Is(r.Err, ErrOutcomeUnknown):
+			o.counts.PartsUnknown++
+			if !res.Duplicate {
+				o.violated("acknowledged", "%s does not know the outcome of the new part %q", n.id, want)
+			}
+		default:
+			o.counts.PartsRefused++
+			if _, there := o.first[want[0]]; there && !keyed && o.model.gone[b.Producer] == 0 {
+				o.violated("acknowledged", "%s refuses %q, which is in the log: %v", n.id, want, r.Err)
+			}
+		}
+	}
+}
+
+// has reports whether those records are at offset, and below that position.
+func (t *simTopic) has(offset record.Offset, want []string, below record.Position) bool {
+	return int(offset)+len(want) <= len(t.records) && slices.EqualFunc(t.records[offset:][:len(want)], want,
+		func(r simRecord, text string) bool { return r.text == text && r.position < below })
+}
+
+// topicReader reads topics at random offsets, on any node.
+func (w *world) topicReader(rng *rand.Rand) {
+	for w.pause(time.Duration(20+rng.IntN(300)) * time.Millisecond) {
+		if up := w.up(); len(up) > 0 {
+			n := up[rng.IntN(len(up))]
+			if t, err := n.r.Topics().Find(simName(rng)); err == nil && t.Next > 0 {
+				w.readTopic(n, t, t.Next-1-record.Offset(rng.IntN(min(int(t.Next), 100))), 1<<rng.IntN(12))
+			}
+		}
+	}
+}
+
+// readTopic reads once and compares with the model. It returns the offset to go on at, and t.Next if it cannot.
+func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, maxBytes int) record.Offset {
+	e := n.r.engine.Load()
+	batches, err := n.r.Topics().Read(t, offset, maxBytes, func(n int) []byte { return make([]byte, n) })
+	start := record.Position(n.r.Log().Start().Offset) // a crafted checkpoint may lie above the floors
+	o := w.o
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !n.alive.Load() || o.found != nil {
+		return t.Next
+	}
+	model := o.model.topics[t.ID-1]
+	if below := sort.Search(len(model.records), func(i int) bool { return model.records[i].position >= t.Visible }); below != int(t.Next) {
+		o.violated("visible", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Visible, below)
+		return t.Next
+	}
+	var outside *commitlog.OutOfRangeError
+	if errors.As(err, &outside) && outside.Lowest > uint64(offset) {
+		if last := int(outside.Lowest) - 1; last < model.lowest || model.deleted != nil || model.records[last].position < start {
+			return record.Offset(outside.Lowest)
+		}
+	}
+	if err != nil {
+		if e != nil && e == n.r.engine.Load() && !n.faulty.Load() {
+			o.violated("committed stays readable", "%s at offset %d of %s, which keeps all from %d on: %v", n.id, offset, t.Name, model.lowest, err)
+		}
+		return t.Next
+	}
+	o.counts.TopicReads++
+	for _, b := range batches {
+		if !b.Has(offset) || !model.has(b.First, texts(b.Records), b.End()) || model.records[b.First].position != b.Position {
+			o.violated("committed only", "%s reads %q at %d, position %d, for offset %d of %s", n.id, texts(b.Records), b.First, b.Position, offset, t.Name)
+			return t.Next
+		}
+		offset = b.Next()
+	}
+	return offset
+}
+
+// finalTopics checks that a node has exactly the topics of the model, and reads them whole.
+func (w *world) finalTopics(n *simNode) {
+	for _, name := range simNames {
+		t, err := n.r.Topics().Find(name)
+		w.o.mu.Lock()
+		if want := w.o.model.topic(name); (want == nil) != (err != nil) || want != nil && want.id != t.ID {
+			w.o.violated("comes together", "%s has topic %s with id %d: %v", n.id, name, t.ID, err)
+		}
+		w.o.mu.Unlock()
+		for offset := record.Offset(0); offset < t.Next; {
+			offset = w.readTopic(n, t, offset, 1<<10)
+		}
+	}
+}

@@ -1,0 +1,163 @@
+package replica_test
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+func forTopic(name, text string) replica.Batch {
+	return replica.Batch{Count: 1, Timestamp: time.Now().UnixNano(), Parts: []record.Part{{Topic: name, Count: 1, Records: framed(text)}}}
+}
+
+// part submits a batch of one part to the leader, and returns the part's result.
+func (s *retaining) part(b replica.Batch) replica.PartResult {
+	p, err := s.leader().r.Submit(b)
+	require.NoError(s.t, err)
+	res, err := p.Result()
+	require.NoError(s.t, err)
+	return res.Parts[0]
+}
+
+// keeps checks the range of a topic on every node.
+func (s *retaining) keeps(name string, lowest, next record.Offset) {
+	s.t.Helper()
+	s.equal()
+	for _, n := range s.up() {
+		topic, err := n.r.Topics().Find(name)
+		require.NoError(s.t, err)
+		got, err := n.r.Topics().Lowest(topic)
+		require.NoError(s.t, err)
+		require.Equal(s.t, []record.Offset{lowest, next}, []record.Offset{got, topic.Next}, "%s on %s", name, n.id)
+	}
+}
+
+// I29.
+func TestTopicsAreEnabledOnlyWhenEveryMemberReadsThem(t *testing.T) {
+	var format atomic.Uint32
+	conf := func(cfg *replica.Config) {
+		cfg.FormatOf = func(context.Context, string) (uint32, error) {
+			if format.Load() == 0 {
+				return 0, errors.New("connection refused")
+			}
+			return format.Load(), nil
+		}
+	}
+	retention(t, 1, replica.Retain{}, conf, nil, func(s *retaining) {
+		r, ctx := s.leader().r, s.t.Context()
+		var refusal *replica.FormatError
+		require.ErrorAs(s.t, r.EnableTopics(ctx), &refusal)
+		require.Len(s.t, refusal.Silent, 2)
+		format.Store(1)
+		require.ErrorAs(s.t, r.CreateTopic(ctx, "a", 0, 0), &refusal)
+		require.Len(s.t, refusal.Old, 2)
+
+		format.Store(replica.Format)
+		require.Equal(s.t, &replica.TopicError{Topic: "a", Verdict: machine.NotFound}, r.DeleteTopic(ctx, "a", 0))
+		require.NoError(s.t, r.SetTopicAge(ctx, record.DefaultTopic, 0))
+		_, err := r.Submit(forTopic("a", "x"))
+		require.ErrorIs(s.t, err, replica.ErrTopicsDisabled, "changes without effect enable nothing")
+
+		require.NoError(s.t, r.EnableTopics(ctx))
+		format.Store(0)
+		require.NoError(s.t, r.Transfer(ctx, ""))
+		require.NoError(s.t, s.leader().r.CreateTopic(ctx, "a", 0, 0))
+	})
+}
+
+// I30.
+func TestTheLeadersLimitsAreInForce(t *testing.T) {
+	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+		r := s.leader().r
+		r.SetTopicLimits(replica.TopicLimits{Max: 1})
+		require.NoError(s.t, r.CreateTopic(s.t.Context(), "a", 0, 0))
+		require.ErrorContains(s.t, s.part(forTopic("b", "x")).Err, "topics.max")
+		r.SetTopicLimits(replica.TopicLimits{Max: 2})
+		s.eventually(func() bool { return s.part(forTopic("b", "x")).Err == nil }, "the new limit counts")
+		s.keeps("b", 0, 1)
+	})
+}
+
+func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
+	retention(t, 1, replica.Retain{Age: time.Minute}, nil, nil, func(s *retaining) {
+		r, ctx := s.leader().r, s.t.Context()
+		require.NoError(s.t, r.CreateTopic(ctx, "short", 20*time.Second, 0))
+		require.NoError(s.t, r.CreateTopic(ctx, "long", 100*time.Second, 0))
+		for _, name := range []string{"short", "long", "plain"} {
+			require.NoError(s.t, s.part(forTopic(name, "x")).Err)
+		}
+		time.Sleep(30 * time.Second)
+		require.NoError(s.t, r.SetTopicAge(ctx, "short", time.Hour))
+		s.keeps("short", 1, 1)
+		s.keeps("plain", 0, 1)
+		time.Sleep(40 * time.Second)
+		s.keeps("plain", 1, 1)
+		s.keeps("long", 0, 1)
+		time.Sleep(40 * time.Second)
+		s.keeps("long", 1, 1)
+		require.Equal(s.t, r.Log().Visible(), r.Log().Start().Offset, "a topic without records holds no disk space")
+	})
+}
+
+func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
+	retention(t, 1, replica.Retain{Bytes: 1}, nil, nil, func(s *retaining) {
+		r, ctx := s.leader().r, s.t.Context()
+		require.NoError(s.t, r.CreateTopic(ctx, "audit", time.Hour, 0))
+		first := forTopic("audit", "x")
+		first.Producer = [16]byte{77}
+		require.NoError(s.t, s.part(first).Err)
+		for r.Log().Stats().Segments < 12 {
+			require.NoError(s.t, s.part(forTopic("bulk", strings.Repeat("x", 500))).Err)
+		}
+		time.Sleep(30 * time.Second)
+		s.keeps("audit", 0, 1)
+		require.Equal(s.t, replica.PartResult{Duplicate: true}, s.part(first))
+		holder, _ := r.Topics().Holder()
+		require.Equal(s.t, "audit", holder.Name)
+		extent, err := r.Topics().Extent(holder)
+		require.NoError(s.t, err)
+		require.EqualValues(s.t, 2, extent.Bytes)
+		require.Greater(s.t, int64(extent.Held), r.Log().Stats().Bytes/2)
+
+		require.NoError(s.t, r.DeleteTopic(ctx, "audit", holder.ID))
+		s.eventually(func() bool { return r.Log().Stats().Segments < 8 }, "its segments go")
+		if again := s.part(first); !again.Duplicate {
+			require.ErrorIs(s.t, again.Err, replica.ErrOutcomeUnknown, "a part that was appended is never called refused")
+		}
+	})
+}
+
+func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
+	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+		r := s.leader().r
+		require.NoError(s.t, r.EnableTopics(s.t.Context()))
+		names := strings.Split(strings.Repeat("aaabb", 40), "")
+		var pending []*replica.Pending
+		for i, name := range names {
+			p, err := r.Submit(forTopic(name, strconv.Itoa(i)))
+			require.NoError(s.t, err)
+			pending = append(pending, p)
+		}
+		for i, p := range pending {
+			res, err := p.Result()
+			require.NoError(s.t, err)
+			topic, err := r.Topics().Find(names[i])
+			require.NoError(s.t, err)
+			got, err := r.Topics().Read(topic, res.Parts[0].Offset, 1, nil)
+			require.NoError(s.t, err)
+			at := uint64(res.Parts[0].Offset - got[0].First)
+			require.Equal(s.t, framed(strconv.Itoa(i)), record.Slice(got[0].Records, at, at+1))
+		}
+		require.Less(s.t, r.Log().Stats().OffsetBatches, uint64(len(names)))
+	})
+}
