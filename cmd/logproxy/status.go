@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -137,9 +139,13 @@ func show(env cli.Env, st proxy.Status) error {
 		return err
 	}
 	fmt.Fprintln(env.Stdout)
-	rows := cli.NewRows("NODE", "ADDRESS", "ROLE", "CONNECTION", "NEXT OFFSET", "LAG", "IN FLIGHT", "STATE")
+	end := "NEXT OFFSET"
+	if slices.ContainsFunc(st.Nodes, func(n proxy.NodeStatus) bool { return n.Visible == nil && n.Position != nil }) {
+		end = "POSITION" // the cluster has topics
+	}
+	rows := cli.NewRows("NODE", "ADDRESS", "ROLE", "CONNECTION", end, "LAG", "IN FLIGHT", "STATE")
 	for _, n := range st.Nodes {
-		rows.Add(n.ID, n.Address, role(n), n.Connection, known(n.Visible), known(n.Lag), n.InFlight, state(n))
+		rows.Add(n.ID, n.Address, role(n), n.Connection, known(cmp.Or(n.Visible, n.Position)), known(n.Lag), n.InFlight, state(n))
 	}
 	return rows.Write(env.Stdout)
 }

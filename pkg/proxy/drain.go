@@ -146,14 +146,14 @@ func (e *endings) unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 func (e *endings) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	end := e.passed
 	switch {
-	case info.FullMethod == logv1.Log_ConsumeStream_FullMethodName:
+	case info.FullMethod == logv1.Log_ConsumeStream_FullMethodName, info.FullMethod == logv1.Topics_ConsumeStream_FullMethodName:
 		return handler(srv, ss)
 	case strings.HasPrefix(info.FullMethod, "/grpc."):
 		end = e.watchers
 	default:
 		e.open.enter()
 		defer e.open.leave()
-		if strings.HasPrefix(info.FullMethod, "/"+logv1.Log_ServiceDesc.ServiceName+"/") {
+		if info.FullMethod == logv1.Log_ProduceStream_FullMethodName || info.FullMethod == logv1.Topics_ProduceStream_FullMethodName {
 			return handler(srv, ss)
 		}
 	}

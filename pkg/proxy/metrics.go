@@ -38,10 +38,11 @@ type metrics struct {
 	unreadEnded  prometheus.Counter
 }
 
-// services are those the listener knows.
+// services are those the listener knows. Methods of one name share the label method, so that
+// alerts cover topics too.
 func services() []grpc.ServiceDesc {
 	return []grpc.ServiceDesc{
-		logv1.Log_ServiceDesc, healthv1.Health_ServiceDesc,
+		logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, healthv1.Health_ServiceDesc,
 		reflectionv1.ServerReflection_ServiceDesc, reflectionv1alpha.ServerReflection_ServiceDesc,
 	}
 }

@@ -34,7 +34,7 @@ type observer struct {
 	events   *events.Log
 	forward  *forward.Forwarder
 	holder   *route.Holder
-	newest   func() uint64 // offset after the newest record that is known of
+	newest   func() uint64 // the highest position that a node has told
 	metrics  *metrics
 	throttle *throttle.Throttle // nil: there are no rates
 

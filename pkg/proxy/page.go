@@ -21,19 +21,11 @@ func (p *Proxy) newPage() (*adminpage.Page, error) {
 	}
 	if p.cfg.ShowsTail() {
 		conf.Tail = &adminpage.Tail{
-			Bounds: func() (uint64, uint64) { return 0, p.newest() },
+			Bounds: p.boundsForPage,
 			Read:   p.readForPage,
 		}
 	}
 	return adminpage.New(conf)
-}
-
-// newest is the offset after the newest record that any node speaks of.
-func (p *Proxy) newest() (visible uint64) {
-	for _, n := range p.control.Status().Nodes {
-		visible = max(visible, n.Visible)
-	}
-	return visible
 }
 
 // principal is who the proxy itself reads as: what its clients without a certificate
@@ -71,12 +63,13 @@ func (p *Proxy) view() *adminpage.View {
 			{Name: "Version", Value: orDash(st.Version)},
 			{Name: "Cluster", Value: orDash(st.ClusterID)},
 			{Name: "Clients come to", Value: st.Addrs.Listener},
+			{Name: "Topic of the listener", Value: st.Topic},
 			{Name: "Gossip", Value: orDash(st.Addrs.Gossip)},
 			{Name: "Admin", Value: st.Addrs.Admin},
 			{Name: "Running for", Value: now.Sub(p.began).Round(time.Second).String()},
 		},
 		Places: []adminpage.Place{},
-		Tables: []adminpage.Table{p.nodesTable(st, now), p.loadTable(st, seen)},
+		Tables: []adminpage.Table{p.nodesTable(st, now), p.loadTable(st, seen), p.topics.Table()},
 	}
 	if !st.Ready {
 		v.Self.State, v.Self.Tone = strings.Join(st.Reasons, "; "), adminpage.Bad

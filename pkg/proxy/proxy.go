@@ -86,6 +86,8 @@ type Proxy struct {
 	events   *events.Log
 	observer *observer
 	page     *adminpage.Page
+	extent   extent
+	topics   *adminpage.Topics
 	peers    peerCerts
 	began    time.Time
 	own      []*tlsconf.Source // upstream.tls, and listener.tls if there is one
@@ -170,6 +172,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err := p.serveWith(down, up.Identity().Name, reg); err != nil {
 		return nil, err
 	}
+	p.topics = adminpage.NewTopics(p.topicsForPage, nil)
 	if p.page, err = p.newPage(); err != nil {
 		return nil, err
 	}
@@ -284,7 +287,7 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 	p.forward, err = forward.New(forward.Config{
 		Relay: relay.Config{
 			Tables: p.holder, Hints: p.control, Principal: who, HoldTimeout: p.cfg.Produce.HoldTimeout, Rates: rated,
-			Logger: p.log.Named("forward"), Registerer: reg, Tracer: p.tracing.Tracer(),
+			Logger: p.log.Named("forward"), Registerer: reg, Tracer: p.tracing.Tracer(), Topic: p.topic(),
 		},
 		Sessions: session.Config{Scope: scope, Max: p.cfg.Session.MaxSessions},
 		Produce: produce.Config{

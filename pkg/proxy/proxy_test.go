@@ -162,7 +162,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	require.Equal(t, proxy.Addrs{Listener: r.Addr(), Admin: r.AdminAddr()}, addrs)
 
 	cc := dial(t, r.Addr(), nil)
-	for _, service := range []string{"", "log.v1.Log", "leader"} {
+	for _, service := range []string{"", "log.v1.Log", "log.v1.Topics", "leader"} {
 		testutil.Eventually(t, bound, func() error {
 			h, err := healthv1.NewHealthClient(cc).Check(testutil.Context(t, bound), &healthv1.HealthCheckRequest{Service: service})
 			if err == nil && h.Status != healthv1.HealthCheckResponse_SERVING {
@@ -275,6 +275,7 @@ func TestReflection(t *testing.T) {
 		names = append(names, s.GetName())
 	}
 	require.Contains(t, names, "log.v1.Log")
+	require.Contains(t, names, "log.v1.Topics")
 	require.NotContains(t, names, "node.v1.Node")
 }
 

@@ -31,7 +31,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 	// What serves a call must outlive ctx, whose end is only the wish to stop.
 	base := context.WithoutCancel(ctx)
-	failed := make(chan error, 8+len(p.certs)) // one from each part
+	failed := make(chan error, 9+len(p.certs)) // one from each part
 	start := func(what string, run func(context.Context) error) part {
 		ctx, cancel := context.WithCancel(base)
 		w := part{cancel: cancel, done: make(chan struct{})}
@@ -56,6 +56,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	noting := start("cluster", p.noteCluster)
 	looking := start("limits", p.bounds.run)
 	observing := start("observer", p.observer.run)
+	listing := start("topics", p.topics.Run)
 	var watching []part
 	for _, w := range p.certs {
 		watching = append(watching, start("certificates", w.Run))
@@ -81,6 +82,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	reporting.stop()
 	noting.stop()
 	looking.stop()
+	listing.stop()
 	for _, w := range watching {
 		w.stop()
 	}
@@ -112,6 +114,7 @@ func (p *Proxy) reportHealth(ctx context.Context) error {
 		}
 		p.health.SetServingStatus("", s) // of no effect once draining
 		p.health.SetServingStatus(logv1.Log_ServiceDesc.ServiceName, s)
+		p.health.SetServingStatus(logv1.Topics_ServiceDesc.ServiceName, s)
 		p.health.SetServingStatus("leader", s) // as a node that leads says
 	})
 	return nil

@@ -59,7 +59,7 @@ func TestStandingWithoutALeader(t *testing.T) {
 	require.EqualValues(t, 1, res.Offset)
 
 	n.leads("")
-	r.stands(t, false, "up to offset 1, and clients have seen it up to 2")
+	r.stands(t, false, "up to position 1, and clients have seen it up to 2")
 	require.Empty(t, r.Status().LeaderID)
 	n.says(func() { n.visible = 2 })
 	testutil.Eventually(t, bound, func() error {

@@ -35,6 +35,7 @@ type Status struct {
 	Held     uint64       `json:"held_produces"`      // produces of the hold that lasts
 	HeldFor  float64      `json:"held_for_seconds"`   // 0: none lasts
 	Records  float64      `json:"records_per_second"` // that the log grows by
+	Topic    string       `json:"listener_topic"`     // that log.v1.Log reads and writes
 	Addrs    Addrs        `json:"addresses"`
 	Nodes    []NodeStatus `json:"nodes"`
 }
@@ -51,7 +52,9 @@ type NodeStatus struct {
 	Draining   bool   `json:"draining"`
 	Ejected    bool   `json:"ejected"` // it rests after failed requests
 	CutOff     bool   `json:"cut_off"` // there is a leader, and it has known none for a while
-	// Visible and Lag are as it said last; null: it never has.
+	// Position, Visible and Lag are as it said last; null: it never has. Visible is also null in a
+	// cluster with topics, where each has a next offset of its own.
+	Position *uint64 `json:"position"`
 	Visible  *uint64 `json:"next_offset"`
 	Lag      *uint64 `json:"lag_records"`
 	InFlight int64   `json:"in_flight"`
@@ -81,7 +84,7 @@ func (p *Proxy) Status() Status {
 		ID: p.id, Version: p.version, Reasons: p.NotReady(),
 		ClusterID: known.ClusterID, FormerID: p.formerCluster(), OtherID: known.OtherID, Term: known.Term, LeaderID: known.LeaderID,
 		Write: p.canWrite(), Read: p.canRead(), Held: held, HeldFor: since.Seconds(), Records: seen.records,
-		Addrs: p.addrs, Nodes: make([]NodeStatus, 0, len(known.Nodes)),
+		Topic: p.topic(), Addrs: p.addrs, Nodes: make([]NodeStatus, 0, len(known.Nodes)),
 	}
 	st.Ready = len(st.Reasons) == 0
 	for _, n := range known.Nodes {
@@ -94,7 +97,10 @@ func (p *Proxy) Status() Status {
 			CertificateEnds: p.peers.ends(upstream.Name(n.ID)),
 		}
 		if n.Heard {
-			node.Visible, node.Lag = &n.Visible, &n.Lag
+			node.Position, node.Lag = &n.Visible, &n.Lag
+			if !known.Topics {
+				node.Visible = &n.Visible
+			}
 		}
 		st.Nodes = append(st.Nodes, node)
 	}
@@ -168,7 +174,7 @@ func (p *Proxy) canReadLeaderless(t *route.Table) Can {
 		end = max(end, n.Visible)
 	}
 	if len(whole) == 0 {
-		return Can{Why: fmt.Sprintf("no leader can be reached; the other nodes have the log up to offset %d, and clients have seen it up to %d", end, seen)}
+		return Can{Why: fmt.Sprintf("no leader can be reached; the other nodes have the log up to position %d, and clients have seen it up to %d", end, seen)}
 	}
 	return Can{OK: true, Why: "reads go to " + names(whole) + ", without a leader"}
 }

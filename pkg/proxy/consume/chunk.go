@@ -22,10 +22,11 @@ const (
 // chunk has consecutive records, each encoded as the ConsumeResponse that every client gets.
 // It never changes, so any number of streams can send its messages at the same time.
 type chunk struct {
-	first record.Offset // of the first record
-	msgs  []mem.Buffer  // the messages, side by side in memory
-	by    string        // the node that the records came from
-	size  int64         // in bytes, with the overhead
+	first record.Offset   // of the first record
+	shown record.Position // behind the last record
+	msgs  []mem.Buffer    // the messages, side by side in memory
+	by    string          // the node that the records came from
+	size  int64           // in bytes, with the overhead
 
 	// holders are the ring and the tails that are sending the chunk. When the last one releases
 	// it, the memory is used again as soon as the transports have written it.

@@ -23,10 +23,23 @@ const (
 	waitAtNext      = 5 * time.Millisecond
 )
 
-// Consume answers a client's read of one record. It sets *by to the id of the node that was
-// asked last.
+// Consume answers Log.Consume. It sets *by to the id of the node that was asked last.
 func (svc *Service) Consume(ctx context.Context, req *logv1.ConsumeRequest, by *string) (any, error) {
-	ctx, cancel := svc.bounded(ctx)
+	return svc.consume(ctx, svc.listenerTopic(), record.Offset(req.GetOffset()), req.GetLinearizable(), by)
+}
+
+// TopicConsume answers Topics.Consume, and sets *by as Consume does.
+func (svc *Service) TopicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
+	t, err := askedTopic(req.GetTopic(), req.GetTopicId())
+	if err != nil {
+		return nil, err
+	}
+	return svc.consume(ctx, t, record.Offset(req.GetOffset()), req.GetLinearizable(), by)
+}
+
+// consume returns the answer to a client's read of one record.
+func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, linear bool, by *string) (any, error) {
+	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
@@ -35,100 +48,97 @@ func (svc *Service) Consume(ctx context.Context, req *logv1.ConsumeRequest, by *
 	if err := relay.PastRate(svc.relay.Rates.MayRead(principal)); err != nil {
 		return nil, relay.WithPushback(ctx, err)
 	}
-	linear := req.GetLinearizable()
-	s, position, named, err := svc.readPosition(ctx, principal, linear)
+	s, position, named, err := svc.readPosition(ctx, t, principal, linear)
 	if err != nil {
 		return nil, err
-	}
-	offset := record.Offset(req.GetOffset())
-	wait := waitForPosition
-	if offset >= position.Offset() && !linear {
-		wait = waitAtNext
-	}
-	fetch := &nodev1.FetchRequest{
-		Offset: uint64(offset), MinPosition: uint64(position), MaxBytes: 1, WaitMs: uint32(wait.Milliseconds()), Linearizable: linear,
 	}
 	if linear {
 		svc.metrics.linearReads.Inc()
 	}
-	r := svc.reader(routingKey(ctx))
+	r := svc.reader(t, routingKey(ctx))
 	r.linear, r.by = linear, by
-	var visible record.Position // of the node that answered
-	var reply *relay.Encoded
-	err = r.each(relay.ForPrincipal(ctx, principal), func(ctx context.Context, up route.Upstream, _ bool) error {
-		var m relay.Received
-		if err := up.Conn().Invoke(ctx, nodev1.Node_Fetch_FullMethodName, fetch, &m, relay.NodeCodec()); err != nil {
-			return err
-		}
-		defer m.Free()
-		rec, _, err := record.At(m.Bytes(), offset)
-		if err != nil {
-			svc.relay.Logger.Error("a node answered a fetch wrongly", "node", up.ID(), "offset", offset, "err", err)
-			return err
-		}
-		visible = record.Visible(m.Bytes())
-		b := record.AppendConsumeResponse(make([]byte, 0, record.ConsumeResponseSize(len(rec), offset)), rec, offset)
-		reply = &relay.Encoded{Data: mem.BufferSlice{mem.SliceBuffer(b)}}
-		return nil
-	})
-	if err != nil {
-		if info, _ := apierr.From(err); info.Reason == apierr.ReasonOutOfRange {
-			if next, ok := info.Uint(apierr.KeyNext); ok {
-				visible := record.Offset(next).Position()
-				s.Confirm(visible, named, min(position, visible))
-				if linear {
-					s.Learn(visible)
-				}
-				svc.sessions.SetHeader(ctx, s, min(position, visible))
-			}
-		}
+	got, err := r.one(relay.ForPrincipal(ctx, principal), offset, position)
+	switch {
+	case err == nil:
+		svc.relay.Rates.HasRead(principal, len(got.reply))
+	case apierr.ReasonOf(err) == apierr.ReasonOutOfRange:
+		position = min(position, got.visible)
+	case t.isEmptyLog(err):
+		svc.sessions.SetHeader(ctx, s, position)
+		return nil, apierr.OutOfRange{Offset: uint64(offset)}
+	default:
 		return nil, s.Explain(err)
 	}
 	if linear {
-		s.Learn(visible)
+		s.Learn(got.visible)
 	}
-	s.Confirm((offset + 1).Position(), named, position)
+	s.Confirm(got.shown, named, position)
 	svc.sessions.SetHeader(ctx, s, position)
-	svc.relay.Rates.HasRead(principal, reply.Data.Len())
-	return reply, nil
-}
-
-// Read reads one record for the proxy itself, as principal, in the way of a client's Consume.
-// It belongs to no session: it does not wait for what clients have seen, and what it sees
-// does not bind them.
-func (svc *Service) Read(ctx context.Context, principal string, offset record.Offset) (*logv1.Record, error) {
-	ctx, cancel := svc.bounded(ctx)
-	defer cancel()
-	fetch := &nodev1.FetchRequest{Offset: uint64(offset), MaxBytes: 1, WaitMs: uint32(waitAtNext.Milliseconds())}
-	rec := new(logv1.Record)
-	err := svc.reader("").each(relay.ForPrincipal(ctx, principal), func(ctx context.Context, up route.Upstream, _ bool) error {
-		var m relay.Received
-		if err := up.Conn().Invoke(ctx, nodev1.Node_Fetch_FullMethodName, fetch, &m, relay.NodeCodec()); err != nil {
-			return err
-		}
-		defer m.Free()
-		b, _, err := record.At(m.Bytes(), offset)
-		if err != nil {
-			return err
-		}
-		if err := proto.Unmarshal(b, rec); err != nil {
-			return fmt.Errorf("record %d: %w", offset, err)
-		}
-		return nil
-	})
 	if err != nil {
 		return nil, err
 	}
-	rec.Offset = uint64(offset)
-	return rec, nil
+	return &relay.Encoded{Data: mem.BufferSlice{mem.SliceBuffer(got.reply)}}, nil
 }
 
-// bounded returns ctx with the time that a unary read may take: a little less than the client
-// has, and never more than the hold timeout.
-func (svc *Service) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	left := svc.relay.HoldTimeout
-	if dl, ok := ctx.Deadline(); ok {
-		left = min(left, relay.Shorten(time.Until(dl)))
+// Read reads one record of the listener's topic for the proxy itself, as principal, in the way of
+// a client's Consume. It belongs to no session: it does not wait for what clients have seen, and
+// what it sees does not bind them.
+func (svc *Service) Read(ctx context.Context, principal string, offset record.Offset) (*logv1.Record, error) {
+	ctx, cancel := svc.relay.Bounded(ctx)
+	defer cancel()
+	got, err := svc.reader(svc.listenerTopic(), "").one(relay.ForPrincipal(ctx, principal), offset, 0)
+	if err != nil {
+		return nil, err
 	}
-	return context.WithTimeout(ctx, left)
+	var resp logv1.ConsumeResponse
+	if err := proto.Unmarshal(got.reply, &resp); err != nil {
+		return nil, fmt.Errorf("record %d: %w", offset, err)
+	}
+	return resp.GetRecord(), nil
+}
+
+// answer is a node's answer to the read of one record.
+type answer struct {
+	reply   []byte          // an encoded ConsumeResponse
+	shown   record.Position // how much of the log the answer shows the client
+	visible record.Position // of the node
+}
+
+// one returns the record at offset, from a node that has reached position. With OUT_OF_RANGE it
+// returns the positions too.
+func (r *reader) one(ctx context.Context, offset record.Offset, position record.Position) (got answer, err error) {
+	// Without topics, every offset below the position exists. With them, the position says nothing
+	// about an offset, and a node gets the longer wait only after it has said that it lags.
+	hasTopics := r.topic.isNamed() || r.table.Topics
+	wait := waitAtNext
+	if r.linear || !hasTopics && uint64(offset) < uint64(position) {
+		wait = waitForPosition
+	}
+	err = r.each(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
+		got, err = r.oneFrom(ctx, up, r.topic.request(offset, position, wait))
+		if hasTopics && !r.linear && apierr.ReasonOf(err) == apierr.ReasonBehind && got.visible < position {
+			got, err = r.oneFrom(ctx, up, r.topic.request(offset, position, waitForPosition))
+		}
+		return err
+	})
+	return got, err
+}
+
+// oneFrom returns the answer of up to req.
+func (r *reader) oneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest) (answer, error) {
+	req.Linearizable = r.linear
+	var m relay.Received
+	if err := up.Conn().Invoke(ctx, r.topic.methods().fetch, req, &m, relay.NodeCodec()); err != nil {
+		visible := visibleIn(err)
+		return answer{shown: visible, visible: visible}, err
+	}
+	defer m.Free()
+	offset := record.Offset(req.GetOffset())
+	rec, end, err := record.At(m.Bytes(), offset)
+	if err != nil {
+		r.svc.relay.Logger.Error("a node answered a fetch wrongly", "node", up.ID(), "offset", offset, "err", err)
+		return answer{}, err
+	}
+	reply := record.AppendConsumeResponse(make([]byte, 0, record.ConsumeResponseSize(len(rec), offset)), rec, offset)
+	return answer{reply: reply, shown: end, visible: record.Visible(m.Bytes())}, nil
 }

@@ -132,6 +132,15 @@ func (g *feed) drop() {
 	g.ring, g.bytes = nil, 0
 }
 
+// shed empties the ring of an idle feed if all rings together are above their bound.
+func (g *feed) shed() {
+	if fan := g.hub.fan; fan.bytes.Load() > fan.svc.cfg.ShareBytes {
+		g.hub.mu.Lock()
+		defer g.hub.mu.Unlock()
+		g.drop()
+	}
+}
+
 // publish gives c to the readers. The ring holds it from then on.
 func (g *feed) publish(c *chunk) {
 	g.hub.mu.Lock()
@@ -180,9 +189,9 @@ func (g *feed) end(err error, carried record.Position) {
 	g.err, g.carried = err, carried
 	g.hub.remove(g)
 	switch status.Code(err) {
-	case codes.PermissionDenied, codes.Unauthenticated:
-		// The principal may no longer see what has been fetched. Readers that are behind ask
-		// for themselves, and are refused.
+	case codes.PermissionDenied, codes.Unauthenticated, codes.NotFound:
+		// The principal may no longer see what has been fetched, or the topic is deleted.
+		// Readers that are behind ask for themselves, and are refused.
 		g.drop()
 	}
 	g.wakeReaders()

@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -37,8 +36,8 @@ type fetch struct {
 // run fetches until it must not go on, and returns the reason as clients get it.
 func (p *fetch) run(ctx context.Context) error {
 	svc := p.hub.fan.svc
-	log := svc.relay.Logger
-	r := svc.reader(p.hub.key.routing)
+	log, name := svc.relay.Logger, p.hub.key.topic.String()
+	r := svc.reader(p.hub.key.topic, p.hub.key.routing)
 	for opened := false; ; {
 		up, isLeader, err := r.next()
 		if err != nil {
@@ -62,7 +61,7 @@ func (p *fetch) run(ctx context.Context) error {
 			return endOf(ctx, context.Cause(ctx))
 		case errors.As(err, &failed):
 			svc.metrics.badResumes.Inc()
-			log.Error("consume streams end: the node did not continue at the cursor", "node", up.ID(), "offset", p.at, "err", err)
+			log.Error("consume streams end: the node did not continue at the cursor", "topic", name, "node", up.ID(), "offset", p.at, "err", err)
 			return failed
 		case errors.Is(err, errStalled):
 			svc.metrics.stalls.Inc()
@@ -70,10 +69,10 @@ func (p *fetch) run(ctx context.Context) error {
 			log.Debug("consume streams spread again", "from", up.ID(), "to", r.chosen.ID(), "offset", p.at)
 			continue
 		}
-		log.Debug("consume streams move on", "node", up.ID(), "offset", p.at, "err", err)
+		log.Debug("consume streams move on", "topic", name, "node", up.ID(), "offset", p.at, "err", err)
 		switch r.judge(up, isLeader, err) {
 		case tellClient:
-			return relay.Refusal(err)
+			return r.refusal(up, err)
 		case askLeader:
 			r.leaderOnly = true
 		}
@@ -92,11 +91,14 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 	release := up.Acquire()
 	defer release()
 	p.by = up.ID()
-	stall := time.AfterFunc(svc.cfg.StallTimeout, func() { cancel(errStalled) })
+	every, done := svc.pacer.begin(r, up, func() { cancel(errClosed) })
+	defer done()
+	patience := svc.cfg.StallTimeout + 2*(every-heartbeat)
+	stall := time.AfterFunc(patience, func() { cancel(errStalled) })
 	defer stall.Stop()
 
 	failed := func(err error) error {
-		if cause := context.Cause(ctx); errors.Is(cause, errStalled) {
+		if cause := context.Cause(ctx); errors.Is(cause, errStalled) || errors.Is(cause, errClosed) {
 			return cause
 		}
 		if errors.Is(err, io.EOF) {
@@ -104,14 +106,12 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 		}
 		return err
 	}
-	cs, err := up.Conn().NewStream(svc.relay.ForCluster(ctx), &fetchDesc, nodev1.Node_FetchStream_FullMethodName, relay.NodeCodec())
+	cs, err := up.Conn().NewStream(svc.relay.ForCluster(ctx), &fetchDesc, r.topic.methods().stream, relay.NodeCodec())
 	if err != nil {
 		return failed(err)
 	}
-	req := &nodev1.FetchRequest{
-		Offset: uint64(p.at), MinPosition: uint64(p.carried), MaxBytes: uint32(svc.cfg.FetchBytes),
-		WaitMs: uint32(waitForPosition.Milliseconds()), HeartbeatMs: uint32(heartbeat.Milliseconds()),
-	}
+	req := r.topic.request(p.at, p.carried, waitForPosition)
+	req.MaxBytes, req.HeartbeatMs = uint32(svc.cfg.FetchBytes), uint32(every.Milliseconds())
 	// The first receive returns the reason of a failed send.
 	if err := cs.SendMsg(req); err == nil {
 		_ = cs.CloseSend()
@@ -119,7 +119,7 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 	var m relay.Received
 	defer func() { m.Free() }()
 	for first := true; ; {
-		if !stall.Reset(svc.cfg.StallTimeout) && context.Cause(ctx) != nil {
+		if !stall.Reset(patience) && context.Cause(ctx) != nil {
 			return failed(context.Cause(ctx))
 		}
 		if err := cs.RecvMsg(&m); err != nil {
@@ -133,6 +133,7 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 		}
 		// While all readers are slow, nothing is asked of the node, so it is not late.
 		stall.Stop()
+		before := p.at
 		err := record.EachBatch(m.Bytes(), func(b record.Batch) error {
 			if first {
 				up.Answered() // heartbeats alone are no answer
@@ -145,6 +146,9 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 			return err
 		}
 		m.Free()
+		if p.at == before {
+			p.shed()
+		}
 		if err := p.demand(ctx); err != nil {
 			return err
 		}
@@ -175,10 +179,10 @@ func (p *fetch) take(ctx context.Context, b record.Batch, first bool) error {
 			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.at)}, err)
 		}
 		rest = after
-		c.by = p.by
+		c.by, c.shown = p.by, b.PositionOf(c.end())
 		p.publish(c)
 		p.at = c.end()
-		p.carried = p.at.Position() // delivered, so it exists
+		p.carried = c.shown // delivered, so it exists
 	}
 	if len(rest) != 0 {
 		return fmt.Errorf("%w: %d bytes behind the last record", apierr.ResumeFailed{Offset: uint64(p.at)}, len(rest))

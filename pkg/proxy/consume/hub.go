@@ -10,7 +10,10 @@ import (
 
 // hubKey identifies the consume streams that may share a fetch: a node decides by the
 // principal what may be read, and reads are spread by the routing key.
-type hubKey struct{ principal, routing string }
+type hubKey struct {
+	principal, routing string
+	topic              topic // a named one has its id, unless the tails wait for it
+}
 
 // fanout lets consume streams at the same place of the log share one fetch. It has a hub for
 // each key that has streams.
@@ -30,7 +33,7 @@ func (o *fanout) enter(key hubKey) *hub {
 	defer o.mu.Unlock()
 	h := o.hubs[key]
 	if h == nil {
-		h = &hub{fan: o, key: key}
+		h = &hub{fan: o, key: key, turn: make(chan struct{}, 1)}
 		o.hubs[key] = h
 	}
 	h.tails++
@@ -74,7 +77,8 @@ func (o *fanout) stats() (s fanoutStats) {
 type hub struct {
 	fan   *fanout
 	key   hubKey
-	tails int // guarded by fan.mu
+	tails int           // guarded by fan.mu
+	turn  chan struct{} // full while a tail asks for the id of the topic
 
 	mu    sync.Mutex
 	feeds []*feed // those that have readers and have not ended; guarded by mu
@@ -115,13 +119,17 @@ func (h *hub) look(t *tail) (c *chunk, news <-chan struct{}, err error) {
 		case t.cursor < g.next:
 			c := g.chunkAt(t.cursor)
 			c.hold()
+			if h.key.topic.isNamed() && g.readers == 1 && len(h.feeds) == 1 && c.end() == g.next {
+				g.drop() // no other tail could read the ring, and there may be thousands of topics
+			}
 			return c, nil, nil
 		case g.err != nil:
 			err, carried := g.err, g.carried
 			h.leave(t)
 			// What a node says of the log's offsets holds for the position that the request
 			// carried, and may be older than a tail that came later.
-			if carried == t.need() && (t.started || t.own) || t.alone || !isAboutOffsets(err) {
+			t.doubts = t.doubts || isBeyondEnd(err)
+			if carried == t.need() && (t.started || t.own) || !isAboutOffsets(err) {
 				return nil, nil, err
 			}
 			t.alone = true

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -347,6 +348,7 @@ func TestRevokedTailsEnd(t *testing.T) {
 // whose session has seen more: that tail asks for itself. A tail that asks for an unreachable
 // position does not affect others.
 func TestVerdictsAreNotShared(t *testing.T) {
+	var denied atomic.Bool
 	for name, tc := range map[string]struct {
 		first, second []string
 		verdict       func(*nodev1.FetchRequest) error
@@ -365,8 +367,11 @@ func TestVerdictsAreNotShared(t *testing.T) {
 		"a forged position": {
 			first: []string{"logd-session", "s", "logd-position", forwardtest.ClusterID + ":1000"},
 			verdict: func(r *nodev1.FetchRequest) error {
-				if r.MinPosition == 10 {
+				switch {
+				case r.MinPosition == 1000:
 					return apierr.PositionUnknown{Visible: 5}
+				case !denied.Swap(true): // the shared fetch, which carries no position
+					return apierr.OutOfRange{Offset: r.Offset, Next: 5}
 				}
 				return apierr.Behind{Visible: 5}
 			},

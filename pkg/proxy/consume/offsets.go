@@ -3,6 +3,8 @@ package consume
 import (
 	"context"
 
+	"google.golang.org/grpc"
+
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -11,45 +13,96 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// GetOffsets asks the leader. While there is none, it asks a follower that has reached the
-// session's position. It sets *by to the id of the node that was asked last.
+// GetOffsets answers Log.GetOffsets. It sets *by to the id of the node that was asked last.
 func (svc *Service) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest, by *string) (any, error) {
-	ctx, cancel := svc.bounded(ctx)
+	got, err := svc.getOffsets(ctx, svc.listenerTopic(), req.Time, by)
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.GetOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime}, nil
+}
+
+// TopicOffsets answers Topics.GetOffsets, and sets *by as GetOffsets does.
+func (svc *Service) TopicOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest, by *string) (any, error) {
+	t, err := askedTopic(req.GetTopic(), 0)
+	if err != nil {
+		return nil, err
+	}
+	return svc.getOffsets(ctx, t, req.Time, by)
+}
+
+// getOffsets returns the offsets of t to a client, with that of the time at unless it is nil.
+func (svc *Service) getOffsets(ctx context.Context, t topic, at *int64, by *string) (*logv1.TopicOffsetsResponse, error) {
+	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s, position, named, err := svc.readPosition(ctx, principal, false)
+	s, position, named, err := svc.readPosition(ctx, t, principal, false)
 	if err != nil {
 		return nil, err
 	}
-	r := svc.reader(routingKey(ctx))
+	r := svc.reader(t, routingKey(ctx))
 	r.by = by
-	r.leaderOnly = r.table.Leader != nil
-	var resp *nodev1.OffsetsResponse
-	err = r.each(relay.ForPrincipal(ctx, principal), func(ctx context.Context, up route.Upstream, isLeader bool) error {
-		got, err := nodev1.NewNodeClient(up.Conn()).Offsets(ctx, &nodev1.OffsetsRequest{Time: req.Time})
-		if err != nil {
-			r.leaderOnly = false // a follower may know enough
-			return err
+	got, visible, err := r.offsets(relay.ForPrincipal(ctx, principal), position, at)
+	switch {
+	case err == nil:
+		s.Confirm(visible, named, position)
+	case t.isEmptyLog(err):
+		if got = new(logv1.TopicOffsetsResponse); at != nil {
+			got.AtTime = new(uint64)
 		}
-		if record.Position(got.GetVisible()) < position {
-			if isLeader {
-				if next, err := leaderNext(ctx, up, position); err == nil {
-					return apierr.PositionUnknown{Visible: uint64(next)}
-				}
-			}
-			r.leaderOnly = false
-			return apierr.Behind{Visible: got.GetVisible()}
-		}
-		resp = got
-		return nil
-	})
-	if err != nil {
+	default:
 		return nil, s.Explain(err)
 	}
-	s.Confirm(record.Position(resp.GetVisible()), named, position)
 	svc.sessions.SetHeader(ctx, s, position)
-	return &logv1.GetOffsetsResponse{Lowest: resp.GetLowest(), Next: resp.GetVisible(), AtTime: resp.AtTime}, nil
+	return got, nil
+}
+
+// Extent returns the offsets of the listener's topic at position or later. Like Read, it is for the
+// proxy itself and belongs to no session.
+func (svc *Service) Extent(ctx context.Context, principal string, position record.Position) (*logv1.TopicOffsetsResponse, error) {
+	ctx, cancel := svc.relay.Bounded(ctx)
+	defer cancel()
+	t := svc.listenerTopic()
+	got, _, err := svc.reader(t, "").offsets(relay.ForPrincipal(ctx, principal), position, nil)
+	if t.isEmptyLog(err) {
+		return new(logv1.TopicOffsetsResponse), nil
+	}
+	return got, err
+}
+
+// offsets returns the offsets of r's topic, and the position of the node that told them. It asks the
+// leader. While there is none, it asks a follower that has reached position.
+func (r *reader) offsets(ctx context.Context, position record.Position, at *int64) (*logv1.TopicOffsetsResponse, record.Position, error) {
+	r.leaderOnly = r.table.Leader != nil
+	req := &nodev1.OffsetsRequest{Topic: r.topic.name, Time: at, Positions: true}
+	var got nodev1.OffsetsResponse
+	err := r.each(ctx, func(ctx context.Context, up route.Upstream, isLeader bool) error {
+		r.leaderOnly = false // if this node fails, a follower may know enough
+		if err := up.Conn().Invoke(ctx, r.topic.methods().offsets, req, &got, grpc.StaticMethod()); err != nil {
+			return err
+		}
+		if record.Position(got.GetVisible()) >= position {
+			return nil
+		}
+		if isLeader {
+			if visible, err := r.leaderPosition(ctx, up, position); err == nil {
+				return apierr.PositionUnknown{Visible: uint64(visible)}
+			}
+		}
+		return apierr.Behind{Visible: got.GetVisible()}
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	resp := &logv1.TopicOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime, TopicId: got.GetTopicId()}
+	if got.Next == nil {
+		resp.Next = got.GetVisible() // a node leaves it out if both are the same number
+	}
+	if !r.topic.isNamed() {
+		resp.TopicId = record.DefaultTopicID
+	}
+	return resp, record.Position(got.GetVisible()), nil
 }

@@ -3,6 +3,9 @@ package consume
 import (
 	"context"
 	"math"
+	"time"
+
+	"google.golang.org/grpc"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -15,7 +18,7 @@ import (
 // readPosition returns the session of a read, the position that a node must have reached to
 // answer it, and whether the client named the session. If the session may have seen more
 // before this proxy started, the leader is asked first. A linearizable read asks by itself.
-func (svc *Service) readPosition(ctx context.Context, principal string, linear bool) (s *session.Session, position record.Position, named bool, err error) {
+func (svc *Service) readPosition(ctx context.Context, t topic, principal string, linear bool) (s *session.Session, position record.Position, named bool, err error) {
 	s, named, err = svc.sessions.Of(ctx, principal)
 	if err != nil {
 		return nil, 0, false, err
@@ -26,7 +29,7 @@ func (svc *Service) readPosition(ctx context.Context, principal string, linear b
 	}
 	if !s.IsKnown() && !(ok && named) && !linear {
 		svc.metrics.sessionAsks.Inc()
-		next, err := svc.askNext(relay.ForPrincipal(ctx, principal))
+		next, err := svc.askPosition(relay.ForPrincipal(ctx, principal), t)
 		if err != nil {
 			return nil, 0, false, err
 		}
@@ -37,7 +40,7 @@ func (svc *Service) readPosition(ctx context.Context, principal string, linear b
 
 // learnShared asks the leader for the position of the shared session, as Config.AskAhead
 // describes, on a goroutine of its own. It does nothing while another one asks.
-func (svc *Service) learnShared(principal string) {
+func (svc *Service) learnShared(t topic, principal string) {
 	if !svc.learning.CompareAndSwap(false, true) {
 		return
 	}
@@ -46,7 +49,7 @@ func (svc *Service) learnShared(principal string) {
 		ctx, cancel := context.WithTimeout(svc.relay.Ending(), svc.relay.HoldTimeout)
 		defer cancel()
 		svc.metrics.sessionAsks.Inc()
-		if next, err := svc.askNext(relay.ForPrincipal(ctx, principal)); err == nil {
+		if next, err := svc.askPosition(relay.ForPrincipal(ctx, principal), t); err == nil {
 			svc.sessions.Shared().Learn(next)
 		}
 	})
@@ -58,29 +61,40 @@ func (svc *Service) learnShared(principal string) {
 // unreachable is a position beyond every record there can be.
 const unreachable = record.Position(math.MaxUint64)
 
-// askNext asks the leader how far the log goes. The Offsets call would not do: a node
+// askPosition asks the leader how far the log goes. The Offsets call would not do: a node
 // that leads no more answers it, and so does one that has just started and not caught up. But
 // a node refuses an unreachable position as unknown only after it has made sure that it leads.
-func (svc *Service) askNext(ctx context.Context) (visible record.Position, err error) {
-	r := svc.reader(routingKey(ctx))
+// The question names t, since the principal may have no right on any other topic.
+func (svc *Service) askPosition(ctx context.Context, t topic) (visible record.Position, err error) {
+	r := svc.reader(t, routingKey(ctx))
 	r.leaderOnly = true
 	err = r.each(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
-		visible, err = leaderNext(ctx, up, unreachable)
+		visible, err = r.leaderPosition(ctx, up, unreachable)
 		return err
 	})
 	return visible, err
 }
 
-// leaderNext returns how far the log goes if up leads and the log has not reached position.
-func leaderNext(ctx context.Context, up route.Upstream, position record.Position) (visible record.Position, err error) {
-	_, err = nodev1.NewNodeClient(up.Conn()).Fetch(ctx, &nodev1.FetchRequest{MinPosition: uint64(position), MaxBytes: 1, WaitMs: 1})
-	info, _ := apierr.From(err)
-	if info.Reason != apierr.ReasonPositionUnknown {
-		if err == nil {
-			err = apierr.Behind{} // the node does not lead, or the log has reached position
-		}
+// leaderPosition returns how far the log goes if up leads and the log has not reached position.
+func (r *reader) leaderPosition(ctx context.Context, up route.Upstream, position record.Position) (visible record.Position, err error) {
+	err = up.Conn().Invoke(ctx, r.topic.methods().fetch, r.topic.request(0, position, time.Millisecond), new(nodev1.FetchResponse), grpc.StaticMethod())
+	switch {
+	case err == nil:
+		return 0, apierr.Behind{} // the node does not lead, or the log has reached position
+	case apierr.ReasonOf(err) != apierr.ReasonPositionUnknown:
 		return 0, err
 	}
-	at, _ := info.Uint(apierr.KeyVisible)
-	return record.Position(at), nil
+	return visibleIn(err), nil
+}
+
+// visibleIn returns the position of the node that answered err, or 0 if err does not say. In a
+// cluster without topics, OUT_OF_RANGE has only the next offset, which is the same number.
+func visibleIn(err error) record.Position {
+	info, _ := apierr.From(err)
+	for _, key := range []string{apierr.KeyVisible, apierr.KeyPosition, apierr.KeyNext} {
+		if n, ok := info.Uint(key); ok {
+			return record.Position(n)
+		}
+	}
+	return 0
 }

@@ -31,6 +31,7 @@ var errNoNode = errors.New("no node to read from")
 // leader, then again when there is a newer table or after a pause.
 type reader struct {
 	svc   *Service
+	topic topic
 	key   string
 	skip  []string // ids of nodes not to be tried again with table
 	table *route.Table
@@ -44,8 +45,8 @@ type reader struct {
 	by     *string        // gets the id of the node that was asked last; may be nil
 }
 
-func (svc *Service) reader(key string) *reader {
-	return &reader{svc: svc, key: key, table: svc.relay.Tables.Load()}
+func (svc *Service) reader(t topic, key string) *reader {
+	return &reader{svc: svc, topic: t, key: key, table: svc.relay.Tables.Load()}
 }
 
 // routingKey returns the key by which the client wants its reads kept together, or an empty
@@ -186,7 +187,7 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 		}
 		switch r.judge(up, isLeader, err) {
 		case tellClient:
-			return relay.Refusal(err)
+			return r.refusal(up, err)
 		case askLeader:
 			r.leaderOnly = true
 		}

@@ -16,13 +16,10 @@ type Config struct {
 	AskAhead bool
 
 	AttemptTimeout time.Duration // one try of a unary read; 1 s
-	StallTimeout   time.Duration // a fetch moves to another node if its node is silent for this long; 1 s
+	StallTimeout   time.Duration // a fetch moves to another node if its node is silent for this long, or longer with a slow heartbeat; 1 s
 	FetchBytes     int           // soft bound of one fetched message; 256 KiB
 	ShareBytes     int64         // fetched records kept for streams that read along; 64 MiB (64 KiB a fetch more)
 }
-
-// heartbeat is how often a node is asked to say that it has nothing new.
-const heartbeat = 250 * time.Millisecond
 
 // Service answers the reads of clients.
 type Service struct {
@@ -32,6 +29,7 @@ type Service struct {
 	metrics  *metrics
 	retries  *relay.Budget
 	fanout   *fanout
+	pacer    pacer
 	learning atomic.Bool // learnShared is asking
 }
 
@@ -50,6 +48,7 @@ func New(r *relay.Relay, sessions *session.Store, cfg Config) *Service {
 		cfg.ShareBytes = 64 << 20
 	}
 	svc := &Service{cfg: cfg, relay: r, sessions: sessions, retries: relay.NewBudget()}
+	svc.pacer.watches = make(map[string]*watch)
 	svc.fanout = newFanout(svc)
 	svc.metrics = newMetrics(r.Registerer, svc.fanout)
 	return svc

@@ -26,19 +26,35 @@ type tail struct {
 	started bool            // a record has been delivered
 	by      string          // the node that the record came from
 	span    trace.Span      // of the stream; nil: none is recorded
-	asked   record.Position // the session's position at the start; binds until started
+	asked   record.Position // the session's position at the start
+	doubts  bool            // a node has put the cursor beyond the end, so asked binds; until started
+	shown   record.Position // behind the last record that was delivered
 	alone   bool            // the next fetch must be its own; until a record is delivered
 }
 
-// ConsumeStream delivers records from the asked offset on for as long as the client listens,
-// whichever nodes they come from.
+// ConsumeStream answers Log.ConsumeStream.
 func (svc *Service) ConsumeStream(req *logv1.ConsumeRequest, down grpc.ServerStream) error {
+	return svc.stream(svc.listenerTopic(), record.Offset(req.GetOffset()), req.GetLinearizable(), down)
+}
+
+// TopicConsumeStream answers Topics.ConsumeStream.
+func (svc *Service) TopicConsumeStream(req *logv1.TopicConsumeRequest, down grpc.ServerStream) error {
+	of, err := askedTopic(req.GetTopic(), req.GetTopicId())
+	if err != nil {
+		return err
+	}
+	return svc.stream(of, record.Offset(req.GetOffset()), req.GetLinearizable(), down)
+}
+
+// stream delivers records from the asked offset on for as long as the client listens,
+// whichever nodes they come from.
+func (svc *Service) stream(of topic, offset record.Offset, linear bool, down grpc.ServerStream) error {
 	ctx := down.Context()
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
 		return err
 	}
-	if req.GetLinearizable() {
+	if linear {
 		return apierr.Invalid{Field: "linearizable", Why: "is for a single read, not for a stream"}
 	}
 	s, named, err := svc.sessions.Of(ctx, principal)
@@ -52,18 +68,16 @@ func (svc *Service) ConsumeStream(req *logv1.ConsumeRequest, down grpc.ServerStr
 	// A stream waits for each offset to exist, so it cannot show an older log. That is why,
 	// unlike a unary read, it need not ask for the position of an unknown session.
 	if svc.cfg.AskAhead && s == svc.sessions.Shared() && !s.IsKnown() {
-		svc.learnShared(principal)
+		svc.learnShared(of, principal)
 	}
 	asked := max(s.Position(), sent)
 	if err := down.SendHeader(svc.sessions.Metadata(asked)); err != nil {
 		return err
 	}
-	t := &tail{down: down, session: s, cursor: record.Offset(req.GetOffset()), asked: asked, span: svc.relay.Span(ctx)}
-	t.hub = svc.fanout.enter(hubKey{principal, routingKey(ctx)})
-	defer svc.fanout.leave(t.hub)
-	err = t.run(ctx, svc.relay.Draining())
-	if named && ok && t.started && t.cursor >= sent.Offset() {
-		s.Learn(sent) // all that the client had seen was delivered, or lies before the asked offset
+	t := &tail{down: down, session: s, cursor: offset, asked: asked, span: svc.relay.Span(ctx)}
+	err = t.run(ctx, svc, hubKey{principal, routingKey(ctx), of})
+	if named && ok && t.started && t.shown >= sent {
+		s.Learn(sent) // a delivered record proves that the position exists
 	}
 	if md := svc.sessions.Metadata(max(s.Position(), asked)); md != nil {
 		down.SetTrailer(md)
@@ -71,13 +85,20 @@ func (svc *Service) ConsumeStream(req *logv1.ConsumeRequest, down grpc.ServerStr
 	return err
 }
 
-func (t *tail) run(ctx, draining context.Context) error {
+func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stop := context.AfterFunc(draining, func() { cancel(apierr.Draining{}) })
+	stop := context.AfterFunc(svc.relay.Draining(), func() { cancel(apierr.Draining{}) })
 	defer stop()
+	if key.topic.isNamed() && key.topic.id == 0 {
+		if err := svc.identify(ctx, t, &key); err != nil {
+			return t.endOf(ctx, err)
+		}
+	}
+	t.hub = svc.fanout.enter(key)
+	defer svc.fanout.leave(t.hub)
 	defer t.hub.detach(t)
-	rates, principal := t.hub.fan.svc.relay.Rates, t.hub.key.principal
+	rates, principal := svc.relay.Rates, key.principal
 	for {
 		if _, err := rates.WaitRead(ctx, principal, 0); err != nil {
 			return t.endOf(ctx, err)
@@ -104,7 +125,8 @@ func (t *tail) deliver(c *chunk) error {
 	}
 	// The session advances before the records are sent: as soon as the client has one, it may
 	// read through any connection.
-	t.session.Advance(c.end().Position())
+	t.session.Advance(c.shown)
+	t.shown = c.shown
 	var msg relay.Encoded
 	for i := int(t.cursor - c.first); i < len(c.msgs); i++ {
 		c.msgs[i].Ref() // SendMsg releases it
@@ -119,13 +141,13 @@ func (t *tail) deliver(c *chunk) error {
 	return nil
 }
 
-// need returns the position that a fetch for t must have reached: what its session knows to
-// exist, up to its cursor.
+// need returns the position that a fetch for t must have reached. The session's position would hold
+// back records that a slow follower has, so it counts only against the word that they do not exist.
 func (t *tail) need() record.Position {
-	if t.started {
-		return t.cursor.Position() // delivered, so it exists
+	if t.doubts && !t.started {
+		return t.asked
 	}
-	return min(t.asked, t.cursor.Position())
+	return t.shown
 }
 
 // endOf returns the error that the client gets when its stream ends with err.

@@ -29,7 +29,8 @@ func (p *fetch) segment(ctx context.Context, node string) (context.Context, func
 		links[i].SpanContext = s.SpanContext()
 	}
 	ctx, span := tracer.Start(trace.ContextWithSpan(ctx, spans[0]), "stream segment", trace.WithLinks(links...),
-		trace.WithAttributes(attribute.String("logd.upstream", node), attribute.Int64("logd.offset", int64(p.at))))
+		trace.WithAttributes(attribute.String("logd.upstream", node), attribute.Stringer("logd.topic", p.hub.key.topic),
+			attribute.Int64("logd.offset", int64(p.at))))
 	return ctx, func(err error) {
 		span.SetAttributes(attribute.Int64("logd.next_offset", int64(p.at)))
 		if err != nil {

@@ -4,8 +4,10 @@ import (
 	"errors"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
@@ -41,6 +43,25 @@ func isAboutOffsets(err error) bool {
 	return false
 }
 
+// isBeyondEnd returns whether err says that the topic ends before the asked offset.
+func isBeyondEnd(err error) bool {
+	var outside apierr.OutOfRange
+	return errors.As(err, &outside) && outside.Next < outside.Offset
+}
+
+// lacksTopics returns whether err comes from a node that is too old for r's topic.
+func (r *reader) lacksTopics(err error) bool {
+	return r.topic.isNamed() && status.Code(err) == codes.Unimplemented
+}
+
+// refusal returns err of node up, whose verdict is tellClient, as the client gets it.
+func (r *reader) refusal(up route.Upstream, err error) error {
+	if r.lacksTopics(err) {
+		return relay.NoTopics(up.ID())
+	}
+	return relay.Refusal(err)
+}
+
 // judge returns the verdict on err of node up, and tells control what err says about the node.
 func (r *reader) judge(up route.Upstream, isLeader bool, err error) verdict {
 	switch {
@@ -72,6 +93,9 @@ func (r *reader) judge(up route.Upstream, isLeader bool, err error) verdict {
 		r.svc.relay.Hints.NotLeader(up.ID(), nl.Leader, nl.Address, nl.Term)
 		return tryAnother
 	case apierr.ReasonDraining, apierr.ReasonOverloaded:
+		return tryAnother
+	}
+	if r.lacksTopics(err) && !isLeader {
 		return tryAnother
 	}
 	if info.Reason == "" && info.Code == codes.DataLoss {

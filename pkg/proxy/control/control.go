@@ -25,7 +25,7 @@ type Config struct {
 	Holder  *route.Holder  // control alone publishes to it
 	Policy  balance.Policy // nil: round robin
 
-	// MaxLag is how many records a follower may be behind the newest offset known
+	// MaxLag is how many records a follower may be behind the newest position known
 	// and still be read from. 0: any number.
 	MaxLag uint64
 	// WatchLimit is how many nodes are watched. 0: 5; at least 2.

@@ -127,7 +127,7 @@ func (m *member) leads() bool {
 	return m.alien == "" && !m.broken() && (!m.live || m.view == nil || !m.view.Draining && m.view.ClusterId != "")
 }
 
-// newest is the highest visible offset that any node speaks of.
+// newest is the highest position that any node speaks of.
 func newest(members []*member) (visible uint64) {
 	for _, m := range members {
 		if m.view != nil {

@@ -35,10 +35,10 @@ func newPace(stall time.Duration, quiet bool) *pace {
 	return p
 }
 
-// asks is what a watch asks for. The nodes also speak before their offsets have moved so far
+// asks is what a watch asks for. The nodes also speak before their positions have moved so far
 // that a follower may be taken for one that lags.
 func (p *pace) asks(maxLag uint64) *nodev1.WatchClusterRequest {
-	return &nodev1.WatchClusterRequest{HeartbeatMs: uint32(p.heartbeat.Milliseconds()), OffsetsStep: maxLag / 4}
+	return &nodev1.WatchClusterRequest{HeartbeatMs: uint32(p.heartbeat.Milliseconds()), OffsetsStep: maxLag / 4, Positions: true}
 }
 
 // usage is what the loop knows of calls to its nodes.

@@ -13,6 +13,7 @@ type Status struct {
 	ClusterID string
 	OtherID   string // of a cluster that nodes belong to which should be of ours; empty: none
 	Term      uint64
+	Topics    bool // a node says that the cluster has enabled topics
 	// LeaderID is the node that leads: one that can be reached, or that another node
 	// hears of. Empty: none is known.
 	LeaderID string
@@ -30,12 +31,12 @@ type NodeStatus struct {
 	Heard      bool   // one has come in: Ready, Draining, Visible and Lag are of the last
 	Ready      bool
 	Draining   bool
-	Ejected    bool // resting after requests failed on it
-	CutOff     bool // there is a leader, and it has known none for a while
-	InNone     bool // it answers, and is in no cluster yet
-	Readable   bool // among the followers of the table
-	Leader     bool // the leader of the table
-	Visible    uint64
+	Ejected    bool   // resting after requests failed on it
+	CutOff     bool   // there is a leader, and it has known none for a while
+	InNone     bool   // it answers, and is in no cluster yet
+	Readable   bool   // among the followers of the table
+	Leader     bool   // the leader of the table
+	Visible    uint64 // its position
 	Lag        uint64 // records behind the newest known
 	Problem    string // why it gets no request at all; empty: nothing
 	Failure    string // why it rests; empty: it does not
@@ -82,7 +83,7 @@ func (l *loop) leading(ms []*member, spec *route.Spec) string {
 
 // describe is what the loop knows now, for Status.
 func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
-	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, LeaderID: l.leading(ms, spec), LedAt: l.ledAt}
+	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.leading(ms, spec), LedAt: l.ledAt}
 	top := newest(ms)
 	for _, m := range ms {
 		n := NodeStatus{

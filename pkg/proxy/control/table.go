@@ -17,6 +17,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	leader := l.lead.current()
 	for _, m := range ms {
 		spec.Nodes[m.id] = m.node
+		spec.Topics = spec.Topics || m.view.GetTopics()
 		if m.id == leader && m.leads() {
 			spec.Leader = m.node
 		}
@@ -57,7 +58,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 // same says that two tables would route alike.
 func same(a, b *route.Spec) bool {
 	if a.ClusterID != b.ClusterID || a.OtherID != b.OtherID || a.Term != b.Term || a.Leader != b.Leader ||
-		!slices.Equal(a.Followers, b.Followers) || len(a.Nodes) != len(b.Nodes) {
+		a.Topics != b.Topics || !slices.Equal(a.Followers, b.Followers) || len(a.Nodes) != len(b.Nodes) {
 		return false
 	}
 	for id, n := range a.Nodes {

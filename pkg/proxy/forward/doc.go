@@ -1,10 +1,10 @@
-// Package forward answers log.v1.Log for a proxy's clients: it is the gRPC service that puts
-// the data path together.
+// Package forward answers log.v1.Log and log.v1.Topics for a proxy's clients: it puts the data
+// path together as gRPC services.
 //
 //	           ┌─▶ produce ─┐
-//	forward ───┤            ├─▶ relay ─▶ nodes
+//	forward ───┼─▶ manage ──┼─▶ relay ─▶ nodes
 //	           └─▶ consume ─┘
-//	                  both note in session what a client has seen
+//	                  produce and consume note in session what a client has seen
 //
 // The proxy's composition makes one Forwarder, and registers it with a gRPC server made with
 // relay.ServerCodec. Routing comes in as immutable route.Tables. What the data path learns

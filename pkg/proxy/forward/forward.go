@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/proxy/consume"
+	"github.com/logd-io/logd/pkg/proxy/manage"
 	"github.com/logd-io/logd/pkg/proxy/produce"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/session"
@@ -27,11 +28,12 @@ type Config struct {
 	Addr       func() string // the proxy's address in GetServers; nil: it has none
 }
 
-// Forwarder answers log.v1.Log for a proxy's clients.
+// Forwarder answers log.v1.Log and log.v1.Topics for a proxy's clients.
 type Forwarder struct {
 	Sessions *session.Store   // what the clients have seen
 	Produces *produce.Service // answers Produce and ProduceStream
 	Reads    *consume.Service // answers Consume, ConsumeStream and GetOffsets
+	Topics   *manage.Service  // lists, creates, sets and deletes topics
 
 	cfg   Config
 	relay *relay.Relay
@@ -59,6 +61,7 @@ func New(cfg Config) (*Forwarder, error) {
 		Sessions: sessions,
 		Produces: produce.New(r, sessions, cfg.Produce),
 		Reads:    consume.New(r, sessions, cfg.Consume),
+		Topics:   manage.New(r),
 		cfg:      cfg,
 		relay:    r,
 	}, nil

@@ -2,90 +2,81 @@ package forward
 
 import (
 	"context"
-	"fmt"
+	"path"
 
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// Register adds log.v1.Log to a server made with relay.ServerCodec.
-func (f *Forwarder) Register(r grpc.ServiceRegistrar) { r.RegisterService(&serviceDesc, f) }
-
-// serviceDesc is logv1.Log_ServiceDesc, but produced records arrive as bytes.
-var serviceDesc = grpc.ServiceDesc{
-	ServiceName: logv1.Log_ServiceDesc.ServiceName,
-	HandlerType: (*any)(nil),
-	Metadata:    logv1.Log_ServiceDesc.Metadata,
-	Methods: []grpc.MethodDesc{
-		{MethodName: "Produce", Handler: func(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
-			f, err := self(srv)
-			if err != nil {
-				return nil, err
-			}
-			return f.Produces.Produce(srv, ctx, decode, intercept)
-		}},
-		{MethodName: "Consume", Handler: unary(logv1.Log_Consume_FullMethodName,
-			func(f *Forwarder, ctx context.Context, req *logv1.ConsumeRequest, by *string) (any, error) {
-				return f.Reads.Consume(ctx, req, by)
-			})},
-		{MethodName: "GetOffsets", Handler: unary(logv1.Log_GetOffsets_FullMethodName,
-			func(f *Forwarder, ctx context.Context, req *logv1.GetOffsetsRequest, by *string) (any, error) {
-				return f.Reads.GetOffsets(ctx, req, by)
-			})},
-		{MethodName: "GetServers", Handler: unary(logv1.Log_GetServers_FullMethodName,
-			func(f *Forwarder, ctx context.Context, _ *logv1.GetServersRequest, _ *string) (any, error) {
-				return f.getServers(ctx)
-			})},
-	},
-	Streams: []grpc.StreamDesc{
-		{StreamName: "ConsumeStream", ServerStreams: true, Handler: func(srv any, ss grpc.ServerStream) error {
-			f, err := self(srv)
-			if err != nil {
-				return err
-			}
-			var req logv1.ConsumeRequest
-			if err := ss.RecvMsg(&req); err != nil {
-				return err
-			}
-			return f.Reads.ConsumeStream(&req, ss)
-		}},
-		{StreamName: "ProduceStream", ServerStreams: true, ClientStreams: true, Handler: func(srv any, ss grpc.ServerStream) error {
-			f, err := self(srv)
-			if err != nil {
-				return err
-			}
-			return f.Produces.ProduceStream(ss)
-		}},
-	},
+// Register adds log.v1.Log and log.v1.Topics to a server made with relay.ServerCodec. They are the
+// generated services, but records pass as bytes.
+func (f *Forwarder) Register(r grpc.ServiceRegistrar) {
+	r.RegisterService(f.logService(), f)
+	r.RegisterService(f.topicsService(), f)
 }
 
-func self(srv any) (*Forwarder, error) {
-	f, ok := srv.(*Forwarder)
-	if !ok {
-		return nil, fmt.Errorf("forward: registered with a %T", srv)
+func (f *Forwarder) logService() *grpc.ServiceDesc {
+	desc := logv1.Log_ServiceDesc
+	desc.HandlerType = (*any)(nil)
+	desc.Methods = []grpc.MethodDesc{
+		{MethodName: "Produce", Handler: f.Produces.Produce},
+		unary(logv1.Log_Consume_FullMethodName, f.Reads.Consume),
+		unary(logv1.Log_GetOffsets_FullMethodName, f.Reads.GetOffsets),
+		unary(logv1.Log_GetServers_FullMethodName, func(ctx context.Context, _ *logv1.GetServersRequest, _ *string) (any, error) {
+			return f.getServers(ctx)
+		}),
 	}
-	return f, nil
+	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.ConsumeStream), produceStream(f.Produces.ProduceStream)}
+	return &desc
 }
 
-// unary returns a handler as generated code has it. The function answer sets *by to the id of
-// the node that served the call.
-func unary[Req any, P interface{ *Req }](method string, answer func(f *Forwarder, ctx context.Context, req P, by *string) (any, error)) grpc.MethodHandler {
-	return func(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
-		f, err := self(srv)
-		if err != nil {
-			return nil, err
+func (f *Forwarder) topicsService() *grpc.ServiceDesc {
+	desc := logv1.Topics_ServiceDesc
+	desc.HandlerType = (*any)(nil)
+	desc.Methods = []grpc.MethodDesc{
+		unary(logv1.Topics_Consume_FullMethodName, f.Reads.TopicConsume),
+		unary(logv1.Topics_GetOffsets_FullMethodName, f.Reads.TopicOffsets),
+		unary(logv1.Topics_ListTopics_FullMethodName, f.Topics.ListTopics),
+		unary(logv1.Topics_CreateTopic_FullMethodName, f.Topics.CreateTopic),
+		unary(logv1.Topics_SetTopic_FullMethodName, f.Topics.SetTopic),
+		unary(logv1.Topics_DeleteTopic_FullMethodName, f.Topics.DeleteTopic),
+	}
+	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.TopicConsumeStream)}
+	return &desc
+}
+
+func consumeStream[Req any](answer func(*Req, grpc.ServerStream) error) grpc.StreamDesc {
+	return grpc.StreamDesc{StreamName: "ConsumeStream", ServerStreams: true, Handler: func(_ any, ss grpc.ServerStream) error {
+		req := new(Req)
+		if err := ss.RecvMsg(req); err != nil {
+			return err
 		}
+		return answer(req, ss)
+	}}
+}
+
+func produceStream(answer func(grpc.ServerStream) error) grpc.StreamDesc {
+	return grpc.StreamDesc{StreamName: "ProduceStream", ServerStreams: true, ClientStreams: true, Handler: func(_ any, ss grpc.ServerStream) error {
+		return answer(ss)
+	}}
+}
+
+// unary returns the method of that full name as generated code has it. The function answer sets
+// *by to the id of the node that served the call.
+func unary[Req, Resp any](method string, answer func(ctx context.Context, req *Req, by *string) (Resp, error)) grpc.MethodDesc {
+	handler := func(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 		in := new(call[Req])
-		if err := decode(P(&in.req)); err != nil {
+		if err := decode(&in.req); err != nil {
 			return nil, err
 		}
 		if intercept == nil {
-			return answer(f, ctx, &in.req, &in.by)
+			return answer(ctx, &in.req, &in.by)
 		}
 		return intercept(ctx, in, &grpc.UnaryServerInfo{Server: srv, FullMethod: method},
-			func(ctx context.Context, _ any) (any, error) { return answer(f, ctx, &in.req, &in.by) })
+			func(ctx context.Context, _ any) (any, error) { return answer(ctx, &in.req, &in.by) })
 	}
+	return grpc.MethodDesc{MethodName: path.Base(method), Handler: handler}
 }
 
 // call is the request that interceptors see of a unary call.

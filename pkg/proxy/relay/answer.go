@@ -73,3 +73,13 @@ func Shorten(left time.Duration) time.Duration {
 func NoTopics(leader string) error {
 	return status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without topics; upgrade all nodes first", leader)
 }
+
+// Bounded returns ctx with the time that a unary call may take: a little less than the client
+// has, and never more than the hold timeout.
+func (r *Relay) Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	left := r.HoldTimeout
+	if dl, ok := ctx.Deadline(); ok {
+		left = min(left, Shorten(time.Until(dl)))
+	}
+	return context.WithTimeout(ctx, left)
+}

@@ -27,6 +27,8 @@ type Spec struct {
 	// OtherID is the cluster that the nodes belong to which answer, when none of ours
 	// does; else empty.
 	OtherID string
+	// Topics says that the cluster has enabled topics, so that offsets and positions differ.
+	Topics bool
 	// Term is the highest Raft term heard of.
 	Term uint64
 	// Leader leads at Term. Nil: nobody does as far as anyone knows, and produces

@@ -22,7 +22,7 @@ func (s *Store) Sent(ctx context.Context) (position record.Position, sent bool, 
 	cluster, off, ok := strings.Cut(v[0], ":")
 	number, perr := strconv.ParseUint(off, 10, 64)
 	if len(v) != 1 || !ok || perr != nil {
-		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: "<cluster uuid>:<offset> is wanted"}
+		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: "<cluster uuid>:<position> is wanted"}
 	}
 	if ours := s.cluster(); ours != "" && cluster != ours {
 		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: fmt.Sprintf(

@@ -214,7 +214,7 @@ func (c *Cluster) Elect(id string) {
 // Publish tells proxies which node leads.
 func (c *Cluster) Publish() {
 	c.Mu.Lock()
-	s := route.Spec{ClusterID: ClusterID, Term: c.term, Nodes: map[string]route.Upstream{}, Policy: balance.NewRoundRobin()}
+	s := route.Spec{ClusterID: ClusterID, Topics: c.Enabled, Term: c.term, Nodes: map[string]route.Upstream{}, Policy: balance.NewRoundRobin()}
 	for _, id := range c.Order {
 		s.Nodes[id] = c.Nodes[id]
 		if id == c.Leader {

@@ -75,8 +75,6 @@ func (v view) check(r *nodev1.FetchRequest) error {
 		return apierr.Behind{Visible: v.visible}
 	case r.Linearizable && r.Offset >= v.next:
 		return v.outOfRange(r.Offset)
-	case v.leads && r.MinPosition > v.visible:
-		return apierr.PositionUnknown{Visible: v.visible}
 	case r.MinPosition > v.visible, !v.leads && r.Offset > v.next:
 		return apierr.Behind{Visible: v.visible}
 	case r.Offset > v.next, r.Offset < v.lowest:
@@ -146,6 +144,9 @@ func (n *Node) open(ctx context.Context, r *nodev1.FetchRequest, name string, id
 		return view{}, err
 	}
 	v, err := n.look(name, id, r.Positions)
+	if v.leads && r.MinPosition > v.visible { // a node looks at the position before the topic
+		return v, apierr.PositionUnknown{Visible: v.visible}
+	}
 	if err != nil {
 		return v, err
 	}

@@ -1,0 +1,119 @@
+package consume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// topic is the topic that a client reads. The zero value is "default", which nodes of every
+// version serve.
+type topic struct {
+	name string
+	id   uint64 // the id that it must have; 0: any
+	// implied says that the listener names the topic. Its client knows no topics, and sees an
+	// empty log while the topic does not exist.
+	implied bool
+}
+
+// listenerTopic returns the topic that log.v1.Log reads.
+func (svc *Service) listenerTopic() topic {
+	if svc.relay.Topic == record.DefaultTopic {
+		return topic{}
+	}
+	return topic{name: svc.relay.Topic, implied: true}
+}
+
+// askedTopic returns the topic that a request of log.v1.Topics names.
+func askedTopic(name string, id uint64) (topic, error) {
+	var invalid *record.InvalidError
+	switch {
+	case errors.As(record.CheckTopic(name), &invalid):
+		return topic{}, apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
+	case name != record.DefaultTopic:
+		return topic{name: name, id: id}, nil
+	case id != 0 && id != record.DefaultTopicID:
+		return topic{}, apierr.TopicNotFound{Topic: name, Why: fmt.Sprintf("its id is %d, not %d", record.DefaultTopicID, id)}
+	}
+	return topic{}, nil
+}
+
+func (t topic) String() string { return cmp.Or(t.name, record.DefaultTopic) }
+
+func (t topic) isNamed() bool { return t.name != "" }
+
+// isEmptyLog returns whether the client sees an empty log in place of err.
+func (t topic) isEmptyLog(err error) bool {
+	return t.implied && apierr.ReasonOf(err) == apierr.ReasonTopicNotFound
+}
+
+// nodeMethods are the full names of the methods of node.v1 that read a topic.
+type nodeMethods struct{ fetch, stream, offsets string }
+
+func (t topic) methods() nodeMethods {
+	if t.isNamed() {
+		return nodeMethods{nodev1.Node_FetchTopic_FullMethodName, nodev1.Node_FetchTopicStream_FullMethodName, nodev1.Node_TopicOffsets_FullMethodName}
+	}
+	return nodeMethods{nodev1.Node_Fetch_FullMethodName, nodev1.Node_FetchStream_FullMethodName, nodev1.Node_Offsets_FullMethodName}
+}
+
+// request returns the request for the batch at offset, to a node that has reached position.
+func (t topic) request(offset record.Offset, position record.Position, wait time.Duration) *nodev1.FetchRequest {
+	return &nodev1.FetchRequest{
+		Topic: t.name, TopicId: t.id, Offset: uint64(offset), MinPosition: uint64(position), Positions: true,
+		MaxBytes: 1, WaitMs: uint32(wait.Milliseconds()),
+	}
+}
+
+// identify sets the id in key to that of the topic which the name means for t's session. Without
+// it, a feed or a slow follower could show t a deleted topic of that name. It waits while no node
+// answers, and for the creation of an implied topic.
+func (svc *Service) identify(ctx context.Context, t *tail, key *hubKey) error {
+	again, err := svc.askID(ctx, t, key)
+	if !again {
+		return err
+	}
+	// Nodes do not announce topics, so one of the waiting tails asks at the pace of heartbeats.
+	waiting := svc.fanout.enter(*key)
+	defer svc.fanout.leave(waiting)
+	select {
+	case waiting.turn <- struct{}{}:
+		defer func() { <-waiting.turn }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	tick := time.NewTicker(heartbeat)
+	defer tick.Stop()
+	for {
+		if again, err = svc.askID(ctx, t, key); !again {
+			return err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// askID is one attempt of identify. It returns whether another should follow.
+func (svc *Service) askID(ctx context.Context, t *tail, key *hubKey) (again bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, svc.relay.HoldTimeout)
+	defer cancel()
+	found, _, err := svc.reader(key.topic, key.routing).offsets(relay.ForPrincipal(ctx, key.principal), t.asked, nil)
+	switch {
+	case err == nil:
+		key.topic = topic{name: key.topic.name, id: found.GetTopicId()}
+		return false, nil
+	case key.topic.isEmptyLog(err):
+		return t.cursor == 0, apierr.OutOfRange{Offset: uint64(t.cursor)}
+	}
+	return errors.As(err, new(apierr.NotRead)) || errors.As(err, new(apierr.Behind)) || errors.As(err, new(apierr.Overloaded)), err
+}

@@ -1,0 +1,84 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/adminpage"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// extentWait is how long the page waits for the offsets of a topic.
+const extentWait = time.Second
+
+// extent is the range of the listener's topic, as a node told it last. Viewers of the page share it.
+type extent struct {
+	mu           sync.Mutex
+	at           uint64 // the newest position before the node was asked; guarded by mu, as is the range
+	lowest, next uint64
+}
+
+// newest returns the highest position that any node speaks of.
+func (p *Proxy) newest() (position uint64) {
+	for _, n := range p.control.Status().Nodes {
+		position = max(position, n.Visible)
+	}
+	return position
+}
+
+// boundsForPage returns the offsets [lowest, next) of the listener's topic. In a cluster with topics
+// it asks a node, if the position has moved since it last did.
+func (p *Proxy) boundsForPage() (lowest, next uint64) {
+	position := p.newest()
+	if !p.control.Status().Topics {
+		if p.topic() != record.DefaultTopic {
+			return 0, 0
+		}
+		return 0, position // all records belong to "default"
+	}
+	e := &p.extent
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.at == position {
+		return e.lowest, e.next
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), extentWait)
+	defer cancel()
+	switch got, err := p.forward.Reads.Extent(ctx, p.principal(), record.Position(position)); {
+	case err == nil:
+		e.at, e.lowest, e.next = position, got.GetLowest(), got.GetNext()
+	case errors.As(err, new(apierr.PermissionDenied)):
+		e.at, e.next = position, max(e.next, 1) // the page then tries a read, and shows the refusal
+	}
+	return e.lowest, e.next
+}
+
+// topic returns the topic that log.v1.Log means on the listener.
+func (p *Proxy) topic() string { return cmp.Or(p.cfg.Listener.Topic, record.DefaultTopic) }
+
+// topicsForPage returns all topics on which the proxy's own principal has a right.
+func (p *Proxy) topicsForPage(ctx context.Context) (all []adminpage.Topic, _ error) {
+	req := new(logv1.ListTopicsRequest)
+	for {
+		page, err := p.forward.Topics.ListAs(ctx, p.principal(), req, new(string))
+		if err != nil {
+			info, _ := apierr.From(err)
+			return nil, errors.New(info.Message)
+		}
+		for _, t := range page.GetTopics() {
+			all = append(all, adminpage.Topic{
+				ID: t.GetId(), Name: t.GetName(), Lowest: t.GetLowest(), Next: t.GetNext(), Bytes: t.GetBytes(), Held: t.GetHeldBytes(),
+				LastWrite: t.GetLastWrite(), Age: time.Duration(t.GetRetainSeconds()) * time.Second,
+			})
+			req.After = t.GetName()
+		}
+		if !page.GetMore() {
+			return all, nil
+		}
+	}
+}
