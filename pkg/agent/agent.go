@@ -79,6 +79,7 @@ type Agent struct {
 	listener  net.Listener
 	admin     *telemetry.Admin
 	page      *adminpage.Page
+	topics    *adminpage.Topics
 	events    *events.Log
 	began     time.Time
 	pilot     *autopilot.Pilot
@@ -87,9 +88,13 @@ type Agent struct {
 	leader    leaderConn
 	addrs     Addrs
 
-	reloading sync.Mutex // held during Reload
+	reloading sync.Mutex // held during Reload and applyRetain
 	reloader  *reload.Reloader
-	live      config.Node // cfg with the changes since; used only by Reload
+	live      atomic.Pointer[config.Node] // cfg with the changes since; replaced only by Reload
+	reloaded  chan struct{}               // one token: live has changed; received only by declare
+
+	undeclared atomic.Pointer[string]     // why this leader cannot apply a topic block; nil: it can
+	usage      atomic.Pointer[topicUsage] // as the observer saw it last
 
 	waitsFor  atomic.Pointer[string] // what a node without a cluster waits for
 	readiness chan struct{}          // one token: NotReady may have changed; received only by Follow
@@ -109,8 +114,10 @@ func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 	setDefaults(&deps)
 	a := &Agent{
 		cfg: cfg, deps: deps, logger: deps.Logger, process: rand.Text(),
-		readiness: make(chan struct{}, 1), events: events.New(), began: time.Now(),
+		readiness: make(chan struct{}, 1), reloaded: make(chan struct{}, 1), events: events.New(), began: time.Now(),
 	}
+	a.live.Store(&cfg)
+	a.usage.Store(&topicUsage{})
 	a.hold = &hold{process: a.process, look: a.currentHold}
 	a.open.push(deps.Tracing) // released last, so that the shutdown is traced
 	defer func() {
@@ -138,6 +145,9 @@ func setDefaults(d *Deps) {
 	}
 	if d.FS == nil {
 		d.FS = vfs.OS{}
+	}
+	if d.Clock == nil {
+		d.Clock = time.Now
 	}
 	if d.Listen == nil {
 		d.Listen = net.Listen
@@ -236,7 +246,8 @@ func (a *Agent) openReplica() (err error) {
 		Announce:         announce(a.cfg.Raft.AnnounceInterval),
 		Compare:          a.compare,
 		ReadIndex:        a.readIndex,
-		Retain:           retain(a.cfg.Retain),
+		TopicLimits:      topicLimits(a.cfg.Topics),
+		FormatOf:         a.formatOf,
 		Clock:            a.deps.Clock,
 		Dial:             a.dialRaft,
 		Source:           source{a},
@@ -248,6 +259,7 @@ func (a *Agent) openReplica() (err error) {
 		return fmt.Errorf("open the log in %s: %w", dir, err)
 	}
 	a.open.push(a.replica)
+	a.applyRetain()
 	return nil
 }
 

@@ -142,13 +142,18 @@ func leaderOf(t *testing.T, nodes ...*node) (leader *node) {
 
 func (w *world) client(n *node) logv1.LogClient {
 	w.t.Helper()
-	src, err := tlsconf.Load(w.files(tlsconf.RoleClient, "somebody"))
+	return logv1.NewLogClient(w.dial(n, tlsconf.RoleClient))
+}
+
+func (w *world) dial(n *node, role tlsconf.Role) *grpc.ClientConn {
+	w.t.Helper()
+	src, err := tlsconf.Load(w.files(role, "some-"+string(role)))
 	require.NoError(w.t, err)
 	conn, err := grpc.NewClient("passthrough:///"+n.Addr(),
 		grpc.WithTransportCredentials(credentials.NewTLS(src.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, ""))))
 	require.NoError(w.t, err)
 	w.t.Cleanup(func() { require.NoError(w.t, conn.Close()) })
-	return logv1.NewLogClient(conn)
+	return conn
 }
 
 // produce appends at the one of nodes that leads, which may be another by the time it is

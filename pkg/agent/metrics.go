@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -9,13 +10,13 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// openMetrics registers the metrics that belong to no single part: calls to other nodes, and how
-// far behind autopilot has found them.
+// openMetrics registers the metrics that belong to no single part: calls to other nodes, how far
+// behind autopilot has found them, and topics.
 func (a *Agent) openMetrics() (err error) {
 	if a.calls, err = telemetry.ClientCalls(a.deps.Registry, nodev1.Node_ServiceDesc); err != nil {
 		return err
 	}
-	if err := a.deps.Registry.Register(newPeerGauges(a)); err != nil {
+	if err := errors.Join(a.deps.Registry.Register(newPeerGauges(a)), a.deps.Registry.Register(newTopicMetrics(a))); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}
 	return nil

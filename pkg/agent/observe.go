@@ -23,6 +23,8 @@ type observer struct {
 	stats   replica.Stats
 	slow    uint64 // slow syncs of the log
 	begun   bool   // the fields above are set
+
+	hasTopics bool // the numbers in stats are positions
 }
 
 func (o *observer) run(ctx context.Context) error {
@@ -30,11 +32,13 @@ func (o *observer) run(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		raft, gossip := o.replica.Changes(), o.gossip.Changes()
+		o.hasTopics = o.replica.Topics().IsEnabled()
 		o.look(o.replica.View(), o.gossip.Members(), o.replica.Stats(), o.replica.Log().Stats().SlowSyncs)
 		select {
 		case <-raft:
 		case <-gossip:
 		case <-tick.C:
+			o.lookAtTopics(o.measureTopics())
 			o.events.Flush()
 		case <-ctx.Done():
 			return nil
@@ -144,7 +148,7 @@ func (o *observer) lookAtStats(st replica.Stats, slow uint64) {
 	}
 	if st.Lowest > was.Lowest {
 		o.events.Add(events.Event{Kind: "retention", Node: o.id, Count: st.Lowest - was.Lowest,
-			Text: fmt.Sprintf("retention removed %d records; the log begins at offset %d", st.Lowest-was.Lowest, st.Lowest)})
+			Text: fmt.Sprintf("retention removed %d records; the log begins at %s %d", st.Lowest-was.Lowest, numbering(o.hasTopics), st.Lowest)})
 	}
 	if slow > o.slow {
 		o.events.Add(events.Event{Kind: "slow_sync", Severity: events.Warning, Node: o.id, Count: slow - o.slow,

@@ -3,6 +3,7 @@ package agent
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/pkg/internal/adminpage"
@@ -12,6 +13,7 @@ import (
 )
 
 func (a *Agent) newPage() (*adminpage.Page, error) {
+	a.topics = a.newTopicsTable()
 	return adminpage.New(adminpage.Config{
 		View: a.pageView, Status: func() any { return a.status() }, Events: a.events, Logger: a.logger.Named("page"),
 		NoTail: "A node does not show records. A proxy does, and logd consume.",
@@ -26,14 +28,14 @@ func (a *Agent) pageView() *adminpage.View {
 		Program: "logd", Name: identity.NameOf(a.id), At: now.UTC().Format("15:04:05") + " UTC",
 		Answers: []adminpage.Answer{writeAnswer(v, rs), readAnswer(st), leaderAnswer(v)},
 		Self:    adminpage.Place{Key: a.id, Name: identity.NameOf(a.id), Role: st.State, State: "ready", Tone: adminpage.Good, Leader: v.IsLeader},
-		Places:  []adminpage.Place{}, Tables: []adminpage.Table{a.membersTable(st, v)},
+		Places:  []adminpage.Place{}, Tables: []adminpage.Table{a.membersTable(st, v), a.topics.Table()},
 		Facts: []adminpage.Fact{
 			{Name: "Id", Value: a.id},
 			{Name: "Version", Value: dash(a.deps.Version)},
 			{Name: "Cluster", Value: dash(v.ClusterID)},
 			{Name: "RPC", Value: st.Addrs.RPC},
 			{Name: "Gossip", Value: st.Addrs.Gossip},
-			{Name: "Readable offsets", Value: fmt.Sprintf("from %d to before %d", st.Lowest, st.Visible)},
+			{Name: "Readable " + numbering(st.Topics.Enabled) + "s", Value: fmt.Sprintf("from %d to before %d", rs.Lowest, rs.Visible)},
 			{Name: "Log on disk", Value: fmt.Sprintf("%s in %d segments", adminpage.Bytes(uint64(max(st.LogBytes, 0))), rs.Segments)},
 			{Name: "Disk", Value: fmt.Sprintf("%s free, %s of them kept in reserve", adminpage.Bytes(rs.DiskFree), adminpage.Bytes(rs.DiskReserve))},
 			{Name: "Raft index", Value: fmt.Sprintf("last %d, committed %d, applied %d", rs.LastIndex, rs.CommitIndex, rs.AppliedIndex)},
@@ -41,6 +43,12 @@ func (a *Agent) pageView() *adminpage.View {
 			{Name: "Bytes scrubbed", Value: fmt.Sprintf("%s, %d passes", adminpage.Bytes(rs.Scrub.Bytes), rs.Scrub.Passes)},
 			{Name: "Running for", Value: now.Sub(a.began).Round(time.Second).String()},
 		},
+	}
+	if st.Topics.Enabled || len(st.Topics.Warnings) > 0 {
+		page.Answers = append(page.Answers, topicsAnswer(st.Topics))
+	}
+	if t := st.Topics; t.Holder != "" {
+		page.Facts = append(page.Facts, adminpage.Fact{Name: "Holds most disk", Value: fmt.Sprintf("topic %s, %s", t.Holder, adminpage.Bytes(t.Held))})
 	}
 	if st.Repairs != "" {
 		page.Facts = append(page.Facts, adminpage.Fact{Name: "Repair", Value: st.Repairs})
@@ -84,7 +92,7 @@ func writeAnswer(v replica.View, st replica.Stats) adminpage.Answer {
 }
 
 func readAnswer(st Status) adminpage.Answer {
-	a := adminpage.Answer{Question: "You can read", Text: "Yes", Tone: adminpage.Good, Why: fmt.Sprintf("up to before offset %d", st.Visible)}
+	a := adminpage.Answer{Question: "You can read", Text: "Yes", Tone: adminpage.Good, Why: fmt.Sprintf("up to before %s %d", numbering(st.Topics.Enabled), st.Position)}
 	if !st.Ready {
 		a.Text, a.Tone, a.Why = "No", adminpage.Bad, "this node is not ready"
 		if len(st.Reasons) > 0 {
@@ -98,6 +106,14 @@ func leaderAnswer(v replica.View) adminpage.Answer {
 	a := adminpage.Answer{Question: "Leader", Text: "Nobody known", Tone: adminpage.Bad, Why: fmt.Sprintf("term %d", v.Term)}
 	if v.LeaderID != "" {
 		a.Text, a.Tone = identity.NameOf(v.LeaderID), ""
+	}
+	return a
+}
+
+func topicsAnswer(t Topics) adminpage.Answer {
+	a := adminpage.Answer{Question: "Named topics", Text: strconv.Itoa(t.Count), Why: "well within their limits"}
+	if len(t.Warnings) > 0 {
+		a.Tone, a.Why = adminpage.Warn, strings.Join(t.Warnings, "; ")
 	}
 	return a
 }

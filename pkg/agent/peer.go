@@ -97,6 +97,15 @@ func (a *Agent) stats(ctx context.Context, id string) (resp *nodev1.StatsRespons
 	return resp, err
 }
 
+// formatOf asks a node for the newest format that it reads.
+func (a *Agent) formatOf(ctx context.Context, id string) (uint32, error) {
+	st, err := a.stats(ctx, id)
+	if err != nil { // the kept connection may be from before the node's upgrade
+		st, err = a.stats(ctx, id)
+	}
+	return st.GetFormat(), err
+}
+
 // compare exchanges the hash of the state at an announced entry with a node. known is false if
 // that node has no hash for the entry.
 func (a *Agent) compare(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error) {

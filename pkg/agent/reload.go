@@ -13,7 +13,6 @@ import (
 )
 
 func (a *Agent) openReload() (err error) {
-	a.live = a.cfg
 	a.reloader, err = reload.New("logd", a.logger, a.deps.Registry)
 	return err
 }
@@ -29,25 +28,38 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 		if err != nil {
 			return nil, err
 		}
-		live, restart := a.live.Changed(next)
+		live, restart := a.live.Load().Changed(next)
 		if len(restart) > 0 {
 			return nil, &config.RestartError{Settings: restart}
 		}
 		return func() {
-			a.live, changed = next, live
+			changed = live
+			was := a.live.Swap(&next)
 			a.logger.SetLevel(hclog.LevelFromString(next.LogLevel))
-			a.retain(retain(next.Retain))
+			if next.Retain != was.Retain {
+				a.warnOfRetain(retain(next.Retain))
+			}
+			if !a.replica.View().IsLeader { // the leader warns when it applies a block
+				for _, d := range next.Declared {
+					a.warnOfLoss(d)
+				}
+			}
+			a.applyRetain()
+			a.replica.SetTopicLimits(topicLimits(next.Topics))
+			select {
+			case a.reloaded <- struct{}{}:
+			default:
+			}
 			a.server.SetRates(rates(next.Limits))
 		}, nil
 	}))
 	return changed, err
 }
 
-// retain changes what the cluster keeps. A shorter retention deletes records for good, and one
-// wrong letter is enough for that. So the node logs how many records the change deletes, judging
-// by its own log. Only the leader acts on the setting: an operator who changes another node first
-// can still correct it.
-func (a *Agent) retain(to replica.Retain) {
+// warnOfRetain logs how many records a change of retain deletes, judging by this node's log. A
+// shorter retention deletes records for good, and one wrong letter is enough for that. Only the
+// leader acts on the setting: an operator who changes another node first can still correct it.
+func (a *Agent) warnOfRetain(to replica.Retain) {
 	loss, err := a.replica.Loss(to)
 	if err != nil {
 		a.logger.Warn("cannot tell what a change of retain deletes", "node", a.id, "err", err)
@@ -57,11 +69,10 @@ func (a *Agent) retain(to replica.Retain) {
 			"lowest", loss.From, "lowest_after", loss.To, "left", loss.Left, "age", to.Age, "size", to.Bytes)
 		a.events.Add(events.Event{
 			Kind: "retain", Severity: events.Warning, Node: a.id, Count: n,
-			Text: fmt.Sprintf("a change of retain deletes %d records (%d bytes): the lowest offset goes from %d to %d, and %d are left",
-				n, loss.Bytes, loss.From, loss.To, loss.Left),
+			Text: fmt.Sprintf("a change of retain deletes %d records (%d bytes): the lowest %s goes from %d to %d, and %d are left",
+				n, loss.Bytes, numbering(a.replica.Topics().IsEnabled()), loss.From, loss.To, loss.Left),
 		})
 	}
-	a.replica.Retain(to)
 }
 
 func retain(c config.Retain) replica.Retain {

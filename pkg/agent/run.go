@@ -86,6 +86,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	member("membership", a.follow)                         // saves addresses and updates tags
 	member("gossip's memory", a.forget)                    // forgets removed nodes
 	member("cluster", a.enter)                             // begins or joins a cluster
+	member("topic blocks", a.declare)                      // creates the declared topics
+	part("table of topics", a.topics.Run)                  // lists topics for the page
 	if a.registrar != nil {
 		part("readiness", a.tellReady)     // tells the registrar whether this node is ready
 		part("registrar", a.registrar.Run) // registers this node in ZooKeeper

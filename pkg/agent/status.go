@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/logd-io/logd/pkg/membership"
@@ -20,8 +21,10 @@ type Status struct {
 	Unreached []string `json:"unreached_ids,omitempty"` // nodes that this one cannot connect to, its leader among them
 	Ready     bool     `json:"ready"`
 	Reasons   []string `json:"reasons"`     // why not ready
-	Visible   uint64   `json:"next_offset"` // the readable range is [lowest, next)
+	Visible   uint64   `json:"next_offset"` // the readable range of the topic "default" is [lowest, next)
 	Lowest    uint64   `json:"lowest_offset"`
+	Position  uint64   `json:"position"` // records that all topics ever got
+	Topics    Topics   `json:"topics"`
 	LogBytes  int64    `json:"log_bytes"`
 	Damaged   uint64   `json:"damaged_entries"`   // unreadable entries, to be repaired from peers
 	Repairs   string   `json:"repairs,omitempty"` // what the current repair waits for
@@ -32,6 +35,28 @@ type Status struct {
 	Addrs     Addrs    `json:"addresses"`
 	Member    string   `json:"member,omitempty"` // the node's path in ZooKeeper, if it is registered there
 	Members   []Member `json:"members"`
+}
+
+// Topics sums up the topics.
+type Topics struct {
+	Enabled  bool     `json:"enabled"`              // versions without topics cannot read the data
+	Count    int      `json:"count"`                // besides "default"
+	Holder   string   `json:"holds_most,omitempty"` // the topic that holds most disk space
+	Held     uint64   `json:"held_bytes"`
+	Warnings []string `json:"warnings"`
+}
+
+func (a *Agent) topicsStatus() Topics {
+	topics := a.replica.Topics()
+	s := Topics{Enabled: topics.IsEnabled(), Count: topics.Usage().Topics}
+	s.Warnings = slices.AppendSeq([]string{}, maps.Values(a.usage.Load().warnings))
+	slices.Sort(s.Warnings)
+	if t, ok := topics.Holder(); ok {
+		if extent, err := topics.Extent(t); err == nil {
+			s.Holder, s.Held = t.Name, extent.Held
+		}
+	}
+	return s
 }
 
 // Member is one member of gossip.
@@ -57,10 +82,11 @@ func (a *Agent) status() Status {
 	}
 	s := Status{
 		ID: a.id, Version: a.deps.Version, ClusterID: v.ClusterID, State: string(v.State), Term: v.Term, LeaderID: v.LeaderID, Unreached: v.Unreached,
-		Reasons: append([]string{}, a.NotReady()...), Visible: st.Visible, Lowest: st.Lowest, LogBytes: st.LogBytes,
+		Reasons: append([]string{}, a.NotReady()...), Position: st.Visible, Topics: a.topicsStatus(), LogBytes: st.LogBytes,
 		Damaged: st.Damaged, Repairs: a.replica.WaitsFor(), Scrubbed: st.Scrub.Bytes, Scrubs: st.Scrub.Passes,
 		DiskFree: st.DiskFree, DiskLow: st.DiskLow, Addrs: a.addrs, Member: a.member(), Members: []Member{},
 	}
+	s.Lowest, s.Visible = a.defaultOffsets()
 	s.Ready = len(s.Reasons) == 0
 	for _, m := range a.gossip.Members() {
 		addr := m.RPCAddr

@@ -1,0 +1,139 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// declareRetry is how long the leader waits before it tries a failed topic block again.
+const declareRetry = 2 * time.Second
+
+// declare makes the cluster agree with the topic blocks whenever this node leads, until ctx ends.
+// It never deletes a topic.
+func (a *Agent) declare(ctx context.Context) error {
+	for {
+		var raft, topics <-chan struct{}
+		declared := a.live.Load().Declared
+		if len(declared) > 0 {
+			raft, topics = a.replica.Changes(), a.replica.Topics().Changed()
+		}
+		a.reloading.Lock()
+		a.applyRetain()
+		a.reloading.Unlock()
+
+		var retry <-chan time.Time
+		err := a.declareAll(ctx, declared)
+		if err == nil {
+			a.undeclared.Store(nil)
+		} else {
+			a.undeclared.Store(new(err.Error()))
+			retry, topics = time.NewTimer(declareRetry).C, nil
+		}
+		select {
+		case <-raft:
+		case <-topics:
+		case <-a.reloaded:
+		case <-retry:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// declareAll applies the blocks while this node leads, and returns the first failure.
+func (a *Agent) declareAll(ctx context.Context, declared []config.Topic) (first error) {
+	for _, d := range declared {
+		if v := a.replica.View(); !v.IsLeader || !v.Ready {
+			return nil
+		}
+		err := a.declareOne(ctx, d)
+		if err != nil && first == nil {
+			first = fmt.Errorf("the block topic %q is not in force: %w", d.Name, err)
+		}
+		if err != nil && !a.replica.Topics().IsEnabled() {
+			break // the other blocks would ask the same members again
+		}
+	}
+	return first
+}
+
+func (a *Agent) declareOne(ctx context.Context, d config.Topic) error {
+	t, err := a.replica.Topics().Find(d.Name)
+	if err == nil && (d.RetainAge == 0 || d.RetainAge == t.Age) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	switch {
+	case errors.Is(err, catalog.ErrNotFound):
+		err = a.replica.CreateTopic(ctx, d.Name, d.RetainAge, 0)
+	case err == nil:
+		a.warnOfLoss(d)
+		err = a.replica.SetTopicAge(ctx, d.Name, d.RetainAge)
+	}
+	var refusal *replica.TopicError
+	switch {
+	case err == nil:
+		a.logger.Info("a topic block is in force", "node", a.id, "topic", d.Name, "retain_age", d.RetainAge)
+	case errors.As(err, &refusal) && (refusal.Verdict == machine.Exists || refusal.Verdict == machine.NotFound):
+		return nil // a client was quicker, and its change begins the next round
+	}
+	return err
+}
+
+// applyRetain gives the replica the setting retain, or no retention while that could delete records
+// of a topic whose declared age is not in force yet. The caller is Open, or holds reloading.
+func (a *Agent) applyRetain() {
+	cfg, ready := a.live.Load(), a.replica.View().Ready
+	isExposed := func(d config.Topic) bool {
+		t, err := a.replica.Topics().Find(d.Name)
+		return d.RetainAge != 0 && (!ready || t.Age == 0 && !errors.Is(err, catalog.ErrNotFound))
+	}
+	if slices.ContainsFunc(cfg.Declared, isExposed) {
+		a.replica.Retain(replica.Retain{})
+	} else {
+		a.replica.Retain(retain(cfg.Retain))
+	}
+}
+
+// warnOfLoss logs how many records the age in d deletes, judging by this node's log and clock.
+func (a *Agent) warnOfLoss(d config.Topic) {
+	topics := a.replica.Topics()
+	t, err := topics.Find(d.Name)
+	if err != nil || d.RetainAge == 0 || t.Age != 0 && t.Age <= d.RetainAge {
+		return
+	}
+	extent, err := topics.Extent(t)
+	to := extent.Lowest
+	if err == nil {
+		to, err = topics.OffsetAt(t, a.deps.Clock().Add(-d.RetainAge).UnixNano())
+	}
+	if err != nil {
+		a.logger.Warn("cannot tell what a change of retain_age deletes", "node", a.id, "topic", d.Name, "err", err)
+		return
+	}
+	if to <= extent.Lowest {
+		return
+	}
+	n := uint64(to - extent.Lowest)
+	a.logger.Warn("this change of retain_age deletes records", "node", a.id, "topic", d.Name, "records", n,
+		"lowest", extent.Lowest, "lowest_after", to, "left", t.Next-to, "age", d.RetainAge)
+	a.events.Add(events.Event{
+		Kind: "retain_age", Severity: events.Warning, Node: a.id, Count: n,
+		Text: fmt.Sprintf("a change of retain_age deletes %d records of topic %q: its lowest offset goes from %d to %d, and %d are left",
+			n, d.Name, extent.Lowest, to, t.Next-to),
+	})
+}
+
+func topicLimits(c config.Topics) replica.TopicLimits {
+	return replica.TopicLimits{Max: uint32(c.Max), PerMinute: uint32(c.CreationsPerMinute), NoCreate: !c.Create}
+}

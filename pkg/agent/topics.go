@@ -1,0 +1,136 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/logd-io/logd/pkg/internal/adminpage"
+	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+)
+
+// A warning begins at warnPercent of a limit and ends below calmPercent, so that it does not come
+// and go with each segment.
+const (
+	warnPercent = 80
+	calmPercent = 75
+)
+
+// topicUsage says how near the topics are to their limits. It is immutable once published.
+type topicUsage struct {
+	catalog.Usage
+	pinner     string            // of the topics with an age of their own, the one that holds most; empty: none has records
+	pinned     uint64            // the bytes that it holds, which retain cannot free
+	room       uint64            // the bytes that the log may take
+	roomBy     string            // the limit from which room follows
+	undeclared string            // why a topic block is not in force; empty: all are, or this node does not lead
+	warnings   map[string]string // by the kind of their event
+}
+
+// measureTopics returns the usage of this moment, without warnings.
+func (a *Agent) measureTopics() *topicUsage {
+	topics, st := a.replica.Topics(), a.replica.Stats()
+	u := &topicUsage{Usage: topics.Usage(), roomBy: "the disk"}
+	u.MaxTopics = cmp.Or(u.MaxTopics, int(a.replica.TopicLimits().Max))
+	u.room = max(uint64(max(st.LogBytes, 0))+st.DiskFree, st.DiskReserve) - st.DiskReserve
+	if size := uint64(a.live.Load().Retain.Size); size != 0 && size < u.room {
+		u.room, u.roomBy = size, "retain.size"
+	}
+	if why := a.undeclared.Load(); why != nil {
+		u.undeclared = *why
+	}
+	if len(topics.Floors()) == 1 { // no topic with records has an age of its own
+		return u
+	}
+	all, _ := topics.List() // none while the node restores its state
+	var oldest *catalog.Topic
+	for i := range all {
+		if t := &all[i]; t.Age != 0 && t.HasRecords() && (oldest == nil || t.Floor < oldest.Floor) {
+			oldest = t
+		}
+	}
+	if oldest != nil {
+		extent, _ := topics.Extent(*oldest) // zero if the index is damaged, which has an alarm of its own
+		u.pinner, u.pinned = oldest.Name, extent.Held
+	}
+	return u
+}
+
+// lookAtTopics sets the warnings of u, publishes it, and reports the warnings that begin or end.
+func (a *Agent) lookAtTopics(u *topicUsage) {
+	was := a.usage.Load().warnings
+	u.warnings = map[string]string{}
+	check := func(kind string, used, limit uint64, warning, over string) {
+		switch warned := was[kind] != ""; {
+		case used > 0 && !warned && used*100 >= limit*warnPercent:
+			u.warnings[kind] = warning
+			a.logger.Warn(warning, "node", a.id)
+			a.events.Addf(kind, events.Warning, a.id, "%s", warning)
+		case used > 0 && warned && used*100 >= limit*calmPercent:
+			u.warnings[kind] = warning
+		case warned:
+			a.logger.Info(over, "node", a.id)
+			a.events.Addf(kind+"_over", events.Info, a.id, "%s", over)
+		}
+	}
+	check("topics_max", uint64(u.Topics), uint64(u.MaxTopics),
+		fmt.Sprintf("%d of at most %d topics exist: delete some, or raise topics.max", u.Topics, u.MaxTopics),
+		"the number of topics is well below topics.max again")
+	check("topics_state", uint64(u.StateBytes), uint64(u.MaxStateBytes),
+		fmt.Sprintf("the topics take %d of at most %d bytes of state: delete some, or use shorter names", u.StateBytes, u.MaxStateBytes),
+		"the state of the topics is well below its limit again")
+	check("topic_pins", u.pinned, u.room,
+		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: shorten the topic's age, or give the log more space",
+			u.pinner, adminpage.Bytes(u.pinned), u.roomBy, adminpage.Bytes(u.room)),
+		"topics with an age of their own leave the log enough space again")
+	check("topic_block", u.blocksFailing(), 1, u.undeclared, "this node has no topic block left to apply")
+	a.usage.Store(u)
+}
+
+// blocksFailing returns 1 if a topic block is not in force, and 0 otherwise.
+func (u *topicUsage) blocksFailing() uint64 { return min(uint64(len(u.undeclared)), 1) }
+
+// extentOf returns the topic with that name, and how much it keeps.
+func (a *Agent) extentOf(name string) (catalog.Topic, catalog.Extent, error) {
+	t, err := a.replica.Topics().Find(name)
+	if err != nil {
+		return t, catalog.Extent{}, err
+	}
+	extent, err := a.replica.Topics().Extent(t)
+	return t, extent, err
+}
+
+// defaultOffsets returns the readable offsets of the topic "default". The range is empty while the node
+// restores its state or repairs its index.
+func (a *Agent) defaultOffsets() (lowest, next uint64) {
+	t, extent, err := a.extentOf(record.DefaultTopic)
+	if err != nil {
+		extent.Lowest = t.Next
+	}
+	return uint64(extent.Lowest), uint64(t.Next)
+}
+
+// numbering returns what people call the numbers of the whole log.
+func numbering(hasTopics bool) string {
+	if hasTopics {
+		return "position"
+	}
+	return "offset"
+}
+
+func (a *Agent) newTopicsTable() *adminpage.Topics {
+	return adminpage.NewTopics(func(context.Context) ([]adminpage.Topic, error) {
+		all, err := a.replica.Topics().List()
+		shown := make([]adminpage.Topic, len(all))
+		for i, t := range all {
+			shown[i] = adminpage.Topic{ID: t.ID, Name: t.Name, Next: uint64(t.Next), LastWrite: t.LastWrite, Age: t.Age}
+		}
+		return shown, err
+	}, func(t *adminpage.Topic) error {
+		_, extent, err := a.extentOf(t.Name)
+		t.Lowest, t.Bytes, t.Held = uint64(extent.Lowest), extent.Bytes, extent.Held
+		return err
+	})
+}

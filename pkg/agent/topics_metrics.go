@@ -1,0 +1,80 @@
+package agent
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// topicMetrics has the totals of all topics, and series for the names in topics.metrics. It reads
+// those at each scrape, so that a deleted topic leaves none behind.
+type topicMetrics struct {
+	a   *Agent
+	all []*prometheus.Desc
+
+	enabled, count, limit, state, stateLimit, pinned, room, failing *prometheus.Desc
+	records, written, lowest, size, held, lastWrite                 *prometheus.Desc
+}
+
+func newTopicMetrics(a *Agent) *topicMetrics {
+	m := &topicMetrics{a: a}
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		d := prometheus.NewDesc(name, help, labels, nil)
+		m.all = append(m.all, d)
+		return d
+	}
+	m.enabled = desc("logd_topics_enabled", "1 once the cluster has used topics, and versions without them cannot read its data.")
+	m.count = desc("logd_topics", "Topics besides default.")
+	m.limit = desc("logd_topics_limit", "How many topics may exist: topics.max of the leader.")
+	m.state = desc("logd_topics_state_bytes", "Size of the topics in the replicated state.")
+	m.stateLimit = desc("logd_topics_state_limit_bytes", "Size of that state at which the cluster creates no more topics.")
+	m.pinned = desc("logd_topics_pinned_bytes", "Disk space that retain cannot free because of topics with an age of their own.")
+	m.room = desc("logd_topics_room_bytes", "Disk space that the log may take: all above the reserve, or retain.size if that is less.")
+	m.failing = desc("logd_topics_blocks_failing", "1 while this node leads and cannot apply a topic block of its configuration.")
+	m.records = desc("logd_topic_records_total", "Records that the topic ever got: its next offset.", "topic")
+	m.written = desc("logd_topic_written_bytes_total", "Size of the records that the topic ever got.", "topic")
+	m.lowest = desc("logd_topic_lowest_offset", "Lowest readable offset of the topic.", "topic")
+	m.size = desc("logd_topic_bytes", "Size of the topic's readable records.", "topic")
+	m.held = desc("logd_topic_held_bytes", "Disk space from the topic's oldest record on, with the later records of other topics.", "topic")
+	m.lastWrite = desc("logd_topic_last_write_timestamp_seconds", "When the topic got its newest record, in seconds since 1970; 0: none since topics were enabled.", "topic")
+	return m
+}
+
+// Describe implements prometheus.Collector.
+func (m *topicMetrics) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range m.all {
+		ch <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (m *topicMetrics) Collect(ch chan<- prometheus.Metric) {
+	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
+	}
+	u, enabled := m.a.measureTopics(), 0.0
+	if m.a.replica.Topics().IsEnabled() {
+		enabled = 1
+	}
+	gauge(m.enabled, enabled)
+	gauge(m.count, float64(u.Topics))
+	gauge(m.limit, float64(u.MaxTopics))
+	gauge(m.state, float64(u.StateBytes))
+	gauge(m.stateLimit, float64(u.MaxStateBytes))
+	gauge(m.pinned, float64(u.pinned))
+	gauge(m.room, float64(u.room))
+	gauge(m.failing, float64(u.blocksFailing()))
+	if !m.a.replica.View().Ready {
+		return // while the node replays its log, the counters would seem to begin again
+	}
+	for _, name := range m.a.live.Load().Topics.Metrics {
+		t, extent, err := m.a.extentOf(name)
+		if err != nil {
+			continue
+		}
+		ch <- prometheus.MustNewConstMetric(m.records, prometheus.CounterValue, float64(t.Next), name)
+		ch <- prometheus.MustNewConstMetric(m.written, prometheus.CounterValue, float64(t.Bytes), name)
+		gauge(m.lowest, float64(extent.Lowest), name)
+		gauge(m.size, float64(extent.Bytes), name)
+		gauge(m.held, float64(extent.Held), name)
+		gauge(m.lastWrite, float64(t.LastWrite)/1e9, name)
+	}
+}
