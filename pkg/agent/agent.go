@@ -298,7 +298,7 @@ func (a *Agent) openServer() (err error) {
 		TLS:                  a.tls,
 		Authz:                a.authz,
 		Addresses:            a.address,
-		ReadIndex:            a.readIndex,
+		ReadIndex:            a.readPoint,
 		Autopilot:            a.autopilotState,
 		Answers:              a.answers,
 		RaftConn:             a.replica.Accept,

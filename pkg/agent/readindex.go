@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/server"
 )
 
 // leaderConn keeps a connection to the leader, so that a linearizable read costs no handshake.
@@ -63,20 +64,26 @@ func (l *leaderConn) Close() error {
 	return l.drop(conn)
 }
 
-// readIndex asks the leader for the position that a linearizable read has to reach. It drops a
+// readIndex asks the leader for the position that it has acknowledged.
+func (a *Agent) readIndex(ctx context.Context, id string) (record.Position, error) {
+	point, err := a.readPoint(ctx, id)
+	return point.Position, err
+}
+
+// readPoint asks the leader for the point that a linearizable read has to reach. It drops a
 // connection that failed: gRPC would wait longer after each failure before it tries again.
-func (a *Agent) readIndex(ctx context.Context, id string) (position record.Position, err error) {
+func (a *Agent) readPoint(ctx context.Context, id string) (point server.ReadPoint, err error) {
 	addr := a.address(id)
 	if addr == "" {
-		return 0, fmt.Errorf("the address of %s is not known", id)
+		return point, fmt.Errorf("the address of %s is not known", id)
 	}
 	conn, err := a.leader.get(id, addr, a.connect)
 	if err != nil {
-		return 0, err
+		return point, err
 	}
 	resp, err := nodev1.NewNodeClient(conn).ReadIndex(ctx, &nodev1.ReadIndexRequest{})
 	if err != nil && apierr.ReasonOf(err) == "" && !errors.Is(ctx.Err(), context.Canceled) {
 		err = errors.Join(err, a.leader.drop(conn))
 	}
-	return record.Position(resp.GetPosition()), err
+	return server.ReadPoint{Position: record.Position(resp.GetPosition()), TopicChanges: resp.GetTopicChanges()}, err
 }

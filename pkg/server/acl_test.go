@@ -52,17 +52,17 @@ type policed struct {
 	reg   *prometheus.Registry
 }
 
-func startPoliced(t *testing.T, policy string) *policed {
+func startPoliced(t *testing.T, policy string, tweak ...func(*server.Config)) *policed {
 	t.Helper()
 	p := &policed{file: filepath.Join(t.TempDir(), "policy.csv"), log: new(lines), reg: prometheus.NewRegistry()}
 	require.NoError(t, os.WriteFile(p.file, []byte(policy), 0o600))
 	a, err := authz.Open(authz.Options{Files: authz.Files{Policy: p.file}})
 	require.NoError(t, err)
 	p.authz = a
-	p.rig = start(t, func(c *server.Config) {
+	p.rig = start(t, append(tweak, func(c *server.Config) {
 		c.Authz, c.Registerer = a, p.reg
 		c.Logger = hclog.New(&hclog.LoggerOptions{Output: p.log, Level: hclog.Debug})
-	})
+	})...)
 	return p
 }
 

@@ -46,10 +46,10 @@ func (a *audit) denied(by caller, method string, err error) {
 	a.left.Inc()
 }
 
-// allowed tells of a call that was let through.
-func (a *audit) allowed(by caller, method string) {
+// allowed tells of a call that was let through. more are further pairs for the line.
+func (a *audit) allowed(by caller, method string, more ...any) {
 	if out, ok := a.changes.take(time.Now(), by.identity.Name); ok {
-		a.logger.Info("allowed", about(by, method, out)...)
+		a.logger.Info("allowed", about(by, method, out, more...)...)
 		return
 	}
 	a.left.Inc()

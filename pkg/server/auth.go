@@ -36,9 +36,12 @@ type caller struct {
 
 // owner returns a number for the owner of a producer id: the principal together with
 // the certificate it came under.
-func (c caller) owner() uint64 {
+func (c caller) owner() uint64 { return hash(c.principal, string(c.identity.Role), c.identity.Name) }
+
+// hash returns a number for the names. The replicated state keeps such numbers, so they may not change.
+func hash(names ...string) uint64 {
 	h := sha256.New()
-	for _, s := range []string{c.principal, string(c.identity.Role), c.identity.Name} {
+	for _, s := range names {
 		h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(s))))
 		h.Write([]byte(s))
 	}
@@ -164,8 +167,8 @@ func (g *standing) look() error {
 }
 
 // still refuses a read whose caller may not read any more after what it has waited for.
-func (s *Server) still(ctx context.Context) error {
-	leave := standing{s, callerOf(ctx)}
+func (s *Server) still(by caller) error {
+	leave := standing{s, by}
 	select {
 	case <-leave.changed():
 		return leave.look()
@@ -185,7 +188,7 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	ctx = known
 	resp, err = next(ctx, req)
 	if err != nil {
-		return nil, s.status(info.FullMethod, err)
+		return nil, s.status(info.FullMethod, callerOf(ctx).redact(err))
 	}
 	return resp, nil
 }
@@ -217,7 +220,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 		return s.untilStop(func() error { return next(srv, ss) })
 	}
 	if err := next(srv, ss); err != nil {
-		return s.status(info.FullMethod, err)
+		return s.status(info.FullMethod, callerOf(ctx).redact(err))
 	}
 	return nil
 }

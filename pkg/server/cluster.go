@@ -13,15 +13,12 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
 // answerTime bounds the question to the voters whether they are there.
 const answerTime = 2 * time.Second
-
-// electedWait bounds how long a new leader may take to apply its first entry
-// before it is asked in vain.
-const electedWait = time.Second
 
 // GetServers lists the storage nodes of the Raft configuration whose address is
 // known.
@@ -34,61 +31,6 @@ func (s *Server) GetServers(context.Context, *logv1.GetServersRequest) (*logv1.G
 		}
 	}
 	return resp, nil
-}
-
-// GetOffsets tells where this node's log begins and ends.
-func (s *Server) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
-	if err := s.caughtUp(ctx); err != nil {
-		return nil, err
-	}
-	resp := &logv1.GetOffsetsResponse{Lowest: s.log.Lowest(), Next: s.log.Visible()}
-	resp.AtTime = s.at(req.Time)
-	return resp, nil
-}
-
-// Offsets is GetOffsets for proxies.
-func (s *Server) Offsets(ctx context.Context, req *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
-	if err := s.caughtUp(ctx); err != nil {
-		return nil, err
-	}
-	resp := &nodev1.OffsetsResponse{Lowest: s.log.Lowest(), Visible: s.log.Visible()}
-	resp.AtTime = s.at(req.Time)
-	return resp, nil
-}
-
-// caughtUp waits, on a node that has just been elected, until it has applied an
-// entry of its own term. Before that its log may end below what the leader before
-// it acknowledged, while the caller takes a leader's word for the end of the log.
-func (s *Server) caughtUp(ctx context.Context) error {
-	var bound <-chan time.Time
-	for {
-		changed := s.replica.Changes()
-		if v := s.replica.View(); v.LeaderID != s.cfg.NodeID || v.IsLeader {
-			return nil
-		}
-		if bound == nil {
-			timer := time.NewTimer(electedWait)
-			defer timer.Stop()
-			bound = timer.C
-		}
-		select {
-		case <-changed:
-		case <-bound:
-			return apierr.Draining{}
-		case <-s.stopping:
-			return apierr.Draining{}
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-}
-
-func (s *Server) at(t *int64) *uint64 {
-	if t == nil {
-		return nil
-	}
-	off := s.log.OffsetAt(*t)
-	return &off
 }
 
 // WatchCluster sends the view at once and whenever it changes, and as often as the request
@@ -109,7 +51,11 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 			if step > 0 {
 				grown = s.growth.next(s)
 			}
-			v := s.clusterView()
+			enabling := s.topics.Changed()
+			v := s.clusterView(req.GetPositions())
+			if v.Topics {
+				enabling = nil // other changes of topics are not in the view
+			}
 			if err := snd.send(v); err != nil {
 				return err
 			}
@@ -118,7 +64,10 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 				select {
 				case <-grown:
 					grown = s.growth.next(s)
-					due = s.log.Visible()-v.Visible >= step
+					_, visible := s.bounds(req.GetPositions())
+					due = visible-v.Visible >= step
+				case <-enabling:
+					due = true
 				case <-changed:
 					due = true
 				case <-silence.C:
@@ -127,7 +76,7 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 					draining, due = nil, true // closed for good
 				case <-ctx.Done():
 					if draining != nil {
-						_ = snd.send(s.clusterView()) // the last word; the stream ends either way
+						_ = snd.send(s.clusterView(req.GetPositions())) // the last word; the stream ends either way
 					}
 					return context.Cause(ctx)
 				}
@@ -185,11 +134,26 @@ func (g *growth) follow(s *Server) {
 	}
 }
 
-func (s *Server) clusterView() *nodev1.ClusterView {
+// bounds returns where this node's log begins and ends: as positions, or else as offsets of the topic
+// "default". An offset that the node cannot tell is 0.
+func (s *Server) bounds(positions bool) (lowest, visible uint64) {
+	if positions {
+		return s.log.Lowest(), s.log.Visible()
+	}
+	t, err := s.topics.Find(record.DefaultTopic)
+	if err != nil {
+		return 0, 0
+	}
+	first, _ := s.topics.Lowest(t)
+	return uint64(first), uint64(t.Next)
+}
+
+func (s *Server) clusterView(positions bool) *nodev1.ClusterView {
 	v := s.view()
+	lowest, visible := s.bounds(positions)
 	return &nodev1.ClusterView{
 		ClusterId: v.ClusterID, Term: v.Term, LeaderId: v.LeaderID, Peers: s.peers(v),
-		Visible: s.log.Visible(), Lowest: s.log.Lowest(),
+		Visible: visible, Lowest: lowest, Topics: s.topics.IsEnabled(),
 		NodeId: s.cfg.NodeID, Ready: v.Ready, Draining: v.Draining,
 	}
 }
@@ -289,7 +253,7 @@ func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 		LogBytes: uint64(max(st.LogBytes, 0)), Segments: uint32(st.Segments), Version: s.cfg.Version, Peers: s.peers(v),
 		DiskFreeBytes: st.DiskFree, DiskLow: st.DiskLow,
 		ClockUnixNano: s.cfg.Clock().UnixNano(), DamagedEntries: st.Damaged,
-		Autopilot: pilot, Process: s.cfg.Process, Hold: s.cfg.Hold(),
+		Autopilot: pilot, Process: s.cfg.Process, Hold: s.cfg.Hold(), Format: replica.Format,
 	}, nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -55,6 +56,15 @@ type Replica interface {
 	CompareHash(name string, index, digest uint64) (known bool, own uint64, err error)
 	// ReadIndex gives, on the leader, the position a linearizable read has to see.
 	ReadIndex(ctx context.Context) (record.Position, error)
+	// Topics is the log by topic and offset, also before topics are enabled.
+	Topics() *catalog.Catalog
+	TopicLimits() replica.TopicLimits
+	// EnableTopics returns at once if topics are enabled. Otherwise it needs the leader, as the three
+	// methods below do.
+	EnableTopics(ctx context.Context) error
+	CreateTopic(ctx context.Context, name string, age time.Duration, creator uint64) error
+	SetTopicAge(ctx context.Context, name string, age time.Duration) error
+	DeleteTopic(ctx context.Context, name string, id uint64) error
 	View() replica.View
 	// Changes is closed at the next change of View.
 	Changes() <-chan struct{}
@@ -79,7 +89,7 @@ type Pending interface {
 	Result() (replica.Result, error)
 }
 
-// Log is the readable side, the half-open range [Lowest, Visible).
+// Log is the records of all topics by position, the half-open range [Lowest, Visible).
 type Log interface {
 	Visible() uint64
 	Lowest() uint64
@@ -88,7 +98,6 @@ type Log interface {
 	// ReadInto gives whole batches, the first of which holds off. What it reads from
 	// the disk lies in memory that room gives.
 	ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]commitlog.RecordBatch, error)
-	OffsetAt(unixNano int64) uint64
 }
 
 // Promises is the node's one promise about its cluster (package bootstrap).
@@ -125,7 +134,7 @@ type Config struct {
 	Addresses func(id string) string
 	// ReadIndex asks the node with that id for its ReadIndex. Nil: followers
 	// refuse linearizable reads.
-	ReadIndex func(ctx context.Context, leader string) (record.Position, error)
+	ReadIndex func(ctx context.Context, leader string) (ReadPoint, error)
 	// Autopilot is what this node thinks of the servers while it leads; it answers nil
 	// when it does not. Nil: nothing is told.
 	Autopilot func() *nodev1.Autopilot

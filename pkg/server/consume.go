@@ -13,37 +13,60 @@ import (
 // consumeBytes is how much a ConsumeStream reads at a time.
 const consumeBytes = 256 << 10
 
-// consume answers Log.Consume.
-func (s *Server) consume(ctx context.Context, in []byte) (*frame, error) {
+// consumeParser returns the read that a client's request asks for.
+type consumeParser func(by caller, in []byte) (reading, error)
+
+// logRead parses a ConsumeRequest.
+func (s *Server) logRead(by caller, in []byte) (reading, error) {
 	var req logv1.ConsumeRequest
 	if err := proto.Unmarshal(in, &req); err != nil {
-		return nil, malformed("", err)
+		return reading{}, malformed("", err)
 	}
-	by := callerOf(ctx)
-	if err := by.rates.MayRead(by.principal); err != nil {
-		return nil, err
+	q := s.readDefault(by)
+	q.offset, q.linear = record.Offset(req.GetOffset()), req.GetLinearizable()
+	return q, nil
+}
+
+// topicRead parses a TopicConsumeRequest.
+func (s *Server) topicRead(by caller, in []byte) (reading, error) {
+	var req logv1.TopicConsumeRequest
+	if err := proto.Unmarshal(in, &req); err != nil {
+		return reading{}, malformed("", err)
 	}
-	off := record.Offset(req.GetOffset())
-	if req.GetLinearizable() {
-		bounded, cancel := linearTime(ctx)
-		defer cancel()
-		position, err := s.reader.linearize(bounded)
+	q, err := s.readTopic(by, req.GetTopic(), req.GetTopicId())
+	q.offset, q.linear = record.Offset(req.GetOffset()), req.GetLinearizable()
+	return q, err
+}
+
+// consume returns the handler of Log.Consume or Topics.Consume.
+func (s *Server) consume(parse consumeParser) frameHandler {
+	return func(ctx context.Context, in []byte) (*frame, error) {
+		q, err := parse(callerOf(ctx), in)
 		if err != nil {
 			return nil, err
 		}
-		if _, err = s.reader.reach(ctx, position, linearWait); err != nil {
-			return nil, err
-		}
+		out, err := s.consumeOne(ctx, &q)
+		return out, q.explain(err)
 	}
-	if err := s.reader.find(ctx, off, defaultWait, false, req.GetLinearizable()); err != nil {
+}
+
+func (s *Server) consumeOne(ctx context.Context, q *reading) (*frame, error) {
+	by := q.by
+	if err := by.rates.MayRead(by.principal); err != nil {
 		return nil, err
 	}
-	if err := s.still(ctx); err != nil {
+	if _, err := q.open(ctx, 0, linearWait); err != nil {
+		return nil, err
+	}
+	if err := q.find(ctx, defaultWait, false); err != nil {
+		return nil, err
+	}
+	if err := s.still(by); err != nil {
 		return nil, err
 	}
 	var r room
 	defer r.free() // the response is a copy
-	batches, err := s.read(off, 1, &r)
+	batches, err := s.read(q.topic, q.offset, 1, &r)
 	if err != nil {
 		return nil, err
 	}
@@ -52,60 +75,48 @@ func (s *Server) consume(ctx context.Context, in []byte) (*frame, error) {
 		return nil, err
 	}
 	by.rates.HasRead(by.principal, len(rec))
-	return consumeResponse(rec, off), nil
+	return consumeResponse(rec, q.offset), nil
 }
 
-// consumeStream answers Log.ConsumeStream.
-func (s *Server) consumeStream(stream grpc.ServerStream) error {
-	in := new(frame)
-	if err := stream.RecvMsg(in); err != nil {
-		return err
-	}
-	var req logv1.ConsumeRequest
-	if err := in.decode(&req); err != nil {
-		return err
-	}
-	if err := unaryOnly(req.GetLinearizable()); err != nil {
-		return err
-	}
-	by := callerOf(stream.Context())
-	return s.tail(stream, func(ctx context.Context, snd *sender) error {
-		off := record.Offset(req.GetOffset())
-		if err := s.reader.begin(ctx, off, defaultWait); err != nil {
+// consumeStream returns the handler of Log.ConsumeStream or Topics.ConsumeStream.
+func (s *Server) consumeStream(parse consumeParser) streamHandler {
+	return func(stream grpc.ServerStream) error {
+		in := new(frame)
+		if err := stream.RecvMsg(in); err != nil {
 			return err
 		}
-		for {
-			err := s.log.Wait(ctx, uint64(off))
-			if err != nil {
-				return err
-			}
-			if _, err = by.rates.WaitRead(ctx, by.principal, 0); err != nil {
-				return err
-			}
-			if off, err = s.sendFrom(ctx, snd, off); err != nil {
-				return err
-			}
+		q, err := parse(callerOf(stream.Context()), in.in)
+		if err != nil {
+			return err
 		}
-	})
+		return s.follow(stream, &q, 0, defaultWait, func(ctx context.Context, snd *sender) error {
+			if err := q.wait(ctx, q.offset); err != nil {
+				return err
+			}
+			if _, err := q.by.rates.WaitRead(ctx, q.by.principal, 0); err != nil {
+				return err
+			}
+			return s.sendSome(ctx, snd, &q)
+		})
+	}
 }
 
-// sendFrom sends some of the records from off on, which exists. It returns the offset behind them.
-func (s *Server) sendFrom(ctx context.Context, snd *sender, off record.Offset) (next record.Offset, err error) {
+// sendSome sends some of the records from q.offset on, which exists, and moves q.offset behind them.
+func (s *Server) sendSome(ctx context.Context, snd *sender, q *reading) error {
 	var r room
 	defer r.free() // what is sent is a copy
-	batches, err := s.read(off, consumeBytes, &r)
+	batches, err := s.read(q.topic, q.offset, consumeBytes, &r)
 	if err != nil {
-		return off, err
+		return err
 	}
-	by := callerOf(snd.stream.Context())
-	by.rates.HasRead(by.principal, size(batches))
+	q.by.rates.HasRead(q.by.principal, size(batches))
 	for _, b := range batches {
 		if err := sendRecords(ctx, snd, b); err != nil {
-			return off, err
+			return err
 		}
-		off = b.Next()
+		q.offset = b.Next()
 	}
-	return off, nil
+	return nil
 }
 
 func sendRecords(ctx context.Context, snd *sender, b record.Batch) error {

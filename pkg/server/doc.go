@@ -1,5 +1,5 @@
-// Package server is what a node answers on its RPC port: the services log.v1.Log
-// and node.v1.Node over mutual TLS, and the hand-over of Raft's connections,
+// Package server is what a node answers on its RPC port: the services log.v1.Log,
+// log.v1.Topics and node.v1.Node over mutual TLS, and the hand-over of Raft's connections,
 // which come to the same port.
 //
 // Invariants. A record leaves with the offset the log gave it and never with
@@ -10,6 +10,10 @@
 // after the acknowledgements before it, and nothing behind it is submitted. A record whose
 // request id belongs to another record is refused, never acknowledged. A caller's identity is read from its
 // certificate once a connection, and every method names the roles it takes.
+//
+// The refusal of a part is an outcome of its batch, and ends no Append stream (parts.go). The right on a
+// topic is checked before the topic is looked up, so a refusal does not tell whether it exists (rights.go).
+// Every read by offset goes through the catalog, and log.v1.Log means the topic "default" (reading.go).
 //
 // A node that does not lead any more lets its clients connect anew, by a GOAWAY that is
 // written between gRPC's frames; reconnect.go says why so. Proxies know the leader, and stay.

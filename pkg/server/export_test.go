@@ -2,22 +2,20 @@ package server
 
 import (
 	"io"
-
-	"github.com/logd-io/logd/pkg/replica"
 )
 
 // NewProduceStream makes what a ProduceStream has from its first moment on.
-func NewProduceStream() any { return newPipeline(produceWindow, produceBytes, nil, nil, nil) }
+func NewProduceStream() any { return newPipeline(produceWindow, produceBytes, nil, stages{}) }
 
 // TakenAfterEnd counts the messages a stream submits after its end is queued.
 func TakenAfterEnd(messages int) (submissions int) {
-	p := newPipeline(messages, 1<<20, nil, func([]byte) (submitted, error) {
+	p := newPipeline(messages, 1<<20, nil, stages{submit: func(write) (submitted, error) {
 		submissions++
 		return submitted{}, nil
-	}, func(submitted, replica.Result) *frame { return nil })
+	}})
 	p.end(io.EOF)
 	for range messages {
-		p.take(nil, 0)
+		p.take(write{}, 0)
 	}
 	return submissions
 }

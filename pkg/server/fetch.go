@@ -28,118 +28,157 @@ func fetchBytes(asked uint32) int {
 	return int(min(asked, maxFetchBytes))
 }
 
-// fetch answers Node.Fetch.
-func (s *Server) fetch(ctx context.Context, in []byte) (*frame, error) {
-	var req nodev1.FetchRequest
-	if err := proto.Unmarshal(in, &req); err != nil {
+// fetching is the read of a FetchRequest.
+type fetching struct {
+	reading
+	req     nodev1.FetchRequest
+	named   bool   // the method is one whose request names the topic
+	cluster string // named for a backup
+}
+
+// parseFetch returns the read that a FetchRequest asks for.
+func (s *Server) parseFetch(by caller, in []byte, named bool) (f *fetching, err error) {
+	f = &fetching{named: named}
+	if err := proto.Unmarshal(in, &f.req); err != nil {
 		return nil, malformed("", err)
 	}
-	if req.GetForBackup() {
-		return nil, apierr.Invalid{Field: "for_backup", Why: "is for a stream, not for a single read"}
-	}
-	by := callerOf(ctx)
-	if err := by.rates.MayRead(by.principal); err != nil {
-		return nil, err
-	}
-	seen := record.Position(req.GetMinPosition())
-	if req.GetLinearizable() {
-		bounded, cancel := linearTime(ctx)
-		defer cancel()
-		position, err := s.reader.linearize(bounded)
+	f.reading, err = s.readForProxy(by, &f.req, named)
+	f.id, f.offset, f.linear = f.req.GetTopicId(), record.Offset(f.req.GetOffset()), f.req.GetLinearizable()
+	return f, err
+}
+
+// fetch returns the handler of Node.Fetch or, if named, of Node.FetchTopic.
+func (s *Server) fetch(named bool) frameHandler {
+	return func(ctx context.Context, in []byte) (*frame, error) {
+		f, err := s.parseFetch(callerOf(ctx), in, named)
 		if err != nil {
 			return nil, err
 		}
-		seen = max(seen, position)
+		out, err := s.fetchOnce(ctx, f)
+		return out, f.explain(err)
 	}
-	left, err := s.reader.reach(ctx, seen, waitOf(req.GetWaitMs()))
+}
+
+func (s *Server) fetchOnce(ctx context.Context, f *fetching) (*frame, error) {
+	if f.req.GetForBackup() {
+		return nil, apierr.Invalid{Field: "for_backup", Why: "is for a stream, not for a single read"}
+	}
+	if err := f.by.rates.MayRead(f.by.principal); err != nil {
+		return nil, err
+	}
+	left, err := f.open(ctx, f.req.GetMinPosition(), waitOf(f.req.GetWaitMs()))
 	if err != nil {
 		return nil, err
 	}
-	if err := s.reader.find(ctx, record.Offset(req.GetOffset()), left, !req.GetLinearizable(), req.GetLinearizable()); err != nil {
+	if err := f.find(ctx, left, !f.linear); err != nil {
 		return nil, err
 	}
-	if err := s.still(ctx); err != nil {
+	if err := s.still(f.by); err != nil {
 		return nil, err
 	}
-	return s.fetched(by, record.Offset(req.GetOffset()), fetchBytes(req.GetMaxBytes()))
+	return s.fetched(f)
 }
 
-func (s *Server) fetched(by caller, off record.Offset, limit int) (*frame, error) {
+// fetched returns a response with the batches from f.offset on, and moves f.offset behind them.
+func (s *Server) fetched(f *fetching) (*frame, error) {
 	var r room
-	batches, err := s.read(off, limit, &r)
+	batches, err := s.read(f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()), &r)
 	if err != nil {
 		r.free()
 		return nil, err
 	}
-	by.rates.HasRead(by.principal, size(batches))
-	return &frame{out: record.FetchResponse(batches, s.reader.visible(), record.Offset(s.log.Lowest()), ""), room: r.buf}, nil
+	f.offset = batches[len(batches)-1].Next()
+	f.by.rates.HasRead(f.by.principal, size(batches))
+	return &frame{out: f.response(batches), room: r.buf}, nil
 }
 
-// fetchStream answers Node.FetchStream.
-func (s *Server) fetchStream(stream grpc.ServerStream) error {
-	in := new(frame)
-	if err := stream.RecvMsg(in); err != nil {
-		return err
+// response encodes a FetchResponse in the caller's terms. Without batches it is a heartbeat.
+func (f *fetching) response(batches []record.Batch) [][]byte {
+	visible := record.Position(f.shown())
+	for i := range batches {
+		b := &batches[i]
+		if !f.positions {
+			b.Position = record.Position(b.First)
+		}
+		visible = max(visible, b.End())
 	}
-	var req nodev1.FetchRequest
-	if err := in.decode(&req); err != nil {
-		return err
+	if f.named {
+		return record.TopicFetchResponse(batches, visible, f.topic.ID, f.cluster)
 	}
-	if err := unaryOnly(req.GetLinearizable()); err != nil {
-		return err
-	}
-	heartbeat := defaultHeartbeat
-	if ms := req.GetHeartbeatMs(); ms != 0 {
-		heartbeat = min(max(time.Duration(ms)*time.Millisecond, minHeartbeat), maxWait)
-	}
-	limit := fetchBytes(req.GetMaxBytes())
-	by := callerOf(stream.Context())
-	return s.tail(stream, func(ctx context.Context, snd *sender) error {
-		left, err := s.reader.reach(ctx, record.Position(req.GetMinPosition()), waitOf(req.GetWaitMs()))
+	lowest, _ := f.topics.Lowest(f.topic) // damage at the beginning does not stop a reader elsewhere
+	return record.FetchResponse(batches, visible, lowest, f.cluster)
+}
+
+// fetchStream returns the handler of Node.FetchStream or, if named, of Node.FetchTopicStream.
+func (s *Server) fetchStream(named bool) streamHandler {
+	return func(stream grpc.ServerStream) error {
+		in := new(frame)
+		if err := stream.RecvMsg(in); err != nil {
+			return err
+		}
+		f, err := s.parseFetch(callerOf(stream.Context()), in.in, named)
 		if err != nil {
 			return err
 		}
-		off := record.Offset(req.GetOffset())
-		if err := s.reader.begin(ctx, off, left); err != nil {
-			return err
-		}
-		cluster := "" // named for a backup
-		if req.GetForBackup() {
-			if cluster = s.view().ClusterID; cluster == "" {
+		if f.req.GetForBackup() {
+			if f.cluster = s.view().ClusterID; f.cluster == "" {
 				return apierr.Draining{} // it may be about to join one
 			}
 		}
-		for {
-			if off >= s.reader.next() {
-				if err := s.reader.waitFor(ctx, off, heartbeat); err != nil {
+		heartbeat := defaultHeartbeat
+		if ms := f.req.GetHeartbeatMs(); ms != 0 {
+			heartbeat = min(max(time.Duration(ms)*time.Millisecond, minHeartbeat), maxWait)
+		}
+		waits := !named // the first message tells the topic's id at once
+		return s.follow(stream, &f.reading, f.req.GetMinPosition(), waitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *sender) error {
+			if waits {
+				if err := f.waitFor(ctx, f.offset, heartbeat); err != nil {
 					return err
 				}
 			}
-			visible, lowest := s.reader.visible(), record.Offset(s.log.Lowest())
-			var batches []record.Batch
-			var r room
-			may := off < visible.Offset()
-			if may { // else, or while there is nothing it may have, a heartbeat
-				if may, err = by.rates.WaitRead(ctx, by.principal, heartbeat); err != nil {
-					return err
-				}
-			}
-			if may {
-				if batches, err = s.read(off, limit, &r); err != nil {
-					r.free()
-					return err
-				}
-				off = batches[len(batches)-1].Next()
-				visible = max(visible, off.Position())
-				by.rates.HasRead(by.principal, size(batches))
-			}
-			if err := snd.send(&frame{out: record.FetchResponse(batches, visible, lowest, cluster), room: r.buf}); err != nil {
-				return err
-			}
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
+			waits = true
+			return s.sendFetched(ctx, snd, f, heartbeat)
+		})
+	}
+}
+
+// sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate
+// allows none for so long.
+func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetching, heartbeat time.Duration) (err error) {
+	may := f.offset < f.topic.Next
+	if may {
+		if may, err = f.by.rates.WaitRead(ctx, f.by.principal, heartbeat); err != nil {
+			return err
+		}
+	}
+	if !may {
+		return snd.send(&frame{out: f.response(nil)})
+	}
+	out, err := s.fetched(f)
+	if err != nil {
+		return err
+	}
+	return snd.send(out)
+}
+
+// follow runs a stream that reads a topic, for as long as the caller has the right on that topic. It
+// opens q within the bound, and then repeats step until that fails.
+func (s *Server) follow(stream grpc.ServerStream, q *reading, seen uint64, bound time.Duration, step func(context.Context, *sender) error) error {
+	if err := unaryOnly(q.linear); err != nil {
+		return err
+	}
+	stream = &callerStream{ServerStream: stream, ctx: context.WithValue(stream.Context(), callerKey{}, q.by)}
+	return s.tail(stream, func(ctx context.Context, snd *sender) error {
+		left, err := q.open(ctx, seen, bound)
+		if err == nil {
+			err = q.begin(ctx, q.offset, left)
+		}
+		for err == nil {
+			if err = step(ctx, snd); err == nil && ctx.Err() != nil {
+				err = context.Cause(ctx)
 			}
 		}
+		return q.explain(err)
 	})
 }
 

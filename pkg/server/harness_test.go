@@ -3,6 +3,7 @@ package server_test
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"sync"
@@ -22,6 +23,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -50,6 +52,9 @@ func (p *pending) Result() (replica.Result, error) { return p.res, p.err }
 // node is a replica and its log in memory. Batches are appended at once unless
 // held, and then when the test settles them.
 type node struct {
+	server.Replica // nil: this node has no named topics
+	topics         *catalog.Catalog
+
 	mu        sync.Mutex
 	batches   []commitlog.RecordBatch
 	next      uint64
@@ -76,7 +81,7 @@ type node struct {
 }
 
 func newNode() *node {
-	return &node{
+	n := &node{
 		keys: make(map[[16]byte]uint64),
 		grew: make(chan struct{}), changed: make(chan struct{}), arrived: make(chan *pending, 1024),
 		view: replica.View{
@@ -84,7 +89,26 @@ func newNode() *node {
 			Peers: []replica.Peer{{ID: selfID, Voter: true}, {ID: otherID, Voter: true}},
 		},
 	}
+	n.topics = catalog.New(plainLog{node: n})
+	return n
 }
+
+// plainLog is a node as the catalog sees a log without topics.
+type plainLog struct{ *node }
+
+func (plainLog) BatchAt(uint64) (commitlog.Applied, error) { return commitlog.Applied{}, nil }
+func (plainLog) BytesBelow(uint64) int64                   { return 0 }
+func (plainLog) Stats() commitlog.Stats                    { return commitlog.Stats{} }
+
+func (plainLog) ReadChain(commitlog.Chain, uint64, int, func(int) []byte) ([]commitlog.RecordBatch, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (plainLog) SeekChain(commitlog.Chain, uint64) (offset, bytes uint64, err error) {
+	return 0, 0, errors.ErrUnsupported
+}
+
+func (n *node) Topics() *catalog.Catalog { return n.topics }
 
 func (n *node) Submit(b replica.Batch) (server.Pending, error) {
 	n.mu.Lock()

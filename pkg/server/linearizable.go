@@ -35,59 +35,90 @@ func linearTime(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, left, errUnconfirmed)
 }
 
-// linearize returns the position that a read which begins now has to see. A follower
-// asks the leader; reads that come together share the question.
-func (r *reader) linearize(ctx context.Context) (position record.Position, err error) {
-	if r.replica.View().LeaderID == r.self {
-		position, err = r.replica.ReadIndex(ctx)
-	} else {
-		position, err = r.asks.Do(ctx)
+// ReadPoint is what a node must show before it answers a linearizable read.
+type ReadPoint struct {
+	Position     record.Position
+	TopicChanges uint64 // topics created, set or deleted, which takes no position
+}
+
+// confirm returns what this node shows after a majority has confirmed that it leads.
+func (r *reader) confirm(ctx context.Context) (ReadPoint, error) {
+	ctx, cancel := linearTime(ctx)
+	defer cancel()
+	position, err := r.replica.ReadIndex(ctx)
+	if errors.Is(err, errUnconfirmed) || errors.Is(err, context.DeadlineExceeded) {
+		err = r.behind()
 	}
+	return ReadPoint{position, r.topics.Changes()}, err
+}
+
+// catchUp waits until this node shows all that the cluster has acknowledged before the call. The
+// bound is for the wait after the leader's answer.
+func (r *reader) catchUp(ctx context.Context, bound time.Duration) error {
+	point, err := r.linearize(ctx)
+	if err != nil {
+		return err
+	}
+	if bound, err = r.reach(ctx, point.Position, bound); err != nil || r.topics.Changes() >= point.TopicChanges {
+		return err
+	}
+	bounded, cancel := context.WithTimeout(ctx, bound)
+	defer cancel()
+	if err = r.topics.WaitChanges(bounded, point.TopicChanges); err != nil && ctx.Err() == nil {
+		return r.behind()
+	}
+	return err
+}
+
+// linearize returns the point that a read which begins now has to see. A follower
+// asks the leader; reads that come together share the question.
+func (r *reader) linearize(ctx context.Context) (point ReadPoint, err error) {
+	if r.replica.View().LeaderID == r.self {
+		return r.confirm(ctx)
+	}
+	ctx, cancel := linearTime(ctx)
+	defer cancel()
+	point, err = r.asks.Do(ctx)
 	switch {
 	case err == nil:
-		return position, nil
+		return point, nil
 	case errors.Is(err, rounds.ErrClosed):
-		return 0, apierr.Draining{}
+		return point, apierr.Draining{}
 	case errors.Is(err, errUnconfirmed), errors.Is(err, context.DeadlineExceeded):
-		return 0, r.behind()
+		return point, r.behind()
 	}
-	return 0, err
+	return point, err
 }
 
 // askLeader is one round of questions to the leader. What is wrong on the way to it
 // is nothing that the caller of this node can act on but by asking another.
-func (r *reader) askLeader(ctx context.Context, _ int) (position record.Position, err error) {
+func (r *reader) askLeader(ctx context.Context, _ int) (point ReadPoint, err error) {
 	v := r.replica.View()
 	if v.LeaderID == "" || v.LeaderID == r.self || r.readIndex == nil {
-		return 0, &replica.NotLeaderError{LeaderID: v.LeaderID, Term: v.Term}
+		return point, &replica.NotLeaderError{LeaderID: v.LeaderID, Term: v.Term}
 	}
 	asking, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	position, err = r.readIndex(asking, v.LeaderID)
+	point, err = r.readIndex(asking, v.LeaderID)
 	switch {
 	case err == nil:
-		return position, nil
+		return point, nil
 	case ctx.Err() != nil:
-		return 0, context.Cause(ctx)
+		return point, context.Cause(ctx)
 	case apierr.ReasonOf(err) == apierr.ReasonNotLeader:
-		return 0, fmt.Errorf("ask %s: %w", v.LeaderID, err)
+		return point, fmt.Errorf("ask %s: %w", v.LeaderID, err)
 	}
 	r.logger.Debug("the leader did not say what a linearizable read has to see", "leader", v.LeaderID, "err", err)
-	return 0, r.behind()
+	return point, r.behind()
 }
 
 // ReadIndex tells a follower, on the leader, what a read that begins now has to see.
 func (s *Server) ReadIndex(ctx context.Context, _ *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
-	ctx, cancel := linearTime(ctx)
-	defer cancel()
-	position, err := s.replica.ReadIndex(ctx)
-	if errors.Is(err, errUnconfirmed) || errors.Is(err, context.DeadlineExceeded) {
-		err = s.reader.behind()
-	}
+	point, err := s.reader.confirm(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &nodev1.ReadIndexResponse{Term: s.replica.View().Term, Position: uint64(position)}, nil
+	return &nodev1.ReadIndexResponse{Term: s.replica.View().Term, Position: uint64(point.Position), TopicChanges: point.TopicChanges}, nil
 }
 
 // unaryOnly refuses linearizable on a stream: what one shows moves on with the log,

@@ -34,7 +34,15 @@ var linearReads = map[string]func(*rig, context.Context, uint64) error{
 
 // leaderSays makes the other node, which leads, answer like that.
 func leaderSays(say func(ctx context.Context, leader string) (record.Position, error)) func(*server.Config) {
-	return func(c *server.Config) { c.ReadIndex = say }
+	return func(c *server.Config) {
+		if say == nil {
+			return
+		}
+		c.ReadIndex = func(ctx context.Context, leader string) (server.ReadPoint, error) {
+			position, err := say(ctx, leader)
+			return server.ReadPoint{Position: position}, err
+		}
+	}
 }
 
 func TestLinearizableReadOnTheLeader(t *testing.T) {

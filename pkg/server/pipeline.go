@@ -24,16 +24,23 @@ type submitted struct {
 	err     error
 }
 
+// stages is what a kind of stream does with each message. An error of a stage ends the stream.
+type stages struct {
+	// prepare makes a write of a received message. It may wait.
+	prepare func(ctx context.Context, in []byte) (write, error)
+	// submit hands the write to the replica. It does not wait.
+	submit func(w write) (submitted, error)
+	// ack returns the acknowledgement of a batch.
+	ack func(b submitted, r replica.Result) (*frame, error)
+}
+
 // pipeline is an ordered stream of batches: one goroutine receives and submits
 // them, another acknowledges them, in the order they came.
 type pipeline struct {
 	// pace, unless it is nil, waits until a message of n bytes may be submitted. Nothing
 	// behind that is received meanwhile, so the order stays. Its error ends the stream.
 	pace func(ctx context.Context, n int) error
-	// submit hands one received message to the replica. It does not wait.
-	submit func(in []byte) (submitted, error)
-	// ack is the acknowledgement of a batch.
-	ack func(b submitted, r replica.Result) *frame
+	stages
 
 	// slots holds a token for every batch submitted and not acknowledged, and room
 	// their bytes, so that both bound what one stream has in flight. Who sends more
@@ -48,9 +55,9 @@ type pipeline struct {
 	news  chan struct{} // room for one: something was queued
 }
 
-func newPipeline(window int, bytes int64, pace func(context.Context, int) error, submit func([]byte) (submitted, error), ack func(submitted, replica.Result) *frame) *pipeline {
+func newPipeline(window int, bytes int64, pace func(context.Context, int) error, st stages) *pipeline {
 	return &pipeline{
-		pace: pace, submit: submit, ack: ack,
+		pace: pace, stages: st,
 		slots: make(chan struct{}, window),
 		room:  semaphore.NewWeighted(bytes), bytes: bytes,
 		news: make(chan struct{}, 1),
@@ -96,8 +103,16 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 				return
 			}
 		}
+		w, err := p.prepare(ctx, in.in)
+		if err != nil {
+			p.end(err)
+			return
+		}
 		cost := min(int64(len(in.in)), p.bytes) // a larger one alone
-		if p.room.Acquire(ctx, cost) != nil || !p.take(in.in, cost) {
+		if w.alone {
+			cost = p.bytes
+		}
+		if p.room.Acquire(ctx, cost) != nil || !p.take(w, cost) {
 			return
 		}
 	}
@@ -105,13 +120,13 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 
 // take submits and queues under one lock, so that nothing is submitted behind
 // the end of the stream. It says whether the stream goes on.
-func (p *pipeline) take(in []byte, cost int64) bool {
+func (p *pipeline) take(w write, cost int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ended {
 		return false
 	}
-	b, err := p.submit(in)
+	b, err := p.submit(w)
 	if err != nil {
 		p.endLocked(err)
 		return false
@@ -193,7 +208,12 @@ func (p *pipeline) settle(ctx context.Context, snd *sender, b submitted) error {
 		p.end(err)
 		return settled(err)
 	}
-	if err := snd.send(p.ack(b, r)); err != nil {
+	ack, err := p.ack(b, r)
+	if err != nil {
+		p.end(err)
+		return err
+	}
+	if err := snd.send(ack); err != nil {
 		return err
 	}
 	p.room.Release(b.cost)

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,28 +19,73 @@ const (
 	// default.
 	produceWindow = 1024
 	produceBytes  = 2 << 20
-	// appendWindow is how many batches of an Append stream may be. A proxy keeps
-	// to five, of 256 KiB or of one record.
-	appendWindow = 16
-	appendBytes  = 8 << 20
-	// appendPatience is how long a batch on it may wait for its principal's rate. A
-	// proxy takes a leader that is silent for three seconds to be gone; one that says
-	// OVERLOADED it asks again when told, with the same sequences.
-	appendPatience = time.Second
 )
 
-// one makes a batch of the single record in a ProduceRequest.
-func (s *Server) one(in []byte) (replica.Batch, error) {
+// write is a batch that is ready for the replica.
+type write struct {
+	batch replica.Batch
+	// refused has an element for each part if this node has refused any, and is nil otherwise.
+	refused []refusal
+	// alone says that the state machine may well refuse the batch. A ProduceStream then has nothing else
+	// in flight, so that it appends no record behind a refusal.
+	alone       bool
+	traceparent []byte // of a batch from a proxy
+}
+
+// produceParser returns the write that a client's request asks for, if the client may do that.
+type produceParser func(by caller, in []byte) (write, error)
+
+// logRecord parses a ProduceRequest.
+func (s *Server) logRecord(_ caller, in []byte) (write, error) {
 	rec, err := produceRecord(in)
 	if err != nil {
-		return replica.Batch{}, err
+		return write{}, err
 	}
+	return s.one(rec)
+}
+
+// one makes a batch without parts of a single record.
+func (s *Server) one(rec []byte) (write, error) {
 	now := s.cfg.Clock().UnixNano()
 	stored, err := record.Store(rec, s.cfg.MaxRecordBytes, now)
 	if err != nil {
-		return replica.Batch{}, malformed("record", err)
+		return write{}, malformed("record", err)
 	}
-	return replica.Batch{Count: 1, Records: stored, Timestamp: now}, nil
+	return write{batch: replica.Batch{Count: 1, Records: stored, Timestamp: now}}, nil
+}
+
+// topicRecord parses a TopicProduceRequest. A record for "default" without a condition needs no part.
+func (s *Server) topicRecord(by caller, in []byte) (write, error) {
+	r, err := record.ParseTopicProduce(in, "")
+	if err != nil {
+		return write{}, invalid(err)
+	}
+	if by, err = s.permit(by, r.Topic); err != nil {
+		return write{}, err
+	}
+	w, err := s.one(r.Record)
+	if err != nil || r.Topic == record.DefaultTopic && !r.Conditional {
+		return w, err
+	}
+	b := &w.batch
+	b.Parts = []record.Part{{Topic: r.Topic, Count: 1, Records: b.Records, Expected: r.Expected, Conditional: r.Conditional}}
+	b.Records, b.Creator = nil, by.creator(b.Parts...)
+	_, missing := s.topics.Find(r.Topic)
+	w.alone = r.Conditional || missing != nil
+	return w, nil
+}
+
+// topicBatch parses a ProduceBatchRequest.
+func (s *Server) topicBatch(by caller, in []byte) (write, error) {
+	parts, err := record.ParseProduceBatch(in, s.cfg.MaxRecordBytes)
+	if err != nil {
+		return write{}, invalid(err)
+	}
+	w := s.judge(by, parts)
+	if w.refused != nil {
+		return write{}, w.refused[0].err
+	}
+	return w, nil
 }
 
 // requestKey returns the key of the caller's request id, or zero if the call has none.
@@ -53,39 +97,82 @@ func requestKey(ctx context.Context) (record.Key, error) {
 	return key, nil
 }
 
-// produce answers Log.Produce.
-func (s *Server) produce(ctx context.Context, in []byte) (*frame, error) {
-	batch, err := s.one(in)
+// produce returns the handler of Log.Produce or Topics.Produce.
+func (s *Server) produce(parse produceParser) frameHandler {
+	return func(ctx context.Context, in []byte) (*frame, error) {
+		r, err := s.commit(ctx, parse, in)
+		if err != nil {
+			return nil, err
+		}
+		return produceResponse(r.FirstOffset), nil
+	}
+}
+
+// produceBatch answers Topics.ProduceBatch.
+func (s *Server) produceBatch(ctx context.Context, in []byte) (*frame, error) {
+	r, err := s.commit(ctx, s.topicBatch, in)
 	if err != nil {
 		return nil, err
 	}
-	if batch.Key, err = requestKey(ctx); err != nil {
-		return nil, err
+	offsets := make([]record.Offset, len(r.Parts))
+	for i, p := range r.Parts {
+		offsets[i] = p.Offset
 	}
+	return &frame{out: [][]byte{record.AppendProduceBatchResponse(nil, offsets)}}, nil
+}
+
+// commit appends what a unary call asks for, and waits for the outcome.
+func (s *Server) commit(ctx context.Context, parse produceParser, in []byte) (r replica.Result, err error) {
 	by := callerOf(ctx)
+	w, err := parse(by, in)
+	if err != nil {
+		return r, err
+	}
+	key := &w.batch.Key
+	if len(w.batch.Parts) > 0 {
+		key = &w.batch.Parts[0].Key
+	}
+	if *key, err = requestKey(ctx); err != nil {
+		return r, err
+	}
 	if err := by.rates.Produce(by.principal, len(in)); err != nil {
-		return nil, err
+		return r, err
+	}
+	if err := s.enableFor(ctx, by, w.batch.Parts...); err != nil {
+		return r, err
 	}
 	t := s.traceCall(ctx)
-	batch.Commit = t.into()
-	p, err := s.submit(batch)
+	p, err := s.submit(w, t)
 	if err != nil {
-		return nil, err
+		return r, err
 	}
 	select {
 	case <-p.Done():
 	case <-ctx.Done():
-		return nil, apierr.OutcomeUnknown{}
+		return r, apierr.OutcomeUnknown{}
 	}
-	r, err := p.Result()
+	r, err = p.Result()
 	t.settled(r, err)
 	if errors.As(err, new(apierr.RequestIDReused)) {
-		return nil, err // it certainly was not appended
+		return r, err // it certainly was not appended
 	}
 	if err != nil {
-		return nil, settled(err)
+		return r, settled(err)
 	}
-	return produceResponse(r.FirstOffset), nil
+	return r, firstRefusal(r)
+}
+
+// submit hands a write to the replica, and does not wait for Raft.
+func (s *Server) submit(w write, t *traced) (Pending, error) {
+	w.batch.Commit = t.into()
+	if w.batch.Key != (record.Key{}) {
+		return s.submitKeyed(w.batch)
+	}
+	p, err := s.replica.Submit(w.batch)
+	if err != nil || len(w.batch.Parts) == 0 {
+		return p, err
+	}
+	return &parted{p, s, w.batch.Parts, w.refused}, nil
 }
 
 // pace makes what comes on a stream wait for the rates of its caller, each message
@@ -97,63 +184,30 @@ func (c caller) pace(most time.Duration) func(ctx context.Context, n int) error 
 	return func(ctx context.Context, n int) error { return c.rates.Message(ctx, c.principal, n, most) }
 }
 
-// produceStream answers Log.ProduceStream. A request id on a stream would name
-// all of its records, so it is refused.
-func (s *Server) produceStream(stream grpc.ServerStream) error {
-	if len(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataRequestID)) > 0 {
-		return apierr.Invalid{Field: record.MetadataRequestID, Why: "names one record; a stream has many"}
+// produceStream returns the handler of Log.ProduceStream or Topics.ProduceStream. A request id on a
+// stream would name all of its records, so it is refused.
+func (s *Server) produceStream(parse produceParser) streamHandler {
+	return func(stream grpc.ServerStream) error {
+		if len(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataRequestID)) > 0 {
+			return apierr.Invalid{Field: record.MetadataRequestID, Why: "names one record; a stream has many"}
+		}
+		by := callerOf(stream.Context())
+		return newPipeline(produceWindow, produceBytes, by.pace(0), stages{
+			prepare: func(ctx context.Context, in []byte) (write, error) {
+				w, err := parse(by, in)
+				if err == nil {
+					err = s.enableFor(ctx, by, w.batch.Parts...)
+				}
+				return w, err
+			},
+			submit: func(w write) (submitted, error) {
+				t := s.traceCall(stream.Context())
+				p, err := s.submit(w, t)
+				return submitted{count: 1, pending: p, trace: t}, err
+			},
+			ack: func(_ submitted, r replica.Result) (*frame, error) {
+				return produceResponse(r.FirstOffset), firstRefusal(r)
+			},
+		}).run(s, stream)
 	}
-	pace := callerOf(stream.Context()).pace(0)
-	return newPipeline(produceWindow, produceBytes, pace, func(in []byte) (submitted, error) {
-		batch, err := s.one(in)
-		if err != nil {
-			return submitted{}, err
-		}
-		t := s.traceCall(stream.Context())
-		batch.Commit = t.into()
-		p, err := s.replica.Submit(batch)
-		return submitted{count: 1, pending: p, trace: t}, err
-	}, func(_ submitted, r replica.Result) *frame {
-		return produceResponse(r.FirstOffset)
-	}).run(s, stream)
-}
-
-// appendStream answers Node.Append. Whose producer ids these are is settled when
-// the stream opens.
-func (s *Server) appendStream(stream grpc.ServerStream) error {
-	by := callerOf(stream.Context())
-	owner := by.owner()
-	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.cfg.MaxRecordBytes))); err != nil {
-		return err
-	}
-	return newPipeline(appendWindow, appendBytes, by.pace(appendPatience), func(in []byte) (submitted, error) {
-		r, err := record.ParseAppend(in)
-		if err != nil {
-			return submitted{}, invalid(err)
-		}
-		if _, err := s.authz.CheckTopic(by.grant, record.DefaultTopic); err != nil {
-			return submitted{}, s.refused(by, by.grant.Method(), err)
-		}
-		now := s.cfg.Clock().UnixNano()
-		// The proxy has checked the records, too. The node does not rely on it, since a record
-		// cannot be taken out of the log again.
-		records, err := record.StoreBatch(r.Records, r.Count, s.cfg.MaxRecordBytes, now)
-		if err != nil {
-			return submitted{}, invalid(err)
-		}
-		t := s.traceAppend(r.Traceparent, r.Count, len(records))
-		p, err := s.submit(replica.Batch{
-			Producer: r.Producer, Owner: owner, Epoch: r.Epoch, FirstSeq: r.FirstSequence,
-			Count: r.Count, Key: r.Key, Records: records, Timestamp: now, Commit: t.into(),
-		})
-		if err != nil {
-			t.refused(err)
-		}
-		if reused := new(apierr.RequestIDReused); errors.As(err, reused) {
-			err = reused.AsInvalid()
-		}
-		return submitted{seq: r.FirstSequence, count: r.Count, pending: p, trace: t}, err
-	}, func(b submitted, r replica.Result) *frame {
-		return appendResponse(b.seq, uint64(r.FirstOffset), b.count, r.Duplicate)
-	}).run(s, stream)
 }

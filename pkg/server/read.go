@@ -3,8 +3,8 @@ package server
 import (
 	"fmt"
 
-	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 )
 
 // size returns the bytes of the batches' records.
@@ -15,14 +15,14 @@ func size(batches []record.Batch) (n int) {
 	return n
 }
 
-// read returns batches from exactly off on, together at most limit bytes unless the
+// read returns batches of t from exactly off on, together at most limit bytes unless the
 // first alone is larger. Their records may lie in r.
-func (s *Server) read(off record.Offset, limit int, r *room) ([]record.Batch, error) {
-	got, err := s.log.ReadInto(uint64(off), limit, r.get)
+func (s *Server) read(t catalog.Topic, off record.Offset, limit int, r *room) ([]record.Batch, error) {
+	got, err := s.topics.Read(t, off, limit, r.get)
 	if err != nil {
 		return nil, err
 	}
-	batches := make([]record.Batch, 0, len(got))
+	batches := got[:0]
 	bytes := 0
 	for _, g := range got {
 		b, err := from(g, off)
@@ -44,8 +44,8 @@ func (s *Server) read(off record.Offset, limit int, r *room) ([]record.Batch, er
 }
 
 // from returns the part of the batch from off on.
-func from(g commitlog.RecordBatch, off record.Offset) (record.Batch, error) {
-	b := record.Batch{First: record.Offset(g.FirstOffset), Position: record.Position(g.FirstOffset), Count: g.Count, Records: g.Records, Timestamp: g.Timestamp}
+func from(g record.Batch, off record.Offset) (record.Batch, error) {
+	b := g
 	for b.First < off && b.Count > 0 {
 		_, rest, err := record.Cut(b.Records)
 		if err != nil {
@@ -54,7 +54,7 @@ func from(g commitlog.RecordBatch, off record.Offset) (record.Batch, error) {
 		b.First, b.Position, b.Count, b.Records = b.First+1, b.Position+1, b.Count-1, rest
 	}
 	if b.Count == 0 {
-		return b, fmt.Errorf("batch at %d ends before %d", g.FirstOffset, off)
+		return b, fmt.Errorf("batch at %d ends before %d", g.First, off)
 	}
 	return b, nil
 }

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -43,20 +41,4 @@ func produceResponse(offset record.Offset) *frame {
 func consumeResponse(rec []byte, offset record.Offset) *frame {
 	b := make([]byte, 0, record.ConsumeResponseSize(len(rec), offset))
 	return &frame{out: [][]byte{record.AppendConsumeResponse(b, rec, offset)}}
-}
-
-// appendResponse is a node.v1.AppendResponse.
-func appendResponse(seq, first uint64, count uint32, duplicate bool) *frame {
-	var b []byte
-	put := func(num protowire.Number, v uint64) {
-		if v != 0 {
-			b = protowire.AppendTag(b, num, protowire.VarintType)
-			b = protowire.AppendVarint(b, v)
-		}
-	}
-	put(1, seq)
-	put(2, first)
-	put(3, uint64(count))
-	put(4, protowire.EncodeBool(duplicate))
-	return &frame{out: [][]byte{b}}
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 	"sync"
 
@@ -29,14 +30,12 @@ type request struct {
 	pending Pending
 }
 
-// submit hands b to the replica. A record whose request id belongs to another record is
+// submitKeyed hands a batch without parts, but with a request id, to the replica.
+// A record whose request id belongs to another record is
 // refused with [apierr.RequestIDReused] before it is submitted: a proxy takes what it has
 // sent behind a refused batch to be refused, too, and sends it again under other
 // sequences. Only a repeat costs a look into the log.
-func (s *Server) submit(b replica.Batch) (Pending, error) {
-	if b.Key == [16]byte{} {
-		return s.replica.Submit(b)
-	}
+func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
 	underWay := s.requests.byKey[b.Key]
@@ -46,8 +45,8 @@ func (s *Server) submit(b replica.Batch) (Pending, error) {
 		var err error
 		switch {
 		case known:
-			err = s.reused(offset, b.Records)
-		case !underWay.over() && !sameRecord(underWay.records, b.Records):
+			err = s.reused(record.DefaultTopic, offset, anywhere, b.Records)
+		case !underWay.over() && !sameRecords(underWay.records, b.Records):
 			err = apierr.RequestIDReused{UnderWay: true}
 		}
 		s.requests.mu.Lock()
@@ -125,32 +124,54 @@ type keyed struct {
 func (k *keyed) Result() (replica.Result, error) {
 	r, err := k.Pending.Result()
 	if err == nil && r.Duplicate {
-		err = k.s.reused(r.FirstOffset, k.records)
+		err = k.s.reused(record.DefaultTopic, r.FirstOffset, anywhere, k.records)
 	}
 	return r, err
 }
 
-// reused is the refusal of a record whose request id belongs to the record at offset, or
-// nil when both are the same. They also count as the same when the one at offset cannot
-// be read: retention has removed it, or it is damaged.
-func (s *Server) reused(offset record.Offset, records []byte) error {
+// anywhere is a position behind every record.
+const anywhere record.Position = math.MaxUint64
+
+// reused returns the refusal of records whose request id belongs to those at offset in a topic, or nil
+// if both are the same. The earlier ones lie below end, unless the name means a new topic by now. Records
+// that cannot be read count as the same: they were removed, or are damaged.
+func (s *Server) reused(topic string, offset record.Offset, end record.Position, records []byte) error {
 	var r room
 	defer r.free()
-	batches, err := s.read(offset, 1, &r)
-	if err != nil || sameRecord(batches[0].Records, records) {
-		return nil // it is no reason to refuse an honest repeat
+	var batches []record.Batch
+	t, err := s.topics.Find(topic)
+	if err == nil {
+		batches, err = s.read(t, offset, 1, &r)
 	}
-	return apierr.RequestIDReused{Offset: uint64(offset)}
+	if err == nil && batches[0].Position < end && !sameRecords(batches[0].Records, records) {
+		return apierr.RequestIDReused{Offset: uint64(offset)}
+	}
+	return nil
 }
 
-// sameRecord reports whether the first records of two stored batches have the same value, key
+// sameRecords reports whether two stored batches have the same records in the same order.
+func sameRecords(a, b []byte) bool {
+	for len(a) > 0 && len(b) > 0 {
+		x, restA, errA := record.Cut(a)
+		y, restB, errB := record.Cut(b)
+		if errA != nil || errB != nil {
+			return true // there is no way to tell
+		}
+		if !sameRecord(x, y) {
+			return false
+		}
+		a, b = restA, restB
+	}
+	return len(a) == len(b)
+}
+
+// sameRecord reports whether two records have the same value, key
 // and headers. The encoding, the order of headers, timestamps and fields that this version
 // does not know make no difference: they may change between two tries of one client.
 func sameRecord(a, b []byte) bool {
 	var records [2]logv1.Record
-	for i, stored := range [][]byte{a, b} {
-		rec, _, err := record.Cut(stored)
-		if err != nil || proto.Unmarshal(rec, &records[i]) != nil {
+	for i, rec := range [][]byte{a, b} {
+		if proto.Unmarshal(rec, &records[i]) != nil {
 			return true // there is no way to tell
 		}
 		slices.SortFunc(records[i].Headers, compareHeaders)

@@ -23,12 +23,17 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// Every method of both services, and who may call it. A new method fails this
+// Every method of the services, and who may call it. A new method fails this
 // test until it is put here.
 var mayCall = map[string]string{
 	"/log.v1.Log/Produce": "client proxy admin", "/log.v1.Log/Consume": "client proxy admin",
 	"/log.v1.Log/ConsumeStream": "client proxy admin", "/log.v1.Log/ProduceStream": "client proxy admin",
 	"/log.v1.Log/GetServers": "client proxy admin", "/log.v1.Log/GetOffsets": "client proxy admin",
+	"/log.v1.Topics/Produce": "client proxy admin", "/log.v1.Topics/ProduceBatch": "client proxy admin",
+	"/log.v1.Topics/ProduceStream": "client proxy admin", "/log.v1.Topics/Consume": "client proxy admin",
+	"/log.v1.Topics/ConsumeStream": "client proxy admin", "/log.v1.Topics/GetOffsets": "client proxy admin",
+	"/log.v1.Topics/ListTopics": "client proxy admin", "/log.v1.Topics/CreateTopic": "client proxy admin",
+	"/log.v1.Topics/SetTopic": "admin", "/log.v1.Topics/DeleteTopic": "admin",
 	"/node.v1.Node/Append": "proxy admin", "/node.v1.Node/Fetch": "proxy admin",
 	"/node.v1.Node/FetchStream": "proxy admin", "/node.v1.Node/Offsets": "proxy admin",
 	"/node.v1.Node/FetchTopic": "proxy admin", "/node.v1.Node/FetchTopicStream": "proxy admin",
@@ -46,7 +51,7 @@ var mayCall = map[string]string{
 func TestRolesPerMethod(t *testing.T) {
 	r := start(t)
 	all := map[string]bool{} // full method → streams
-	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, nodev1.Node_ServiceDesc} {
+	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, nodev1.Node_ServiceDesc} {
 		for _, m := range sd.Methods {
 			all["/"+sd.ServiceName+"/"+m.MethodName] = false
 		}
@@ -197,7 +202,7 @@ func TestHealthAndReflection(t *testing.T) {
 	for _, s := range list.GetListServicesResponse().GetService() {
 		names = append(names, s.GetName())
 	}
-	require.Subset(t, names, []string{"log.v1.Log", "node.v1.Node", "grpc.health.v1.Health"})
+	require.Subset(t, names, []string{"log.v1.Log", "log.v1.Topics", "node.v1.Node", "grpc.health.v1.Health"})
 }
 
 // A proxy says which cluster it takes the node for one of. Behind the address of a node

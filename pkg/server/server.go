@@ -26,6 +26,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -39,6 +40,7 @@ type Server struct {
 	logger  hclog.Logger
 	replica Replica
 	log     Log
+	topics  *catalog.Catalog
 	door    *door
 	authz   *authz.Authorizer
 	audit   *audit
@@ -79,7 +81,7 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("server: records of %d bytes, at most %d", cfg.MaxRecordBytes, MaxRecordBytes)
 	}
 	s := &Server{
-		cfg: cfg, logger: cfg.Logger, replica: cfg.Replica, log: cfg.Log,
+		cfg: cfg, logger: cfg.Logger, replica: cfg.Replica, log: cfg.Log, topics: cfg.Replica.Topics(),
 		authz: cfg.Authz, audit: newAudit(cfg.Logger.Named("audit"), cfg.Registerer),
 		access:   telemetry.NewAccessLog(cfg.Logger.Named("access")),
 		tracer:   cfg.Tracing.Tracer(),
@@ -118,7 +120,7 @@ func New(cfg Config) (*Server, error) {
 	unary := []grpc.UnaryServerInterceptor{s.unary}
 	stream := []grpc.StreamServerInterceptor{s.stream}
 	if cfg.Registerer != nil {
-		calls, err := telemetry.ServerCalls(cfg.Registerer, logv1.Log_ServiceDesc, nodev1.Node_ServiceDesc, healthv1.Health_ServiceDesc,
+		calls, err := telemetry.ServerCalls(cfg.Registerer, logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, nodev1.Node_ServiceDesc, healthv1.Health_ServiceDesc,
 			reflectionv1.ServerReflection_ServiceDesc, reflectionv1alpha.ServerReflection_ServiceDesc)
 		if err != nil {
 			return nil, err
@@ -144,8 +146,9 @@ func New(cfg Config) (*Server, error) {
 		grpc.ChainUnaryInterceptor(unary...),
 		grpc.ChainStreamInterceptor(stream...),
 	)...)
-	s.grpc.RegisterService(logService(), s)
-	s.grpc.RegisterService(nodeService(), s)
+	s.grpc.RegisterService(s.logService(), s)
+	s.grpc.RegisterService(s.topicsService(), &topicsServer{s: s})
+	s.grpc.RegisterService(s.nodeService(), s)
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.setHealth(healthv1.HealthCheckResponse_NOT_SERVING)
@@ -197,7 +200,7 @@ func (s *Server) followReadiness(done <-chan struct{}) {
 }
 
 func (s *Server) setHealth(state healthv1.HealthCheckResponse_ServingStatus) {
-	for _, name := range []string{"", logv1.Log_ServiceDesc.ServiceName, nodev1.Node_ServiceDesc.ServiceName} {
+	for _, name := range []string{"", logv1.Log_ServiceDesc.ServiceName, logv1.Topics_ServiceDesc.ServiceName, nodev1.Node_ServiceDesc.ServiceName} {
 		s.health.SetServingStatus(name, state)
 	}
 }

@@ -13,29 +13,31 @@ import (
 // The service descriptions are the generated ones; the methods records go through
 // get handlers that take and give frames.
 
-func logService() *grpc.ServiceDesc {
-	return describe(logv1.Log_ServiceDesc, map[string]frameHandler{
-		"Produce": func(s *Server, ctx context.Context, in []byte) (*frame, error) { return s.produce(ctx, in) },
-		"Consume": (*Server).consume,
-	}, map[string]grpc.StreamHandler{
-		"ProduceStream": func(srv any, ss grpc.ServerStream) error { return srv.(*Server).produceStream(ss) },
-		"ConsumeStream": func(srv any, ss grpc.ServerStream) error { return srv.(*Server).consumeStream(ss) },
-	})
+func (s *Server) logService() *grpc.ServiceDesc {
+	return describe(logv1.Log_ServiceDesc,
+		map[string]frameHandler{"Produce": s.produce(s.logRecord), "Consume": s.consume(s.logRead)},
+		map[string]streamHandler{"ProduceStream": s.produceStream(s.logRecord), "ConsumeStream": s.consumeStream(s.logRead)})
 }
 
-func nodeService() *grpc.ServiceDesc {
-	return describe(nodev1.Node_ServiceDesc, map[string]frameHandler{
-		"Fetch": (*Server).fetch,
-	}, map[string]grpc.StreamHandler{
-		"Append":      func(srv any, ss grpc.ServerStream) error { return srv.(*Server).appendStream(ss) },
-		"FetchStream": func(srv any, ss grpc.ServerStream) error { return srv.(*Server).fetchStream(ss) },
-	})
+func (s *Server) topicsService() *grpc.ServiceDesc {
+	return describe(logv1.Topics_ServiceDesc,
+		map[string]frameHandler{"Produce": s.produce(s.topicRecord), "ProduceBatch": s.produceBatch, "Consume": s.consume(s.topicRead)},
+		map[string]streamHandler{"ProduceStream": s.produceStream(s.topicRecord), "ConsumeStream": s.consumeStream(s.topicRead)})
+}
+
+func (s *Server) nodeService() *grpc.ServiceDesc {
+	return describe(nodev1.Node_ServiceDesc,
+		map[string]frameHandler{"Fetch": s.fetch(false), "FetchTopic": s.fetch(true)},
+		map[string]streamHandler{"Append": s.appendStream, "FetchStream": s.fetchStream(false), "FetchTopicStream": s.fetchStream(true)})
 }
 
 // frameHandler answers a unary call in wire format.
-type frameHandler func(s *Server, ctx context.Context, in []byte) (*frame, error)
+type frameHandler func(ctx context.Context, in []byte) (*frame, error)
 
-func describe(sd grpc.ServiceDesc, unary map[string]frameHandler, streams map[string]grpc.StreamHandler) *grpc.ServiceDesc {
+// streamHandler answers a stream in wire format.
+type streamHandler func(grpc.ServerStream) error
+
+func describe(sd grpc.ServiceDesc, unary map[string]frameHandler, streams map[string]streamHandler) *grpc.ServiceDesc {
 	sd.HandlerType = (*any)(nil) // each handler knows its service
 	methods := make([]grpc.MethodDesc, len(sd.Methods))
 	for i, m := range sd.Methods {
@@ -51,7 +53,7 @@ func describe(sd grpc.ServiceDesc, unary map[string]frameHandler, streams map[st
 	descs := make([]grpc.StreamDesc, len(sd.Streams))
 	for i, d := range sd.Streams {
 		if h, ok := streams[d.StreamName]; ok {
-			d.Handler = h
+			d.Handler = func(_ any, ss grpc.ServerStream) error { return h(ss) }
 		}
 		descs[i] = d
 	}
@@ -67,7 +69,7 @@ func frameMethod(full string, h frameHandler) grpc.MethodHandler {
 		}
 		info := &grpc.UnaryServerInfo{Server: srv, FullMethod: full}
 		return chain(ctx, in, info, func(ctx context.Context, req any) (any, error) {
-			out, err := h(srv.(*Server), ctx, req.(*frame).in)
+			out, err := h(ctx, req.(*frame).in)
 			if err != nil {
 				return nil, err // not a nil *frame in an interface
 			}

@@ -13,7 +13,9 @@ import (
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/identity"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // status is err as the caller gets to see it. What the caller cannot act on goes
@@ -58,6 +60,8 @@ func (s *Server) kind(err error) error {
 		outOf     *commitlog.OutOfRangeError
 		corrupt   *commitlog.CorruptError
 		logFatal  *commitlog.FatalError
+		topic     *replica.TopicError
+		format    *replica.FormatError
 		past      *throttle.Error
 	)
 	switch {
@@ -73,6 +77,14 @@ func (s *Server) kind(err error) error {
 		return apierr.Overloaded{RetryAfter: diskLow.RetryAfter, Why: diskLow.Error()}
 	case errors.As(err, &invalid):
 		return apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
+	case errors.As(err, &topic):
+		return topicRefusal(topic)
+	case errors.As(err, &format):
+		return apierr.Failed{Why: format.Error()}
+	case errors.Is(err, replica.ErrTopicsDisabled):
+		return apierr.NotSent{} // a Raft that started again has yet to replay the entry that enables them
+	case errors.Is(err, catalog.ErrRestoring):
+		return apierr.Behind{}
 	case errors.As(err, &gap):
 		return apierr.SequenceGap{Want: gap.Want, Got: gap.Got}
 	case errors.As(err, &fenced):
@@ -101,6 +113,30 @@ func (s *Server) kind(err error) error {
 		return apierr.Draining{}
 	}
 	return nil
+}
+
+// topicRefusal translates a verdict of the state machine.
+func topicRefusal(e *replica.TopicError) error {
+	limit := func(name string) error { return apierr.TopicLimit{Topic: e.Topic, Limit: name, Why: e.Why()} }
+	switch e.Verdict {
+	case machine.Conflict:
+		return apierr.Conflict{Topic: e.Topic, Expected: uint64(e.Expected), Next: uint64(e.Next)}
+	case machine.NotFound, machine.Deleted, machine.NotCreated:
+		return apierr.TopicNotFound{Topic: e.Topic, Why: e.Why()}
+	case machine.Exists:
+		return apierr.TopicExists{Topic: e.Topic}
+	case machine.TooMany:
+		return limit("max")
+	case machine.TooFast:
+		return limit("creations_per_minute")
+	case machine.StateFull:
+		return limit("state")
+	case machine.ShareFull:
+		return limit("share")
+	case machine.KeyReused:
+		return apierr.RequestIDReused{Offset: uint64(e.Next)}
+	}
+	return apierr.NotSent{} // an earlier attempt was refused for a reason that has passed
 }
 
 // settled is the error a submitted batch ended with. It was proposed, so unless

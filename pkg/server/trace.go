@@ -68,9 +68,12 @@ func (t *traced) settled(r replica.Result, err error) {
 		attrs := []attribute.KeyValue{
 			attribute.Int64("raft.index", int64(c.Index)), attribute.Int64("raft.term", int64(c.Term)), attribute.Int("raft.batches", c.Batches),
 		}
-		if err == nil {
+		if err == nil && firstRefusal(r) == nil {
 			attrs = append(attrs, attribute.Int64("logd.offset", int64(r.FirstOffset)), attribute.Int64("logd.records", int64(r.Count)),
 				attribute.Bool("logd.duplicate", r.Duplicate))
+		}
+		if len(r.Parts) > 0 {
+			attrs = append(attrs, attribute.Int("logd.parts", len(r.Parts)))
 		}
 		_, span := t.tracer.Start(t.ctx, "commit", trace.WithTimestamp(c.Proposed), trace.WithAttributes(attrs...))
 		span.End(trace.WithTimestamp(c.Visible))

@@ -1,0 +1,151 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+)
+
+const (
+	// appendWindow is how many batches of an Append stream may be. A proxy keeps
+	// to five, of 256 KiB or of one record.
+	appendWindow = 16
+	appendBytes  = 8 << 20
+	// appendPatience is how long a batch on it may wait for its principal's rate. A
+	// proxy takes a leader that is silent for three seconds to be gone; one that says
+	// OVERLOADED it asks again when told, with the same sequences.
+	appendPatience = time.Second
+)
+
+// appendStream answers Node.Append. Whose producer ids these are is settled when
+// the stream opens.
+func (s *Server) appendStream(stream grpc.ServerStream) error {
+	by := callerOf(stream.Context())
+	owner := by.owner()
+	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.cfg.MaxRecordBytes))); err != nil {
+		return err
+	}
+	return newPipeline(appendWindow, appendBytes, by.pace(appendPatience), stages{
+		prepare: func(ctx context.Context, in []byte) (write, error) {
+			w, err := s.parseAppend(ctx, by, in)
+			w.batch.Owner = owner
+			return w, err
+		},
+		submit: s.submitAppend,
+		ack:    s.appendResponse,
+	}).run(s, stream)
+}
+
+// parseAppend returns the write of an AppendRequest. The proxy has checked the records, too. The node
+// does not rely on it, since a record cannot be taken out of the log again.
+func (s *Server) parseAppend(ctx context.Context, by caller, in []byte) (w write, err error) {
+	r, err := record.ParseAppend(in)
+	switch {
+	case err != nil:
+		return w, invalid(err)
+	case len(r.Parts) > 0:
+		w, err = s.appendParts(ctx, by, r.Parts)
+	default:
+		w, err = s.appendDefault(by, &r)
+	}
+	w.batch.Producer, w.batch.Epoch, w.batch.FirstSeq, w.traceparent = r.Producer, r.Epoch, r.FirstSequence, r.Traceparent
+	return w, err
+}
+
+// appendDefault returns the write of a batch without parts. Its refusal ends the stream, which is why
+// a proxy sends parts on another one.
+func (s *Server) appendDefault(by caller, r *record.AppendRequest) (write, error) {
+	if _, err := s.permit(by, record.DefaultTopic); err != nil {
+		return write{}, err
+	}
+	now := s.cfg.Clock().UnixNano()
+	records, err := record.StoreBatch(r.Records, r.Count, s.cfg.MaxRecordBytes, now)
+	if err != nil {
+		return write{}, invalid(err)
+	}
+	return write{batch: replica.Batch{Count: r.Count, Key: r.Key, Records: records, Timestamp: now}}, nil
+}
+
+// appendParts returns the write of a batch with parts. The proxy has had topics enabled, but the cluster
+// may have been put back to an older copy since. Then any part that may be written enables them again.
+func (s *Server) appendParts(ctx context.Context, by caller, parts []record.Part) (w write, err error) {
+	w = s.judge(by, parts)
+	if s.topics.IsEnabled() {
+		return w, nil
+	}
+	if err := s.leads(ctx); err != nil || s.topics.IsEnabled() {
+		return w, err
+	}
+	for i, p := range parts {
+		if p.Refused {
+			err = w.refused[i].err
+		} else if err = s.mayCreate(by, p.Topic); err == nil {
+			return w, s.enableFor(ctx, by, p)
+		}
+	}
+	return w, apierr.Invalid{Field: "parts", Why: "the cluster has not enabled topics: " + err.Error()}
+}
+
+func (s *Server) submitAppend(w write) (submitted, error) {
+	b := &w.batch
+	t := s.traceAppend(w.traceparent, b.Count, len(b.Records)+partBytes(b.Parts))
+	p, err := s.submit(w, t)
+	if err != nil {
+		t.refused(err)
+		if reused := new(apierr.RequestIDReused); errors.As(err, reused) {
+			err = reused.AsInvalid()
+		}
+	}
+	return submitted{seq: b.FirstSeq, count: b.Count, pending: p, trace: t}, err
+}
+
+// appendResponse encodes a node.v1.AppendResponse.
+func (s *Server) appendResponse(b submitted, r replica.Result) (*frame, error) {
+	out := make([]byte, 0, 32+8*len(r.Parts))
+	out = appendNumber(out, 1, b.seq)
+	out = appendNumber(out, 2, uint64(r.FirstOffset))
+	out = appendNumber(out, 3, uint64(b.count))
+	out = appendNumber(out, 4, protowire.EncodeBool(r.Duplicate))
+	if len(r.Parts) > 0 || uint64(r.Position) != uint64(r.FirstOffset)+uint64(b.count) {
+		out = appendNumber(out, 5, uint64(r.Position))
+	}
+	for _, p := range r.Parts {
+		part := appendNumber(make([]byte, 0, 16), 1, uint64(p.Offset))
+		if p.Err != nil {
+			refusal := status.Convert(s.status(nodev1.Node_Append_FullMethodName, p.Err)).Proto()
+			refusal.Message = strings.ToValidUTF8(refusal.Message, "?") // a principal's name may be any bytes
+			encoded, err := proto.Marshal(refusal)
+			if err != nil {
+				return nil, settled(err)
+			}
+			part = appendBytesField(nil, 2, encoded)
+		}
+		out = appendBytesField(out, 6, part)
+	}
+	return &frame{out: [][]byte{out}}, nil
+}
+
+// appendNumber appends a varint field, unless it is 0.
+func appendNumber(b []byte, num protowire.Number, v uint64) []byte {
+	if v == 0 {
+		return b
+	}
+	return protowire.AppendVarint(protowire.AppendTag(b, num, protowire.VarintType), v)
+}
+
+func appendBytesField(b []byte, num protowire.Number, v []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, num, protowire.BytesType), v)
+}

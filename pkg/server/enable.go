@@ -1,0 +1,68 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// EnableTopics switches the cluster to topics for good, unless the caller may not write those it names.
+func (s *Server) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
+	if n := len(req.GetTopics()); n == 0 || n > record.MaxParts {
+		return nil, apierr.Invalid{Field: "topics", Why: fmt.Sprintf("%d names, not 1 to %d", n, record.MaxParts)}
+	}
+	by := callerOf(ctx)
+	parts := make([]record.Part, len(req.GetTopics()))
+	for i, topic := range req.GetTopics() {
+		if _, err := s.permit(by, topic); err != nil {
+			return nil, err
+		}
+		parts[i].Topic = topic
+	}
+	return &nodev1.EnableTopicsResponse{}, s.enableFor(ctx, by, parts...)
+}
+
+// enableFor enables topics if there are parts, on whose topics the caller has the right. The switch has
+// no way back, so a request that could not create its topics is refused before it.
+func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part) error {
+	if len(parts) == 0 || s.topics.IsEnabled() {
+		return nil
+	}
+	if err := s.leads(ctx); err != nil || s.topics.IsEnabled() {
+		return err
+	}
+	for _, p := range parts {
+		if err := s.mayCreate(by, p.Topic); err != nil {
+			return err
+		}
+	}
+	if err := s.replica.EnableTopics(ctx); err != nil {
+		return err
+	}
+	s.audit.allowed(by, by.grant.Method(), "topic", parts[0].Topic, "enables_topics", true)
+	return nil
+}
+
+// mayCreate returns the refusal that the state machine would give for a topic if topics were enabled now.
+func (s *Server) mayCreate(by caller, topic string) error {
+	if topic != record.DefaultTopic && s.replica.TopicLimits().NoCreate && !by.canAdminister(topic) {
+		return &replica.TopicError{Topic: topic, Verdict: machine.NotCreated}
+	}
+	return nil
+}
+
+// leads returns nil once a majority has confirmed that this node leads. The catalog then shows all that
+// the cluster has acknowledged before the call.
+func (s *Server) leads(ctx context.Context) error {
+	_, err := s.reader.confirm(ctx)
+	if errors.As(err, new(apierr.Behind)) {
+		return apierr.NotLeader{Term: s.replica.View().Term}
+	}
+	return err
+}

@@ -1,0 +1,109 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// electedWait bounds how long a new leader may take to apply its first entry
+// before it is asked in vain.
+const electedWait = time.Second
+
+// GetOffsets tells where the topic "default" begins and ends on this node.
+func (s *Server) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
+	q := s.readDefault(callerOf(ctx))
+	o, err := s.offsets(ctx, &q, req.Time)
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.GetOffsetsResponse{Lowest: o.Lowest, Next: o.Next, AtTime: o.AtTime}, nil
+}
+
+// GetOffsets tells where a topic begins and ends on this node.
+func (t *topicsServer) GetOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest) (*logv1.TopicOffsetsResponse, error) {
+	q, err := t.s.readTopic(callerOf(ctx), req.GetTopic(), 0)
+	if err != nil {
+		return nil, err
+	}
+	return t.s.offsets(ctx, &q, req.Time)
+}
+
+// Offsets is Log.GetOffsets for proxies.
+func (s *Server) Offsets(ctx context.Context, req *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
+	return s.offsetsForProxy(ctx, req, false)
+}
+
+// TopicOffsets is Topics.GetOffsets for proxies.
+func (s *Server) TopicOffsets(ctx context.Context, req *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
+	return s.offsetsForProxy(ctx, req, true)
+}
+
+func (s *Server) offsetsForProxy(ctx context.Context, req *nodev1.OffsetsRequest, named bool) (*nodev1.OffsetsResponse, error) {
+	q, err := s.readForProxy(callerOf(ctx), req, named)
+	if err != nil {
+		return nil, err
+	}
+	o, err := s.offsets(ctx, &q, req.Time)
+	if err != nil {
+		return nil, err
+	}
+	resp := &nodev1.OffsetsResponse{Lowest: o.Lowest, Visible: q.shown(), AtTime: o.AtTime}
+	if q.positions {
+		resp.Next, resp.TopicId = &o.Next, o.TopicId
+	}
+	return resp, nil
+}
+
+// offsets opens q and returns the range of its topic, with the offset at a time unless that is nil.
+func (s *Server) offsets(ctx context.Context, q *reading, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
+	if err := s.caughtUp(ctx); err != nil {
+		return nil, err
+	}
+	if _, err := q.open(ctx, 0, defaultWait); err != nil {
+		return nil, q.explain(err)
+	}
+	lowest, err := s.topics.Lowest(q.topic)
+	if err != nil {
+		return nil, err
+	}
+	resp := &logv1.TopicOffsetsResponse{Lowest: uint64(lowest), Next: uint64(q.topic.Next), TopicId: q.topic.ID}
+	if unixNano != nil {
+		at, err := s.topics.OffsetAt(q.topic, *unixNano)
+		if err != nil {
+			return nil, err
+		}
+		resp.AtTime = (*uint64)(&at)
+	}
+	return resp, nil
+}
+
+// caughtUp waits, on a node that has just been elected, until it has applied an
+// entry of its own term. Before that its log may end below what the leader before
+// it acknowledged, while the caller takes a leader's word for the end of the log.
+func (s *Server) caughtUp(ctx context.Context) error {
+	var bound <-chan time.Time
+	for {
+		changed := s.replica.Changes()
+		if v := s.replica.View(); v.LeaderID != s.cfg.NodeID || v.IsLeader {
+			return nil
+		}
+		if bound == nil {
+			timer := time.NewTimer(electedWait)
+			defer timer.Stop()
+			bound = timer.C
+		}
+		select {
+		case <-changed:
+		case <-bound:
+			return apierr.Draining{}
+		case <-s.stopping:
+			return apierr.Draining{}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,129 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// refusal is why this node has refused a part. The zero value means that it has not.
+type refusal struct {
+	err     error
+	records []byte // that the part had
+}
+
+// judge makes a write of parts, which it changes. A group that this node refuses stays in the batch
+// without its records, so that the producer's sequence moves on and the other groups keep their outcome.
+func (s *Server) judge(by caller, parts []record.Part) write {
+	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.cfg.Clock().UnixNano()}}
+	room := entry.MaxBatchBytes
+	for at := 0; at < len(parts); {
+		group := parts[at : at+record.GroupLen(parts[at:])]
+		err := s.storeGroup(&by, group, w.batch.Timestamp, room)
+		if err != nil && w.refused == nil {
+			w.refused = make([]refusal, len(parts))
+		}
+		for i := range group {
+			p := &group[i]
+			w.batch.Count += p.Count
+			if err != nil {
+				w.refused[at+i] = refusal{err, p.Records}
+				p.Refused, p.Records = true, nil
+			}
+		}
+		room -= partBytes(group)
+		at += len(group)
+	}
+	w.batch.Creator = by.creator(parts...)
+	return w
+}
+
+// storeGroup gives the records of a group the form in which the log stores them, in at most room bytes,
+// or returns why the group is refused. It renews the grant of by.
+func (s *Server) storeGroup(by *caller, group []record.Part, now int64, room int) (err error) {
+	for i := range group {
+		p := &group[i]
+		if *by, err = s.permit(*by, p.Topic); err != nil {
+			return err
+		}
+		stored, err := record.StoreBatch(p.Records, p.Count, s.cfg.MaxRecordBytes, now)
+		if err != nil {
+			return invalid(err)
+		}
+		p.Records = stored
+	}
+	if n := partBytes(group); n > room {
+		return apierr.Invalid{Field: "records", Why: fmt.Sprintf("%d bytes, but the batch has room for %d", n, room)}
+	}
+	return nil
+}
+
+// partBytes returns the bytes of the parts' records.
+func partBytes(parts []record.Part) (n int) {
+	for i := range parts {
+		n += len(parts[i].Records)
+	}
+	return n
+}
+
+// parted is a Pending with parts. Its result has the refusals that the state machine cannot give.
+type parted struct {
+	Pending
+	s       *Server
+	parts   []record.Part
+	refused []refusal // as in write
+}
+
+// Result returns the outcome of each part. FirstOffset is that of the first part, and Duplicate is set
+// if any part is one.
+func (p *parted) Result() (replica.Result, error) {
+	r, err := p.Pending.Result()
+	if err != nil {
+		return r, err
+	}
+	r.Parts = slices.Clone(r.Parts)
+	for at := 0; at < len(p.parts); {
+		end := at + record.GroupLen(p.parts[at:])
+		for err := p.refusalOf(r, at, end); at < end; at++ {
+			r.Parts[at].Err = err
+			r.Duplicate = r.Duplicate || r.Parts[at].Duplicate
+		}
+	}
+	r.FirstOffset = r.Parts[0].Offset
+	return r, nil
+}
+
+// refusalOf returns the error of the group of parts [at, end), or nil if its records are in the log.
+// They may be there although this node has refused them: an earlier attempt was allowed.
+func (p *parted) refusalOf(r replica.Result, at, end int) error {
+	first, result := &p.parts[at], r.Parts[at]
+	switch {
+	case first.Refused && errors.As(result.Err, new(*replica.TopicError)):
+		return p.refused[at].err
+	case result.Err != nil || !result.Duplicate || first.Key == record.Key{}:
+		return result.Err
+	}
+	for i := at; i < end; i++ {
+		records := p.parts[i].Records
+		if first.Refused {
+			records = p.refused[i].records
+		}
+		if err := p.s.reused(p.parts[i].Topic, r.Parts[i].Offset, r.Position, records); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// firstRefusal returns the error of a batch's first group, which is the only one of a client's request.
+func firstRefusal(r replica.Result) error {
+	if len(r.Parts) == 0 {
+		return nil
+	}
+	return r.Parts[0].Err
+}

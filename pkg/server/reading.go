@@ -1,0 +1,262 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+)
+
+// reading is one call that reads a topic. It goes through these steps:
+//
+//	open     this node shows what the caller has seen and, if linear, what the leader has; the topic is there
+//	find     the record is there; for a stream, begin: it is there or is the next one
+//	explain  puts an error of any step into the caller's terms
+type reading struct {
+	*reader
+	by     caller // its grant is for this topic
+	name   string
+	id     uint64        // that the topic must have; 0: any, until the first look
+	offset record.Offset // to read next
+	linear bool          // once open, this node has come as far as the leader, and may answer like it
+	// positions says that the caller counts in positions. For any other, the topic is the whole log.
+	positions bool
+	// movesOn says that the caller tries another node after BEHIND, as a proxy does.
+	movesOn bool
+
+	topic catalog.Topic // at the last look
+}
+
+// readDefault begins a read by a method that means the topic "default".
+func (s *Server) readDefault(by caller) reading {
+	return reading{reader: s.reader, by: by, name: record.DefaultTopic}
+}
+
+// readTopic begins a read of the topic that a request names, if the caller has the right.
+func (s *Server) readTopic(by caller, name string, id uint64) (reading, error) {
+	by, err := s.permit(by, name)
+	return reading{reader: s.reader, by: by, name: name, id: id}, err
+}
+
+// proxyRequest is a request of node.v1 that reads.
+type proxyRequest interface {
+	GetTopic() string
+	GetPositions() bool
+}
+
+// readForProxy begins a read of node.v1. named says that the method reads the request's topic.
+func (s *Server) readForProxy(by caller, req proxyRequest, named bool) (q reading, err error) {
+	switch topic := req.GetTopic(); {
+	case named:
+		q, err = s.readTopic(by, topic, 0)
+	case topic == "" || topic == record.DefaultTopic:
+		q = s.readDefault(by)
+	default:
+		err = apierr.Invalid{Field: "topic", Why: `this method reads only "default"`}
+	}
+	q.positions, q.movesOn = named || req.GetPositions(), true
+	return q, err
+}
+
+// shown returns how much this node showed at the last look, in the caller's terms.
+func (q *reading) shown() uint64 {
+	if q.positions {
+		return uint64(q.topic.Visible)
+	}
+	return uint64(q.topic.Next)
+}
+
+// open waits until this node shows what the caller has seen, and then looks the topic up. It returns
+// what is left of the bound.
+func (q *reading) open(ctx context.Context, seen uint64, bound time.Duration) (left time.Duration, err error) {
+	if q.linear {
+		if err := q.catchUp(ctx, bound); err != nil {
+			return 0, err
+		}
+	}
+	if q.positions {
+		if bound, err = q.reach(ctx, record.Position(seen), bound); err != nil {
+			return 0, err
+		}
+	}
+	if q.peek() == nil && seen <= q.shown() {
+		return bound, nil
+	}
+	began := time.Now()
+	if q.movesOn && !q.linear && !q.replica.View().IsLeader {
+		q.awaitTopic(ctx, bound)
+	}
+	if err = q.look(ctx); err == nil && !q.positions {
+		err = q.reachOffset(ctx, record.Offset(seen), bound-time.Since(began))
+	}
+	return max(0, bound-time.Since(began)), err
+}
+
+// reachOffset is reader.reach for a caller that has seen the topic up to an offset.
+func (q *reading) reachOffset(ctx context.Context, seen record.Offset, bound time.Duration) error {
+	err := q.begin(ctx, seen, bound)
+	if errors.As(err, new(*commitlog.OutOfRangeError)) {
+		return apierr.PositionUnknown{Visible: q.shown()}
+	}
+	return err
+}
+
+// peek updates q.topic from the catalog. It returns catalog.ErrNotFound also if the name has another id.
+func (q *reading) peek() error {
+	t, err := q.topics.Find(q.name)
+	switch {
+	case err != nil:
+		return err
+	case q.id != 0 && t.ID != q.id:
+		return catalog.ErrNotFound
+	}
+	q.topic, q.id = t, t.ID
+	return nil
+}
+
+// awaitTopic waits until this node has the topic, at most for the bound.
+func (q *reading) awaitTopic(ctx context.Context, bound time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, bound)
+	defer cancel()
+	for changed := q.topics.Changed(); q.peek() != nil; changed = q.topics.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// look updates q.topic. This node may lack a topic that the cluster has, so it says TOPIC_NOT_FOUND only
+// after it has caught up with a confirmed leader. A follower leaves that round to a caller that moves on.
+func (q *reading) look(ctx context.Context) error {
+	err := q.peek()
+	if errors.Is(err, catalog.ErrNotFound) && !q.linear {
+		if q.movesOn && !q.replica.View().IsLeader || q.catchUp(ctx, linearWait) != nil {
+			return cmp.Or(context.Cause(ctx), q.behind())
+		}
+		err = q.peek()
+	}
+	switch {
+	case !errors.Is(err, catalog.ErrNotFound):
+		return err
+	case q.id != 0:
+		return apierr.TopicNotFound{Topic: q.name, Why: fmt.Sprintf("the one with id %d was deleted", q.id)}
+	}
+	return apierr.TopicNotFound{Topic: q.name}
+}
+
+// wait blocks until off is readable, and updates q.topic.
+func (q *reading) wait(ctx context.Context, off record.Offset) error {
+	for {
+		t, err := q.topics.Wait(ctx, q.topic, off)
+		if !errors.Is(err, catalog.ErrNotFound) {
+			q.topic = t
+			return err
+		}
+		if err := q.look(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// waitFor waits until off is readable, at most for the bound. q.topic tells which of the two happened.
+func (q *reading) waitFor(ctx context.Context, off record.Offset, bound time.Duration) error {
+	if q.peek() == nil && off < q.topic.Next {
+		return nil
+	}
+	bounded, cancel := context.WithTimeout(ctx, bound)
+	defer cancel()
+	err := q.wait(bounded, off)
+	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
+		return q.look(ctx)
+	}
+	return err
+}
+
+// beyond returns the error for an offset that could not be read at the last look. It returns nil if the
+// offset can be read by now, or has become the next one.
+//
+// Only some nodes know that a record does not exist: a leader that has applied an entry of its own term,
+// and a node that has come as far as a linearizable read must. On any other node the log may just
+// not have come that far. A deposed leader that does not know of its successor would deny an offset that
+// the successor has. So a leader denies an offset behind the next one only after a majority has confirmed
+// that it leads. That the next one is not there yet was true a moment ago in any case.
+func (q *reading) beyond(ctx context.Context, off record.Offset) error {
+	leads, far := q.linear || q.replica.View().IsLeader, off > q.topic.Next
+	if leads && far && !q.linear {
+		ctx, cancel := context.WithTimeout(ctx, confirmTime)
+		_, err := q.replica.ReadIndex(ctx)
+		cancel()
+		leads = err == nil
+	}
+	if err := q.look(ctx); err != nil || off < q.topic.Next || far && off == q.topic.Next {
+		return err
+	}
+	if !leads {
+		return q.behind()
+	}
+	lowest, err := q.topics.Lowest(q.topic)
+	if err != nil {
+		return err
+	}
+	return &commitlog.OutOfRangeError{Offset: uint64(off), Lowest: uint64(lowest), Next: uint64(q.topic.Next)}
+}
+
+// find waits until a single read can read q.offset, at most for the bound. If patient is false, a leader
+// answers at once that the next record is not there yet.
+func (q *reading) find(ctx context.Context, bound time.Duration, patient bool) error {
+	off := q.offset
+	if off < q.topic.Next {
+		return nil
+	}
+	if (q.linear || q.replica.View().IsLeader) && (off > q.topic.Next || !patient) {
+		if err := q.beyond(ctx, off); err != nil {
+			return err
+		}
+	}
+	if err := q.waitFor(ctx, off, bound); err != nil || off < q.topic.Next {
+		return err
+	}
+	if err := q.beyond(ctx, off); err != nil || off < q.topic.Next {
+		return err
+	}
+	return q.behind() // it was beyond next and is next now
+}
+
+// begin waits until a stream may begin at off, at most for the bound: off is in the topic or is the next
+// one.
+func (q *reading) begin(ctx context.Context, off record.Offset, bound time.Duration) error {
+	if off <= q.topic.Next {
+		return nil
+	}
+	if !q.replica.View().IsLeader {
+		if err := q.waitFor(ctx, off-1, bound); err != nil || off <= q.topic.Next {
+			return err
+		}
+	}
+	return q.beyond(ctx, off)
+}
+
+// explain returns err in the caller's terms: with the position if it counts in positions, and otherwise
+// with offsets alone.
+func (q *reading) explain(err error) error {
+	switch {
+	case err == nil:
+	case q.positions:
+		if e := new(commitlog.OutOfRangeError); errors.As(err, &e) && q.topics.IsEnabled() {
+			return apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.At(q.shown())
+		}
+	case errors.As(err, new(apierr.Behind)), errors.As(err, new(*replica.BehindError)):
+		_ = q.peek() // if it fails, the last look counts
+		return apierr.Behind{Visible: q.shown()}
+	}
+	return err
+}

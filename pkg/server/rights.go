@@ -1,0 +1,51 @@
+package server
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+)
+
+// permit decides by the rules in force whether a call may use a topic, and audits a refusal. It returns
+// the caller with a grant that lasts as long as the right on that topic.
+func (s *Server) permit(by caller, topic string) (caller, error) {
+	if err := record.CheckTopic(topic); err != nil {
+		return by, invalid(err)
+	}
+	grant, err := s.authz.CheckTopic(by.grant, topic)
+	if err != nil {
+		return by, s.refused(by, by.grant.Method(), err)
+	}
+	by.grant = grant
+	return by, nil
+}
+
+// canSee reports whether the caller has any right on a topic, and so may learn that it exists.
+func (c caller) canSee(topic string) bool {
+	return c.grant.Can(topic, authz.Consume, authz.Produce, authz.Admin)
+}
+
+func (c caller) canAdminister(topic string) bool { return c.grant.Can(topic, authz.Admin) }
+
+// creator returns the number under which the cluster counts the topics that the parts create. It is 0,
+// which has no limits of its own, if the caller administers all of them.
+func (c caller) creator(parts ...record.Part) uint64 {
+	if slices.ContainsFunc(parts, func(p record.Part) bool { return !c.canAdminister(p.Topic) }) {
+		return max(hash(c.principal), 1)
+	}
+	return 0
+}
+
+// redact returns err without the name of a topic that the caller may not see.
+func (c caller) redact(err error) error {
+	var low *replica.DiskLowError
+	if !errors.As(err, &low) || low.Holder == "" || c.canSee(low.Holder) {
+		return err
+	}
+	nameless := *low
+	nameless.Holder = ""
+	return &nameless
+}

@@ -1,0 +1,186 @@
+package server_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/server"
+	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
+)
+
+// directed is a real replica, the only voter of its cluster, that plays the role which the test gives
+// to a node: it follows, fails to confirm its lead, or refuses.
+type directed struct {
+	*replica.Replica
+	role *node
+}
+
+func (d directed) View() replica.View       { return d.role.View() }
+func (d directed) Changes() <-chan struct{} { return d.role.Changes() }
+
+func (d directed) Submit(b replica.Batch) (server.Pending, error) {
+	if _, err := d.role.Submit(b); err != nil {
+		return nil, err
+	}
+	return d.Replica.Submit(b)
+}
+
+func (d directed) EnableTopics(ctx context.Context) error {
+	if _, err := d.role.Submit(replica.Batch{}); err != nil {
+		return err
+	}
+	return d.Replica.EnableTopics(ctx)
+}
+
+func (d directed) ReadIndex(ctx context.Context) (record.Position, error) {
+	if _, err := d.role.ReadIndex(ctx); err != nil {
+		return 0, err
+	}
+	return d.Replica.ReadIndex(ctx)
+}
+
+// topicRig is a server over a real replica. root may do everything, and alice what the test's policy says.
+type topicRig struct {
+	*policed
+	real        *replica.Replica
+	ctx         context.Context
+	root, alice logv1.TopicsClient
+}
+
+const (
+	staff      = "p, root, *, admin\np, root, *, produce\np, root, *, consume\np, p1, *, impersonate\n"
+	onlyOrders = "p, alice, orders*, produce\np, alice, orders*, consume\n"
+)
+
+func startTopics(t *testing.T, policy string, tweak ...func(*server.Config)) *topicRig {
+	t.Helper()
+	t.Parallel()
+	rep, err := replica.Open(replica.Config{
+		ID: selfID, FS: memfs.New(), Dir: "data", Heartbeat: 50 * time.Millisecond, SegmentBytes: 4 << 20,
+		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported },
+	})
+	require.NoError(t, err)
+	ran := make(chan error, 1)
+	go func() { ran <- rep.Run(t.Context()) }()
+	t.Cleanup(func() {
+		<-ran
+		require.NoError(t, rep.Close())
+	})
+	require.NoError(t, rep.Bootstrap(t.Context(), cluster, []string{selfID}))
+	require.Eventually(t, func() bool { return rep.View().IsLeader }, testBound, time.Millisecond)
+	p := startPoliced(t, staff+policy, append(tweak, func(c *server.Config) {
+		c.Replica, c.Log = directed{rep, c.Replica.(*node)}, rep.Log()
+	})...)
+	return &topicRig{
+		policed: p, real: rep, ctx: ctxOf(t),
+		root:  logv1.NewTopicsClient(p.dial(tlsconf.RoleAdmin, "root")),
+		alice: logv1.NewTopicsClient(p.dial(tlsconf.RoleClient, "alice")),
+	}
+}
+
+// got holds the two results of a call, so that a test can check it in one line.
+type got[T any] struct {
+	v   T
+	err error
+}
+
+func call[T any](v T, err error) got[T] { return got[T]{v, err} }
+
+func (g got[T]) ok(t *testing.T) T {
+	t.Helper()
+	require.NoError(t, g.err)
+	return g.v
+}
+
+// refusal returns the error as a value of package apierr.
+func (g got[T]) refusal(t *testing.T) error {
+	t.Helper()
+	return reasonOf(t, g.err)
+}
+
+func recordTo(topic, value string) *logv1.TopicProduceRequest {
+	return &logv1.TopicProduceRequest{Topic: topic, Record: &logv1.Record{Value: []byte(value)}}
+}
+
+func recordAt(topic, value string, offset uint64) *logv1.TopicProduceRequest {
+	req := recordTo(topic, value)
+	req.ExpectedOffset = &offset
+	return req
+}
+
+// batchOf returns a request with a part for each list of a topic and values.
+func batchOf(parts ...[]string) *logv1.ProduceBatchRequest {
+	req := &logv1.ProduceBatchRequest{}
+	for _, p := range parts {
+		part := &logv1.TopicRecords{Topic: p[0]}
+		for _, v := range p[1:] {
+			part.Records = append(part.Records, &logv1.Record{Value: []byte(v)})
+		}
+		req.Parts = append(req.Parts, part)
+	}
+	return req
+}
+
+// fill appends the values to a topic, one by one.
+func (r *topicRig) fill(topic string, values ...string) {
+	r.t.Helper()
+	for _, v := range values {
+		call(r.root.Produce(r.ctx, recordTo(topic, v))).ok(r.t)
+	}
+}
+
+// all returns the values in a topic.
+func (r *topicRig) all(topic string) (values []string) {
+	r.t.Helper()
+	for off := range call(r.root.GetOffsets(r.ctx, &logv1.TopicOffsetsRequest{Topic: topic})).ok(r.t).Next {
+		rec := call(r.root.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: topic, Offset: off})).ok(r.t).Record
+		require.Equal(r.t, off, rec.Offset)
+		values = append(values, string(rec.Value))
+	}
+	return values
+}
+
+func partOf(topic string, values ...string) *nodev1.Part {
+	return &nodev1.Part{Topic: topic, Count: uint32(len(values)), Records: batch(0, values...).Records}
+}
+
+type appendStream = grpc.BidiStreamingClient[nodev1.AppendRequest, nodev1.AppendResponse]
+
+func sendParts(t *testing.T, s appendStream, seq uint64, parts ...*nodev1.Part) got[*nodev1.AppendResponse] {
+	t.Helper()
+	req := &nodev1.AppendRequest{ProducerId: []byte("sixteen bytes id"), FirstSequence: seq, Parts: parts}
+	for _, p := range parts {
+		req.Count += p.Count
+	}
+	require.NoError(t, s.Send(req))
+	return call(s.Recv())
+}
+
+// outcomes returns for each part its offset as an int, or else the code of its refusal.
+func outcomes(t *testing.T, resp *nodev1.AppendResponse) (all []any) {
+	t.Helper()
+	for _, p := range resp.Parts {
+		if len(p.Error) == 0 {
+			all = append(all, int(p.Offset))
+			continue
+		}
+		st := status.New(codes.Unknown, "").Proto()
+		require.NoError(t, proto.Unmarshal(p.Error, st))
+		all = append(all, codes.Code(st.Code))
+	}
+	return all
+}

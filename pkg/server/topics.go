@@ -1,0 +1,154 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+)
+
+const (
+	// maxListed is the most topics in one answer of ListTopics.
+	maxListed = 1000
+	// maxRetainSeconds is a hundred years.
+	maxRetainSeconds = 100 * 365 * 24 * 60 * 60
+)
+
+// topicsServer answers the methods of log.v1.Topics that carry no records. It is a type of its own
+// because log.v1.Log has methods with the same names.
+type topicsServer struct {
+	logv1.UnimplementedTopicsServer
+	s *Server
+}
+
+// ListTopics returns, on the leader, a page of the topics on which the caller has any right.
+func (t *topicsServer) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
+	s, by := t.s, callerOf(ctx)
+	if err := s.leads(ctx); err != nil {
+		return nil, err
+	}
+	all, err := s.topics.List()
+	if err != nil {
+		return nil, err
+	}
+	limit := int(min(cmp.Or(req.GetLimit(), maxListed), maxListed))
+	resp := &logv1.ListTopicsResponse{}
+	for _, topic := range all {
+		if err := ctx.Err(); err != nil { // a large policy may take its time over each name
+			return nil, err
+		}
+		if topic.Name <= req.GetAfter() || !strings.HasPrefix(topic.Name, req.GetPrefix()) || !by.canSee(topic.Name) {
+			continue
+		}
+		if resp.More = len(resp.Topics) == limit; resp.More {
+			break
+		}
+		described, err := s.describeTopic(topic)
+		if err != nil {
+			return nil, err
+		}
+		resp.Topics = append(resp.Topics, described)
+	}
+	return resp, nil
+}
+
+// CreateTopic creates an empty topic.
+func (t *topicsServer) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest) (*logv1.Topic, error) {
+	s, name := t.s, req.GetTopic()
+	by, err := s.permit(callerOf(ctx), name)
+	if err != nil {
+		return nil, err
+	}
+	age, err := ageOf(req.GetRetainSeconds())
+	switch {
+	case err != nil:
+		return nil, err
+	case age != 0 && !by.canAdminister(name):
+		return nil, s.refused(by, by.grant.Method(), fmt.Errorf("retain_seconds: only an administrator of topic %q may set it, on a node", name))
+	}
+	if by.canAdminister(name) || !s.topics.IsEnabled() { // clients' lines would crowd out the operators'
+		s.audit.allowed(by, by.grant.Method(), "topic", name, "retain_age", age)
+	}
+	if err := s.replica.CreateTopic(ctx, name, age, by.creator(record.Part{Topic: name})); err != nil {
+		return nil, err
+	}
+	return s.describeChanged(name)
+}
+
+// SetTopic changes how long a topic keeps its records.
+func (t *topicsServer) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*logv1.Topic, error) {
+	s, name := t.s, req.GetTopic()
+	by, err := s.permit(callerOf(ctx), name)
+	if err != nil {
+		return nil, err
+	}
+	age, err := ageOf(req.GetRetainSeconds())
+	switch {
+	case err != nil:
+	case req.RetainSeconds == nil:
+		err = s.leads(ctx)
+	default:
+		s.audit.allowed(by, by.grant.Method(), "topic", name, "retain_age", age)
+		err = s.replica.SetTopicAge(ctx, name, age)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.describeChanged(name)
+}
+
+// DeleteTopic deletes a topic. The answer names the topic that holds most disk space, if the caller may
+// see that one.
+func (t *topicsServer) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest) (*logv1.DeleteTopicResponse, error) {
+	s, name := t.s, req.GetTopic()
+	by, err := s.permit(callerOf(ctx), name)
+	if err != nil {
+		return nil, err
+	}
+	s.audit.allowed(by, by.grant.Method(), "topic", name)
+	if err := s.replica.DeleteTopic(ctx, name, req.GetTopicId()); err != nil {
+		return nil, err
+	}
+	resp := &logv1.DeleteTopicResponse{}
+	if holder, ok := s.topics.Holder(); ok && by.canSee(holder.Name) {
+		resp.HoldsMost, _ = s.describeTopic(holder) // the topic is deleted, with or without this hint
+	}
+	return resp, nil
+}
+
+func ageOf(seconds uint64) (time.Duration, error) {
+	if seconds > maxRetainSeconds {
+		return 0, apierr.Invalid{Field: "retain_seconds", Why: fmt.Sprintf("%d is more than a hundred years", seconds)}
+	}
+	return time.Duration(seconds) * time.Second, nil
+}
+
+// describeChanged returns a topic that this node has just created or set, unless it is deleted by now.
+func (s *Server) describeChanged(name string) (*logv1.Topic, error) {
+	t, err := s.topics.Find(name)
+	switch {
+	case errors.Is(err, catalog.ErrNotFound):
+		return nil, apierr.TopicNotFound{Topic: name}
+	case err != nil:
+		return nil, settled(err)
+	}
+	return s.describeTopic(t)
+}
+
+func (s *Server) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
+	e, err := s.topics.Extent(t)
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.Topic{
+		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Bytes: e.Bytes, HeldBytes: e.Held,
+		LastWrite: t.LastWrite, RetainSeconds: uint64((t.Age + time.Second - 1) / time.Second),
+	}, nil
+}
