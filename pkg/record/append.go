@@ -40,10 +40,14 @@ func (e *InvalidError) Error() string { return e.Field + ": " + e.Why }
 
 // Head encodes r up to the bytes of its records, which r need not have: size is how many
 // bytes the sender writes behind the head. Records are thus sent from where they are.
-//
-// If r has Parts, the head ends before them and size is ignored: see AppendPartHead. Such a
-// request lacks the field records, so a node without topics refuses it.
 func (r *AppendRequest) Head(size int) []byte {
+	b := protowire.AppendTag(r.HeadOfParts(), appendRecords, protowire.BytesType)
+	return protowire.AppendVarint(b, uint64(size))
+}
+
+// HeadOfParts encodes r up to its parts, which r need not have: the sender adds them with
+// AppendPartHead. Such a request lacks the field records, so a node without topics refuses it.
+func (r *AppendRequest) HeadOfParts() []byte {
 	b := make([]byte, 0, 80+len(r.Traceparent))
 	b = protowire.AppendTag(b, appendProducer, protowire.BytesType)
 	b = protowire.AppendBytes(b, r.Producer[:])
@@ -61,11 +65,7 @@ func (r *AppendRequest) Head(size int) []byte {
 		b = protowire.AppendTag(b, appendTraceparent, protowire.BytesType)
 		b = protowire.AppendBytes(b, r.Traceparent)
 	}
-	if len(r.Parts) > 0 {
-		return b
-	}
-	b = protowire.AppendTag(b, appendRecords, protowire.BytesType)
-	return protowire.AppendVarint(b, uint64(size))
+	return b
 }
 
 // ParseAppend decodes an AppendRequest, whose records and Traceparent refer to b. It checks

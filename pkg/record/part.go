@@ -28,7 +28,7 @@ const MaxPartHead = 56
 // AppendPartHead appends p to an encoded AppendRequest, up to the bytes of its records, which p
 // need not have: size is how many bytes the sender writes behind the head.
 //
-//	AppendRequest = Head | part's head | its records | part's head | its records ...
+//	AppendRequest = HeadOfParts | part's head | its records | part's head | its records ...
 func AppendPartHead(b []byte, p *Part, size int) []byte {
 	h := make([]byte, 0, MaxPartHead+MaxTopicName)
 	h = protowire.AppendTag(h, partTopic, protowire.BytesType)

@@ -35,6 +35,8 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 	desc := logv1.Topics_ServiceDesc
 	desc.HandlerType = (*any)(nil)
 	desc.Methods = []grpc.MethodDesc{
+		{MethodName: "Produce", Handler: f.Produces.TopicProduce},
+		{MethodName: "ProduceBatch", Handler: f.Produces.ProduceBatch},
 		unary(logv1.Topics_Consume_FullMethodName, f.Reads.TopicConsume),
 		unary(logv1.Topics_GetOffsets_FullMethodName, f.Reads.TopicOffsets),
 		unary(logv1.Topics_ListTopics_FullMethodName, f.Topics.ListTopics),
@@ -42,7 +44,7 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 		unary(logv1.Topics_SetTopic_FullMethodName, f.Topics.SetTopic),
 		unary(logv1.Topics_DeleteTopic_FullMethodName, f.Topics.DeleteTopic),
 	}
-	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.TopicConsumeStream)}
+	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.TopicConsumeStream), produceStream(f.Produces.TopicProduceStream)}
 	return &desc
 }
 

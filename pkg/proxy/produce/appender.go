@@ -21,7 +21,8 @@ const window = 5
 // appender is the ordered way of one principal's records into the log: a queue of records, and
 // at most window batches without an outcome. Records with a request id go through an appender
 // of their own. A node may refuse any of them for its id, and what the other records there are
-// told then depends on their ids too.
+// told then depends on their ids too. Records that need parts go through a third one, so the others
+// never wait for topics to be enabled.
 //
 // While it has work, an appender has one goroutine that chooses the leader (run). With an open
 // stream it has two more (appendStream's send and recv). It keeps its producer id when it is
@@ -43,6 +44,8 @@ type appender struct {
 	paused    bool                 // no leader is known: no new batch is sent; guarded by mu
 	stream    *appendStream        // the open one, or nil; guarded by mu
 	maxRecord int                  // bytes of a record that the node of the stream takes; 0: not known; guarded by mu
+	greeted   bool                 // the header of the open stream has come, so maxRecord is final; guarded by mu
+	cramped   bool                 // the last batch ended for the number of its parts; guarded by mu
 	idle      bool                 // the sender sleeps on work; guarded by mu
 	waiting   bool                 // run sleeps on news without a stream; guarded by mu
 	// stalled is when the leader stopped making progress. It is 0 while the leader makes some,
@@ -107,7 +110,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	}
 	var c *client
 	if o.lane != nil {
-		c = &o.lane.client
+		c = o.lane.clientAt(a)
 	} else {
 		c = a.clientOf(from)
 	}
@@ -117,7 +120,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	if err := relay.OtherCluster(a.svc.relay.Tables.Load()); err != nil {
 		return nil, err
 	}
-	if a.maxRecord > 0 && len(o.rec) > a.maxRecord {
+	if a.isTooLarge(len(o.rec)) {
 		return nil, tooLarge(len(o.rec), a.maxRecord)
 	}
 	if err := a.svc.limit.take(c.held, o.size, o.lane != nil); err != nil {
@@ -151,18 +154,20 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 // noteMaxRecord notes how large a record may be, from the header of the open stream. A larger
 // one is refused here, since a refusal by the node would end the stream for all.
 func (a *appender) noteMaxRecord(header metadata.MD) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.greeted = true
 	v := header.Get(record.MetadataMaxRecordSize)
 	if len(v) != 1 {
 		return // the node's version does not send it
 	}
-	limit, err := strconv.Atoi(v[0])
-	if err != nil {
-		return
+	if limit, err := strconv.Atoi(v[0]); err == nil {
+		a.maxRecord = limit
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.maxRecord = limit
 }
+
+// isTooLarge returns whether the node is known to refuse a record of n bytes. mu is held.
+func (a *appender) isTooLarge(n int) bool { return a.maxRecord > 0 && n > a.maxRecord }
 
 // idleStream returns the open stream and locks its turn if the caller should send on it, else
 // nil. That spares a call that waits alone the time to wake the sender. It is so if no batch
@@ -218,9 +223,10 @@ func (a *appender) abandon(o *op) (done bool, err error) {
 func (a *appender) abandonLane(l *lane) (inFlight bool) {
 	var res results
 	a.mu.Lock()
-	l.client.over = true
-	a.drop(&l.client, &res)
-	inFlight = l.client.held.count > 0
+	c := l.clientAt(a)
+	c.over = true
+	a.drop(c, &res)
+	inFlight = c.held.count > 0
 	a.mu.Unlock()
 	res.deliver(a.svc)
 	return inFlight

@@ -59,6 +59,9 @@ func (s *appendStream) send() {
 	defer s.cancel(errBroken)
 	release := s.up.Acquire()
 	defer release()
+	if s.err = s.enableTopics(); s.err != nil {
+		return
+	}
 	cs, err := s.up.Conn().NewStream(s.ctx, &appendDesc, nodev1.Node_Append_FullMethodName, relay.NodeCodec())
 	if err != nil {
 		s.err = err

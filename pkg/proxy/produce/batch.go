@@ -15,16 +15,18 @@ import (
 // a batch with a request id, which may get other numbers: the log knows it by its id.
 //
 //	AppendRequest = head (all fields but the records, then field 5's tag and length) | records
+//	AppendRequest = head (all fields but the parts) | parts
 type batch struct {
 	// Set once, by the sender that builds it.
-	records mem.Buffer // count times {uvarint length, record}
+	records mem.Buffer // count times {uvarint length, record}, or the encoded parts
+	parts   []part     // nil unless the appender is of the kind inParts
 	key     record.Key // of the request id; zero without one
 	parent  []byte     // the traceparent; empty: it is not traced
 	span    trace.Span // started by that sender too; ended under the appender's mu; nil: none
 
 	// Guarded by the appender's mu.
 	head    mem.Buffer
-	ops     []*op // by record; nil where the client knows the outcome already
+	ops     []*op // in the order of the queue; nil where the client knows the outcome already
 	first   uint64
 	count   uint32
 	bytes   int   // of records
@@ -57,6 +59,15 @@ func (b *batch) free() {
 // otherwise have two pieces a record, and each small record would keep a whole buffer until
 // its outcome is known. The ops are in flight, so no other goroutine touches either.
 func (b *batch) build(producer [16]byte, epoch uint32) {
+	if b.parts != nil {
+		b.buildParts()
+	} else {
+		b.buildRecords()
+	}
+	b.number(producer, epoch)
+}
+
+func (b *batch) buildRecords() {
 	recs := buffers.Pool.Get(b.bytes)
 	out := (*recs)[:0]
 	for _, o := range b.ops {
@@ -68,7 +79,6 @@ func (b *batch) build(producer [16]byte, epoch uint32) {
 	}
 	*recs = out
 	b.records = mem.NewBuffer(recs, &buffers.Pool)
-	b.number(producer, epoch)
 }
 
 // number makes the head, which has the place of b among its producer's batches.
@@ -79,18 +89,27 @@ func (b *batch) number(producer [16]byte, epoch uint32) {
 	head := record.AppendRequest{
 		Producer: producer, Epoch: epoch, FirstSequence: b.first, Count: b.count, Key: b.key, Traceparent: b.parent,
 	}
+	if b.parts != nil {
+		b.head = mem.SliceBuffer(head.HeadOfParts())
+		return
+	}
 	b.head = mem.SliceBuffer(head.Head(b.bytes))
 }
 
 // unbuild gives the ops their records back, as parts of the batch's bytes.
 func (b *batch) unbuild() {
+	if b.parts != nil {
+		for _, o := range b.ops {
+			if o != nil {
+				b.giveBack(o)
+			}
+		}
+		return
+	}
 	rest := b.records.ReadOnlyData()
 	for _, o := range b.ops {
-		rec, after, err := record.Cut(rest)
-		if err != nil {
-			panic("produce: a batch of our own making is malformed")
-		}
-		rest = after
+		var rec []byte
+		rec, rest = mustCut(rest)
 		if o != nil {
 			b.records.Ref()
 			o.buf, o.rec = b.records, rec
@@ -98,7 +117,16 @@ func (b *batch) unbuild() {
 	}
 }
 
+// mustCut is record.Cut for records that build has written.
+func mustCut(records []byte) (rec, rest []byte) {
+	rec, rest, err := record.Cut(records)
+	if err != nil {
+		panic("produce: a batch of our own making is malformed")
+	}
+	return rec, rest
+}
+
 // isAcknowledgedBy returns whether r is about this batch.
 func (b *batch) isAcknowledgedBy(r *nodev1.AppendResponse) bool {
-	return b.sent && r.GetFirstSequence() == b.first && r.GetCount() == b.count
+	return b.sent && r.GetFirstSequence() == b.first && r.GetCount() == b.count && len(r.GetParts()) == len(b.parts)
 }

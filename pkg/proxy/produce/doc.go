@@ -4,7 +4,7 @@
 // It gathers the records of one principal into batches, and sends these over one ordered
 // stream to the leader. Each batch carries a producer id, an epoch and a sequence number, by
 // which the log recognises a batch that comes again. While no leader makes progress, records
-// are held.
+// are held. Records for many topics share a batch, as its parts.
 //
 // Invariant: a record that a client was told is appended is in the log once, at the offset
 // told. A record of unknown outcome is never sent again under another sequence number.

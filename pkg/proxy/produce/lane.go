@@ -10,16 +10,18 @@ import (
 // lane is one client's ProduceStream. Its ops finish in the order in which they were queued, and
 // none is sent after the first that fails.
 type lane struct {
-	client client // guarded by the appender's mu
+	// The lane is another client for each kind of appender, whose mu guards it.
+	client, inParts client
 
 	mu          sync.Mutex
-	outcomes    []outcome // finished, not yet taken by the handler; guarded by mu
-	err         error     // the end of the stream, after outcomes; guarded by mu
-	outstanding int       // records admitted and not yet answered; guarded by mu
-	bytes       int       // of these records; guarded by mu
-	ended       bool      // no record is admitted any more; guarded by mu
-	by          string    // the node that decided the last outcome; guarded by mu
-	endErr      error     // how the stream ends if no record fails; guarded by mu
+	outcomes    []outcome       // finished, not yet taken by the handler; guarded by mu
+	err         error           // the end of the stream, after outcomes; guarded by mu
+	failedAt    record.Position // the position that came with err; guarded by mu
+	outstanding int             // records admitted and not yet answered; guarded by mu
+	bytes       int             // of these records; guarded by mu
+	ended       bool            // no record is admitted any more; guarded by mu
+	by          string          // the node that decided the last outcome; guarded by mu
+	endErr      error           // how the stream ends if no record fails; guarded by mu
 
 	ready chan struct{} // has room for one: outcomes, err or ended have changed
 	room  chan struct{} // has room for one: outstanding shrank, or the lane ended
@@ -28,12 +30,21 @@ type lane struct {
 // outcome is an appended record.
 type outcome struct {
 	offset    record.Offset
+	position  record.Position
 	size      int  // what it counted in the lane's bound
 	duplicate bool // it was in the log before it was sent
 }
 
 func newLane() *lane {
 	return &lane{ready: make(chan struct{}, 1), room: make(chan struct{}, 1)}
+}
+
+// clientAt returns the client that l is for a.
+func (l *lane) clientAt(a *appender) *client {
+	if a.kind == inParts {
+		return &l.inParts
+	}
+	return &l.client
 }
 
 // admit waits until a record of n bytes fits under the bounds, and returns whether it may still
@@ -78,7 +89,7 @@ func (l *lane) finish(o outcome, by string, err error) {
 	switch {
 	case l.err != nil:
 	case err != nil:
-		l.err, wake = err, true
+		l.err, l.failedAt, wake = err, o.position, true
 	default:
 		wake = len(l.outcomes) == 0
 		l.outcomes = append(l.outcomes, o)
@@ -90,11 +101,11 @@ func (l *lane) finish(o outcome, by string, err error) {
 	}
 }
 
-// servedBy returns the node that decided the last outcome.
-func (l *lane) servedBy() string {
+// last returns the node that decided the last outcome and, if that is a conflict, its position.
+func (l *lane) last() (by string, failedAt record.Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.by
+	return l.by, l.failedAt
 }
 
 // end admits no more records. The first call decides how the stream ends.

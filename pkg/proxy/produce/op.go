@@ -22,8 +22,8 @@ const (
 	opDone                    // offset, duplicate and err are final
 )
 
-// op is one record on its way. Its appender's mu guards everything but msg until state is
-// opDone. From then on the op belongs to the handler that waits for it.
+// op is one request on its way: a record, or a ProduceBatch. Its appender's mu guards everything but
+// msg until state is opDone. From then on the op belongs to the handler that waits for it.
 type op struct {
 	next, prev *op // in client's queue while opWaiting
 
@@ -31,7 +31,7 @@ type op struct {
 
 	state  opState
 	gone   bool       // no handler waits any more; the goroutine that ends the op recycles it
-	keyed  bool       // travels alone, with key
+	keyed  bool       // it has a key
 	alone  bool       // travels alone, since a batch with it was refused as invalid
 	buf    mem.Buffer // holds rec; nil once rec was copied into a batch
 	rec    []byte     // the encoded Record; nil with buf
@@ -44,7 +44,15 @@ type op struct {
 	// deadline.
 	queued, due int64
 
+	topic       string        // of rec
+	expected    record.Offset // the offset that rec must get, if conditional
+	conditional bool
+	group       []record.Part // of a ProduceBatch, in place of rec and the three above
+	place       place
+
 	offset    record.Offset
+	offsets   []record.Offset // of the parts of group
+	position  record.Position // a node that shows it shows the outcome; 0: the leader has not judged the op
 	duplicate bool
 	err       error
 	span      trace.Span // of the client's call; nil: none is recorded
@@ -93,8 +101,46 @@ func (o *op) stopAlarm() {
 	}
 }
 
-// isSolo returns whether o travels in a batch of its own.
-func (o *op) isSolo() bool { return o.keyed || o.alone }
+// kind returns the kind of appender that o needs.
+func (o *op) kind() kind {
+	switch {
+	case o.group != nil || o.conditional || o.topic != record.DefaultTopic:
+		return inParts
+	case o.keyed:
+		return keyed
+	}
+	return plain
+}
+
+// topics returns the topics that o writes.
+func (o *op) topics() (topics []string) {
+	if o.group == nil {
+		return []string{o.topic}
+	}
+	for i := range o.group {
+		topics = append(topics, o.group[i].Topic)
+	}
+	return topics
+}
+
+// count returns the number of o's records.
+func (o *op) count() (n uint32) {
+	for i := range o.group {
+		n += o.group[i].Count
+	}
+	return max(n, 1)
+}
+
+// bytes returns how many bytes the records that o holds take in a batch.
+func (o *op) bytes() (n int) {
+	if o.group == nil {
+		return record.SizeInBatch(len(o.rec))
+	}
+	for i := range o.group {
+		n += len(o.group[i].Records)
+	}
+	return n
+}
 
 // release frees the record's bytes.
 func (o *op) release() {
@@ -102,6 +148,9 @@ func (o *op) release() {
 		o.buf.Free()
 	}
 	o.buf, o.rec = nil, nil
+	for i := range o.group {
+		o.group[i].Records = nil
+	}
 }
 
 // load returns what o counts in the bounds of all records, and in those of streams.

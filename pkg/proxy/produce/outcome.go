@@ -14,6 +14,10 @@ var errProtocol = errors.New("the acknowledgement fits no batch that was sent")
 
 // acknowledge gives the oldest batch in flight its outcome, as node by has answered it.
 func (a *appender) acknowledge(r *nodev1.AppendResponse, by string) error {
+	refusals, err := refusalsOf(r)
+	if err != nil {
+		return err
+	}
 	res := results{by: by}
 	a.mu.Lock()
 	if len(a.inflight) == 0 || !a.inflight[0].isAcknowledgedBy(r) {
@@ -22,20 +26,15 @@ func (a *appender) acknowledge(r *nodev1.AppendResponse, by string) error {
 	}
 	b := a.inflight[0]
 	a.pop()
-	b.endSpan(by, record.Offset(r.GetFirstOffset()), r.GetDuplicate())
+	b.endSpan(by, r)
 	res.grow(len(b.ops))
-	for i, o := range b.ops {
-		if o != nil {
-			res.add(o, record.Offset(r.GetFirstOffset())+record.Offset(i), r.GetDuplicate(), nil)
-		}
+	if b.parts != nil {
+		a.judgeParts(b, r, refusals, &res)
+	} else {
+		b.accept(r, &res)
 	}
 	res.end(b)
-	if !a.paused {
-		a.setStalled(0)
-	}
-	a.overloaded = nil
-	a.lastAck = a.svc.now()
-	a.acks++
+	a.noteProgress()
 	if a.queue.n > 0 {
 		a.wake()
 	}
@@ -49,6 +48,30 @@ func (a *appender) acknowledge(r *nodev1.AppendResponse, by string) error {
 	return nil
 }
 
+// accept gives the ops of b, a batch without parts, their offsets. The appender's mu is held.
+func (b *batch) accept(r *nodev1.AppendResponse, res *results) {
+	for i, o := range b.ops {
+		if o == nil {
+			continue
+		}
+		offset := record.Offset(r.GetFirstOffset()) + record.Offset(i)
+		if o.position = record.Position(r.GetPosition()); o.position == 0 {
+			o.position = record.Position(offset + 1) // the cluster has no other topic
+		}
+		res.add(o, offset, r.GetDuplicate(), nil)
+	}
+}
+
+// noteProgress notes that the leader has answered. mu is held.
+func (a *appender) noteProgress() {
+	if !a.paused {
+		a.setStalled(0)
+	}
+	a.overloaded = nil
+	a.lastAck = a.svc.now()
+	a.acks++
+}
+
 // pop removes the oldest batch in flight. mu is held.
 func (a *appender) pop() {
 	n := copy(a.inflight, a.inflight[1:])
@@ -60,7 +83,7 @@ func (a *appender) pop() {
 // Without request ids there must be none: only then is the outcome of every sequence number
 // known.
 func (a *appender) renumber() {
-	if len(a.inflight) != 0 && !a.keyed {
+	if len(a.inflight) != 0 && a.kind != keyed {
 		panic("produce: renumbering with batches of unknown outcome")
 	}
 	a.epoch++
@@ -77,7 +100,7 @@ func (a *appender) renumber() {
 func (a *appender) settle(err error, by string) verdict {
 	res := results{by: by}
 	a.mu.Lock()
-	a.idle, a.maxRecord = false, 0
+	a.idle, a.greeted, a.maxRecord = false, false, 0
 	v := verdictOf(err)
 	a.overloaded = nil
 	if over := new(apierr.Overloaded); v == refusedForNow && errors.As(relay.Refusal(err), over) {
@@ -113,7 +136,7 @@ func (a *appender) settle(err error, by string) verdict {
 		if v == refusedContent {
 			a.refuseFirst(&res, err)
 		}
-		if !a.keyed {
+		if a.kind != keyed {
 			a.failTainted(&res)
 		}
 		a.recall(&res)

@@ -1,7 +1,5 @@
 package produce
 
-import "github.com/logd-io/logd/pkg/record"
-
 // fairQueue has the waiting ops of an appender: each client's in their order, and the client
 // that has been served least is next. That is start-time fair queueing (Goyal, Vin and Cheng,
 // SIGCOMM 1996) with equal weights. A client's start grows by the bytes it is served. A client
@@ -73,7 +71,7 @@ func (q *fairQueue) pushFront(o *op) {
 func (q *fairQueue) added(o *op) {
 	c := o.client
 	q.n++
-	q.bytes += record.SizeInBatch(len(o.rec))
+	q.bytes += o.bytes()
 	if c.waiting.n > 1 {
 		return
 	}
@@ -89,7 +87,7 @@ func (q *fairQueue) remove(o *op) {
 	c := o.client
 	c.waiting.remove(o)
 	q.n--
-	q.bytes -= record.SizeInBatch(len(o.rec))
+	q.bytes -= o.bytes()
 	if c.waiting.n > 0 {
 		return
 	}

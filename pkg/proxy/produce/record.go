@@ -19,21 +19,31 @@ func recordOf(req []byte, limit int) ([]byte, error) {
 	if err != nil {
 		return nil, malformed(err)
 	}
+	return rec, checkRecord(rec, limit)
+}
+
+// checkRecord returns the refusal of a record that is malformed or has more than limit bytes.
+func checkRecord(rec []byte, limit int) error {
 	if len(rec) > limit {
-		return nil, tooLarge(len(rec), limit)
+		return tooLarge(len(rec), limit)
 	}
 	if err := record.Check(rec); err != nil {
-		return nil, malformed(err)
+		return malformed(err)
 	}
-	return rec, nil
+	return nil
 }
 
 func tooLarge(n, limit int) error {
 	return apierr.Invalid{Field: "record", Why: fmt.Sprintf("%d bytes, the limit is %d", n, limit)}
 }
 
-// malformed returns the refusal that a client gets for a *record.StructureError.
+var errMalformed = apierr.Invalid{Why: "malformed request"}
+
+// malformed returns the refusal that a client gets for an error of a parser of package record.
 func malformed(err error) error {
+	if e := new(record.InvalidError); errors.As(err, &e) {
+		return apierr.Invalid{Field: e.Field, Why: e.Why}
+	}
 	e := new(record.StructureError)
 	if !errors.As(err, &e) {
 		return err
@@ -41,7 +51,7 @@ func malformed(err error) error {
 	wrongType := e.Type != e.Want
 	switch {
 	case e.In == record.InRequest && (e.Field != record.FieldRecord || wrongType):
-		return apierr.Invalid{Why: "malformed request"}
+		return errMalformed
 	case e.In == record.InRecord && wrongType:
 		return apierr.Invalid{Field: "record", Why: fmt.Sprintf("field %d has wire type %d, not %d", e.Field, e.Type, e.Want)}
 	case e.In == record.InHeader && wrongType:
@@ -61,4 +71,12 @@ type produced record.Offset
 func (p produced) Encode() mem.BufferSlice {
 	b := make([]byte, 0, 1+binary.MaxVarintLen64)
 	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceResponse(b, record.Offset(p)))}
+}
+
+// producedBatch is an encoded ProduceBatchResponse.
+type producedBatch []record.Offset
+
+// Encode makes producedBatch a relay.Encoder.
+func (p producedBatch) Encode() mem.BufferSlice {
+	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceBatchResponse(nil, p))}
 }

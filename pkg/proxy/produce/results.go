@@ -1,6 +1,12 @@
 package produce
 
-import "github.com/logd-io/logd/pkg/record"
+import (
+	"errors"
+	"fmt"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
 
 // results gathers ops that get their outcome while an appender's mu is held, to tell their
 // clients after it is released.
@@ -23,16 +29,51 @@ func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) 
 	o.client.held.sub(all)
 	switch {
 	case o.lane != nil:
-		if err != nil {
-			o.client.over = true
-		}
-		o.lane.finish(outcome{offset, o.size, duplicate}, res.by, err)
+		o.finishInLane()
 		res.spent = append(res.spent, o)
 	case o.gone:
 		res.spent = append(res.spent, o)
 	default:
 		res.unary = append(res.unary, o)
 	}
+}
+
+// refusal is the first refused part of a ProduceStream. The client takes it to mean that no later
+// record is appended, so it is told only when the records in flight behind it have their outcomes.
+type refusal struct {
+	err       error
+	overtaken bool // a later record is appended, or may be
+}
+
+// refuse is add for an op whose part the leader has refused with err.
+func (res *results) refuse(o *op, err error) {
+	if c := o.client; o.lane != nil && c.refusal == nil && !isUnknown(err) {
+		c.refusal = &refusal{err: err}
+	}
+	if !errors.As(err, new(apierr.Conflict)) {
+		o.position = 0 // the client learns nothing about the log
+	}
+	res.add(o, 0, false, err)
+}
+
+func isUnknown(err error) bool { return errors.As(err, new(apierr.OutcomeUnknown)) }
+
+// finishInLane passes the outcome of o to its lane. The appender's mu is held.
+func (o *op) finishInLane() {
+	c, err := o.client, o.err
+	if err != nil {
+		c.over = true
+	}
+	if r := c.refusal; r != nil {
+		r.overtaken = r.overtaken || err == nil || isUnknown(err)
+		if c.held.count > c.waiting.n {
+			return
+		}
+		if err = r.err; r.overtaken {
+			err = fmt.Errorf("%w: this record was refused (%s), but later ones may be appended", apierr.OutcomeUnknown{}, r.err.Error())
+		}
+	}
+	o.lane.finish(outcome{o.offset, o.position, o.size, o.duplicate}, o.by, err)
 }
 
 // keep leaves the bytes of o, which was added, counted. They are part of b, which may have to

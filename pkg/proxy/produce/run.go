@@ -72,6 +72,7 @@ func (a *appender) run() {
 		a.mu.Lock()
 		progress := a.acks > 0
 		a.mu.Unlock()
+		a.doubtTopics(err)
 		v := a.settle(err, up.ID())
 		if progress {
 			failures = 0

@@ -2,6 +2,7 @@ package produce
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/logd-io/logd/pkg/apierr"
@@ -18,7 +19,7 @@ type Config struct {
 	IdleTimeout    time.Duration // an append stream without work closes after it; 60 s
 	BatchBytes     int           // bound of a batch, unless one record is larger; 256 KiB
 	MaxRecordBytes int           // 1 MiB less 4 KiB
-	MaxAppenders   int           // append streams at a time, one or two for each principal; 2,048
+	MaxAppenders   int           // append streams at a time, up to three for each principal; 2,048
 	StreamRecords  int           // records of one ProduceStream without an answer; 4,096
 	StreamBytes    int           // their bytes, which one more record may exceed; 1 MiB
 
@@ -53,15 +54,16 @@ const lastChance = time.Second
 
 // Service answers the produces of clients.
 type Service struct {
-	cfg      Config
-	relay    *relay.Relay
-	sessions *session.Store
-	metrics  *metrics
-	start    time.Time
-	limit    *limiter
-	holds    holds
-	retries  *relay.Budget // of append streams; reads have one of their own, so they hold up no produce
-	ops      opPool
+	cfg       Config
+	relay     *relay.Relay
+	sessions  *session.Store
+	metrics   *metrics
+	start     time.Time
+	limit     *limiter
+	holds     holds
+	retries   *relay.Budget // of append streams; reads have one of their own, so they hold up no produce
+	ops       opPool
+	hasTopics atomic.Bool // a leader has said that the cluster has enabled topics
 
 	mu        sync.RWMutex
 	appenders map[appenderKey]*appender // guarded by mu
@@ -87,8 +89,17 @@ func (svc *Service) now() int64 { return int64(time.Since(svc.start)) + 1 }
 // appenderKey identifies the records that an appender takes.
 type appenderKey struct {
 	principal string
-	keyed     bool // those with a request id
+	kind      kind
 }
+
+// kind is the form in which an appender's records travel.
+type kind uint8
+
+const (
+	plain   kind = iota // records of the default topic, in batches without parts
+	keyed               // the same with a request id, each in a batch of its own
+	inParts             // records of any topic, conditions and ProduceBatches, with or without a request id
+)
 
 // appenderOf returns the appender of k. The number of appenders is bounded: a new one takes
 // the place of an idle one, and without an idle one the caller is refused.

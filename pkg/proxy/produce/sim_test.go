@@ -28,20 +28,7 @@ import (
 // and a client's records are in its order. PRODUCE_SEED repeats one seed. (DESIGN.md F1–F5,
 // F12)
 func TestProduceSim(t *testing.T) {
-	first, runs := uint64(time.Now().UnixNano()), uint64(5)
-	if s := os.Getenv("PRODUCE_SEED"); s != "" {
-		n, err := strconv.ParseUint(s, 10, 64)
-		require.NoError(t, err)
-		first, runs = n, 1
-	}
-	sum := map[string]int{}
-	for seed := first; seed < first+runs; seed++ {
-		synctest.Test(t, func(t *testing.T) { simulate(t, seed, sum) })
-		if t.Failed() {
-			t.Fatalf("seed %d", seed)
-		}
-	}
-	t.Log(sum)
+	sum := fromSeeds(t, simulate)
 	for _, what := range []string{"acknowledged", string(apierr.ReasonNotSent), string(apierr.ReasonOutcomeUnknown), string(apierr.ReasonRequestIDReused), "resent", "duplicates"} {
 		require.Positive(t, sum[what], what)
 	}
@@ -75,16 +62,7 @@ func (o *told) note(v string, offset uint64, err error) {
 
 func simulate(t *testing.T, seed uint64, sum map[string]int) {
 	rng := rand.New(rand.NewPCG(seed, 0))
-	ids := []string{"a", "b", "c"}
-	c := forwardtest.NewCluster(t, ids...)
-	c.Lead("a")
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
-		cfg.Produce.BatchBytes = 200 + rng.IntN(2000)
-		cfg.Relay.HoldTimeout = time.Duration(1+rng.IntN(4)) * time.Second
-		cfg.Produce.AckTimeout = time.Duration(200+rng.IntN(1500)) * time.Millisecond
-		cfg.Produce.IdleTimeout = time.Duration(1+rng.IntN(10)) * time.Second
-		cfg.Produce.HoldRecords = 50 + rng.IntN(500)
-	})
+	c, p := newSim(t, rng)
 	heard := &told{at: map[string]uint64{}, absent: map[string]bool{}, sum: sum}
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -166,6 +144,72 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 		})
 	}
 
+	disturb(c, p, rng)
+	stop()
+	wg.Wait()
+	finishSim(t, p, sum)
+	last := map[string]int{}
+	seen := map[string]bool{}
+	for offset, v := range c.Values() {
+		require.False(t, seen[v], "%s is there twice", v)
+		seen[v] = true
+		require.False(t, heard.absent[v], "%s is at %d, and its client was told that it was not sent", v, offset)
+		if at, ok := heard.at[v]; ok {
+			require.EqualValues(t, at, offset, v)
+		}
+		who, rest, _ := strings.Cut(v, "-")
+		num, _, _ := strings.Cut(rest, " ")
+		k, err := strconv.Atoi(num)
+		require.NoError(t, err)
+		require.Greater(t, k+1, last[who], "order of client %s", who)
+		last[who] = k + 1
+	}
+	for v, offset := range heard.at {
+		require.True(t, seen[v], "%s was acknowledged at %d and is lost", v, offset)
+	}
+}
+
+func upTo(rng *rand.Rand, d time.Duration) time.Duration {
+	return time.Duration(rng.Int64N(int64(d)))
+}
+
+// fromSeeds runs simulate from several seeds, and returns what the runs have counted.
+func fromSeeds(t *testing.T, simulate func(t *testing.T, seed uint64, sum map[string]int)) map[string]int {
+	first, runs := uint64(time.Now().UnixNano()), uint64(5)
+	if s := os.Getenv("PRODUCE_SEED"); s != "" {
+		n, err := strconv.ParseUint(s, 10, 64)
+		require.NoError(t, err)
+		first, runs = n, 1
+	}
+	sum := map[string]int{}
+	for seed := first; seed < first+runs; seed++ {
+		synctest.Test(t, func(t *testing.T) { simulate(t, seed, sum) })
+		if t.Failed() {
+			t.Fatalf("seed %d", seed)
+		}
+	}
+	t.Log(sum)
+	return sum
+}
+
+// newSim returns three nodes and a proxy with random settings.
+func newSim(t *testing.T, rng *rand.Rand) (*forwardtest.Cluster, *forwardtest.Proxy) {
+	ids := []string{"a", "b", "c"}
+	c := forwardtest.NewCluster(t, ids...)
+	c.Lead("a")
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
+		cfg.Produce.BatchBytes = 200 + rng.IntN(2000)
+		cfg.Relay.HoldTimeout = time.Duration(1+rng.IntN(4)) * time.Second
+		cfg.Produce.AckTimeout = time.Duration(200+rng.IntN(1500)) * time.Millisecond
+		cfg.Produce.IdleTimeout = time.Duration(1+rng.IntN(10)) * time.Second
+		cfg.Produce.HoldRecords = 50 + rng.IntN(500)
+	})
+	return c, p
+}
+
+// disturb makes leaders fail for about a minute, and then heals the cluster.
+func disturb(c *forwardtest.Cluster, p *forwardtest.Proxy, rng *rand.Rand) {
+	ids := c.Order
 	for range 25 {
 		time.Sleep(upTo(rng, 2*time.Second))
 		n := c.Nodes[ids[rng.IntN(3)]]
@@ -224,36 +268,15 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 		n.Set(func() { n.OnAppend, n.OnAcked = nil, nil })
 	}
 	c.Lead("a")
-	stop()
-	wg.Wait()
+}
+
+// finishSim checks that the proxy holds nothing after its clients have stopped.
+func finishSim(t *testing.T, p *forwardtest.Proxy, sum map[string]int) {
 	time.Sleep(20 * time.Second) // the batches of clients that have gone get their outcome
 	synctest.Wait()
 
 	require.Zero(t, p.Metric("produce_records_held"))
 	require.Zero(t, p.Metric("produce_bytes_held"))
-	last := map[string]int{}
-	seen := map[string]bool{}
-	for offset, v := range c.Values() {
-		require.False(t, seen[v], "%s is there twice", v)
-		seen[v] = true
-		require.False(t, heard.absent[v], "%s is at %d, and its client was told that it was not sent", v, offset)
-		if at, ok := heard.at[v]; ok {
-			require.EqualValues(t, at, offset, v)
-		}
-		who, rest, _ := strings.Cut(v, "-")
-		num, _, _ := strings.Cut(rest, " ")
-		k, err := strconv.Atoi(num)
-		require.NoError(t, err)
-		require.Greater(t, k+1, last[who], "order of client %s", who)
-		last[who] = k + 1
-	}
-	for v, offset := range heard.at {
-		require.True(t, seen[v], "%s was acknowledged at %d and is lost", v, offset)
-	}
 	sum["resent"] += int(p.Metric("batches_resent_total"))
 	sum["duplicates"] += int(p.Metric("batches_duplicate_total"))
-}
-
-func upTo(rng *rand.Rand, d time.Duration) time.Duration {
-	return time.Duration(rng.Int64N(int64(d)))
 }

@@ -17,10 +17,18 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// ProduceStream appends the records that the client streams, in their order, and answers in
+// ProduceStream answers log.v1.Log/ProduceStream, whose records go to the listener's topic.
+func (svc *Service) ProduceStream(ss grpc.ServerStream) error { return svc.stream(ss, parseProduce) }
+
+// TopicProduceStream answers log.v1.Topics/ProduceStream.
+func (svc *Service) TopicProduceStream(ss grpc.ServerStream) error {
+	return svc.stream(ss, parseTopicProduce)
+}
+
+// stream appends the records that the client streams, in their order, and answers in
 // that order. The handler's goroutine answers and a second one receives, since only the end of
 // the handler interrupts a receive.
-func (svc *Service) ProduceStream(ss grpc.ServerStream) error {
+func (svc *Service) stream(ss grpc.ServerStream, parse parser) error {
 	ctx := ss.Context()
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
@@ -38,7 +46,7 @@ func (svc *Service) ProduceStream(ss grpc.ServerStream) error {
 	}
 	l := newLane()
 	var at atomic.Pointer[appender] // where l's records are queued
-	if !svc.relay.Go(func() { l.end(svc.receive(ss, principal, l, &at)) }) {
+	if !svc.relay.Go(func() { l.end(svc.receive(ss, parse, principal, l, &at)) }) {
 		return apierr.Draining{}
 	}
 	defer func() {
@@ -48,7 +56,9 @@ func (svc *Service) ProduceStream(ss grpc.ServerStream) error {
 		}
 	}()
 	err = svc.answer(ss, l, s, &at)
-	relay.NoteServed(ctx, l.servedBy())
+	by, failedAt := l.last()
+	relay.NoteServed(ctx, by)
+	s.Advance(failedAt)
 	if md := svc.sessions.Metadata(s.Position()); md != nil {
 		ss.SetTrailer(md)
 	}
@@ -58,14 +68,16 @@ func (svc *Service) ProduceStream(ss grpc.ServerStream) error {
 
 // receive queues the records that the client sends until the stream ends, and returns the
 // reason. It is nil if the client has sent everything.
-func (svc *Service) receive(ss grpc.ServerStream, principal string, l *lane, at *atomic.Pointer[appender]) error {
+func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string, l *lane, at *atomic.Pointer[appender]) error {
 	ctx := ss.Context()
 	due, span := svc.dueOf(ctx), svc.relay.Span(ctx)
+	var g gate
 	for {
 		o := svc.ops.get()
+		o.topic = g.topic
 		err := ss.RecvMsg(&o.msg)
 		if err == nil {
-			err = svc.prepare(o)
+			err = parse(svc, o)
 		}
 		if err != nil {
 			svc.ops.put(o)
@@ -80,12 +92,16 @@ func (svc *Service) receive(ss grpc.ServerStream, principal string, l *lane, at 
 			return apierr.NotSent{}
 		}
 		o.lane, o.due, o.span = l, due, span
-		if !l.admit(ctx, o.size, svc.cfg.StreamRecords, svc.cfg.StreamBytes) {
+		most := svc.cfg.StreamRecords
+		if g.pass(o) {
+			most = 1
+		}
+		if !l.admit(ctx, o.size, most, svc.cfg.StreamBytes) {
 			svc.ops.put(o)
 			return apierr.NotSent{}
 		}
 		size := o.size // once o is queued it belongs to the appender
-		if err := svc.queueInLane(ctx, principal, o, at); err != nil {
+		if err := svc.queueInLane(ctx, appenderKey{principal, g.kind}, o, at); err != nil {
 			l.withdraw(size)
 			svc.ops.put(o)
 			return err
@@ -96,11 +112,11 @@ func (svc *Service) receive(ss grpc.ServerStream, principal string, l *lane, at 
 // queueInLane is queue for an op in a lane. If there is no room it waits, for as long as a
 // produce is held. It sets *at to the appender before it queues o there: either the handler
 // that leaves finds the appender, or queueInLane sees that the lane has ended.
-func (svc *Service) queueInLane(ctx context.Context, principal string, o *op, at *atomic.Pointer[appender]) error {
+func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, at *atomic.Pointer[appender]) error {
 	var released <-chan struct{} // since before the last try
 	var timeout <-chan time.Time
 	for {
-		a, err := svc.appenderOf(appenderKey{principal: principal})
+		a, err := svc.appenderOf(k)
 		if err != nil {
 			return err
 		}
@@ -181,7 +197,7 @@ func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, at
 // tell sends outcomes to a stream's client.
 func tell(ss grpc.ServerStream, s *session.Session, told []outcome) error {
 	for _, o := range told {
-		s.Wrote(o.offset, o.duplicate) // before the client can know
+		s.Appended(o.position, o.duplicate) // before the client can know
 		if err := ss.SendMsg(produced(o.offset)); err != nil {
 			return err
 		}

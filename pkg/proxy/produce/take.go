@@ -36,7 +36,7 @@ func (a *appender) admits() admission {
 	case n < ahead && !a.isGathering():
 		return admitAll
 	}
-	now, solo := a.svc.now(), a.queue.first().waiting.head.isSolo()
+	now, solo := a.svc.now(), a.isSolo(a.queue.first().waiting.head)
 	if a.isUneven(now) {
 		switch {
 		case a.nextLight(now) != nil:
@@ -46,11 +46,18 @@ func (a *appender) admits() admission {
 		}
 		return admitNone
 	}
-	if solo || a.queue.bytes >= min(worthwhile, a.svc.cfg.BatchBytes) {
+	if solo || a.hasPartsWaiting() || a.queue.bytes >= min(worthwhile, a.svc.cfg.BatchBytes) {
 		return admitAll
 	}
 	return admitNone
 }
+
+// isSolo returns whether o travels in a batch of its own.
+func (a *appender) isSolo(o *op) bool { return o.alone || o.keyed && a.kind != inParts }
+
+// hasPartsWaiting returns whether the next batch is likely to be full by the number of its parts,
+// as the last one was. mu is held.
+func (a *appender) hasPartsWaiting() bool { return a.cramped && a.queue.n >= record.MaxParts }
 
 // isGathering returns whether the next batch should wait for more records. Many clients that
 // each wait for an answer come back at about the same time. The first of them alone would make
@@ -64,10 +71,11 @@ func (a *appender) isGathering() bool {
 	return crowd >= crowded && int64(a.queue.n)*2 < crowd
 }
 
-// recordsInFlight returns the number of records in batches without an outcome. mu is held.
+// recordsInFlight returns the number of records in batches without an outcome. A ProduceBatch
+// counts as one. mu is held.
 func (a *appender) recordsInFlight() (n int) {
 	for _, b := range a.inflight {
-		n += int(b.count)
+		n += len(b.ops)
 	}
 	return n
 }
@@ -81,11 +89,12 @@ func (a *appender) take(admitted admission, res *results) *batch {
 		limit = min(limit, unevenBytes)
 	}
 	b := &batch{first: a.seq, sentAt: now}
-	part := limit / 2
+	a.cramped = false
+	room := limit / 2
 	if admitted == admitLight {
-		part = limit
+		room = limit
 	}
-	for c := a.nextLight(now); c != nil && a.put(b, c, part, limit); c = a.nextLight(now) {
+	for c := a.nextLight(now); c != nil && a.put(b, c, room, limit); c = a.nextLight(now) {
 		a.lights = append(a.lights[1:], c) // one record each, in turn
 	}
 	for c := a.queue.first(); admitted == admitAll && c != nil; c = a.queue.first() {
@@ -100,31 +109,43 @@ func (a *appender) take(admitted admission, res *results) *batch {
 	if len(b.ops) == 0 {
 		return nil
 	}
-	b.count = uint32(len(b.ops))
 	a.seq += uint64(b.count)
 	a.inflight = append(a.inflight, b)
 	return b
 }
 
-// put moves the oldest op of c to b, and returns false if it does not fit into the first part
+// put moves the oldest op of c to b, and returns false if it does not fit into the first room
 // bytes of b. An op that travels alone fits only into an empty batch. Since batches are scarce,
-// its client is charged for a full one. mu is held.
-func (a *appender) put(b *batch, c *client, part, full int) bool {
+// its client is charged for a full one. Parts are scarce too, so a new one costs at least its share
+// of a full batch. mu is held.
+func (a *appender) put(b *batch, c *client, room, full int) bool {
 	o := c.waiting.head
-	n := record.SizeInBatch(len(o.rec))
-	cost, solo := n, o.isSolo()
+	n, count := o.bytes(), o.count()
+	cost, solo := n, a.isSolo(o)
 	if solo {
 		cost = max(n, full)
 	}
 	switch {
 	case b.ops == nil:
 		b.ops = make([]*op, 0, min(a.queue.n, 1024))
-	case solo || b.ops[0].isSolo() || b.bytes+n > part || len(b.ops) == maxBatchRecords:
+	case solo || a.isSolo(b.ops[0]) || b.bytes+n > room || b.count+count > maxBatchRecords:
 		return false
+	}
+	if a.kind == inParts {
+		before := len(b.parts)
+		if room < full && before >= record.MaxParts/2 {
+			return false // light clients get half of the parts, as of the bytes
+		}
+		if !b.assign(o, a.canShare(o)) {
+			a.cramped = true
+			return false
+		}
+		cost = max(cost, (len(b.parts)-before)*full/record.MaxParts)
 	}
 	a.queue.serve(c, cost)
 	o.state = opInFlight
 	b.ops = append(b.ops, o)
 	b.bytes += n
+	b.count += count
 	return true
 }

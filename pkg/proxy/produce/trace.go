@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/logd-io/logd/pkg/record"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
 // startSpan starts the batch's span if a call that waits for the batch has one: below the first
@@ -46,10 +46,14 @@ func (b *batch) noteSent(node string) {
 	}
 }
 
-// endSpan ends the span of a batch that node has appended at offset.
-func (b *batch) endSpan(node string, offset record.Offset, duplicate bool) {
+// endSpan ends the span of a batch that node has answered with r.
+func (b *batch) endSpan(node string, r *nodev1.AppendResponse) {
 	if b.span != nil {
-		b.span.SetAttributes(attribute.String("logd.upstream", node), attribute.Int64("logd.offset", int64(offset)), attribute.Bool("logd.duplicate", duplicate))
+		where := attribute.Int64("logd.offset", int64(r.GetFirstOffset()))
+		if b.parts != nil {
+			where = attribute.Int64("logd.position", int64(r.GetPosition()))
+		}
+		b.span.SetAttributes(attribute.String("logd.upstream", node), where, attribute.Bool("logd.duplicate", r.GetDuplicate()))
 		b.span.End()
 		b.span = nil
 	}

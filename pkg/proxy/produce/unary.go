@@ -26,22 +26,37 @@ type call struct {
 // ServedBy makes call a relay.Served.
 func (c *call) ServedBy() string { return c.by }
 
-// Produce is the [grpc.MethodHandler] of log.v1.Log/Produce. It appends one record, and
-// answers with its offset.
+// Produce is the [grpc.MethodHandler] of log.v1.Log/Produce. It appends one record to the
+// listener's topic, and answers with its offset.
 func (svc *Service) Produce(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+	return svc.unary(ctx, logv1.Log_Produce_FullMethodName, parseProduce, srv, decode, intercept)
+}
+
+// TopicProduce is the [grpc.MethodHandler] of log.v1.Topics/Produce.
+func (svc *Service) TopicProduce(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+	return svc.unary(ctx, logv1.Topics_Produce_FullMethodName, parseTopicProduce, srv, decode, intercept)
+}
+
+// ProduceBatch is the [grpc.MethodHandler] of log.v1.Topics/ProduceBatch.
+func (svc *Service) ProduceBatch(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+	return svc.unary(ctx, logv1.Topics_ProduceBatch_FullMethodName, parseBatch, srv, decode, intercept)
+}
+
+// unary answers a call of method, whose request parse understands.
+func (svc *Service) unary(ctx context.Context, method string, parse parser, srv any, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 	o := svc.ops.get()
 	if err := decode(&o.msg); err != nil {
 		svc.ops.put(o)
 		return nil, err
 	}
 	if intercept == nil {
-		return svc.produce(ctx, o, new(string))
+		return svc.produce(ctx, parse, o, new(string))
 	}
 	c := new(call)
-	reply, err := intercept(ctx, c, &grpc.UnaryServerInfo{Server: srv, FullMethod: logv1.Log_Produce_FullMethodName},
+	reply, err := intercept(ctx, c, &grpc.UnaryServerInfo{Server: srv, FullMethod: method},
 		func(ctx context.Context, _ any) (any, error) {
 			c.handled = true
-			return svc.produce(ctx, o, &c.by)
+			return svc.produce(ctx, parse, o, &c.by)
 		})
 	if !c.handled {
 		svc.ops.put(o)
@@ -49,15 +64,19 @@ func (svc *Service) Produce(srv any, ctx context.Context, decode func(any) error
 	return reply, err
 }
 
-// produce appends the record in o.msg, and owns o. It sets *by to the node that had a part in
+// produce appends the records in o.msg, and owns o. It sets *by to the node that had a part in
 // the outcome.
-func (svc *Service) produce(ctx context.Context, o *op, by *string) (any, error) {
+func (svc *Service) produce(ctx context.Context, parse parser, o *op, by *string) (any, error) {
 	principal, err := svc.relay.Principal(ctx)
 	if err == nil {
-		err = svc.prepare(o)
+		err = parse(svc, o)
 	}
 	if err == nil {
-		err = relay.PastRate(svc.relay.Rates.Produce(principal, len(o.rec)))
+		n := len(o.rec)
+		if o.group != nil {
+			n = o.bytes()
+		}
+		err = relay.PastRate(svc.relay.Rates.Produce(principal, n))
 	}
 	if err == nil {
 		err = o.setKey(ctx, principal)
@@ -83,15 +102,26 @@ func (svc *Service) produce(ctx context.Context, o *op, by *string) (any, error)
 		}
 		<-o.done
 	}
-	offset, duplicate, err := o.offset, o.duplicate, o.err
 	*by = o.by
-	svc.ops.put(o)
-	if err != nil {
-		return nil, relay.WithPushback(ctx, err)
+	defer svc.ops.put(o)
+	return svc.reply(ctx, o, s)
+}
+
+// reply returns the answer to the call of o, which has its outcome, and advances the session.
+func (svc *Service) reply(ctx context.Context, o *op, s *session.Session) (any, error) {
+	if o.err != nil {
+		if o.position != 0 { // a client that reads after a conflict sees the record that caused it
+			s.Advance(o.position)
+			svc.sessions.SetHeader(ctx, s, 0)
+		}
+		return nil, relay.WithPushback(ctx, o.err)
 	}
-	s.Wrote(offset, duplicate)
+	s.Appended(o.position, o.duplicate)
 	svc.sessions.SetHeader(ctx, s, 0)
-	return produced(offset), nil
+	if o.group != nil {
+		return producedBatch(o.offsets), nil
+	}
+	return produced(o.offset), nil
 }
 
 // await waits for o's outcome. It returns false if the client should not wait any longer: it
@@ -123,7 +153,7 @@ func (svc *Service) await(ctx context.Context, o *op) bool {
 // queue gives o, which came over the connection from, to the principal's appender.
 func (svc *Service) queue(principal string, o *op, from net.Addr) (*appender, error) {
 	for {
-		a, err := svc.appenderOf(appenderKey{principal, o.keyed})
+		a, err := svc.appenderOf(appenderKey{principal, o.kind()})
 		if err != nil {
 			return nil, err
 		}
@@ -140,17 +170,6 @@ func (svc *Service) refusal(err error) error {
 		return apierr.Overloaded{RetryAfter: pushback, Why: err.Error()}
 	}
 	return err
-}
-
-// prepare finds and checks the record in o.msg, and moves the message's memory to o.
-func (svc *Service) prepare(o *op) error {
-	rec, err := recordOf(o.msg.Bytes(), svc.cfg.MaxRecordBytes)
-	if err != nil {
-		return err
-	}
-	o.rec, o.buf = rec, o.msg.Take()
-	o.size = len(rec) + opCost
-	return nil
 }
 
 // dueOf returns the time at which the client must get its answer: a little before its

@@ -49,12 +49,6 @@ func (s *Session) Advance(position record.Position) {
 	}
 }
 
-// Wrote notes a record that the client has appended. Unless it is a duplicate, it came after
-// everything that could be read when it was sent.
-func (s *Session) Wrote(offset record.Offset, duplicate bool) {
-	s.Appended((offset + 1).Position(), duplicate)
-}
-
 // Appended notes that the leader has judged a write of the client, and that a node which shows
 // position shows the outcome. Unless the write is a duplicate, it came after everything that could
 // be read when it was sent.

@@ -1,0 +1,101 @@
+package produce
+
+import (
+	"slices"
+
+	"google.golang.org/grpc/codes"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+)
+
+// enableTopics has the leader enable topics before s carries parts, unless the proxy knows that
+// the cluster has them. It asks on behalf of the oldest op, and after a refusal on behalf of the
+// next. Its error ends s, so the ops are held like those of any stream that does not open.
+func (s *appendStream) enableTopics() error {
+	a := s.a
+	for a.kind == inParts && !a.svc.hasTopics.Load() {
+		topics, frozen := a.oldestTopics()
+		if topics == nil {
+			return errIdle
+		}
+		_, err := nodev1.NewNodeClient(s.up.Conn()).EnableTopics(s.ctx, &nodev1.EnableTopicsRequest{Topics: topics})
+		if err == nil {
+			a.svc.hasTopics.Store(true)
+			break
+		}
+		info, _ := apierr.From(err)
+		switch {
+		case !isFinal(info):
+			return err
+		case frozen:
+			return nil // only the answer to the batch tells whether it was appended
+		case info.Code == codes.Unimplemented:
+			a.refuseWaiting(nil, relay.NoTopics(s.up.ID()), s.up.ID())
+		case info.Reason == apierr.ReasonFailed:
+			a.refuseWaiting(nil, info.Err(), s.up.ID())
+		default:
+			a.refuseWaiting(topics, info.Err(), s.up.ID())
+		}
+	}
+	return nil
+}
+
+// isFinal returns whether an error of EnableTopics is the answer for the client. After other
+// errors the proxy asks again.
+func isFinal(info apierr.Info) bool {
+	switch info.Reason {
+	case apierr.ReasonFailed, apierr.ReasonInvalid, apierr.ReasonTopicNotFound, apierr.ReasonTopicLimit:
+		return true
+	}
+	return info.Code == codes.Unimplemented || info.Code == codes.PermissionDenied || info.Code == codes.Unauthenticated
+}
+
+// doubtTopics has the next stream enable topics again if err, the end of a stream, may mean that
+// the cluster lacks them. A cluster loses them when it is rebuilt from a node that was behind.
+func (a *appender) doubtTopics(err error) {
+	if a.kind != inParts {
+		return
+	}
+	info, ours := apierr.From(err)
+	if info.Reason == apierr.ReasonInvalid || info.Reason == apierr.ReasonFailed || !ours && info.Code == codes.FailedPrecondition {
+		a.svc.hasTopics.Store(false)
+	}
+}
+
+// oldestTopics returns the topics of the oldest op, or nil if there is none, and whether that op is
+// in a batch already.
+func (a *appender) oldestTopics() (topics []string, frozen bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.inflight) > 0 {
+		return []string{a.inflight[0].parts[0].Topic}, true
+	}
+	var oldest *op
+	for _, c := range a.queue.line {
+		if o := c.waiting.head; oldest == nil || o.queued < oldest.queued {
+			oldest = o
+		}
+	}
+	if oldest == nil {
+		return nil, false
+	}
+	return oldest.topics(), false
+}
+
+// refuseWaiting ends waiting ops with err, the answer of node by: all of them if topics is nil, else
+// those for these topics at the head of each client's queue. The answer counts as progress.
+func (a *appender) refuseWaiting(topics []string, err error, by string) {
+	res := results{by: by}
+	a.mu.Lock()
+	for _, c := range slices.Clone(a.queue.line) {
+		for o := c.waiting.head; o != nil && (topics == nil || c.over || slices.Equal(topics, o.topics())); o = c.waiting.head {
+			a.queue.remove(o)
+			res.add(o, 0, false, err)
+		}
+	}
+	a.noteProgress()
+	a.mu.Unlock()
+	res.deliver(a.svc)
+}

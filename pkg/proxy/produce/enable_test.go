@@ -1,0 +1,108 @@
+package produce_test
+
+import (
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+)
+
+// answerEnable has a answer EnableTopics with err.
+func (s scene) answerEnable(err error) {
+	s.a.Set(func() { s.a.OnEnable = func(*nodev1.EnableTopicsRequest) error { return err } })
+}
+
+func TestEnablingIsSharedAndDelaysNoDefaultRecord(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		slow, began := make(chan error), time.Now()
+		s.a.Set(func() { s.a.OnEnable = func(*nodev1.EnableTopicsRequest) error { return <-slow } })
+		one, two := s.call(to("t", "v")), s.call(to("u", "v"))
+		s.call(to("default", "v")).gets(0)
+		require.Zero(t, time.Since(began))
+		close(slow)
+		one.gets(0)
+		two.gets(0)
+		s.Lead("b")
+		s.call(to("t", "v")).gets(1)
+		require.Equal(t, 1, s.a.Enables+s.b.Enables)
+	})
+}
+
+func TestEnablingIsHeldThroughAFailover(t *testing.T) {
+	for name, fail := range map[string]func(scene){
+		"dead":     func(s scene) { s.a.Kill() },
+		"silent":   func(s scene) { s.a.Freeze() },
+		"deposed":  func(s scene) { s.Elect("") },
+		"draining": func(s scene) { s.answerEnable(apierr.Draining{}) },
+		"unknown":  func(s scene) { s.answerEnable(apierr.OutcomeUnknown{}) },
+	} {
+		play(t, nil, func(t *testing.T, s scene) {
+			fail(s)
+			require.Equal(t, apierr.NotSent{}, s.call(to("t", "expires")).wait(), name)
+			held := s.call(to("t", "v"))
+			time.Sleep(5 * time.Second)
+			s.Lead("b")
+			held.gets(0)
+		})
+	}
+}
+
+func TestARefusedEnablingFailsOnlyItsRequests(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		s.Refuse("secret", errForbidden)
+		require.Equal(t, errForbidden, s.call(to("t", "v"), to("secret", "v")).wait())
+		old := apierr.Failed{Why: "node c is too old"}
+		s.answerEnable(old)
+		require.Equal(t, old, s.call(to("t", "v")).wait())
+		require.False(t, s.Enabled)
+
+		s.answerEnable(nil)
+		s.Lead("")
+		denied, allowed := s.call(to("secret", "v")), s.call(to("t", "v"))
+		s.Lead("a")
+		require.Equal(t, errForbidden, denied.wait())
+		allowed.gets(0)
+		_, failed := s.p.Hints.All()
+		require.Empty(t, failed)
+	})
+}
+
+func TestALeaderWithoutTopics(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		s.a.Set(func() { s.a.NoTopics = true })
+		for _, c := range []*pending{s.call(to("t", "no")), s.call(onlyAt(0, to("default", "no"))), s.call(to("default", "no", "no"))} {
+			require.ErrorIs(t, c.wait(), relay.NoTopics("a"))
+		}
+		s.call(to("default", "0")).gets(0)
+		s.callWithID("id", to("default", "1")).gets(1)
+		_, err := s.stream(to("default", "2")).end()
+		require.ErrorIs(t, err, io.EOF)
+
+		// Even a proxy that has seen topics enabled cannot make the node append a named record.
+		s.Lead("b")
+		s.call(to("t", "v")).gets(0)
+		s.Lead("a")
+		synctest.Wait()
+		forwardtest.RequireReason(t, apierr.ReasonInvalid, s.call(to("t", "no")).wait())
+		require.ErrorIs(t, s.call(to("t", "no")).wait(), relay.NoTopics("a"))
+		require.Equal(t, []string{"0", "1", "2"}, s.Values())
+	})
+}
+
+func TestTopicsAreEnabledAgainInARebuiltCluster(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		s.call(to("t", "v")).gets(0)
+		s.Mu.Lock()
+		s.Enabled = false
+		s.Mu.Unlock()
+		s.call(to("t", "v")).gets(1)
+		require.Equal(t, 2, s.a.Enables)
+	})
+}

@@ -1,0 +1,178 @@
+package produce
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	spb "google.golang.org/genproto/googleapis/rpc/status"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/buffers"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// part is a part of a batch. Its Records are nil: they are in the batch's buffer.
+type part struct {
+	record.Part
+	at, size int  // of its records in that buffer; at is set when the batch is built
+	shared   bool // it takes the plain records of any client
+}
+
+// place is where an op in flight is in a batch with parts.
+type place struct {
+	part int    // its first one
+	nth  uint32 // records before it in that part
+	at   int    // their bytes
+}
+
+// canShare returns whether o may be in one part with other ops. The node judges a part as a whole,
+// so o must have no reason of its own to be refused. mu is held.
+func (a *appender) canShare(o *op) bool {
+	return !o.keyed && !o.conditional && o.group == nil && a.greeted && !a.isTooLarge(len(o.rec))
+}
+
+// assign gives o its place in b. It returns false if b would have too many parts.
+func (b *batch) assign(o *op, shared bool) bool {
+	i := -1
+	if shared {
+		i = b.sharedPart(o.topic)
+	}
+	if i >= 0 {
+		p := &b.parts[i]
+		o.place = place{i, p.Count, p.size}
+		p.Count++
+		p.size += o.bytes()
+		return true
+	}
+	if len(b.parts)+max(len(o.group), 1) > record.MaxParts {
+		return false
+	}
+	o.place = place{part: len(b.parts)}
+	if o.group == nil {
+		p := record.Part{Topic: o.topic, Count: 1, Expected: o.expected, Conditional: o.conditional}
+		b.parts = append(b.parts, part{Part: p, size: o.bytes(), shared: shared})
+	}
+	for _, p := range o.group {
+		size := len(p.Records)
+		p.Records = nil
+		b.parts = append(b.parts, part{Part: p, size: size})
+	}
+	b.parts[o.place.part].Key = o.key
+	return true
+}
+
+// sharedPart returns the index of the part that takes another plain record of topic, or -1. Only
+// the topic's last part does, so that its records stay in order.
+func (b *batch) sharedPart(topic string) int {
+	i := len(b.parts) - 1
+	for i >= 0 && b.parts[i].Topic != topic {
+		i--
+	}
+	if i < 0 || !b.parts[i].shared {
+		return -1
+	}
+	return i
+}
+
+// buildParts encodes the parts into b.records, and releases the ops' own records.
+func (b *batch) buildParts() {
+	size := b.bytes
+	for i := range b.parts {
+		size += record.MaxPartHead + len(b.parts[i].Topic)
+	}
+	buf := buffers.Pool.Get(size)
+	out := (*buf)[:0]
+	for i := range b.parts {
+		p := &b.parts[i]
+		out = record.AppendPartHead(out, &p.Part, p.size)
+		p.at = len(out)
+		out = out[:p.at+p.size] // the ops fill this room
+	}
+	for _, o := range b.ops {
+		parts := b.parts[o.place.part:]
+		if o.group == nil {
+			record.AppendToBatch(out[:parts[0].at+o.place.at], o.rec)
+		}
+		for i := range o.group {
+			copy(out[parts[i].at:], o.group[i].Records)
+		}
+		o.release()
+	}
+	*buf = out
+	b.records = mem.NewBuffer(buf, &buffers.Pool)
+}
+
+// giveBack gives o, an op of a batch with parts, its records back. They refer to the batch's bytes.
+func (b *batch) giveBack(o *op) {
+	b.records.Ref()
+	o.buf = b.records
+	data, parts := b.records.ReadOnlyData(), b.parts[o.place.part:]
+	if o.group == nil {
+		o.rec, _ = mustCut(data[parts[0].at+o.place.at:])
+	}
+	for i := range o.group {
+		o.group[i].Records = data[parts[i].at:][:parts[i].size]
+	}
+}
+
+// refusalsOf returns the error of each part of r, or nil if the node has refused none.
+func refusalsOf(r *nodev1.AppendResponse) (errs []error, _ error) {
+	for i, p := range r.GetParts() {
+		if len(p.GetError()) == 0 {
+			continue
+		}
+		var st spb.Status
+		if err := proto.Unmarshal(p.GetError(), &st); err != nil || st.GetCode() == 0 {
+			return nil, fmt.Errorf("the error of part %d is malformed", i)
+		}
+		if errs == nil {
+			errs = make([]error, len(r.GetParts()))
+		}
+		errs[i] = relay.Refusal(status.ErrorProto(&st))
+	}
+	return errs, nil
+}
+
+// judgeParts gives the ops of b the outcomes of their parts. errs are the refusals of r. mu is held.
+func (a *appender) judgeParts(b *batch, r *nodev1.AppendResponse, errs []error, res *results) {
+	var again []*op
+	for _, o := range b.ops {
+		if o == nil {
+			continue
+		}
+		i := o.place.part
+		o.position = record.Position(r.GetPosition())
+		if errs == nil || errs[i] == nil {
+			for _, p := range r.GetParts()[i:][:len(o.group)] {
+				o.offsets = append(o.offsets, record.Offset(p.GetOffset()))
+			}
+			res.add(o, record.Offset(r.GetParts()[i].GetOffset())+record.Offset(o.place.nth), r.GetDuplicate(), nil)
+			continue
+		}
+		err := errs[i]
+		if b.parts[i].shared && b.parts[i].Count > 1 && errors.As(err, new(apierr.Invalid)) {
+			// The part was made for a leader with a higher limit, and the fault may be another op's.
+			b.giveBack(o)
+			switch {
+			case a.isTooLarge(len(o.rec)):
+				err = tooLarge(len(o.rec), a.maxRecord)
+			case o.lane != nil || o.gone: // later records of a stream may be appended already
+				err = apierr.NotSent{}
+			default:
+				again = append(again, o)
+				continue
+			}
+		}
+		res.refuse(o, err)
+	}
+	for _, o := range slices.Backward(again) {
+		o.state, o.alone, o.position = opWaiting, true, 0
+		a.queue.pushFront(o)
+	}
+}

@@ -1,0 +1,53 @@
+package produce
+
+import (
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+func undrivenInParts(t *testing.T) *appender {
+	a := undriven(t, Config{})
+	a.kind, a.greeted = inParts, true
+	return a
+}
+
+func TestAMalformedAnswerAcknowledgesNoPart(t *testing.T) {
+	a := undrivenInParts(t)
+	a.queues(t, nil, nil, 1)
+	a.sends()
+	for _, parts := range [][]*nodev1.PartResult{nil, {{}, {}}, {{Error: []byte{0xff}}}, {{Error: []byte{0x08, 0}}}} {
+		require.Error(t, a.acknowledge(&nodev1.AppendResponse{Count: 1, Parts: parts}, "a"))
+	}
+	require.NoError(t, a.acknowledge(&nodev1.AppendResponse{Count: 1, Parts: []*nodev1.PartResult{{}}}, "a"))
+}
+
+// Tiny records for many topics take few bytes, but must not take all parts. (DESIGN.md F8)
+func TestPartsAreSharedEvenly(t *testing.T) {
+	a := undrivenInParts(t)
+	for _, from := range []addr{newAddr(), newAddr()} {
+		for range 100 {
+			require.NoError(t, a.enqueue(&op{topic: strconv.Itoa(a.queue.n), size: opCost}, from))
+		}
+	}
+	got := a.sends()
+	require.Len(t, got, 2)
+	for _, n := range got {
+		require.Equal(t, record.MaxParts/2, n)
+	}
+}
+
+func TestAGateRemembersABoundedNumberOfTopics(t *testing.T) {
+	var g gate
+	for i := range maxProven {
+		require.True(t, g.pass(&op{topic: strconv.Itoa(i)}))
+	}
+	require.True(t, g.pass(&op{topic: "0"}), "it waits for the first record of the last topic")
+	require.False(t, g.pass(&op{topic: "1"}))
+	require.True(t, g.pass(&op{topic: "more"}))
+	require.Len(t, g.proven, 1)
+}

@@ -1,0 +1,54 @@
+package produce
+
+import (
+	"errors"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// partCost is what a part of a held ProduceBatch costs beside its bytes.
+const partCost = 128
+
+// A parser checks the request in o.msg, and moves its records and their destination to o. o.topic
+// may be that of the client's last request. The error is for the client.
+type parser func(svc *Service, o *op) error
+
+// parseProduce is the parser of a ProduceRequest, whose record goes to the listener's topic.
+func parseProduce(svc *Service, o *op) error {
+	rec, err := recordOf(o.msg.Bytes(), svc.cfg.MaxRecordBytes)
+	if err != nil {
+		return err
+	}
+	o.rec, o.buf, o.topic = rec, o.msg.Take(), svc.relay.Topic
+	o.size = len(rec) + opCost
+	return nil
+}
+
+// parseTopicProduce is the parser of a TopicProduceRequest.
+func parseTopicProduce(svc *Service, o *op) error {
+	r, err := record.ParseTopicProduce(o.msg.Bytes(), o.topic)
+	if err != nil {
+		return malformed(err)
+	}
+	if err := checkRecord(r.Record, svc.cfg.MaxRecordBytes); err != nil {
+		return err
+	}
+	o.size = len(o.msg.Bytes()) + opCost
+	o.rec, o.buf = r.Record, o.msg.Take()
+	o.topic, o.expected, o.conditional = r.Topic, r.Expected, r.Conditional
+	return nil
+}
+
+// parseBatch is the parser of a ProduceBatchRequest.
+func parseBatch(svc *Service, o *op) error {
+	group, err := record.ParseProduceBatch(o.msg.Bytes(), svc.cfg.MaxRecordBytes)
+	if e := new(record.StructureError); errors.As(err, &e) {
+		return errMalformed
+	}
+	if err != nil {
+		return malformed(err)
+	}
+	o.group, o.size = group, len(o.msg.Bytes())+len(group)*partCost+opCost
+	o.msg.Free() // the group has a copy
+	return nil
+}

@@ -1,0 +1,375 @@
+package produce_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/forward"
+	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+)
+
+var errForbidden = apierr.PermissionDenied{Why: "not this topic"}
+
+// to returns records with these values for a topic.
+func to(topic string, values ...string) *logv1.TopicRecords {
+	p := &logv1.TopicRecords{Topic: topic}
+	for _, v := range values {
+		p.Records = append(p.Records, &logv1.Record{Value: []byte(v)})
+	}
+	return p
+}
+
+// onlyAt adds a condition to p.
+func onlyAt(offset uint64, p *logv1.TopicRecords) *logv1.TopicRecords {
+	p.ExpectedOffset = &offset
+	return p
+}
+
+func single(p *logv1.TopicRecords) *logv1.TopicProduceRequest {
+	return &logv1.TopicProduceRequest{Topic: p.Topic, Record: p.Records[0], ExpectedOffset: p.ExpectedOffset}
+}
+
+// send calls Produce for one record, and else ProduceBatch.
+func send(ctx context.Context, c logv1.TopicsClient, parts ...*logv1.TopicRecords) ([]uint64, error) {
+	if len(parts) == 1 && len(parts[0].Records) == 1 {
+		resp, err := c.Produce(ctx, single(parts[0]))
+		return []uint64{resp.GetOffset()}, err
+	}
+	resp, err := c.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts})
+	return resp.GetOffsets(), err
+}
+
+// scene is a proxy before the nodes a and b, of which a leads, in virtual time.
+type scene struct {
+	*forwardtest.Cluster
+	t    *testing.T
+	p    *forwardtest.Proxy
+	a, b *forwardtest.Node
+}
+
+func play(t *testing.T, edit func(*forward.Config), fn func(*testing.T, scene)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b")
+		c.Lead("a")
+		s := scene{c, t, forwardtest.NewProxy(t, c, edit), c.Nodes["a"], c.Nodes["b"]}
+		fn(t, s)
+		synctest.Wait()
+		require.Zero(t, s.p.Metric("produce_bytes_held"))
+	})
+}
+
+// pending is a call under way.
+type pending struct {
+	t       *testing.T
+	done    chan struct{}
+	offsets []uint64
+	err     error
+}
+
+// call starts a call, and returns when it is answered or held.
+func (s scene) call(parts ...*logv1.TopicRecords) *pending { return s.callIn(s.t.Context(), parts...) }
+
+func (s scene) callWithID(id string, parts ...*logv1.TopicRecords) *pending {
+	return s.callIn(metadata.AppendToOutgoingContext(s.t.Context(), "logd-request-id", id), parts...)
+}
+
+func (s scene) callIn(ctx context.Context, parts ...*logv1.TopicRecords) *pending {
+	c := &pending{t: s.t, done: make(chan struct{})}
+	go func() {
+		defer close(c.done)
+		c.offsets, c.err = send(ctx, s.p.Topics, parts...)
+	}()
+	synctest.Wait()
+	return c
+}
+
+func (c *pending) wait() error {
+	<-c.done
+	return relay.Refusal(c.err)
+}
+
+func (c *pending) gets(offsets ...uint64) {
+	c.t.Helper()
+	require.NoError(c.t, c.wait())
+	require.Equal(c.t, offsets, c.offsets)
+}
+
+// gather has the proxy keep new records, on an open stream to a, until a node leads again. The
+// function that it returns tells how many parts each batch had that a got since.
+func (s scene) gather() func() []int {
+	require.NoError(s.t, s.call(to("warm", "up")).wait())
+	s.Lead("")
+	synctest.Wait()
+	var parts []int
+	s.a.Set(func() {
+		s.a.OnAppend = func(r *nodev1.AppendRequest) error {
+			s.a.Set(func() { parts = append(parts, len(r.Parts)) })
+			return nil
+		}
+	})
+	return func() []int { synctest.Wait(); return parts }
+}
+
+type topicStream struct {
+	grpc.BidiStreamingClient[logv1.TopicProduceRequest, logv1.ProduceResponse]
+}
+
+func (s scene) stream(records ...*logv1.TopicRecords) topicStream {
+	stream, err := s.p.Topics.ProduceStream(s.t.Context())
+	require.NoError(s.t, err)
+	return topicStream{stream}.send(records...)
+}
+
+func (s topicStream) send(records ...*logv1.TopicRecords) topicStream {
+	for _, r := range records {
+		_ = s.Send(single(r)) // Recv has the error
+	}
+	synctest.Wait()
+	return s
+}
+
+// end returns all answers, and how the stream has ended.
+func (s topicStream) end() (offsets []uint64, err error) {
+	_ = s.CloseSend()
+	for {
+		resp, err := s.Recv()
+		if err != nil {
+			return offsets, err
+		}
+		offsets = append(offsets, resp.Offset)
+	}
+}
+
+func TestManyTopicsShareABatch(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		parts := s.gather()
+		var calls []*pending
+		for i := range 3 * 64 {
+			calls = append(calls, s.call(to(fmt.Sprint("t", i%64), fmt.Sprint(i))))
+		}
+		more := s.call(to("t64", "v"))
+		s.Lead("a")
+		for i, c := range calls {
+			c.gets(uint64(i / 64))
+			require.Equal(t, fmt.Sprint(i), s.TopicValues(fmt.Sprint("t", i%64))[i/64])
+		}
+		more.gets(0)
+		require.Equal(t, []int{64, 1}, parts())
+		require.Empty(t, s.Values())
+	})
+}
+
+func TestBatchesFullOfPartsUseTheWindow(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		s.gather()
+		var last *pending
+		for i := range 6 * 64 {
+			last = s.callWithID(fmt.Sprint(i), to("t", "v"))
+		}
+		s.a.Freeze()
+		s.Lead("a")
+		synctest.Wait()
+		s.Lead("b")
+		last.gets(6*64 - 1)
+		require.EqualValues(t, 5, s.p.Metric("batches_resent_total"))
+	})
+}
+
+func TestAProduceBatchIsNeverSplit(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		parts := s.gather()
+		big := strings.Repeat("x", 500<<10)
+		first := s.call(to("t", "first"))
+		wide := s.call(slices.Repeat([]*logv1.TopicRecords{to("t", "1", "2")}, 64)...)
+		large := s.call(to("t", big), to("default", big))
+		many := s.call(to("t", make([]string, 1<<16)...))
+		s.Lead("a")
+		first.gets(0)
+		require.NoError(t, wide.wait())
+		require.EqualValues(t, 127, wide.offsets[63])
+		large.gets(129, 0)
+		many.gets(130)
+		require.ElementsMatch(t, []int{1, 64, 2, 1}, parts())
+	})
+}
+
+// The outcomes are the same if the batch is recalled, or is sent again after its answer was lost.
+func TestARefusalFailsOnlyItsRequest(t *testing.T) {
+	for _, fault := range []string{"none", "recalled", "answer lost"} {
+		play(t, nil, func(t *testing.T, s scene) {
+			limit := apierr.TopicLimit{Topic: "new", Limit: "max", Why: "too many"}
+			s.Refuse("secret", errForbidden)
+			s.Refuse("new", limit)
+			s.callWithID("id", onlyAt(0, to("t", "0"))).gets(0)
+			parts := s.gather()
+			before := s.call(to("t", "1"))
+			refused := map[error]*pending{
+				apierr.Conflict{Topic: "t", Expected: 1, Next: 2}: s.call(onlyAt(1, to("t", "no"))),
+				errForbidden:             s.call(to("t", "no"), to("secret", "no")),
+				limit:                    s.call(to("new", "no")),
+				apierr.RequestIDReused{}: s.callWithID("id", to("t", "no")),
+			}
+			repeat := s.callWithID("id", onlyAt(0, to("t", "0")))
+			batch := s.call(onlyAt(2, to("t", "2", "3")), to("u", "0"))
+			behind := s.call(to("t", "4"))
+			s.a.Set(func() {
+				switch count := s.a.OnAppend; fault {
+				case "recalled":
+					s.a.OnAppend = func(r *nodev1.AppendRequest) error { s.Elect("b"); return count(r) }
+				case "answer lost":
+					s.a.OnAcked = func(*nodev1.AppendRequest) error { s.Lead("b"); return forwardtest.ErrCut }
+				}
+			})
+			s.Lead("a")
+			before.gets(1)
+			repeat.gets(0)
+			batch.gets(2, 0)
+			behind.gets(4)
+			for want, c := range refused {
+				require.Equal(t, want, c.wait(), fault)
+			}
+			require.Equal(t, []string{"0", "1", "2", "3", "4"}, s.TopicValues("t"), fault)
+			require.Equal(t, []int{10}, parts(), fault)
+			require.Equal(t, 1, s.a.Streams, fault)
+		})
+	}
+}
+
+func TestRightsOnSomeTopics(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		s.Refuse("default", errForbidden)
+		s.gather()
+		denied, allowed := s.call(to("default", "no")), s.call(to("t", "v"))
+		s.Lead("a")
+		require.Equal(t, errForbidden, denied.wait())
+		allowed.gets(0)
+	})
+}
+
+func TestALowerLimitFailsOnlyTheLargeRecord(t *testing.T) {
+	for _, frozen := range []bool{false, true} {
+		play(t, nil, func(t *testing.T, s scene) {
+			s.b.Set(func() { s.b.MaxRecord = 100 })
+			s.gather()
+			one, large, two := s.call(to("t", "1")), s.call(to("t", strings.Repeat("x", 200))), s.call(to("t", "2"))
+			stream := s.stream(to("t", "3"))
+			if frozen {
+				s.a.Freeze()
+				s.Lead("a")
+				synctest.Wait()
+			}
+			s.Lead("b")
+			forwardtest.RequireReason(t, apierr.ReasonInvalid, large.wait())
+			require.NoError(t, one.wait())
+			require.NoError(t, two.wait())
+			if _, err := stream.end(); frozen {
+				forwardtest.RequireReason(t, apierr.ReasonNotSent, err)
+				require.Equal(t, []string{"1", "2"}, s.TopicValues("t"))
+			} else {
+				require.ErrorIs(t, err, io.EOF)
+				require.ElementsMatch(t, []string{"1", "2", "3"}, s.TopicValues("t"))
+			}
+		})
+	}
+}
+
+func TestInvalidRequestsReachNoNode(t *testing.T) {
+	play(t, func(c *forward.Config) { c.Produce.MaxRecordBytes = 100 }, func(t *testing.T, s scene) {
+		large := strings.Repeat("x", 100)
+		for field, parts := range map[string][]*logv1.TopicRecords{
+			"topic": {to("", "v")}, "record": {to("t", large)}, "parts": nil,
+			"parts[1].topic": {to("t", "v"), to("a b", "v")}, "parts[0].records[1]": {to("t", "v", large)},
+		} {
+			var invalid apierr.Invalid
+			require.ErrorAs(t, s.call(parts...).wait(), &invalid)
+			require.Equal(t, field, invalid.Field)
+		}
+		require.Zero(t, s.a.Streams+s.a.Enables)
+		offsets, err := s.stream(to("t", "v"), to("", "v")).end()
+		require.Len(t, offsets, 1)
+		forwardtest.RequireReason(t, apierr.ReasonInvalid, err)
+	})
+}
+
+func TestAStreamEndsAtARefusal(t *testing.T) {
+	for code, refused := range map[codes.Code]*logv1.TopicRecords{
+		codes.PermissionDenied: to("secret", "no"), codes.FailedPrecondition: onlyAt(7, to("t", "no")),
+	} {
+		play(t, nil, func(t *testing.T, s scene) {
+			s.Refuse("secret", errForbidden)
+			s.a.Set(func() { s.a.OnAppend = func(*nodev1.AppendRequest) error { time.Sleep(time.Millisecond); return nil } })
+			offsets, err := s.stream(to("default", "0"), to("t", "0"), to("default", "1"), to("t", "1"), onlyAt(2, to("t", "2")),
+				refused, to("t", "no"), to("default", "no")).end()
+			require.Equal(t, code, status.Code(err))
+			require.Equal(t, []uint64{0, 0, 1, 1, 2}, offsets)
+			require.Equal(t, []string{"0", "1", "2"}, s.TopicValues("t"))
+			require.Equal(t, []string{"0", "1"}, s.Values())
+		})
+	}
+}
+
+// A topic is deleted while a stream has several records in flight. The client gets the refusal only
+// if no later record is appended.
+func TestARefusalInTheMiddleOfAStream(t *testing.T) {
+	for later, want := range map[string]apierr.Reason{"t": apierr.ReasonTopicNotFound, "u": apierr.ReasonOutcomeUnknown} {
+		play(t, nil, func(t *testing.T, s scene) {
+			stream := s.stream(to("t", "0"), to("u", "0"), to("u", "1"))
+			s.a.Freeze()
+			stream.send(to("t", "no")).send(to(later, "later"))
+			s.DeleteTopic("t")
+			s.a.Thaw()
+			offsets, err := stream.end()
+			require.Len(t, offsets, 3)
+			forwardtest.RequireReason(t, want, err)
+			require.ErrorContains(t, err, `topic "t" not found`)
+		})
+	}
+}
+
+func TestAListenerWithATopic(t *testing.T) {
+	play(t, func(c *forward.Config) { c.Relay.Topic = "orders" }, func(t *testing.T, s scene) {
+		s.call(to("default", "d")).gets(0)
+		require.NoError(t, <-forwardtest.ProduceAsync(t, s.p, "0"))
+		stream, err := s.p.ProduceStream(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, stream.Send(forwardtest.Request("1")))
+		resp, err := stream.Recv()
+		require.NoError(t, err)
+		require.EqualValues(t, 1, resp.Offset)
+		require.Equal(t, []string{"0", "1"}, s.TopicValues("orders"))
+		require.Equal(t, []string{"d"}, s.Values())
+	})
+}
+
+func TestSessionsGoByPosition(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		end := func() []string { return []string{fmt.Sprint(forwardtest.ClusterID, ":", len(s.Records))} }
+		for _, r := range []*logv1.TopicRecords{to("t", "v"), to("default", "v"), onlyAt(0, to("other", "conflict"))} {
+			s.FillTopic("other", 10)
+			var header metadata.MD
+			_, _ = s.p.Topics.Produce(t.Context(), single(r), grpc.Header(&header))
+			require.Equal(t, end(), header.Get("logd-position"), r)
+
+			s.FillTopic("other", 10)
+			stream := s.stream(r)
+			_, _ = stream.end()
+			require.Equal(t, end(), stream.Trailer().Get("logd-position"), r)
+		}
+	})
+}

@@ -1,0 +1,268 @@
+package produce_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
+)
+
+// TestTopicsSim is TestProduceSim over five topics, with conditions, batches, repeated request ids
+// and a right that comes and goes. (DESIGN.md F1–F5, F12, F14–F16)
+func TestTopicsSim(t *testing.T) {
+	sum := fromSeeds(t, func(t *testing.T, seed uint64, sum map[string]int) {
+		if err := simulateTopics(t, seed, sum, false); err != nil {
+			t.Errorf("seed %d: %v", seed, err)
+		}
+	})
+	for _, what := range []string{"OK", "CONFLICT", "TOPIC_NOT_FOUND", "PermissionDenied", "NOT_SENT", "OUTCOME_UNKNOWN", "resent", "duplicates"} {
+		require.Positive(t, sum[what], what)
+	}
+}
+
+func TestTopicsSimCatchesARefusalThatEndsTheStream(t *testing.T) {
+	var err error
+	for seed := uint64(0); seed < 10 && err == nil; seed++ {
+		synctest.Test(t, func(t *testing.T) { err = simulateTopics(t, seed, map[string]int{}, true) })
+	}
+	require.Error(t, err)
+	t.Log(err)
+}
+
+// The right on "flaky" comes and goes. Clients also write to "deleted" now and then.
+var simTopics = []string{"default", "orders", "audit", "events", "flaky"}
+
+// errUnanswered is the outcome of the records behind the one at which a stream has failed.
+var errUnanswered = errors.New("unanswered")
+
+// attempt is a request, and what its client was told.
+type attempt struct {
+	parts   []*logv1.TopicRecords
+	offsets []uint64
+	err     error
+	absent  bool // the client may conclude that it is not appended
+}
+
+// isCertain returns whether err says that a request was not appended.
+func isCertain(err error) bool {
+	return apierr.Answered(err) && apierr.ReasonOf(err) != apierr.ReasonOutcomeUnknown
+}
+
+// simClient makes random requests, and remembers them in order.
+type simClient struct {
+	logv1.TopicsClient
+	id, sent int
+	rng      *rand.Rand
+	next     map[string]uint64 // its guess for each topic
+	attempts []attempt
+}
+
+func (c *simClient) nap() { time.Sleep(upTo(c.rng, 500*time.Millisecond)) }
+
+// part returns n new records. The chance of a condition is 1/rarely.
+func (c *simClient) part(n, rarely int) *logv1.TopicRecords {
+	p := &logv1.TopicRecords{Topic: simTopics[c.rng.IntN(len(simTopics))]}
+	if c.rng.IntN(50) == 0 {
+		p.Topic = "deleted"
+	}
+	if next := c.next[p.Topic]; c.rng.IntN(rarely) == 0 {
+		p.ExpectedOffset = &next
+	}
+	for range n {
+		c.sent++
+		p.Records = append(p.Records, &logv1.Record{Value: fmt.Appendf(nil, "%d-%d %s", c.id, c.sent, strings.Repeat("x", c.rng.IntN(100)))})
+	}
+	return p
+}
+
+// call makes a Produce or a ProduceBatch. It tries again after a conflict and, with a request id,
+// after an unknown outcome.
+func (c *simClient) call() {
+	a := attempt{parts: []*logv1.TopicRecords{c.part(1, 4)}, absent: true}
+	for c.rng.IntN(3) == 0 {
+		a.parts = append(a.parts, c.part(1+c.rng.IntN(4), 8))
+	}
+	base, keyed := context.Background(), c.id%2 == 0
+	if keyed {
+		base = metadata.AppendToOutgoingContext(base, "logd-request-id", fmt.Sprint(c.id, "-", c.sent))
+	}
+	for range 3 {
+		ctx, cancel := context.WithTimeout(base, upTo(c.rng, 8*time.Second))
+		a.offsets, a.err = send(ctx, c, a.parts...)
+		cancel()
+		a.absent = a.absent && isCertain(a.err)
+		if info, _ := apierr.From(a.err); info.Reason == apierr.ReasonConflict && a.absent && len(a.parts) == 1 {
+			*a.parts[0].ExpectedOffset, _ = info.Uint(apierr.KeyNext)
+		} else if a.err == nil || a.absent || !keyed {
+			break
+		}
+	}
+	c.attempts = append(c.attempts, a)
+}
+
+// stream sends records on one ProduceStream.
+func (c *simClient) stream(t *testing.T) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	s, err := c.ProduceStream(ctx)
+	if err != nil {
+		return
+	}
+	var sent []*logv1.TopicRecords
+	for range 1 + c.rng.IntN(40) {
+		p := c.part(1, 40)
+		if s.Send(single(p)) != nil {
+			break
+		}
+		if sent = append(sent, p); c.rng.IntN(8) == 0 {
+			c.nap()
+		}
+	}
+	if c.rng.IntN(6) == 0 {
+		cancel()
+	}
+	_ = s.CloseSend()
+	for _, p := range sent {
+		a := attempt{parts: []*logv1.TopicRecords{p}, err: errUnanswered}
+		if err == nil {
+			var resp *logv1.ProduceResponse
+			if resp, err = s.Recv(); errors.Is(err, io.EOF) {
+				t.Errorf("the stream of client %d ended early", c.id)
+			}
+			a.offsets, a.err = []uint64{resp.GetOffset()}, err
+			c.next[p.Topic] = resp.GetOffset() + 1
+		}
+		a.absent = isCertain(err) // a refusal is about all later records too
+		c.attempts = append(c.attempts, a)
+	}
+}
+
+// simulateTopics returns the first broken promise that it finds.
+func simulateTopics(t *testing.T, seed uint64, sum map[string]int, refusalEndsStream bool) error {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	c, p := newSim(t, rng)
+	c.RefusalEndsStream = refusalEndsStream
+	c.DeleteTopic("deleted")
+	if rng.IntN(2) == 0 {
+		c.Elect("") // topics are enabled during the failures
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	var clients []*simClient
+	for i := range 18 {
+		client := &simClient{TopicsClient: logv1.NewTopicsClient(p.Dial()), id: i, rng: rand.New(rand.NewPCG(seed, uint64(i)+1)), next: map[string]uint64{}}
+		clients = append(clients, client)
+		wg.Go(func() {
+			for ; ctx.Err() == nil; client.nap() {
+				if i%3 == 0 {
+					client.stream(t)
+				} else {
+					client.call()
+				}
+			}
+		})
+	}
+	wg.Go(func() {
+		for ctx.Err() == nil {
+			time.Sleep(900 * time.Millisecond)
+			c.Refuse("flaky", errForbidden)
+			time.Sleep(400 * time.Millisecond)
+			c.Refuse("flaky", nil)
+		}
+	})
+	disturb(c, p, rng)
+	stop()
+	wg.Wait()
+	finishSim(t, p, sum)
+	return checkTopics(c, clients, sum)
+}
+
+// spot is where a record is.
+type spot struct {
+	topic  string
+	offset uint64
+}
+
+func checkTopics(c *forwardtest.Cluster, clients []*simClient, sum map[string]int) error {
+	log := map[string]spot{}
+	for _, topic := range simTopics {
+		for offset, v := range c.TopicValues(topic) {
+			if _, ok := log[v]; ok {
+				return fmt.Errorf("%s is there twice", v)
+			}
+			log[v] = spot{topic, uint64(offset)}
+		}
+	}
+	for _, client := range clients {
+		next := map[string]uint64{}
+		for _, a := range client.attempts {
+			what := string(apierr.ReasonOf(a.err))
+			if what == "" {
+				what = status.Code(a.err).String()
+			}
+			sum[what]++
+			if err := errors.Join(a.checkRefusal(what), a.check(log, next)); err != nil {
+				return fmt.Errorf("%v was answered with %v, %s: %w", a.parts, a.offsets, fmt.Sprint(a.err), err)
+			}
+		}
+	}
+	return nil
+}
+
+// checkRefusal returns an error if the request gave no cause for the refusal what.
+func (a attempt) checkRefusal(what string) error {
+	isCause := map[string]func(*logv1.TopicRecords) bool{
+		"CONFLICT":          func(p *logv1.TopicRecords) bool { return p.ExpectedOffset != nil },
+		"TOPIC_NOT_FOUND":   func(p *logv1.TopicRecords) bool { return p.Topic == "deleted" },
+		"PermissionDenied":  func(p *logv1.TopicRecords) bool { return p.Topic == "flaky" },
+		"REQUEST_ID_REUSED": func(*logv1.TopicRecords) bool { return false },
+	}[what]
+	if isCause != nil && !slices.ContainsFunc(a.parts, isCause) {
+		return errors.New("the refusal belongs to another request")
+	}
+	return nil
+}
+
+// check compares the attempt with the log. next has the offsets behind the client's earlier records.
+func (a attempt) check(log map[string]spot, next map[string]uint64) error {
+	_, appended := log[string(a.parts[0].Records[0].Value)]
+	switch {
+	case appended && a.absent:
+		return errors.New("it is appended")
+	case !appended && a.err == nil:
+		return errors.New("it is lost")
+	}
+	for i, p := range a.parts {
+		first := log[string(p.Records[0].Value)].offset
+		for k, r := range p.Records {
+			if at, ok := log[string(r.Value)]; ok != appended || ok && at != (spot{p.Topic, first + uint64(k)}) {
+				return fmt.Errorf("it is split or misplaced: %s is at %v", r.Value, at)
+			}
+		}
+		switch {
+		case !appended:
+		case a.err == nil && a.offsets[i] != first, p.ExpectedOffset != nil && *p.ExpectedOffset != first:
+			return fmt.Errorf("part %d is at %d", i, first)
+		case first < next[p.Topic]:
+			return fmt.Errorf("part %d is before an earlier record of its client", i)
+		case a.err == nil || p.Topic != "default": // there, a later request may go through another appender
+			next[p.Topic] = first + uint64(len(p.Records))
+		}
+	}
+	return nil
+}
