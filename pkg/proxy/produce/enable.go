@@ -55,11 +55,7 @@ func isFinal(info apierr.Info) bool {
 // doubtTopics has the next stream enable topics again if err, the end of a stream, may mean that
 // the cluster lacks them. A cluster loses them when it is rebuilt from a node that was behind.
 func (a *appender) doubtTopics(err error) {
-	if a.kind != inParts {
-		return
-	}
-	info, ours := apierr.From(err)
-	if info.Reason == apierr.ReasonInvalid || info.Reason == apierr.ReasonFailed || !ours && info.Code == codes.FailedPrecondition {
+	if reason := apierr.ReasonOf(err); a.kind == inParts && (reason == apierr.ReasonNotSent || reason == apierr.ReasonInvalid) {
 		a.svc.hasTopics.Store(false)
 	}
 }

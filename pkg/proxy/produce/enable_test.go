@@ -19,6 +19,13 @@ func (s scene) answerEnable(err error) {
 	s.a.Set(func() { s.a.OnEnable = func(*nodev1.EnableTopicsRequest) error { return err } })
 }
 
+// loseTopics makes the cluster forget that it has enabled topics.
+func (s scene) loseTopics() {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	s.Enabled = false
+}
+
 func TestEnablingIsSharedAndDelaysNoDefaultRecord(t *testing.T) {
 	play(t, nil, func(t *testing.T, s scene) {
 		slow, began := make(chan error), time.Now()
@@ -99,10 +106,21 @@ func TestALeaderWithoutTopics(t *testing.T) {
 func TestTopicsAreEnabledAgainInARebuiltCluster(t *testing.T) {
 	play(t, nil, func(t *testing.T, s scene) {
 		s.call(to("t", "v")).gets(0)
-		s.Mu.Lock()
-		s.Enabled = false
-		s.Mu.Unlock()
+		s.loseTopics()
 		s.call(to("t", "v")).gets(1)
 		require.Equal(t, 2, s.a.Enables)
+	})
+}
+
+func TestARefusedEnablingDoesNotAnswerABatchInDoubt(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		s.call(to("t", "0")).gets(0)
+		s.answerEnable(errForbidden)
+		s.a.Set(func() { s.a.OnAcked = func(*nodev1.AppendRequest) error { s.loseTopics(); return forwardtest.ErrCut } })
+		inDoubt := s.call(to("t", "1"))
+		time.Sleep(time.Second)
+		s.a.Set(func() { require.Greater(t, s.a.Enables, 1) })
+		s.Lead("b")
+		inDoubt.gets(1)
 	})
 }

@@ -24,7 +24,7 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, largest int) (*nodev1
 		return nil, c.notLeader()
 	}
 	if len(r.Parts) > 0 && !c.Enabled {
-		return nil, apierr.Precondition{Why: "topics are not enabled"}
+		return nil, apierr.NotSent{}
 	}
 	if err := c.refused[defaultTopic]; err != nil && len(r.Parts) == 0 {
 		return nil, err
