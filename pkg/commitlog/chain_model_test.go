@@ -1,7 +1,6 @@
 package commitlog_test
 
 import (
-	"context"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
@@ -158,7 +157,7 @@ func (l *topicLog) requireChain(c commitlog.Chain) {
 }
 
 func (l *topicLog) scrub() {
-	require.NoError(l.t, l.Scrub(l.t.Context(), 0, func(context.Context, int64) error { return nil }))
+	require.NoError(l.t, l.Scrub(l.t.Context(), 0, free))
 }
 
 // requireWhole compares all topics and positions with the lists, and finds no damage.
@@ -213,6 +212,8 @@ func TestTopicsAgreeWithTheirModel(t *testing.T) {
 					l.requireWhole()
 				}
 			}
+			l.reopen()
+			require.Empty(t, l.findings())
 		})
 	}
 }

@@ -1,5 +1,5 @@
 // Package commitlog stores the entries of one replicated log on one node, and
-// finds records in them by offset.
+// finds records in them by offset: that of the log, or that of a topic ([Link]).
 //
 // The invariant: what [Log.Append] acknowledged is there, identical, after any
 // crash, and nothing that was not appended is ever read. DESIGN.md beside this

@@ -41,14 +41,18 @@ func FuzzFrame(f *testing.F) {
 
 func FuzzOffsetRecord(f *testing.F) {
 	f.Add(plainFormat.append(nil, &batch{Applied: Applied{FirstOffset: 1, Count: 2, Index: 3, Pos: 4, Len: 5, Timestamp: 6}, newest: 7, place: 64}))
+	f.Add(linkedFormat.append(nil, &batch{Applied: Applied{Count: 1, Link: Link{2, 3, 4, 5, 6}}, shortcuts: shortcuts{7, 8, 9, 10}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) < plainFormat.bytes() {
-			return
-		}
-		binary.LittleEndian.PutUint32(b[48:], crc(b[:48]))
-		if r := (batch{}); plainFormat.decode(b, 0, &r) {
-			require.NotZero(t, r.Count)
-			require.Equal(t, b[:52], plainFormat.append(nil, &r)[:52], "one encoding only")
+		for _, format := range []offsetFormat{plainFormat, linkedFormat} {
+			if len(b) < format.bytes() {
+				return
+			}
+			n := format.checked()
+			binary.LittleEndian.PutUint32(b[n:], crc(b[:n]))
+			if r := (batch{}); format.decode(b, 0, &r) {
+				require.NotZero(t, r.Count)
+				require.Equal(t, b[:n+4], format.append(nil, &r)[:n+4], "one encoding only")
+			}
 		}
 	})
 }

@@ -1,17 +1,21 @@
 package commitlog
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // OffsetRecords reads every byte of the offset index. It calls each for every record that
-// verifies, in offset order, up to the first record that does not: the index ends there. It
-// ends with an error of each.
+// verifies, in offset order, up to the first record that does not: the index ends there. A wrong
+// pointer is a finding, too, but does not end the index. OffsetRecords ends with an error of each.
 func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
-	next, begun := uint64(0), false // next offset of the index, once a file was read
-	newest := int64(0)
+	v := view{start: n.Start.Offset} // of the records read so far
+	defer func() {
+		v.release()
+		letGo(v.sealed)
+	}()
 	for i := range n.Offsets {
 		o := &n.Offsets[i]
 		b, err := vfs.ReadFile(n.fs, n.path(o.File))
@@ -19,9 +23,8 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 			return fmt.Errorf("read %s: %w", n.path(o.File), err)
 		}
 		h, ok := decodeOffsetHeader(b)
-		size := h.format.bytes()
 		switch {
-		case !ok || !allZeros(b[offsetHeaderBytes:size]):
+		case !ok || !allZeros(b[offsetHeaderBytes:h.format.bytes()]):
 			n.find(FindOffsets, o.File, 0, 0, "header does not verify")
 			return nil
 		case h.first != o.First:
@@ -29,32 +32,57 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 			return nil
 		case h.floor != n.Floor:
 			return nil // of a log that was emptied
-		case begun && o.First != next, !begun && o.First > n.Start.Offset:
-			n.find(FindOffsets, o.File, 0, 0, fmt.Sprintf("begins with offset %d where %d must come next", o.First, max(next, n.Start.Offset)))
+		case i > 0 && o.First != v.next, i == 0 && o.First > n.Start.Offset:
+			n.find(FindOffsets, o.File, 0, 0, fmt.Sprintf("begins with offset %d where %d must come next", o.First, max(v.next, n.Start.Offset)))
 			return nil
 		}
-		next, begun = o.First, true
-		for at := int64(size); at < int64(len(b)); at += int64(size) {
-			rest := b[at:]
-			var r batch
-			ok := len(rest) >= size && h.format.decode(rest, int(at)/size-1, &r)
-			if r.isFiller() {
-				newest = 0
-			}
-			switch {
-			case !ok || !allZeros(rest[h.format.checked()+4:size]):
-				n.find(FindOffsets, o.File, at, 0, fmt.Sprintf("record of offset %d does not verify", next))
-				return nil
-			case r.FirstOffset != next || r.newest < max(newest, r.Timestamp):
-				n.find(FindOffsets, o.File, at, r.Index, fmt.Sprintf("record of offset %d where %d must come next", r.FirstOffset, next))
-				return nil
-			}
-			next, newest = r.next(), r.newest
-			err := each(&OffsetRecord{Applied: r.Applied, Newest: r.newest, Place: r.place, File: o.File, FilePlace: at})
-			if err != nil {
-				return err
-			}
+		f := &offsetFile{name: o.File, path: n.path(o.File), first: o.First, format: h.format}
+		if whole, err := n.fileRecords(&v, f, b, each); err != nil || !whole {
+			return err
 		}
+		// Pointers in later files lead here.
+		file, err := n.fs.Open(f.path)
+		if err != nil {
+			return fmt.Errorf("open %s: %w", f.path, err)
+		}
+		f.handle, f.count, f.next = newHandle(file), len(v.recent), v.next
+		v.sealed, v.recent = append(v.sealed, f), v.recent[:0]
 	}
 	return nil
+}
+
+// fileRecords is OffsetRecords for the file f, whose bytes are b. It adds the records to v. whole
+// is false if the index ends within the file.
+func (n *Inspection) fileRecords(v *view, f *offsetFile, b []byte, each func(*OffsetRecord) error) (whole bool, err error) {
+	v.next = f.first
+	if len(v.sealed) > 0 {
+		f.newest = v.sealed[len(v.sealed)-1].newest
+	}
+	size := f.format.bytes()
+	for slot := 0; f.place(slot) < int64(len(b)); slot++ {
+		at := f.place(slot)
+		var r batch
+		switch rest := b[at:]; {
+		case len(rest) < size || !f.format.decode(rest, slot, &r) || !allZeros(rest[f.format.checked()+4:size]):
+			n.find(FindOffsets, f.name, at, 0, fmt.Sprintf("record of offset %d does not verify", v.next))
+			return false, nil
+		case r.FirstOffset != v.next || r.newest < max(f.newest, r.Timestamp) && !r.isFiller():
+			n.find(FindOffsets, f.name, at, r.Index, fmt.Sprintf("record of offset %d where %d must come next", r.FirstOffset, v.next))
+			return false, nil
+		}
+		v.recent, v.next, f.newest = append(v.recent, r), r.next(), r.newest
+		if r.isFiller() {
+			continue
+		}
+		var wrong *CorruptError
+		if err := v.verifyLinks(&r); errors.As(err, &wrong) {
+			n.find(FindOffsets, f.name, at, r.Index, wrong.Reason)
+		} else if err != nil {
+			return false, err
+		}
+		if err := each(&OffsetRecord{Applied: r.Applied, Newest: r.newest, Place: r.place, File: f.name, FilePlace: at}); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
 }

@@ -37,12 +37,12 @@ func (x *offsetIndex) noteIfDamaged(f *offsetFile, err error) error {
 }
 
 // noteDamage adds f to the damaged files and tells the operator, unless f is among
-// them or no part of the index any more. The caller holds no lock.
+// them, wholly below the start, or no part of the index any more. The caller holds no lock.
 func (x *offsetIndex) noteDamage(f *offsetFile, reason string) {
 	d := OffsetDamage{First: f.first, Next: f.next, Path: f.path, Reason: reason}
 	x.mu.Lock()
 	known := slices.ContainsFunc(x.damaged, func(o OffsetDamage) bool { return o.First == f.first })
-	if known || !slices.Contains(x.sealed, f) {
+	if known || f.next <= x.start.Offset || !slices.Contains(x.sealed, f) {
 		x.mu.Unlock()
 		return
 	}

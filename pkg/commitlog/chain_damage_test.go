@@ -1,0 +1,284 @@
+package commitlog_test
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/vfs"
+	"github.com/logd-io/logd/pkg/vfs/faultfs"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
+)
+
+// switched returns a log of six batches without a topic, and then n entries over five topics.
+func switched(t *testing.T, o commitlog.Options, n int) *topicLog {
+	o.CacheBytes = 1
+	l := newTopicLog(t, o, 1)
+	for range 6 {
+		l.write(0)
+	}
+	l.write(1, 2, 3, 4, 5)
+	for range n - 1 {
+		l.write(l.some()...)
+	}
+	return l
+}
+
+// unmapped returns fs without its mappings, which show neither later damage nor faults.
+func unmapped(fs vfs.FS) vfs.FS { return struct{ vfs.FS }{fs} }
+
+// on opens the same log on fs.
+func (l *topicLog) on(fs vfs.FS) *topicLog {
+	c := *l
+	c.options.FS = fs
+	c.Log = open(l.t, c.options)
+	return &c
+}
+
+// files returns the paths of the log's files with that extension, rising.
+func (l *topicLog) files(ext string) (paths []string) {
+	names, err := l.options.FS.List(dir)
+	require.NoError(l.t, err)
+	for _, name := range names {
+		if path.Ext(name) == ext {
+			paths = append(paths, dir+"/"+name)
+		}
+	}
+	return paths
+}
+
+// findings inspects the offset index. Every record that verifies must be as it was published.
+func (l *topicLog) findings() (found []commitlog.Finding) {
+	n, err := commitlog.Inspect(l.options.FS, dir, func(f commitlog.Finding) { found = append(found, f) })
+	require.NoError(l.t, err)
+	defer n.Close()
+	require.NoError(l.t, n.OffsetRecords(func(r *commitlog.OffsetRecord) error {
+		require.True(l.t, slices.Contains(l.batches, r.Applied))
+		return nil
+	}))
+	return found
+}
+
+// refused reads from every linked batch on. Each read must be right or a *CorruptError, and refused
+// counts the latter.
+func (l *topicLog) refused() (n int) {
+	for topic, c := range l.heads {
+		for want := l.of(topic); len(want) > 0; want = want[1:] {
+			if want[0].FirstOffset < l.Lowest() {
+				continue
+			}
+			got, err := l.ReadChain(c, want[0].Link.Offset, 40, nil)
+			if err != nil {
+				require.ErrorAs(l.t, err, new(*commitlog.CorruptError))
+				n++
+			}
+			for i := range got {
+				require.Equal(l.t, l.asRead(want[i]), got[i])
+			}
+		}
+	}
+	return n
+}
+
+// mend repairs all damage that the log knows.
+func (l *topicLog) mend() {
+	for _, d := range l.Damage() {
+		_, err := l.Repair(l.entries[d.First-1:d.Last], l.Last())
+		require.NoError(l.t, err)
+	}
+	for _, d := range l.DamagedOffsets() {
+		require.NoError(l.t, l.RepairOffsets(d.First, l.within(d.First, d.Next)))
+	}
+}
+
+// I9, I12, I15: a flipped bit gives no wrong answer, a refused read reports it, and the repair
+// restores the very bytes.
+func TestFlippedBitsAmongTopics(t *testing.T) {
+	mem := memfs.New()
+	whole := switched(t, small(mem), 8)
+	stride := 1
+	if testing.Short() {
+		stride = 7
+	}
+	for _, ext := range []string{".off", ".seg"} {
+		refusals := 0
+		for _, name := range whole.files(ext) {
+			for place := 0; place < len(get(t, mem, name)); place += stride {
+				what := fmt.Sprint(name, " at ", place)
+				fs := mem.Kill()
+				l := whole.on(unmapped(fs))
+				require.NoError(t, fs.Corrupt(name, int64(place), 1<<(place%8)))
+				if ext == ".off" {
+					require.NotEmpty(t, l.findings(), what)
+					restarted := whole.on(fs.Kill())
+					require.NoError(t, restarted.Publish(l.batches), what)
+					restarted.scrub()
+					restarted.mend()
+					require.Zero(t, restarted.refused(), what)
+				}
+				if l.refused() > 0 {
+					refusals++
+					require.Equal(t, 1, len(l.Damage())+len(l.DamagedOffsets()), what)
+					l.mend()
+					require.Zero(t, l.refused(), what)
+					require.Equal(t, get(t, mem, name), get(t, fs, name), what)
+				}
+			}
+		}
+		require.NotZero(t, refusals, ext)
+	}
+}
+
+// I15: reads go round a wrong skip pointer. They, the scrub and an inspection each report it.
+func TestAWrongSkipPointerIsCaught(t *testing.T) {
+	o := small(memfs.New())
+	o.Planted.WrongSkip = true
+	l := switched(t, o, 30)
+	require.Zero(t, l.refused())
+	require.NotEmpty(t, l.DamagedOffsets())
+	require.Contains(t, l.findings()[0].What, "no earlier batch of its topic")
+
+	l.options.Planted.WrongSkip = false
+	l.reopen()
+	l.write(1, 2, 3, 4) // seals the last file with wrong pointers
+	l.scrub()
+	require.NotEmpty(t, l.DamagedOffsets())
+	l.mend()
+	l.requireWhole()
+}
+
+// I15: a link that is wrong under a good checksum is damage, and never another answer.
+func TestAWrongLinkIsDamage(t *testing.T) {
+	for name, spoil := range map[string]func(l *topicLog, b *commitlog.Applied){
+		"another topic":    func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = l.heads[2].End },
+		"a batch left out": func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = end(l.of(1)[0]) },
+		"itself":           func(_ *topicLog, b *commitlog.Applied) { b.Link.Previous = end(*b) },
+		"behind the end":   func(_ *topicLog, b *commitlog.Applied) { b.Link.Previous = 1 << 60 },
+		"no topic":         func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = end(l.batches[0]) },
+		"checksum":         func(_ *topicLog, b *commitlog.Applied) { b.Link.CRC++ },
+		"other bytes":      func(_ *topicLog, b *commitlog.Applied) { b.Pos-- },
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := switched(t, small(memfs.New()), 8)
+			e, bs := l.compose(1)
+			wrong := bs[0]
+			spoil(l, &wrong)
+			require.NoError(t, l.Append([]commitlog.Entry{e}))
+			require.NoError(t, l.Publish([]commitlog.Applied{wrong}))
+			l.write(1, 1, 1, 1, 1)
+			require.NotZero(t, l.refused())
+			require.Len(t, l.DamagedOffsets(), 1)
+			l.mend()
+			l.requireWhole()
+		})
+	}
+}
+
+func TestAChainMustEndAtABatchOfItsTopic(t *testing.T) {
+	l := switched(t, small(memfs.New()), 8)
+	c := l.heads[1]
+	c.End = l.heads[2].End
+	_, err := l.ReadChain(c, c.Next-1, 1, nil)
+	require.ErrorAs(t, err, new(*commitlog.CorruptError))
+	c.End = l.next + 1
+	_, _, err = l.SeekChain(c, 0)
+	require.ErrorAs(t, err, new(*commitlog.OffsetGapError))
+}
+
+func TestPublishGoesOnBehindDamagedRecords(t *testing.T) {
+	mem := memfs.New()
+	l := switched(t, small(unmapped(mem)), 20)
+	l.write(5, 5, 5, 5)
+	for _, name := range l.files(".off") {
+		for place := 110; place < len(get(t, mem, name)); place += 104 {
+			require.NoError(t, mem.Corrupt(name, int64(place), 1))
+		}
+	}
+	for range 20 {
+		l.write(l.some()...)
+	}
+	require.NotZero(t, l.refused())
+	l.scrub()
+	l.mend()
+	l.requireWhole()
+}
+
+// The entries below the start are gone, so the repair has only the batches from there on.
+func TestRepairOfAnOffsetFileThatBeginsBelowTheStart(t *testing.T) {
+	for index := uint64(1); index < 12; index++ {
+		mem := memfs.New()
+		l := switched(t, small(mem), 12)
+		require.NoError(t, l.SetStart(l.startAt(index)))
+		l.reopen()
+		require.NoError(t, mem.Corrupt(l.files(".off")[0], 120, 1))
+		l.scrub()
+		d := l.DamagedOffsets()[0]
+		require.Equal(t, l.Start().Offset, d.First)
+		require.ErrorAs(t, l.RepairOffsets(d.First, l.within(d.First, d.Next)[1:]), new(*commitlog.OffsetGapError))
+		l.mend()
+		l.requireWhole()
+		require.Empty(t, l.findings())
+		l.reopen()
+		l.requireWhole()
+		require.NoError(t, l.Rewind(d.First))
+		require.Equal(t, index, l.Applied())
+		require.NoError(t, l.Publish(l.batches))
+		l.requireWhole()
+	}
+}
+
+// A file may be sealed when it is wholly below the start. No repair could replay it, and none has to.
+func TestDamageWhollyBelowTheStartIsIgnored(t *testing.T) {
+	mem := memfs.New()
+	l := newTopicLog(t, small(mem), 1)
+	l.write(0, 0)
+	require.NoError(t, l.SetStart(l.startAt(1)))
+	l.write(1)
+	require.NoError(t, mem.Corrupt(l.files(".off")[0], 60, 1))
+	l.scrub()
+	require.Empty(t, l.DamagedOffsets())
+}
+
+// The disk fills up at each operation around the change of formats.
+func TestTopicsOnAFullDisk(t *testing.T) {
+	for n := int64(1); n < 20; n++ {
+		var full faultfs.Switch
+		full.Set(true)
+		mem := memfs.New()
+		when := faultfs.All(full.On, faultfs.Is(faultfs.Create, faultfs.Write), faultfs.Name("*.off"), faultfs.From(n))
+		l := switched(t, small(faultfs.Wrap(mem, faultfs.When(when, faultfs.Short(20, syscall.ENOSPC)))), 8)
+		require.Zero(t, l.refused())
+		require.ErrorAs(t, l.SyncOffsets(), new(*commitlog.NoSpaceError))
+		full.Set(false)
+		require.NoError(t, l.SyncOffsets())
+		l.on(mem.Crash(uint64(n))).requireWhole()
+	}
+}
+
+func TestAnEmptyOffsetFileTakesTheFormatOfItsFirstBatch(t *testing.T) {
+	l := newTopicLog(t, small(memfs.New()), 1)
+	l.write(0)
+	require.NoError(t, l.Rewind(0))
+	l.batches, l.next = nil, 0
+	l.write(1, 2)
+	l.reopen()
+	l.requireWhole()
+}
+
+func TestAFailedReadOfATopicIsNoDamage(t *testing.T) {
+	for _, pattern := range []string{"*.off", "*.free"} { // a new segment is opened as a spare
+		var broken faultfs.Switch
+		when := faultfs.All(broken.On, faultfs.Is(faultfs.Read), faultfs.Name(pattern))
+		l := switched(t, small(unmapped(faultfs.Wrap(memfs.New(), faultfs.When(when, faultfs.Fail(syscall.EIO))))), 8)
+		broken.Set(true)
+		_, err := l.ReadChain(l.heads[2], 0, 100, nil)
+		require.ErrorIs(t, err, syscall.EIO)
+		broken.Set(false)
+		l.requireWhole()
+	}
+}
