@@ -53,6 +53,8 @@ func bugs() []bug {
 		{"committed entries cut", "a truncation reaches entries that are committed", byCalls + byCrash, func(c *config) { c.bugs.CutCommitted = true }},
 		{"payloads trusted", "the checksum of a payload is not looked at", byCrash + byCalls, func(c *config) { c.bugs.TrustPayloads = true }},
 		{"offsets trusted", "the checksum of the offset index is not looked at", byDamage + byCrash, func(c *config) { c.bugs.TrustOffsets = true }},
+		{"wrong skip pointer", "a skip pointer leads to a batch of any topic", byCrash + byCalls, func(c *config) { c.bugs.WrongSkip = true }},
+		{"wrong skip pointer trusted", "a reader follows such a pointer", byCrash + byCalls, func(c *config) { c.bugs.WrongSkip, c.bugs.TrustLinks = true, true }},
 	}
 }
 

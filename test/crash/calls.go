@@ -129,7 +129,7 @@ func (s *session) cutCommitted() error {
 	return nil
 }
 
-// publish commits some entries, each of them a batch.
+// publish commits some entries and publishes their batches.
 func (s *session) publish() error {
 	from := s.now.commit + 1
 	if n := len(s.now.batches); n > 0 {
@@ -144,14 +144,11 @@ func (s *session) publish() error {
 	}
 	to := from + s.rng.Uint64N(s.now.last()-from+1)
 	after := s.now.clone()
-	var fresh []commitlog.Applied
 	for i := from; i <= to; i++ {
 		e, _ := s.now.entry(i)
-		count := uint32(1 + i%3)
-		fresh = append(fresh, commitlog.Applied{FirstOffset: after.visible, Count: count, Index: i, Pos: 4, Len: uint32(len(e.Data)) - 4, Timestamp: e.AppendedAt})
-		after.visible += uint64(count)
+		after.apply(e, s.cfg.topicsFrom > 0 && i >= s.cfg.topicsFrom)
 	}
-	after.batches = append(after.batches, fresh...)
+	fresh := after.batches[len(s.now.batches):]
 	after.high = max(after.high, after.visible)
 	after.commit = max(after.commit, to)
 	err := s.call(fmt.Sprintf("publish entries %d to %d", from, to), after, func() error {
@@ -180,8 +177,8 @@ func (s *session) setStart() error {
 		}
 	}
 	var above []commitlog.Applied
-	for _, b := range s.now.batches {
-		if b.Index > s.now.start.Index {
+	for i, b := range s.now.batches {
+		if b.Index > s.now.start.Index && (i+1 == len(s.now.batches) || s.now.batches[i+1].Index != b.Index) {
 			above = append(above, b)
 		}
 	}
@@ -189,7 +186,11 @@ func (s *session) setStart() error {
 		return s.publish()
 	}
 	start := startAt(s.now, above[s.rng.IntN(len(above))])
-	return s.call(fmt.Sprintf("move the start to entry %d", start.Index), s.now.from(start), func() error { return s.log.SetStart(start) })
+	err := s.call(fmt.Sprintf("move the start to entry %d", start.Index), s.now.from(start), func() error { return s.log.SetStart(start) })
+	if err != nil || start.Index%2 == 0 {
+		return err
+	}
+	return s.repairOffsets()
 }
 
 // sweep removes the files that retention left behind.

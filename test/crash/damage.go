@@ -121,8 +121,14 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 	} else if err != nil {
 		return fmt.Errorf("rewind: %w", err)
 	}
-	if err := s.verifyOffsets(m.rewound(next)); err != nil && !reported(err) {
+	m = m.rewound(next)
+	if err := s.verifyOffsets(m); err != nil && !reported(err) {
 		return err
+	}
+	for topic := uint64(1); topic <= topics; topic++ {
+		if err := s.verifyTopic(m, topic); err != nil && !reported(err) {
+			return err
+		}
 	}
 	return nil
 }

@@ -4,7 +4,8 @@
 // Workloads are made at random, by seed, of appends, truncations, rolls,
 // retention, resets and installed checkpoints, checkpoints, votes, publishing
 // and rewinding of the offset index, full and failing disks, and reopening; odd
-// ones are whole stores, even ones logs alone. Each is crashed after every
+// ones are whole stores, even ones logs alone. Most begin to use five topics
+// at some entry. Each is crashed after every
 // operation of the filesystem: killed, and losing power in every way that
 // memfs knows while those are few, in drawn ways beyond. What is left must
 // open, hold what was acknowledged and nothing else, be the same when opened

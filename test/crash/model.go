@@ -17,6 +17,7 @@ type model struct {
 	synced  uint64 // the offset index is durable up to here
 	high    uint64 // the highest visible of this log, before any rewind
 	commit  uint64
+	origin  uint64 // the offset at which the log was emptied; topics have batches below it elsewhere
 
 	// Of a store.
 	keys   map[string]string
@@ -91,7 +92,7 @@ func (m *model) rewound(next uint64) *model {
 }
 
 func emptied(m *model, s commitlog.Start) *model {
-	return &model{start: s, visible: s.Offset, synced: s.Offset, high: s.Offset, commit: s.Index, keys: m.keys}
+	return &model{start: s, visible: s.Offset, synced: s.Offset, high: s.Offset, origin: s.Offset, commit: s.Index, keys: m.keys}
 }
 
 // expect is what a crash may leave during a call: the log as it was before, as

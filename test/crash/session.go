@@ -18,9 +18,10 @@ import (
 
 // config is what all sessions of one workload share.
 type config struct {
-	store        bool  // a raftstore, not a log alone
-	segmentBytes int64 // small, so that few entries cross segments
-	favour       int   // the call that is made more often than others
+	store        bool   // a raftstore, not a log alone
+	segmentBytes int64  // small, so that few entries cross segments
+	favour       int    // the call that is made more often than others
+	topicsFrom   uint64 // the first entry whose batches have topics; 0: none
 	bugs         planted.Storage
 	lie          func() lie // nil: the disk is honest
 }
@@ -150,7 +151,7 @@ func (s *session) verify(e expect) (*model, error) {
 		return nil, fmt.Errorf("rewind to offset %d: %w", next, err)
 	}
 	m = m.rewound(next)
-	return m, s.verifyOffsets(m)
+	return m, s.verifyIndex(m)
 }
 
 // verifyOffsets reads every record batch there is.
@@ -172,8 +173,7 @@ func (s *session) verifyOffsets(m *model) error {
 				return fmt.Errorf("offset %d is read, and was not published", g.FirstOffset)
 			}
 			b := m.batches[i]
-			want, _ := m.entry(b.Index)
-			if g.FirstOffset != b.FirstOffset || g.Count != b.Count || g.Timestamp != b.Timestamp || !bytes.Equal(g.Records, want.Data[b.Pos:][:b.Len]) {
+			if !m.isBatch(g, b) {
 				return fmt.Errorf("offset %d holds other records than were published", b.FirstOffset)
 			}
 			i++

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+)
+
+const topics = 5
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func end(b commitlog.Applied) uint64 { return b.FirstOffset + uint64(b.Count) }
+
+// chain returns the head of a topic, as a state machine has it.
+func (m *model) chain(topic uint64) commitlog.Chain {
+	for _, b := range slices.Backward(m.batches) {
+		if b.Link.Topic == topic {
+			return commitlog.Chain{Topic: topic, End: end(b), Next: b.Link.Offset + uint64(b.Count), Bytes: b.Link.Bytes + uint64(b.Len)}
+		}
+	}
+	return commitlog.Chain{Topic: topic, End: m.origin, Next: m.origin / topics, Bytes: m.origin}
+}
+
+// apply adds the batches of e to m, a fresh clone: one without a topic, or three with topics. They
+// depend on nothing random, so a replay makes the same.
+func (m *model) apply(e commitlog.Entry, linked bool) {
+	parts := uint32(1)
+	if linked {
+		parts = 3
+	}
+	size := (uint32(len(e.Data)) - 4) / parts
+	for p := range parts {
+		b := commitlog.Applied{FirstOffset: m.visible, Count: 1 + (uint32(e.Index)+p)%3, Index: e.Index, Pos: 4 + p*size, Len: size, Timestamp: e.AppendedAt}
+		if linked {
+			sum := crc32.Checksum(e.Data[b.Pos:][:b.Len], castagnoli)
+			c := m.chain(1 + uint64(min(sum%topics, sum>>16%topics))) // topic 1 is busy, topic 5 rare
+			b.Link = commitlog.Link{Topic: c.Topic, Offset: c.Next, Previous: c.End, Bytes: c.Bytes, CRC: sum}
+		}
+		m.batches, m.visible = append(m.batches, b), end(b)
+	}
+}
+
+// isBatch reports whether a reader that got g has b.
+func (m *model) isBatch(g commitlog.RecordBatch, b commitlog.Applied) bool {
+	e, _ := m.entry(b.Index)
+	return g.FirstOffset == b.FirstOffset && g.Count == b.Count && g.Timestamp == b.Timestamp &&
+		g.Topic == b.Link.Topic && g.TopicOffset == b.Link.Offset && bytes.Equal(g.Records, e.Data[b.Pos:][:b.Len])
+}
+
+// verifyTopic checks where a topic begins, and reads it from each of its batches.
+func (s *session) verifyTopic(m *model, topic uint64) error {
+	c := m.chain(topic)
+	want := slices.DeleteFunc(slices.Clone(m.batches), func(b commitlog.Applied) bool {
+		return b.Link.Topic != topic || b.Index <= m.start.Index
+	})
+	bounds := commitlog.OutOfRangeError{Offset: c.Next, Lowest: c.Next, Next: c.Next}
+	if len(want) > 0 {
+		bounds.Lowest = want[0].Link.Offset
+	}
+	var outside *commitlog.OutOfRangeError
+	if _, err := s.log.ReadChain(c, c.Next, 1, nil); !errors.As(err, &outside) || *outside != bounds {
+		return errors.Join(fmt.Errorf("topic %d is not [%d, %d)", topic, bounds.Lowest, c.Next), err)
+	}
+	for ; len(want) > 0; want = want[1:] {
+		got, err := s.log.ReadChain(c, want[0].Link.Offset, 200, nil)
+		if err != nil {
+			return fmt.Errorf("read offset %d of topic %d: %w", want[0].Link.Offset, topic, err)
+		}
+		if len(got) == 0 || len(got) > len(want) || !slices.EqualFunc(got, want[:len(got)], m.isBatch) {
+			return fmt.Errorf("offset %d of topic %d holds other records than were published", want[0].Link.Offset, topic)
+		}
+	}
+	return nil
+}
+
+// verifyIndex reads the log by position and by topic. No read may meet a damaged index.
+func (s *session) verifyIndex(m *model) error {
+	err := s.verifyOffsets(m)
+	for topic := uint64(1); topic <= topics && err == nil; topic++ {
+		err = s.verifyTopic(m, topic)
+	}
+	if d := s.log.DamagedOffsets(); err == nil && len(d) > 0 {
+		return fmt.Errorf("the offset index is damaged: %s", d[0].Reason)
+	}
+	return err
+}
+
+// repairOffsets writes the file of the index again in which the log starts, if that is sealed.
+func (s *session) repairOffsets() error {
+	names, err := s.mem.List("/data/log")
+	if err != nil {
+		return err
+	}
+	first := s.now.start.Offset
+	for _, name := range names {
+		if next, err := strconv.ParseUint(strings.TrimSuffix(name, ".off"), 10, 64); err == nil && next > first {
+			batches := slices.DeleteFunc(slices.Clone(s.now.batches), func(b commitlog.Applied) bool {
+				return b.FirstOffset < first || b.FirstOffset >= next
+			})
+			return s.call("repair the offset index", s.now, func() error { return s.log.RepairOffsets(first, batches) })
+		}
+	}
+	return nil
+}
