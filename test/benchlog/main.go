@@ -34,6 +34,7 @@ func main() {
 			{Name: "amplification", Run: b.amplification},
 			{Name: "allocations", Run: b.allocations},
 			{Name: "open", Run: b.open},
+			{Name: "topics", Run: b.topics},
 		},
 	}
 	os.Exit(c.Main())
