@@ -6,6 +6,7 @@ package export
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -29,14 +30,26 @@ import (
 //
 // records is count × {uvarint length, log.v1.Record}. Nothing follows the end.
 // Offsets go on from one batch to the next without a gap.
+//
+// Version 1, above, holds the topic "default" alone. Version 2 differs in this:
+//
+//	header  has the number of topics in place of the first offset; they follow, sorted by name
+//	topic   first offset u64 | next offset u64 | age i64, ns | name bytes u8
+//	        | crc u32, of the 25 bytes before | name | crc u32, of the name
+//	batch   has the number of its topic u32, from 0, before its first crc
+//	end     has the number of records in place of the next offset
+//
+// Its batches are in the order in which the cluster accepted them, and fill each topic exactly.
 const (
-	magic       = "LOGDEXP1"
-	version     = 1
-	headerBytes = 8 + 4 + 36 + 8 + 8 + 4
-	batchBytes  = 1 + 8 + 4 + 8 + 4 + 4
-	endBytes    = 1 + 8 + 8 + 4 + 4
-	kindBatch   = 1
-	kindEnd     = 2
+	magic         = "LOGDEXP1"
+	version       = 1
+	versionTopics = 2
+	topicBytes    = 8 + 8 + 8 + 1 + 4
+	headerBytes   = 8 + 4 + 36 + 8 + 8 + 4
+	batchBytes    = 1 + 8 + 4 + 8 + 4 + 4
+	endBytes      = 1 + 8 + 8 + 4 + 4
+	kindBatch     = 1
+	kindEnd       = 2
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -54,12 +67,14 @@ func (e *Error) Error() string {
 // Header begins an export.
 type Header struct {
 	Cluster string
-	First   uint64 // offset of its first record
-	MadeAt  int64  // unix ns
+	First   uint64  // offset of its first record; 0 in version 2
+	MadeAt  int64   // unix ns
+	Topics  []Topic // nil in version 1
 }
 
 // Batch is a batch of an export.
 type Batch struct {
+	Topic       string // empty means "default", and a reader of version 1 leaves it so
 	FirstOffset uint64
 	Count       uint32
 	Timestamp   int64 // unix ns
@@ -75,25 +90,40 @@ func (e *Batch) Cut(to uint64) {
 	e.Count, e.Records = uint32(count), record.Slice(e.Records, 0, count)
 }
 
-// Writer writes an export, of records that begin at its header's First and go on
+// Writer writes an export, of records that begin where its header says and go on
 // without a gap. Only End makes it one.
 type Writer struct {
 	w       *bufio.Writer
-	sum     hash.Hash32 // of everything written
-	next    uint64
-	batches uint64
-	buf     []byte
+	sum     hash.Hash32       // of everything written
+	numbers map[string]uint32 // of the topics
+	tally
+	buf []byte
 }
 
 // NewWriter writes the header.
 func NewWriter(w io.Writer, h Header) (*Writer, error) {
-	x := &Writer{w: bufio.NewWriterSize(w, 256<<10), sum: crc32.New(castagnoli), next: h.First}
+	c, err := newTally(h)
+	if err != nil {
+		return nil, fmt.Errorf("write export: %w", err)
+	}
+	x := &Writer{w: bufio.NewWriterSize(w, 256<<10), sum: crc32.New(castagnoli), tally: c, numbers: map[string]uint32{}}
+	for i, t := range c.missing {
+		x.numbers[t.Name] = uint32(i)
+	}
+	v, first := uint32(version), h.First
+	if c.named {
+		v, first = versionTopics, uint64(len(h.Topics))
+	}
 	b := append(x.buf, magic...)
-	b = binary.LittleEndian.AppendUint32(b, version)
+	b = binary.LittleEndian.AppendUint32(b, v)
 	b = append(b, h.Cluster...)
-	b = binary.LittleEndian.AppendUint64(b, h.First)
+	b = binary.LittleEndian.AppendUint64(b, first)
 	b = binary.LittleEndian.AppendUint64(b, uint64(h.MadeAt))
-	return x, x.write(summed(b, 0))
+	b = summed(b, 0)
+	for _, t := range h.Topics {
+		b = appendTopic(b, t)
+	}
+	return x, x.write(b)
 }
 
 // summed appends the CRC of what b has from a place on.
@@ -110,33 +140,44 @@ func (x *Writer) write(b []byte) error {
 
 // Batch writes a batch, and refuses one that a reader would.
 func (x *Writer) Batch(e *Batch) error {
+	number, known := x.numbers[cmp.Or(e.Topic, record.DefaultTopic)]
 	switch {
-	case e.FirstOffset != x.next:
-		return fmt.Errorf("write export: offset %d where %d must come next", e.FirstOffset, x.next)
+	case !known:
+		return fmt.Errorf("write export: topic %q is not in the header", e.Topic)
 	case len(e.Records) > entry.MaxBatchBytes:
 		return fmt.Errorf("write export: a batch of %d bytes, more than %d", len(e.Records), entry.MaxBatchBytes)
 	}
 	if err := record.CheckBatch(e.Records, e.Count); err != nil {
 		return fmt.Errorf("write export: records from offset %d on: %w", e.FirstOffset, err)
 	}
+	if err := x.add(number, e); err != nil {
+		return fmt.Errorf("write export: %w", err)
+	}
 	b := append(x.buf, kindBatch)
 	b = binary.LittleEndian.AppendUint64(b, e.FirstOffset)
 	b = binary.LittleEndian.AppendUint32(b, e.Count)
 	b = binary.LittleEndian.AppendUint64(b, uint64(e.Timestamp))
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(e.Records)))
+	if x.named {
+		b = binary.LittleEndian.AppendUint32(b, number)
+	}
 	b = summed(b, 0)
 	at := len(b)
 	b = summed(append(b, e.Records...), at)
-	x.next, x.batches = e.FirstOffset+uint64(e.Count), x.batches+1
 	return x.write(b)
 }
 
-// Next is the offset after the last batch, and Batches how many there are.
-func (x *Writer) Next() uint64    { return x.next }
+// Next returns the offset after the last batch of a topic of the header.
+func (x *Writer) Next(topic string) uint64 { return x.missing[x.numbers[topic]].First }
+
+// Batches returns how many batches were written.
 func (x *Writer) Batches() uint64 { return x.batches }
 
 // End writes the end.
 func (x *Writer) End() error {
+	if err := x.checkComplete(); err != nil {
+		return fmt.Errorf("write export: %w", err)
+	}
 	b := append(x.buf, kindEnd)
 	b = binary.LittleEndian.AppendUint64(b, x.next)
 	b = binary.LittleEndian.AppendUint64(b, x.batches)
@@ -148,12 +189,11 @@ func (x *Writer) End() error {
 type Reader struct {
 	Header Header
 
-	r       *bufio.Reader
-	sum     hash.Hash32 // of everything read before the end
-	place   int64
-	next    uint64
-	batches uint64
-	buf     []byte
+	r     *bufio.Reader
+	sum   hash.Hash32 // of everything read before the end
+	place int64
+	tally
+	buf []byte
 }
 
 // NewReader reads the header. *ExportError: r is no export.
@@ -164,17 +204,27 @@ func NewReader(r io.Reader) (*Reader, error) {
 		return nil, err
 	}
 	h := Header{Cluster: string(b[12:48]), First: binary.LittleEndian.Uint64(b[48:]), MadeAt: int64(binary.LittleEndian.Uint64(b[56:]))}
+	v := binary.LittleEndian.Uint32(b[8:])
 	switch {
 	case string(b[:8]) != magic:
 		return nil, &Error{Reason: "it does not begin like one"}
 	case !sound(b):
 		return nil, &Error{Reason: "header checksum"}
-	case binary.LittleEndian.Uint32(b[8:]) != version:
-		return nil, &Error{Reason: fmt.Sprintf("version %d, not %d", binary.LittleEndian.Uint32(b[8:]), version)}
+	case v != version && v != versionTopics:
+		return nil, &Error{Reason: fmt.Sprintf("version %d, not %d or %d", v, version, versionTopics)}
 	case identity.CheckCluster(h.Cluster) != nil:
 		return nil, &Error{Reason: fmt.Sprintf("cluster %q", h.Cluster)}
 	}
-	x.Header, x.next = h, h.First
+	if v == versionTopics {
+		if h.Topics, err = x.readTopics(h.First); err != nil {
+			return nil, err
+		}
+		h.First = 0
+	}
+	if x.tally, err = newTally(h); err != nil {
+		return nil, x.bad("%v", err)
+	}
+	x.Header = h
 	return x, nil
 }
 
@@ -220,7 +270,11 @@ func (x *Reader) Next() (*Batch, error) {
 	case kind[0] != kindBatch:
 		return nil, x.bad("neither a batch nor the end")
 	}
-	b, err := x.take(batchBytes)
+	size := batchBytes
+	if x.named {
+		size += 4
+	}
+	b, err := x.take(size)
 	if err != nil {
 		return nil, err
 	}
@@ -233,8 +287,16 @@ func (x *Reader) Next() (*Batch, error) {
 		return nil, x.bad("batch header checksum")
 	case n > entry.MaxBatchBytes:
 		return nil, x.bad("a batch of %d bytes, more than %d", n, entry.MaxBatchBytes)
-	case e.FirstOffset != x.next || e.FirstOffset+uint64(e.Count) < e.FirstOffset:
-		return nil, x.bad("offset %d where %d must come next", e.FirstOffset, x.next)
+	}
+	var number uint32
+	if x.named {
+		number = binary.LittleEndian.Uint32(b[25:])
+	}
+	if err := x.add(number, e); err != nil {
+		return nil, x.bad("%v", err)
+	}
+	if x.named {
+		e.Topic = x.missing[number].Name
 	}
 	if b, err = x.take(int(n) + 4); err != nil {
 		return nil, err
@@ -246,11 +308,10 @@ func (x *Reader) Next() (*Batch, error) {
 	if err := record.CheckBatch(e.Records, e.Count); err != nil {
 		return nil, x.bad("records from offset %d on: %v", e.FirstOffset, err)
 	}
-	x.next, x.batches = e.FirstOffset+uint64(e.Count), x.batches+1
 	return e, nil
 }
 
-// Reached returns the offset behind the last batch that was read.
+// Reached returns the offset behind the last batch that was read or, in version 2, the number of records.
 func (x *Reader) Reached() uint64 { return x.next }
 
 func (x *Reader) end() error {
@@ -268,13 +329,16 @@ func (x *Reader) end() error {
 	case le.Uint64(b[1:]) != x.next || le.Uint64(b[9:]) != x.batches:
 		return x.bad("%d batches up to offset %d, where %d up to %d were read", le.Uint64(b[9:]), le.Uint64(b[1:]), x.batches, x.next)
 	}
+	if err := x.checkComplete(); err != nil {
+		return x.bad("%v", err)
+	}
 	if _, err := x.r.Peek(1); !errors.Is(err, io.EOF) {
 		return x.bad("something follows the end")
 	}
 	return io.EOF
 }
 
-// Check reads a whole export and says what is in it.
+// Check reads a whole export and returns its header, and next for Header.Contents.
 func Check(r io.Reader) (h Header, next uint64, err error) {
 	x, err := NewReader(r)
 	if err != nil {

@@ -33,6 +33,7 @@ func FuzzReader(f *testing.F) {
 	}
 	f.Add(export(0))
 	f.Add(export(7, Batch{FirstOffset: 7, Count: 2, Timestamp: 1, Records: []byte{1, 'a', 0}}, Batch{FirstOffset: 9, Count: 1, Records: []byte{0}}))
+	f.Add(withTopics(f))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		repair(b)
 		var batches []Batch
@@ -80,7 +81,20 @@ func repair(b []byte) {
 		return
 	}
 	sum(0, headerBytes-4)
-	for at := headerBytes; at < len(b); {
+	at, batchBytes := headerBytes, batchBytes
+	if b[8] == versionTopics {
+		batchBytes += 4
+		for range binary.LittleEndian.Uint64(b[48:]) {
+			name := at + topicBytes
+			if name > len(b) || name+int(b[at+24])+4 > len(b) {
+				return
+			}
+			sum(at, name-4)
+			at = name + int(b[at+24]) + 4
+			sum(name, at-4)
+		}
+	}
+	for at < len(b) {
 		switch {
 		case b[at] == kindBatch && len(b)-at >= batchBytes:
 			sum(at, at+batchBytes-4)

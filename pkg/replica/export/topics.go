@@ -1,0 +1,166 @@
+package export
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// maxTopics bounds the memory that a file can make a reader take. No cluster has as many.
+const maxTopics = 1 << 18
+
+// Topic is a topic of an export.
+type Topic struct {
+	Name        string
+	First, Next uint64        // the export has the records [First, Next)
+	Age         time.Duration // how long the topic keeps records; 0: as the cluster does
+}
+
+// Narrow limits a single topic to the offsets [from, to), or returns an error if it lacks some of
+// them. from 0 keeps First, and to math.MaxUint64 keeps Next. Several topics take no other values.
+func Narrow(topics []Topic, from, to uint64) error {
+	if from == 0 && to == math.MaxUint64 {
+		return nil
+	}
+	if len(topics) != 1 {
+		return fmt.Errorf("offsets belong to one topic, and there are %d: name one with -topic", len(topics))
+	}
+	t := &topics[0]
+	first, next, asked := from, to, fmt.Sprintf("[%d, %d)", from, to)
+	if from == 0 {
+		first = t.First
+	}
+	if to == math.MaxUint64 {
+		next, asked = t.Next, fmt.Sprintf("all from %d on", from)
+	}
+	if first < t.First || first > next || next > t.Next {
+		return fmt.Errorf("%s was asked for, but the log has [%d, %d)", asked, t.First, t.Next)
+	}
+	t.First, t.Next = first, next
+	return nil
+}
+
+// NewHeader returns the header for topics, which are sorted by name. It chooses version 1, which
+// every logd reads, if that loses nothing.
+func NewHeader(cluster string, topics []Topic) Header {
+	h := Header{Cluster: cluster, MadeAt: time.Now().UnixNano(), Topics: topics}
+	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Age == 0 {
+		h.First, h.Topics = topics[0].First, nil
+	}
+	return h
+}
+
+// Contents returns the topics of an export of either version, whose end says next.
+func (h Header) Contents(next uint64) []Topic {
+	if len(h.Topics) > 0 {
+		return h.Topics
+	}
+	return []Topic{{Name: record.DefaultTopic, First: h.First, Next: next}}
+}
+
+// Records returns how many records the topics have together.
+func Records(topics []Topic) (n uint64) {
+	for _, t := range topics {
+		n += t.Next - t.First
+	}
+	return n
+}
+
+// Default returns the topic "default" among topics, or an empty one.
+func Default(topics []Topic) Topic {
+	for _, t := range topics {
+		if t.Name == record.DefaultTopic {
+			return t
+		}
+	}
+	return Topic{Name: record.DefaultTopic}
+}
+
+func appendTopic(b []byte, t Topic) []byte {
+	at := len(b)
+	b = binary.LittleEndian.AppendUint64(b, t.First)
+	b = binary.LittleEndian.AppendUint64(b, t.Next)
+	b = binary.LittleEndian.AppendUint64(b, uint64(t.Age))
+	b = summed(append(b, byte(len(t.Name))), at)
+	return summed(append(b, t.Name...), at+topicBytes)
+}
+
+// readTopics reads the n topics behind a header of version 2.
+func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
+	if n == 0 || n > maxTopics {
+		return nil, x.bad("%d topics", n)
+	}
+	for le := binary.LittleEndian; n > 0; n-- {
+		b, err := x.take(topicBytes)
+		if err != nil {
+			return nil, err
+		}
+		if !sound(b) {
+			return nil, x.bad("checksum of a topic")
+		}
+		t, length := Topic{First: le.Uint64(b), Next: le.Uint64(b[8:]), Age: time.Duration(le.Uint64(b[16:]))}, int(b[24])
+		if b, err = x.take(length + 4); err != nil {
+			return nil, err
+		}
+		if !sound(b) {
+			return nil, x.bad("checksum of a topic's name")
+		}
+		t.Name = string(b[:length])
+		topics = append(topics, t)
+	}
+	return topics, nil
+}
+
+// tally holds the batches of an export to its header, for the writer and the reader alike.
+type tally struct {
+	named   bool    // version 2
+	missing []Topic // of each topic, the offsets that are still to come
+	next    uint64  // as the end says it
+	batches uint64
+}
+
+func newTally(h Header) (tally, error) {
+	c := tally{named: len(h.Topics) > 0, next: h.First}
+	before := ""
+	for _, t := range h.Contents(math.MaxUint64) {
+		switch err := record.CheckTopic(t.Name); {
+		case err != nil:
+			return c, err
+		case t.Name <= before:
+			return c, fmt.Errorf("topic %q follows %q", t.Name, before)
+		case t.First > t.Next || t.Age < 0 || c.named && t.Next > math.MaxInt64:
+			return c, fmt.Errorf("topic %q has the offsets [%d, %d) and the age %v", t.Name, t.First, t.Next, t.Age)
+		}
+		c.missing, before = append(c.missing, t), t.Name
+	}
+	return c, nil
+}
+
+// add counts a batch for the topic with that number, unless it leaves a gap or passes the topic's end.
+func (c *tally) add(number uint32, e *Batch) error {
+	if uint64(number) >= uint64(len(c.missing)) {
+		return fmt.Errorf("topic number %d, of %d topics", number, len(c.missing))
+	}
+	t, count := &c.missing[number], uint64(e.Count)
+	switch {
+	case e.FirstOffset != t.First:
+		return fmt.Errorf("offset %d where %d must come next in topic %q", e.FirstOffset, t.First, t.Name)
+	case count > t.Next-t.First:
+		return fmt.Errorf("%d records at offset %d, but topic %q ends at %d", count, t.First, t.Name, t.Next)
+	}
+	t.First, c.next, c.batches = t.First+count, c.next+count, c.batches+1
+	return nil
+}
+
+// checkComplete returns an error if records that the header announces have not come.
+func (c *tally) checkComplete() error {
+	for _, t := range c.missing {
+		if c.named && t.First < t.Next {
+			return fmt.Errorf("the records [%d, %d) of topic %q are missing", t.First, t.Next, t.Name)
+		}
+	}
+	return nil
+}

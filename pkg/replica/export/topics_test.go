@@ -1,0 +1,90 @@
+package export
+
+import (
+	"bytes"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+const someCluster = "00000000-0000-4000-8000-000000000000"
+
+var (
+	someTopics  = []Topic{{"a", 5, 8, time.Hour}, {"b", 3, 3, 0}, {"default", 0, 1, 0}}
+	someBatches = []Batch{{"a", 5, 2, 10, []byte{1, 'x', 0}}, {"default", 0, 1, 11, []byte{0}}, {"a", 7, 1, 12, []byte{0}}}
+)
+
+func withTopics(t testing.TB) []byte {
+	var b bytes.Buffer
+	x, err := NewWriter(&b, NewHeader(someCluster, someTopics))
+	require.NoError(t, err)
+	for _, e := range someBatches {
+		require.ErrorContains(t, x.End(), "are missing")
+		require.NoError(t, x.Batch(&e))
+		require.ErrorContains(t, x.Batch(&e), "must come next")
+	}
+	require.ErrorContains(t, x.Batch(&Batch{Topic: "c"}), "not in the header")
+	require.NoError(t, x.End())
+	return b.Bytes()
+}
+
+func TestTopicsAreReadAsWritten(t *testing.T) {
+	x, err := NewReader(bytes.NewReader(withTopics(t)))
+	require.NoError(t, err)
+	require.Equal(t, someTopics, x.Header.Topics)
+	for _, want := range someBatches {
+		got, err := x.Next()
+		require.NoError(t, err)
+		require.Equal(t, want, *got)
+	}
+	_, err = x.Next()
+	require.ErrorIs(t, err, io.EOF)
+}
+
+func TestVersionOneIsChosenIfItLosesNothing(t *testing.T) {
+	for topic, want := range map[Topic]byte{{"default", 4, 4, 0}: 1, {"default", 4, 4, time.Hour}: 2, {"a", 4, 4, 0}: 2} {
+		var b bytes.Buffer
+		x, err := NewWriter(&b, NewHeader(someCluster, []Topic{topic}))
+		require.NoError(t, err)
+		require.NoError(t, x.End())
+		require.Equal(t, want, b.Bytes()[8])
+		h, next, err := Check(&b)
+		require.NoError(t, err)
+		require.Equal(t, []Topic{topic}, h.Contents(next))
+	}
+}
+
+func TestEveryChangedOrMissingByteIsNoticed(t *testing.T) {
+	whole := withTopics(t)
+	for i := range whole {
+		changed := bytes.Clone(whole)
+		changed[i] ^= 1 << (i % 8)
+		for _, b := range [][]byte{changed, whole[:i]} {
+			_, _, err := Check(bytes.NewReader(b))
+			require.ErrorAs(t, err, new(*Error), "byte %d", i)
+		}
+	}
+}
+
+func TestContradictionsWithSoundChecksumsAreRefused(t *testing.T) {
+	const topic, batch = headerBytes, headerBytes + 3*(topicBytes+4) + len("abdefault")
+	for says, change := range map[string][2]int{
+		"0 topics":                        {48, 0},
+		"has the offsets [9, 8)":          {topic, 9},
+		"offset 5 where 4 must come next": {topic, 4},
+		`topic "a" ends at 6`:             {topic + 8, 6},
+		`[8, 9) of topic "a" are missing`: {topic + 8, 9},
+		"and the age -":                   {topic + 23, 255},
+		`topic "b" follows "b"`:           {topic + topicBytes, 'b'},
+		"a name has only":                 {topic + topicBytes, '/'},
+		"topic number 3":                  {batch + 25, 3},
+	} {
+		b := withTopics(t)
+		b[change[0]] = byte(change[1])
+		repair(b)
+		_, _, err := Check(bytes.NewReader(b))
+		require.ErrorContains(t, err, says)
+	}
+}
