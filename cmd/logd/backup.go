@@ -23,17 +23,19 @@ func backupCommand() cli.Command {
 		Synopsis: "Back up the records of a running cluster",
 		Long: `Writes all records that were acknowledged before the backup began, with their offsets, keys,
 headers and times, to a file. 'logd inspect import' makes a new cluster from it, and 'logd
-inspect verify' checks that it is complete.
+inspect verify' checks that it is complete. The file has all topics as of one moment, with
+their ages, or only the one in -topic.
 
 The command reads from the node at -address, preferably a follower, while the cluster keeps
 working. If that node restarts or is behind, the command waits up to -timeout for the next
-record. It needs a certificate of role admin and, if there is an acl, the action consume. If
-a record in the range cannot be read, it ends with 1 and writes no file.`,
+record. It needs a certificate of role admin and, if there is an acl, the action consume on
+each topic. If a topic or a record cannot be read, it ends with 1 and writes no file.`,
 		Examples: `backup -o records.logd
-backup -from 1000 -to 2000 | zstd >part.zst`,
+backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Node)
 			file := fs.String("o", "-", "new `file` to write; - is stdout. Default: -")
+			topic := topicFlag(fs, "the only `topic` to back up; -from and -to need it if there are several. Default: all")
 			from := fs.Uint64("from", 0, "first `offset`; 0: the lowest in the log. Default: 0")
 			to := fs.Uint64("to", math.MaxUint64, "`offset` after the last record. Default: the current end of the log")
 			return func(ctx context.Context, _ []string) error {
@@ -42,7 +44,9 @@ backup -from 1000 -to 2000 | zstd >part.zst`,
 					return err
 				}
 				defer c.Close()
-				b := &backup{node: nodev1.NewNodeClient(c.Conn()), connect: c.Conn().ResetConnectBackoff, patience: connect.Timeout, from: *from, to: *to}
+				// The node waits less than the command does, so that it can explain why there is no answer.
+				node := topicSource{nodev1.NewNodeClient(c.Conn()), uint32((connect.Timeout / 4 * 3).Milliseconds())}
+				b := &backup{node: node, topic: string(*topic), connect: c.Conn().ResetConnectBackoff, patience: connect.Timeout, from: *from, to: *to}
 				return b.run(ctx, env, *file)
 			}
 		},
@@ -51,21 +55,25 @@ backup -from 1000 -to 2000 | zstd >part.zst`,
 
 // backup is one run of the command.
 type backup struct {
-	node     nodev1.NodeClient
+	node     topicSource
+	topic    string        // "": all
 	connect  func()        // reconnects at once after a failure
 	patience time.Duration // how long to wait for the next record
 	from, to uint64        // the range from the command line
 
-	end     uint64 // the end of the log when the backup began
-	cluster string
-	out     *export.Writer // nil before the first answer with the cluster's uuid
-	next    atomic.Uint64  // the offset after the last record written
+	source  backupSource
+	plan    *nodev1.BackupPlan
+	topics  []export.Topic // what the file has in the end
+	records uint64         // how many records that is
+	out     *export.Writer // nil before the first answer of a stream
+	written atomic.Uint64  // records
+	passed  uint64         // the position up to which the node has sent the records
 	has     uint64         // how far a node that is behind has got
 }
 
 func (b *backup) run(ctx context.Context, env cli.Env, file string) error {
 	err := cli.MakeFile(env, file, func(w io.Writer) error {
-		p := cli.ShowProgress(env, func() string { return fmt.Sprintf("backing up: at offset %d", b.next.Load()) })
+		p := cli.ShowProgress(env, func() string { return fmt.Sprintf("backing up: %d records", b.written.Load()) })
 		defer p.Stop()
 		if err := b.copy(ctx, w); err != nil {
 			return err
@@ -75,7 +83,7 @@ func (b *backup) run(ctx context.Context, env cli.Env, file string) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(env.Stderr, "==> Backed up the records [%d, %d) of cluster %s in %d batches.\n", b.from, b.end, b.cluster, b.out.Batches())
+	_, err = fmt.Fprintf(env.Stderr, "==> Backed up %s of cluster %s in %d batches.\n", contentsText(b.topics), b.plan.GetClusterId(), b.out.Batches())
 	return err
 }
 
@@ -88,9 +96,9 @@ func (b *backup) copy(ctx context.Context, w io.Writer) error {
 	tick := time.NewTicker(backupPace)
 	defer tick.Stop()
 	for heard := time.Now(); ; {
-		before := b.next.Load() + b.has
+		before := b.progress()
 		transient, err := b.try(ctx, w)
-		if b.next.Load()+b.has > before {
+		if b.progress() > before {
 			heard = time.Now()
 		}
 		if err == nil || !transient || time.Since(heard) > b.patience {
@@ -104,6 +112,9 @@ func (b *backup) copy(ctx context.Context, w io.Writer) error {
 		}
 	}
 }
+
+// progress returns a number that grows while the backup, or its node, gets on.
+func (b *backup) progress() uint64 { return b.written.Load() + b.passed + b.has }
 
 // isTransient returns whether err may go away on retry, as after a restart, an election, or while
 // our output is read slowly. An invalid certificate stays invalid. If the node is behind,
@@ -126,54 +137,55 @@ func (b *backup) isTransient(err error) bool {
 // time.
 func (b *backup) try(ctx context.Context, w io.Writer) (transient bool, err error) {
 	if b.out == nil {
-		if transient, err := b.bounds(ctx); err != nil {
+		if transient, err := b.makePlan(ctx); err != nil {
 			return transient, err
 		}
 	}
 	return b.stream(ctx, w)
 }
 
-// bounds finds out where the log begins and ends now. It asks for an offset that cannot exist:
-// the node checks the end of the log with the leader before it refuses that.
-func (b *backup) bounds(ctx context.Context) (transient bool, err error) {
+// makePlan fixes the topics and offsets of the backup.
+func (b *backup) makePlan(ctx context.Context) (transient bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, b.patience)
 	defer cancel()
-	_, err = b.node.Fetch(ctx, &nodev1.FetchRequest{Offset: math.MaxUint64, Linearizable: true, WaitMs: b.wait()})
-	info, _ := apierr.From(err)
-	var log apierr.OutOfRange
-	if !errors.As(info.Err(), &log) {
+	for _, b.source = range []backupSource{b.node, logSource(b.node)} {
+		if b.plan, err = b.source.plan(ctx, b.topic); cli.Code(err) != "Unimplemented" {
+			break
+		}
+	}
+	if err != nil {
 		return b.isTransient(err), fmt.Errorf("find the end of the log: %w", err)
 	}
-	from, end := b.from, min(b.to, log.Next)
-	if from == 0 {
-		from = log.Lowest
+	b.topics = nil
+	for _, t := range b.plan.GetTopics() {
+		b.topics = append(b.topics, export.Topic{Name: t.GetName(), First: t.GetFirst(), Next: t.GetNext(), Age: time.Duration(t.GetRetainNanos())})
 	}
-	if from < log.Lowest || from > end || end < b.to && b.to != math.MaxUint64 {
-		asked := fmt.Sprintf("[%d, %d)", b.from, b.to)
-		if b.to == math.MaxUint64 {
-			asked = fmt.Sprintf("all from %d on", b.from)
-		}
-		return false, fmt.Errorf("%s was asked for, but the log has [%d, %d)", asked, log.Lowest, log.Next)
-	}
-	b.end = end
-	b.next.Store(from)
-	return false, nil
+	err = export.Narrow(b.topics, b.from, b.to)
+	b.records = export.Records(b.topics)
+	return false, err
 }
 
-// wait returns how long a node may wait for a record. It is less than b.patience, so that the
-// node can explain why there is no answer.
-func (b *backup) wait() uint32 { return uint32((b.patience / 4 * 3).Milliseconds()) }
+// remaining cuts the plan down to the records that the file lacks, and returns it.
+func (b *backup) remaining() *nodev1.BackupPlan {
+	b.plan.Begin = max(b.plan.GetBegin(), b.passed)
+	for i, t := range b.plan.GetTopics() {
+		t.First, t.Next = b.topics[i].First, b.topics[i].Next
+		if b.out != nil {
+			t.First = b.out.Next(t.GetName())
+		}
+	}
+	return b.plan
+}
 
 // stream writes the records from a node until the backup is complete.
 func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	from := b.next.Load()
-	s, err := b.node.FetchStream(ctx, &nodev1.FetchRequest{Offset: from, MinPosition: from, WaitMs: b.wait(), ForBackup: true})
+	s, err := b.source.fetch(ctx, b.remaining())
 	if err != nil {
 		return b.isTransient(err), err
 	}
-	for heard := time.Now(); b.out == nil || b.next.Load() < b.end; {
+	for heard := time.Now(); b.out == nil || b.written.Load() < b.records; {
 		silence := time.AfterFunc(b.patience, func() { cancel(fmt.Errorf("the node has said nothing for %v", b.patience)) })
 		resp, err := s.Recv()
 		silence.Stop() // writing to w does not count
@@ -181,51 +193,46 @@ func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err e
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
 		case errors.Is(err, io.EOF):
-			return false, io.ErrUnexpectedEOF // the node never ends the stream itself
+			return false, io.ErrUnexpectedEOF // records of the plan are missing
+		case isDeleted(err):
+			// Before the first record a new plan serves as well, unless the user asked for a certain offset.
+			return b.out == nil && b.from == 0, fmt.Errorf("records were deleted before the backup had them; run it again: %w", err)
 		case err != nil:
-			return b.isTransient(err) || b.isOvertaken(err), err
+			return b.isTransient(err), err
 		}
-		if len(resp.GetBatches()) == 0 && time.Since(heard) > b.patience {
-			return false, fmt.Errorf("the node has only the records up to %d, and has got no more for %v", resp.GetVisible(), b.patience)
+		moved := len(resp.GetBatches()) > 0 || resp.GetPosition() > b.passed
+		if !moved && time.Since(heard) > b.patience {
+			return false, fmt.Errorf("the node has only the records up to %d, and has got no more for %v", resp.GetPosition(), b.patience)
 		}
 		if err := b.take(resp, w); err != nil {
 			return false, err
 		}
-		if len(resp.GetBatches()) > 0 {
+		if moved {
 			heard = time.Now()
 		}
 	}
 	return false, nil
 }
 
-// isOvertaken returns whether retention has deleted the first record since bounds. This does not
-// matter if the user did not ask for a certain offset.
-func (b *backup) isOvertaken(err error) bool {
-	return b.out == nil && b.from == 0 && apierr.ReasonOf(err) == apierr.ReasonOutOfRange
+// isDeleted returns whether retention, or the deletion of a topic, has taken records of the plan.
+func isDeleted(err error) bool {
+	reason := apierr.ReasonOf(err)
+	return reason == apierr.ReasonOutOfRange || reason == apierr.ReasonTopicNotFound
 }
 
-func (b *backup) take(resp *nodev1.FetchResponse, w io.Writer) (err error) {
-	switch cluster := resp.GetClusterId(); {
-	case cluster == "":
-		return errors.New("the version of this node does not support backups: use another node, or upgrade it")
-	case b.out == nil:
-		b.from, b.cluster = b.next.Load(), cluster
-		if b.out, err = export.NewWriter(w, export.Header{Cluster: cluster, First: b.from, MadeAt: time.Now().UnixNano()}); err != nil {
+func (b *backup) take(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {
+	if b.out == nil {
+		if b.out, err = export.NewWriter(w, export.NewHeader(b.plan.GetClusterId(), b.topics)); err != nil {
 			return err
 		}
-	case cluster != b.cluster:
-		return fmt.Errorf("the node is of cluster %s now, and was of %s", cluster, b.cluster)
 	}
 	for _, r := range resp.GetBatches() {
-		if b.out.Next() >= b.end {
-			break
-		}
-		e := export.Batch{FirstOffset: r.GetFirstOffset(), Count: r.GetCount(), Timestamp: r.GetTimestamp(), Records: r.GetRecords()}
-		e.Cut(b.end)
+		e := export.Batch{Topic: r.GetTopic(), FirstOffset: r.GetFirstOffset(), Count: r.GetCount(), Timestamp: r.GetTimestamp(), Records: r.GetRecords()}
 		if err := b.out.Batch(&e); err != nil {
 			return err
 		}
-		b.next.Store(b.out.Next())
+		b.written.Add(uint64(e.Count))
 	}
+	b.passed = max(b.passed, resp.GetPosition())
 	return nil
 }

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"flag"
+	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,24 +26,71 @@ func extentFlags(fs *flag.FlagSet) *extent {
 	return e
 }
 
+// benchTopics is the value of -topic and -topics.
+type benchTopics struct {
+	names []topicName
+	count int
+}
+
+// maxBenchTopics is more than a cluster can have.
+const maxBenchTopics = 100_000
+
+func benchTopicFlags(fs *flag.FlagSet) *benchTopics {
+	b := &benchTopics{}
+	fs.Func("topic", "`topic`, or several with commas between them"+unnamedUsage, func(list string) error {
+		for text := range strings.SplitSeq(list, ",") {
+			var name topicName
+			if err := name.Set(text); err != nil {
+				return err
+			}
+			b.names = append(b.names, name)
+		}
+		return nil
+	})
+	fs.IntVar(&b.count, "topics", 0, "`number` of topics, named like -topic with -0, -1 and so on behind it")
+	return b
+}
+
+// list returns the names, at least one.
+func (b *benchTopics) list() ([]topicName, error) {
+	switch {
+	case b.count == 0 && len(b.names) == 0:
+		return []topicName{""}, nil
+	case b.count == 0:
+		return b.names, nil
+	case len(b.names) != 1 || b.count > maxBenchTopics:
+		return nil, cli.Usagef("-topics needs one name in -topic, and is at most %d", maxBenchTopics)
+	}
+	names := make([]topicName, b.count)
+	for i := range names {
+		if err := names[i].Set(fmt.Sprintf("%s-%d", b.names[0], i)); err != nil {
+			return nil, &cli.UsageError{Err: err}
+		}
+	}
+	return names, nil
+}
+
 func benchProduceCommand() cli.Command {
 	return cli.Command{
 		Name:     "bench produce",
 		Synopsis: "Measure how fast records are appended",
 		Long: `Appends records of random letters to the log, where they stay. Shows how many were
 acknowledged per second and how long each took. The command makes -in-flight calls at a
-time or, with -stream, keeps that many records in flight on one stream.
+time or, with -stream, keeps that many records in flight on one stream. With several topics, the
+calls go to each in turn, and each topic has a stream of its own.
 
 With -rate, the time of a record begins when it was due. So one slow answer does not hide
 that later records would have had to wait.`,
 		Examples: `bench produce
 bench produce -in-flight 1 -size 1KiB -for 30s
 bench produce -rate 2000 -n 100000 -format json
+bench produce -topic bench -topics 64
 bench produce -stream -in-flight 1024`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
 			much := extentFlags(fs)
+			topics := benchTopicFlags(fs)
 			load := load{connections: 1, size: 100, inFlight: 64}
 			fs.Func("size", "`bytes` of a record's value, like 100 or 1KiB. Default: 100", func(text string) (err error) {
 				load.size, err = config.ParseSize(text)
@@ -51,7 +100,10 @@ bench produce -stream -in-flight 1024`,
 			fs.IntVar(&load.connections, "connections", load.connections, "`number` of connections to use. Default: 1")
 			fs.Float64Var(&load.rate, "rate", 0, "`number` of records per second. Default: no limit")
 			fs.BoolVar(&load.stream, "stream", false, "send the records on one stream per connection instead of in single calls")
-			return func(ctx context.Context, _ []string) error {
+			return func(ctx context.Context, _ []string) (err error) {
+				if load.topics, err = topics.list(); err != nil {
+					return err
+				}
 				load.extent, load.timeout = *much, connect.Timeout
 				if err := load.validate(); err != nil {
 					return err
@@ -78,14 +130,16 @@ func benchConsumeCommand() cli.Command {
 		Long: `Reads the log from -from to its end on -readers streams, and shows how many records came per
 second. With -follow, the command waits for new records at the end. It then shows how long
 after the leader accepted a record the readers received it, if the clocks of this machine
-and the leader agree.`,
+and the leader agree. With several topics, each has at least one stream.`,
 		Examples: `bench consume
 bench consume -readers 8 -n 1000000
+bench consume -topic orders,audit
 bench consume -follow -for 1m`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
 			much := extentFlags(fs)
+			topics := benchTopicFlags(fs)
 			follow := fs.Bool("follow", false, "wait for new records at the end of the log, and measure how long they take to arrive")
 			from := fs.String("from", "", "`earliest|latest|offset|time`; a time is RFC 3339 or how long ago, like 10m.\nDefault: earliest, with -follow latest")
 			readers := fs.Int("readers", 1, "`number` of streams, each with its own connection. Default: 1")
@@ -97,6 +151,10 @@ bench consume -follow -for 1m`,
 				if *readers < 1 || much.time < 0 {
 					return cli.Usagef("-readers must be at least 1, and -for must not be negative")
 				}
+				names, err := topics.list()
+				if err != nil {
+					return err
+				}
 				conns, err := dialAll(ctx, connect, *readers)
 				defer closeAll(conns)
 				if err != nil {
@@ -104,7 +162,7 @@ bench consume -follow -for 1m`,
 				}
 				m := newMeasure()
 				progress := cli.ShowProgress(env, m.line)
-				read{extent: *much, from: at, follow: *follow, timeout: connect.Timeout}.consume(ctx, conns, m)
+				read{extent: *much, topics: names, from: at, follow: *follow, timeout: connect.Timeout}.consume(ctx, conns, m)
 				progress.Stop()
 				of := ""
 				if *follow {
@@ -148,6 +206,11 @@ func (e extent) limited(ctx context.Context) (context.Context, context.CancelFun
 		return context.WithCancel(ctx)
 	}
 	return context.WithTimeout(ctx, 10*time.Second)
+}
+
+// spreadStreams calls do for as many streams as give each connection and each topic one, and waits.
+func spreadStreams(conns []*client.Client, topics []topicName, do func(*client.Topic)) {
+	spread(max(len(conns), len(topics)), func(i int) { do(topics[i%len(topics)].on(conns[i%len(conns)])) })
 }
 
 // spread calls do for 0 to n-1 at the same time, and waits.

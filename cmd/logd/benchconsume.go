@@ -14,6 +14,7 @@ import (
 // read describes what bench consume reads.
 type read struct {
 	extent
+	topics  []topicName
 	from    start
 	follow  bool
 	timeout time.Duration // limit for finding the first offset
@@ -31,8 +32,8 @@ func (r read) consume(ctx context.Context, conns []*client.Client, m *measure) {
 		most = math.MaxUint64
 	}
 	var count atomic.Uint64
-	spread(len(conns), func(i int) {
-		err := consume(ctx, conns[i], r.timeout, r.from, r.follow, 0, func(record *logv1.Record) error {
+	spreadStreams(conns, r.topics, func(topic *client.Topic) {
+		err := consume(ctx, topic, r.timeout, r.from, r.follow, 0, func(record *logv1.Record) error {
 			if n := count.Add(1); n > most {
 				return errAllRead
 			}

@@ -17,6 +17,7 @@ import (
 // load describes what bench produce sends.
 type load struct {
 	extent
+	topics      []topicName
 	timeout     time.Duration // limit for one call
 	connections int
 	inFlight    int
@@ -40,6 +41,7 @@ type turns struct {
 	load  *load
 	start time.Time
 	taken atomic.Uint64
+	calls atomic.Uint64 // chooses the topic of a single call
 }
 
 // next blocks until the next record is due, and returns the time from which its duration counts.
@@ -77,7 +79,7 @@ func (l *load) produce(ctx context.Context, conns []*client.Client, m *measure) 
 	record := &logv1.Record{Value: value}
 	t := &turns{load: l, start: time.Now()}
 	if l.stream {
-		spread(len(conns), func(i int) { l.sendStream(ctx, conns[i], record, t, m) })
+		spreadStreams(conns, l.topics, func(topic *client.Topic) { l.sendStream(ctx, topic, record, t, m) })
 		return
 	}
 	spread(l.inFlight, func(i int) { l.sendCalls(ctx, conns[i%len(conns)], record, t, m) })
@@ -91,22 +93,23 @@ func (l *load) sendCalls(ctx context.Context, c *client.Client, record *logv1.Re
 			return
 		}
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.timeout)
-		_, err := c.Produce(call, record)
+		topic := l.topics[(t.calls.Add(1)-1)%uint64(len(l.topics))]
+		_, err := topic.on(c).Produce(call, record)
 		cancel()
 		m.done(since, len(record.GetValue()), err)
 	}
 }
 
 // sendStream sends records on one stream with its share of the records in flight.
-func (l *load) sendStream(ctx context.Context, c *client.Client, record *logv1.Record, t *turns, m *measure) {
+func (l *load) sendStream(ctx context.Context, topic *client.Topic, record *logv1.Record, t *turns, m *measure) {
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	stream, err := logv1.NewLogClient(c.Conn()).ProduceStream(sending)
+	stream, err := topic.ProduceStream(sending)
 	if err != nil {
 		m.done(time.Now(), 0, err)
 		return
 	}
-	waiting := make(chan time.Time, max(1, l.inFlight/l.connections)) // the start times of the records in flight, in order; its capacity is the window
+	waiting := make(chan time.Time, max(1, l.inFlight/max(l.connections, len(l.topics)))) // the start times of the records in flight, in order; its capacity is the window
 	ended := make(chan struct{})
 	go func() { // receives the answers; sendStream waits for it
 		defer close(ended)
@@ -128,7 +131,7 @@ func (l *load) sendStream(ctx context.Context, c *client.Client, record *logv1.R
 }
 
 // fill sends until there are no more records or the receiver has ended.
-func (l *load) fill(ctx context.Context, stream logv1.Log_ProduceStreamClient, record *logv1.Record, t *turns, waiting chan<- time.Time, ended <-chan struct{}) {
+func (l *load) fill(ctx context.Context, stream *client.ProduceStream, record *logv1.Record, t *turns, waiting chan<- time.Time, ended <-chan struct{}) {
 	for {
 		since, ok := t.next(ctx)
 		if !ok {
@@ -139,7 +142,7 @@ func (l *load) fill(ctx context.Context, stream logv1.Log_ProduceStreamClient, r
 		case <-ended:
 			return
 		}
-		if stream.Send(&logv1.ProduceRequest{Record: record}) != nil {
+		if stream.Send(record) != nil {
 			return
 		}
 	}

@@ -32,13 +32,14 @@ With -follow, the command waits for new records until you interrupt it. It conti
 restart of the server, but not in the log of another cluster. With -linearizable, it prints
 only the record at the offset -from, and finds every record that was acknowledged before.`,
 		Examples: `consume
-consume -f -from 10m
+consume -topic orders -f -from 10m
 consume -from -5
 consume -from 4711 -n 1 -format json
 consume -linearizable -from 4711`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
+			topic := topicFlag(fs, "`topic` to read"+unnamedUsage)
 			follow := fs.Bool("follow", false, "wait for new records at the end of the log")
 			fs.BoolVar(follow, "f", false, "the same as -follow")
 			from := fs.String("from", "", "`earliest|latest|offset|time`; -5 are the last five, a time is like 2006-01-02,\n2006-01-02T15:04:05Z or, how long ago, 10m. Default: earliest, with -follow latest")
@@ -65,9 +66,9 @@ consume -linearizable -from 4711`,
 				}
 				show := func(r *logv1.Record) error { return out.record(r, *format, *offsets) }
 				if *linearizable {
-					err = readOne(ctx, c, connect.Timeout, start.offset, show)
+					err = readOne(ctx, topic.on(c), connect.Timeout, start.offset, show)
 				} else {
-					err = consume(ctx, c, connect.Timeout, start, *follow, *limit, show)
+					err = consume(ctx, topic.on(c), connect.Timeout, start, *follow, *limit, show)
 				}
 				if ctx.Err() != nil {
 					err = nil // users end the command by an interrupt
@@ -113,20 +114,24 @@ func parseFrom(text string, follow bool) (start, error) {
 }
 
 // readOne shows the record at offset by a linearizable read.
-func readOne(ctx context.Context, c *client.Client, timeout time.Duration, offset uint64, show func(*logv1.Record) error) error {
+func readOne(ctx context.Context, topic *client.Topic, timeout time.Duration, offset uint64, show func(*logv1.Record) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	r, err := c.ReadLinearizable(ctx, offset)
+	r, err := topic.ReadLinearizable(ctx, offset)
 	if err != nil {
 		return err
 	}
 	return show(r)
 }
 
-func consume(ctx context.Context, c *client.Client, timeout time.Duration, at start, follow bool, limit uint64, show func(*logv1.Record) error) error {
+func consume(ctx context.Context, topic *client.Topic, timeout time.Duration, at start, follow bool, limit uint64, show func(*logv1.Record) error) error {
 	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	log, err := c.Offsets(asking)
+	topic, err := topic.Pin(asking) // the offsets below are of this topic, not of a later one with its name
+	if err != nil {
+		return err
+	}
+	log, err := topic.Offsets(asking)
 	if err != nil {
 		return err
 	}
@@ -139,7 +144,7 @@ func consume(ctx context.Context, c *client.Client, timeout time.Duration, at st
 	case at.last > 0:
 		from = max(log.Lowest, log.Next-min(at.last, log.Next))
 	case !at.time.IsZero():
-		if from, err = c.OffsetAt(asking, at.time); err != nil {
+		if from, err = topic.OffsetAt(asking, at.time); err != nil {
 			return err
 		}
 	case from > log.Next && !follow || from < log.Lowest:
@@ -152,20 +157,20 @@ func consume(ctx context.Context, c *client.Client, timeout time.Duration, at st
 		to = from + limit
 	}
 	if !follow {
-		return c.ConsumeRange(ctx, from, to, show)
+		return topic.ConsumeRange(ctx, from, to, show)
 	}
-	return tail(ctx, c, from, to, show)
+	return tail(ctx, topic, from, to, show)
 }
 
 // errEnd ends a tail after its last record.
 var errEnd = errors.New("end of range")
 
 // tail shows the records [from, to) as they arrive.
-func tail(ctx context.Context, c *client.Client, from, to uint64, show func(*logv1.Record) error) error {
+func tail(ctx context.Context, topic *client.Topic, from, to uint64, show func(*logv1.Record) error) error {
 	if from >= to {
 		return nil
 	}
-	err := c.Follow(ctx, from, func(r *logv1.Record) error {
+	err := topic.Follow(ctx, from, func(r *logv1.Record) error {
 		if err := show(r); err != nil {
 			return err
 		}

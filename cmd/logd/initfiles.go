@@ -46,7 +46,7 @@ var clusterModel = "# The casbin model of policy.csv: a rule is for a name, for 
 	strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", "(g(r.sub, p.sub) || keyMatch(r.sub, p.sub))", 1)
 
 // clusterRules is a policy that needs no change when machines are added.
-const clusterRules = `# p, <name in the certificate>, *, <action>: produce, consume, admin, join, impersonate.
+const clusterRules = `# p, <name in the certificate>, <topic>, <action>: produce, consume, admin, join, impersonate.
 # What is not here is refused. Every node has this file, and reads it again when it changes.
 
 # The role in a certificate bounds what a rule gives: only nodes join, and only proxies
@@ -65,6 +65,8 @@ p, admin, *, consume
 # Clients with certificates of their own, like alice:
 # p, alice, *, produce
 # p, alice, *, consume
+# The topic * means all topics, and orders.* those that begin with "orders.":
+# p, bob, orders.*, consume
 `
 
 var nodeFile = hclTemplate(`# A node of logd. Every other setting has a default: logd validate -show <this file>

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
@@ -21,10 +22,38 @@ func isFile(path string) bool {
 
 // verifiedBackup describes a backup.
 type verifiedBackup struct {
-	Cluster string    `json:"cluster_id"`
-	First   uint64    `json:"first_offset"`
-	Next    uint64    `json:"next_offset"`
-	MadeAt  time.Time `json:"made_at"`
+	Cluster string       `json:"cluster_id"`
+	First   uint64       `json:"first_offset"` // First and Next are of the topic "default"
+	Next    uint64       `json:"next_offset"`
+	MadeAt  time.Time    `json:"made_at"`
+	Topics  []savedTopic `json:"topics"`
+}
+
+// savedTopic describes a topic of a backup.
+type savedTopic struct {
+	Name   string  `json:"name"`
+	First  uint64  `json:"first_offset"`
+	Next   uint64  `json:"next_offset"`
+	Retain float64 `json:"retain_seconds"`
+}
+
+func savedTopics(topics []export.Topic) (out []savedTopic) {
+	for _, t := range topics {
+		out = append(out, savedTopic{t.Name, t.First, t.Next, t.Age.Seconds()})
+	}
+	return out
+}
+
+// contentsText returns what a backup contains, in a few words.
+func contentsText(topics []export.Topic) string {
+	if len(topics) != 1 {
+		return fmt.Sprintf("%d records in %d topics", export.Records(topics), len(topics))
+	}
+	text := fmt.Sprintf("the records [%d, %d)", topics[0].First, topics[0].Next)
+	if topics[0].Name != record.DefaultTopic {
+		text += " in topic " + topics[0].Name
+	}
+	return text
 }
 
 // counted counts the bytes that are written to it.
@@ -50,7 +79,17 @@ func verifyBackup(env cli.Env, file string, format cli.Format) (err error) {
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
-	out := verifiedBackup{Cluster: h.Cluster, First: h.First, Next: next, MadeAt: time.Unix(0, h.MadeAt).UTC()}
-	return format.Answer(env.Stdout, out, fmt.Sprintf("==> The backup of %s is complete: the records [%d, %d) of cluster %s\n",
-		out.MadeAt.Format(time.RFC3339), out.First, out.Next, out.Cluster))
+	topics := h.Contents(next)
+	unnamed := export.Default(topics)
+	out := verifiedBackup{h.Cluster, unnamed.First, unnamed.Next, time.Unix(0, h.MadeAt).UTC(), savedTopics(topics)}
+	err = format.Answer(env.Stdout, out, fmt.Sprintf("==> The backup of %s is complete: %s of cluster %s\n",
+		out.MadeAt.Format(time.RFC3339), contentsText(topics), out.Cluster))
+	if err != nil || format == cli.JSON || h.Topics == nil {
+		return err
+	}
+	rows := cli.NewRows("TOPIC", "FIRST", "NEXT", "RETAIN")
+	for _, t := range out.Topics {
+		rows.Add(t.Name, t.First, t.Next, ageText(t.Retain))
+	}
+	return rows.Write(env.Stdout)
 }

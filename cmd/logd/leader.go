@@ -5,43 +5,22 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/logd-io/logd/internal/cli"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// leaderPause is the time between two attempts to find the leader.
-const leaderPause = 100 * time.Millisecond
-
 // onLeader calls do with the leader and the cluster as the node in connect sees them. If there is
 // no leader, or if another node leads by then, it tries again until connect's timeout.
 func onLeader(ctx context.Context, connect *cli.Connect, do func(context.Context, *nodev1.ClusterView, nodev1.NodeClient) error) error {
-	ctx, cancel := context.WithTimeout(ctx, connect.Timeout)
-	defer cancel()
-	tick := time.NewTicker(leaderPause)
-	defer tick.Stop()
-	var why error // why the last attempt found no leader
-	for {
+	return connect.UntilLed(ctx, func(ctx context.Context) error {
 		view, err := clusterView(ctx, connect)
-		if err == nil {
-			err = tryLeader(ctx, connect, view, do)
-		}
-		if apierr.ReasonOf(err) != apierr.ReasonNotLeader {
-			// The time usually ends during a call, and the node may notice that first.
-			if why != nil && (ctx.Err() != nil || cli.Code(err) == "DeadlineExceeded") {
-				return why
-			}
+		if err != nil {
 			return err
 		}
-		why = err
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return err
-		}
-	}
+		return tryLeader(ctx, connect, view, do)
+	})
 }
 
 func tryLeader(ctx context.Context, connect *cli.Connect, view *nodev1.ClusterView, do func(context.Context, *nodev1.ClusterView, nodev1.NodeClient) error) error {

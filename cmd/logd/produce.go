@@ -24,18 +24,28 @@ func produceCommand() cli.Command {
 		Long: `Appends each value as a record. Without values, it appends each line of standard input, in
 order and without its line end; an empty line is an empty record. Then it prints how many
 records were acknowledged. After a failure, the first 'acked' records are in the log, and
-some of the later ones may be.`,
+some of the later ones may be.
+
+The first record creates its -topic. With -expected-offset, the records are one batch of at
+most 1 MiB: all are appended from exactly that offset on, or none is.`,
 		Examples: `produce hello "and good morning"
-produce <records.txt
+produce -topic orders <records.txt
+produce -topic orders -expected-offset 42 paid shipped
 produce -record-key user-7 -address unix:///run/logproxy.sock <records.txt`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
 			window := fs.Int("window", client.DefaultWindow, fmt.Sprintf("largest `number` of records in flight. Default: %d", client.DefaultWindow))
 			key := fs.String("record-key", "", "`key` of every record")
+			topic := topicFlag(fs, "`topic` to append to"+unnamedUsage)
+			expected := fs.Uint64("expected-offset", 0, "append only if the first record gets this `offset`; needs -topic. Default: any")
 			return func(ctx context.Context, values []string) error {
 				if *window < 1 {
 					return cli.Usagef("-window %d: use at least 1", *window)
+				}
+				conditional := isSet(fs, "expected-offset")
+				if conditional && *topic == "" {
+					return cli.Usagef("-expected-offset needs -topic; the unnamed log is -topic default")
 				}
 				c, err := connect.Dial()
 				if isSet(fs, "key") && !isSet(fs, "cert") && err != nil {
@@ -45,15 +55,19 @@ produce -record-key user-7 -address unix:///run/logproxy.sock <records.txt`,
 					return err
 				}
 				defer c.Close()
-				p, err := c.Producer(context.WithoutCancel(ctx), *window) // Close ends it after the last acknowledgement
-				if err != nil {
-					return err
-				}
 				read := func(ctx context.Context, lines chan<- line) { readLines(ctx, env.Stdin, lines) }
 				if len(values) > 0 {
 					read = func(ctx context.Context, lines chan<- line) { readValues(ctx, values, lines) }
 				} else if env.Interactive {
 					fmt.Fprintln(env.Stderr, "Each line that you type is a record. Press Ctrl-D to end.")
+				}
+				if conditional {
+					at, err := produceAt(ctx, c, topic.on(c).PartAt(*expected), read, []byte(*key), connect.Timeout)
+					return errors.Join(writeCount(env.Stdout, *format, at), err)
+				}
+				p, err := topic.on(c).Producer(context.WithoutCancel(ctx), *window) // Close ends it after the last acknowledgement
+				if err != nil {
+					return err
 				}
 				err = produce(ctx, env, p, read, []byte(*key), connect.Timeout)
 				return errors.Join(writeCount(env.Stdout, *format, p.Progress()), err)
@@ -78,7 +92,7 @@ func produce(ctx context.Context, env cli.Env, p *client.Producer, read reader, 
 	})
 	defer progress.Stop()
 
-	err := sendLines(ctx, read, p, key)
+	err := sendLines(ctx, read, key, p.Send)
 	closing, cancel := ctx, context.CancelFunc(func() {})
 	if ctx.Err() != nil {
 		// After an interrupt, wait for the records that were sent, but not forever.
@@ -102,7 +116,7 @@ type line struct {
 // reader sends lines until there are no more or ctx ends.
 type reader func(ctx context.Context, lines chan<- line)
 
-func sendLines(ctx context.Context, read reader, p *client.Producer, key []byte) error {
+func sendLines(ctx context.Context, read reader, key []byte, send func(context.Context, *logv1.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	lines := make(chan line) // unbuffered: the window limits how far ahead to read
@@ -118,7 +132,7 @@ func sendLines(ctx context.Context, read reader, p *client.Producer, key []byte)
 			if l.err != nil {
 				return l.err
 			}
-			if err := p.Send(ctx, &logv1.Record{Value: l.text, Key: key}); err != nil {
+			if err := send(ctx, &logv1.Record{Value: l.text, Key: key}); err != nil {
 				return err
 			}
 		case <-ctx.Done():

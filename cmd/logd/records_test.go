@@ -396,7 +396,7 @@ func TestATailGoesOnSoonAfterARestart(t *testing.T) {
 		require.NoError(t, err)
 		served := make(chan error, 1) // 1: Serve's result
 		go func() { served <- srv.Serve(lis) }()
-		require.NoError(t, tail(t.Context(), c, 0, 1, func(*logv1.Record) error { return nil }))
+		require.NoError(t, tail(t.Context(), c.Log(), 0, 1, func(*logv1.Record) error { return nil }))
 		require.Less(t, time.Since(back), 2500*time.Millisecond)
 		require.NoError(t, c.Close())
 		srv.Stop()

@@ -96,6 +96,8 @@ func Explain(err error) error {
 	switch {
 	case len(st.Details()) > 0 || st.Code().String() == "Unknown":
 		said = st.Message() // the server has explained it
+	case st.Code().String() == "Unimplemented" && strings.Contains(st.Message(), "log.v1.Topics"):
+		said = "the server's version has no topics: upgrade the nodes, then the proxies (" + st.Message() + ")"
 	case st.Code().String() == "DeadlineExceeded":
 		said = "no answer in time: " + st.Message()
 	case st.Code().String() == "Unavailable":

@@ -9,7 +9,7 @@ import (
 )
 
 // Topics returns, sorted by name, the topics that begin with prefix and on which the caller has any
-// right. Like Create, SetRetention, Describe and Delete of a Topic, it needs a proxy or the leader.
+// right. Like Create and Describe of a Topic, it needs a proxy or the leader.
 func (c *Client) Topics(ctx context.Context, prefix string) (all []*logv1.Topic, _ error) {
 	for after := ""; ; after = all[len(all)-1].GetName() {
 		page, err := c.topics.ListTopics(ctx, &logv1.ListTopicsRequest{Prefix: prefix, After: after})
@@ -46,7 +46,7 @@ func (t *Topic) Create(ctx context.Context, age time.Duration) (*logv1.Topic, er
 }
 
 // SetRetention sets how long the topic keeps records, in whole seconds. With 0, the cluster's
-// retention applies. It needs the right to administer.
+// retention applies. It needs a connection to the leader, with a certificate of role admin.
 func (t *Topic) SetRetention(ctx context.Context, age time.Duration) (*logv1.Topic, error) {
 	seconds, err := retainSeconds(age)
 	if err != nil {
@@ -63,7 +63,7 @@ func retainSeconds(age time.Duration) (uint64, error) {
 }
 
 // Delete deletes the topic with its records. It returns the remaining topic that holds the most
-// disk space, or nil if none holds any.
+// disk space, or nil if none holds any. It needs the same connection as SetRetention.
 func (t *Topic) Delete(ctx context.Context) (holdsMost *logv1.Topic, _ error) {
 	res, err := t.client.topics.DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: t.name, TopicId: t.id})
 	return res.GetHoldsMost(), err

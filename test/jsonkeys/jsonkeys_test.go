@@ -60,8 +60,8 @@ var instead = map[string]string{
 
 // units are what a number with such a key counts, which the key's end says.
 var units = map[string][]string{
-	"lowest": {"offset"}, "next": {"offset", "index"}, "first": {"offset", "index", "sequence"}, "last": {"offset", "index", "term"},
-	"free": {"bytes"}, "lag": {"records"}, "held": {"produces"}, "commit": {"index"},
+	"lowest": {"offset", "position"}, "next": {"offset", "index", "position"}, "first": {"offset", "index", "sequence"}, "last": {"offset", "index", "term"},
+	"free": {"bytes"}, "lag": {"records"}, "held": {"produces", "bytes"}, "commit": {"index"},
 }
 
 // problems is what is wrong with the keys of a struct; nothing, when it has none.

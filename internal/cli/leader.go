@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+// leaderPause is the time between two attempts to find the leader.
+const leaderPause = 100 * time.Millisecond
+
+// UntilLed repeats try while it fails with NOT_LEADER, for at most c.Timeout.
+func (c *Connect) UntilLed(ctx context.Context, try func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	tick := time.NewTicker(leaderPause)
+	defer tick.Stop()
+	var why error // why the last attempt found no leader
+	for {
+		err := try(ctx)
+		if apierr.ReasonOf(err) != apierr.ReasonNotLeader {
+			// The time usually ends during a call, and the node may notice that first.
+			if err != nil && why != nil && (ctx.Err() != nil || Code(err) == "DeadlineExceeded") {
+				return why
+			}
+			return err
+		}
+		why = err
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// ToLeader calls do with the server at c.Address and, if that is a follower, again with the leader
+// that it names. It waits for an election as UntilLed does.
+func (c *Connect) ToLeader(ctx context.Context, do func(context.Context, *client.Client) error) error {
+	at := func(ctx context.Context, address string) error {
+		server, err := c.DialTo(address)
+		if err != nil {
+			return err
+		}
+		defer server.Close()
+		return do(ctx, server)
+	}
+	return c.UntilLed(ctx, func(ctx context.Context) error {
+		err := at(ctx, c.Address)
+		var other apierr.NotLeader
+		if info, _ := apierr.From(err); errors.As(info.Err(), &other) && other.Address != "" {
+			return at(ctx, other.Address)
+		}
+		return err
+	})
+}
+
+// Topics returns the topics that begin with prefix, through a proxy or any node.
+func (c *Connect) Topics(ctx context.Context, prefix string) (topics []*logv1.Topic, err error) {
+	err = c.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
+		topics, err = leader.Topics(ctx, prefix)
+		return err
+	})
+	return topics, err
+}
