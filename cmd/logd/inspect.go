@@ -6,11 +6,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -59,6 +61,17 @@ type (
 		Offsets     []inspectedOffsets `json:"offset_files"`
 		Checkpoints []inspectedCkpt    `json:"checkpoints"`
 		Damage      []inspectedDamage  `json:"damage"`
+		// Topics is absent until the cluster enables them. From then on, the numbers in Start, Offsets and
+		// Checkpoints are positions.
+		Topics      []inspectedTopic `json:"topics,omitempty"`
+		TopicsError string           `json:"topics_error,omitempty"`
+	}
+	inspectedTopic struct {
+		Name   string  `json:"name"`
+		ID     uint64  `json:"id"`
+		Lowest uint64  `json:"lowest_offset"`
+		Next   uint64  `json:"next_offset"`
+		Retain float64 `json:"retain_seconds"`
 	}
 	inspectedScrub struct {
 		Passes   uint64    `json:"passes"` // finished passes
@@ -80,13 +93,15 @@ type (
 		Place   int64  `json:"place"`
 	}
 	inspectedNext struct {
-		Refused     string `json:"refused,omitempty"`
-		First       uint64 `json:"first_index"`
-		Last        uint64 `json:"last_index"`
-		LastTerm    uint64 `json:"last_term"`
-		CommitKnown uint64 `json:"commit_known_index"`
-		Lowest      uint64 `json:"lowest_offset"`
-		Next        uint64 `json:"next_offset"`
+		Refused        string `json:"refused,omitempty"`
+		First          uint64 `json:"first_index"`
+		Last           uint64 `json:"last_index"`
+		LastTerm       uint64 `json:"last_term"`
+		CommitKnown    uint64 `json:"commit_known_index"`
+		Lowest         uint64 `json:"lowest_offset"`
+		Next           uint64 `json:"next_offset"` // Lowest and Next are of the topic "default"
+		LowestPosition uint64 `json:"lowest_position"`
+		NextPosition   uint64 `json:"position"`
 	}
 	inspectedSegment struct {
 		File  string `json:"file"`
@@ -129,6 +144,7 @@ func listing(dir string, o *offline.Node, next offline.NextStart) inspected {
 		Start: inspectedStart{log.Start.Index, log.Start.Term, log.Start.Offset},
 		NextStart: inspectedNext{
 			First: next.First, Last: next.Last, LastTerm: next.LastTerm, CommitKnown: next.Commit, Lowest: next.Lowest, Next: next.Next,
+			LowestPosition: next.Lowest, NextPosition: next.Next,
 		},
 		Segments: []inspectedSegment{}, Offsets: []inspectedOffsets{}, Checkpoints: []inspectedCkpt{}, Damage: []inspectedDamage{},
 	}
@@ -158,8 +174,30 @@ func listing(dir string, o *offline.Node, next offline.NextStart) inspected {
 		c := &o.Store.Checkpoints[i]
 		d.Checkpoints = append(d.Checkpoints, inspectedCkpt{c.File, c.Index, c.Term, c.Next, servers(c), c.Bytes, c.Damage == ""})
 	}
+	topics, err := o.Topics(next.Commit)
+	for _, t := range topics {
+		d.Topics = append(d.Topics, inspectedTopic{t.Name, t.ID, uint64(t.Lowest), uint64(t.Next), t.Age.Seconds()})
+		if t.ID == record.DefaultTopicID {
+			d.NextStart.Lowest, d.NextStart.Next = uint64(t.Lowest), uint64(t.Next)
+		}
+	}
+	if err != nil { // the rest of the listing is needed most when something is wrong
+		d.TopicsError = err.Error()
+	}
 	return d
 }
+
+// positionWord returns the word for the number of a record in the whole log. Without topics that
+// is its offset.
+func positionWord(hasTopics bool) string {
+	if hasTopics {
+		return "Position"
+	}
+	return "Offset"
+}
+
+// nextColumn returns the heading for the end of the whole log.
+func nextColumn(hasTopics bool) string { return "NEXT " + strings.ToUpper(positionWord(hasTopics)) }
 
 func servers(c *raftstore.CheckpointInfo) []string { return peerNames(offline.ServersOf(c)) }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -28,25 +29,28 @@ func inspectDumpCommand() cli.Command {
 		Long: `Shows the entries of the log: one line for each entry, followed by an indented line for each
 batch and, with -records, for each record. For each batch, the command decides again whether
 it was accepted, as the node did. Entries above the known commit index may never have become
-part of the log.
+part of the log. A batch for topics has a line for each part; a joined part was accepted or
+refused together with the one before it.
 
 With -format json, each entry is an object on its own line. The node must be stopped. The
 command changes nothing.`,
 		Examples: `inspect dump /var/lib/logd/data
 inspect dump -entries 1000-1010 -records /var/lib/logd/data
-inspect dump -offsets 42-42 -records -format json /var/lib/logd/data`,
+inspect dump -topic orders -offsets 42-42 -records -format json /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			format := cli.FormatFlag(fs)
 			entries := fs.String("entries", "", "`first-last` entries to show. Default: all")
 			offsets := fs.String("offsets", "", "`first-last` offsets: show only batches that contain some of them")
+			topic := topicFlag(fs, "show only the batches of this `topic`. Default: all or, with -offsets, \"default\"")
 			records := fs.Bool("records", false, "also show the records")
 			return func(ctx context.Context, args []string) error {
-				d := dump{format: *format, records: *records, byOffset: *offsets != ""}
+				d := dump{format: *format, records: *records, byOffset: *offsets != "", topic: string(*topic)}
 				var err error
 				switch {
 				case *entries != "" && *offsets != "":
 					return cli.Usagef("use either -entries or -offsets")
 				case d.byOffset:
+					d.topic = cmp.Or(d.topic, record.DefaultTopic)
 					d.from, d.to, err = parseRange("offsets", *offsets)
 				default:
 					d.from, d.to, err = parseRange("entries", *entries)
@@ -90,6 +94,7 @@ type dump struct {
 	format   cli.Format
 	records  bool
 	byOffset bool
+	topic    string // "": all
 	from, to uint64
 }
 
@@ -110,16 +115,20 @@ type (
 		Batches []dumpedBatch `json:"batches,omitempty"`
 	}
 	dumpedBatch struct {
-		Verdict  string        `json:"verdict"`
-		Offset   *uint64       `json:"first_offset,omitempty"`
-		Count    uint32        `json:"count"`
-		Producer string        `json:"producer,omitempty"`
-		Epoch    uint32        `json:"epoch"`
-		Sequence uint64        `json:"first_sequence"`
-		Key      string        `json:"request_key,omitempty"`
-		Time     string        `json:"time,omitempty"`
-		Bytes    int           `json:"bytes"`
-		Records  []shownRecord `json:"records,omitempty"`
+		Verdict  string           `json:"verdict"`
+		Topic    string           `json:"topic,omitempty"` // absent: the leader refused the part
+		Position *record.Position `json:"position,omitempty"`
+		Expected *record.Offset   `json:"expected_offset,omitempty"`
+		Joined   bool             `json:"joined,omitempty"`
+		Offset   *uint64          `json:"first_offset,omitempty"`
+		Count    uint32           `json:"count"`
+		Producer string           `json:"producer,omitempty"`
+		Epoch    uint32           `json:"epoch"`
+		Sequence uint64           `json:"first_sequence"`
+		Key      string           `json:"request_key,omitempty"`
+		Time     string           `json:"time,omitempty"`
+		Bytes    int              `json:"bytes"`
+		Records  []shownRecord    `json:"records,omitempty"`
 	}
 )
 
@@ -130,7 +139,15 @@ func (d *dump) run(ctx context.Context, o *offline.Node) error {
 		fmt.Fprintf(d.out, "%-10s %-6s %-14s %-30s %-10s %-9s %-8s %s\n", "INDEX", "TERM", "TYPE", "TIME", "COMMIT", "BYTES", "CRC", "PLACE")
 	}
 	before := len(o.Findings())
-	err := o.Entries(d.from, d.byOffset, func(e *offline.Entry) error {
+	from := d.from
+	if d.byOffset {
+		near, err := o.PositionBefore(d.topic, record.Offset(d.from))
+		if err != nil {
+			return err
+		}
+		from = uint64(near)
+	}
+	err := o.Entries(from, d.byOffset, func(e *offline.Entry) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -141,10 +158,10 @@ func (d *dump) run(ctx context.Context, o *offline.Node) error {
 			return errEnough
 		}
 		shown, past := d.shape(e)
-		if past {
+		if past && d.topic == record.DefaultTopic { // any other name may return, and begin at 0 again
 			return errEnough
 		}
-		if d.byOffset && len(shown.Batches) == 0 {
+		if d.topic != "" && len(shown.Batches) == 0 {
 			return nil
 		}
 		return d.write(shown)
@@ -174,6 +191,9 @@ func (d *dump) shape(e *offline.Entry) (_ *dumpedEntry, past bool) {
 	}
 	for i := range e.Batches {
 		b := &e.Batches[i]
+		if d.topic != "" && b.Topic != d.topic {
+			continue
+		}
 		has := b.Verdict == offline.VerdictAccepted
 		if d.byOffset && (!has || b.FirstOffset+uint64(b.Count) <= d.from || b.FirstOffset > d.to) {
 			past = past || has && b.FirstOffset > d.to
@@ -186,7 +206,7 @@ func (d *dump) shape(e *offline.Entry) (_ *dumpedEntry, past bool) {
 
 func (d *dump) batch(b *offline.Batch) dumpedBatch {
 	s := dumpedBatch{
-		Verdict: b.Verdict, Count: b.Count, Epoch: b.Epoch, Sequence: b.FirstSeq, Time: timeOf(b.Timestamp), Bytes: len(b.Records),
+		Verdict: b.Verdict, Topic: b.Topic, Count: b.Count, Epoch: b.Epoch, Sequence: b.FirstSeq, Time: timeOf(b.Timestamp), Bytes: len(b.Records),
 	}
 	if b.Producer != [16]byte{} {
 		s.Producer = hex.EncodeToString(b.Producer[:])
@@ -196,6 +216,14 @@ func (d *dump) batch(b *offline.Batch) dumpedBatch {
 	}
 	if b.Verdict == offline.VerdictAccepted || b.Verdict == "duplicate" {
 		s.Offset = &b.FirstOffset
+	}
+	if b.Verdict == offline.VerdictAccepted {
+		s.Position = &b.Position
+	}
+	if p := b.Part; p != nil {
+		if s.Joined = p.Joined; p.Conditional {
+			s.Expected = &p.Expected
+		}
 	}
 	if !d.records {
 		return s
@@ -236,6 +264,15 @@ func (d *dump) write(e *dumpedEntry) error {
 		at := "-"
 		if b.Offset != nil {
 			at = strconv.FormatUint(*b.Offset, 10)
+		}
+		if b.Topic != "" && b.Topic != record.DefaultTopic {
+			at += " of topic " + b.Topic
+		}
+		if b.Expected != nil {
+			at += fmt.Sprintf(", expected %d", *b.Expected)
+		}
+		if b.Joined {
+			at += ", joined"
 		}
 		who := ""
 		if b.Producer != "" {

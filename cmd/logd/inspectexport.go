@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"strings"
 	"sync/atomic"
 
 	"github.com/google/uuid"
@@ -25,15 +26,16 @@ func inspectExportCommand() cli.Command {
 		Args:     "<data dir>",
 		Long: `Writes the committed records of a stopped node, with their offsets, keys, headers and times,
 to a file for 'logd inspect import'. 'logd inspect verify' checks that the file is complete.
-The command does not change the data directory.
+It has all topics, or the one in -topic. The command does not change the data directory.
 
 A node knows only up to some point that entries are committed, and the other nodes may have
 more. The command prints on stderr how far it went. If a record in the range is missing or
 damaged, it ends with 1 and writes no usable file.`,
 		Examples: `inspect export -o records.logd /var/lib/logd/data
-inspect export -from 1000 -to 2000 /var/lib/logd/data | zstd >part.zst`,
+inspect export -topic orders -from 1000 -to 2000 /var/lib/logd/data | zstd >part.zst`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			file := fs.String("o", "-", "new `file` to write; - is stdout. Default: -")
+			topic := topicFlag(fs, "the only `topic` to export; -from and -to need it if there are several. Default: all")
 			from := fs.Uint64("from", 0, "first `offset`; 0: the lowest in the log. Default: 0")
 			to := fs.Uint64("to", math.MaxUint64, "`offset` after the last record. Default: the end of what the node knows to be committed")
 			return func(ctx context.Context, args []string) error {
@@ -41,18 +43,18 @@ inspect export -from 1000 -to 2000 /var/lib/logd/data | zstd >part.zst`,
 				if err != nil {
 					return err
 				}
-				return errors.Join(inspectExport(ctx, env, o, *file, *from, *to), o.Close())
+				return errors.Join(inspectExport(ctx, env, o, *file, string(*topic), *from, *to), o.Close())
 			}
 		},
 	}
 }
 
-func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file string, from, to uint64) error {
+func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file, topic string, from, to uint64) error {
 	var x offline.Exported
 	err := cli.MakeFile(env, file, func(w io.Writer) (err error) {
 		meter := showEntries(env, "exporting")
 		defer meter.Stop()
-		x, err = o.Export(w, from, to, func(index, last uint64) error {
+		x, err = o.Export(w, topic, from, to, func(index, last uint64) error {
 			meter.at(index, last)
 			return context.Cause(ctx)
 		})
@@ -61,8 +63,8 @@ func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file strin
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(env.Stderr, "==> Exported the records [%d, %d) of cluster %s in %d batches.\n"+
-		"    This node knows the log to be committed up to entry %d; others may have more.\n", x.First, x.Next, o.Cluster, x.Batches, x.Commit)
+	_, err = fmt.Fprintf(env.Stderr, "==> Exported %s of cluster %s in %d batches.\n"+
+		"    This node knows the log to be committed up to entry %d; others may have more.\n", contentsText(x.Topics), o.Cluster, x.Batches, x.Commit)
 	return err
 }
 
@@ -72,8 +74,8 @@ func inspectImportCommand() cli.Command {
 		Synopsis: "Restore a backup as a new cluster",
 		Args:     "<data dir>",
 		Long: `Makes a data directory for a node that is a new cluster with a new uuid, and restores the
-records of a backup with their old offsets. Other nodes can then join it with empty data
-directories. -name must be the name in the node's certificate.
+topics and records of a backup with their old offsets. Other nodes can then join it with empty
+data directories. -name must be the name in the node's certificate.
 
 A backup does not contain what the cluster knew about producers. If a producer repeats an old
 batch, the batch is appended again. The command refuses an incomplete or damaged backup. If
@@ -98,11 +100,12 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 }
 
 type importedShown struct {
-	DataDir string `json:"data_dir"`
-	NodeID  string `json:"node_id"`
-	Cluster string `json:"cluster_id"`
-	First   uint64 `json:"first_offset"`
-	Next    uint64 `json:"next_offset"`
+	DataDir string       `json:"data_dir"`
+	NodeID  string       `json:"node_id"`
+	Cluster string       `json:"cluster_id"`
+	First   uint64       `json:"first_offset"` // First and Next are of the topic "default"
+	Next    uint64       `json:"next_offset"`
+	Topics  []savedTopic `json:"topics"`
 }
 
 func inspectImport(ctx context.Context, env cli.Env, file, name, dir string, format cli.Format) error {
@@ -123,9 +126,9 @@ func inspectImport(ctx context.Context, env cli.Env, file, name, dir string, for
 		in = f
 	}
 	var at atomic.Uint64
-	progress := cli.ShowProgress(env, func() string { return fmt.Sprintf("importing: up to offset %d", at.Load()) })
-	im := offline.Import{FS: vfs.OS{}, Home: dir, Dir: raftDir, Name: name, Cluster: uuid.NewString(), Progress: func(next uint64) error {
-		at.Store(next)
+	progress := cli.ShowProgress(env, func() string { return fmt.Sprintf("importing: %d records", at.Load()) })
+	im := offline.Import{FS: vfs.OS{}, Home: dir, Dir: raftDir, Name: name, Cluster: uuid.NewString(), Progress: func(records uint64) error {
+		at.Store(records)
 		return context.Cause(ctx)
 	}}
 	made, err := im.Run(in)
@@ -133,7 +136,8 @@ func inspectImport(ctx context.Context, env cli.Env, file, name, dir string, for
 	if err != nil {
 		return err
 	}
-	s := importedShown{DataDir: dir, NodeID: made.NodeID, Cluster: im.Cluster, First: made.First, Next: made.Next}
+	unnamed := export.Default(made.Topics)
+	s := importedShown{DataDir: dir, NodeID: made.NodeID, Cluster: im.Cluster, First: unnamed.First, Next: unnamed.Next, Topics: savedTopics(made.Topics)}
 	if format == cli.JSON {
 		return cli.WriteJSON(env.Stdout, s)
 	}
@@ -141,6 +145,6 @@ func inspectImport(ctx context.Context, env cli.Env, file, name, dir string, for
 		{Name: "Data Dir", Value: s.DataDir},
 		{Name: "Node", Value: s.NodeID},
 		{Name: "Cluster", Value: s.Cluster + " (new)"},
-		{Name: "Records", Value: fmt.Sprintf("[%d, %d)", s.First, s.Next)},
+		{Name: "Records", Value: strings.TrimPrefix(contentsText(made.Topics), "the records ")},
 	})
 }

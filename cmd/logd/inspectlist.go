@@ -18,11 +18,11 @@ func inspectListCommand() cli.Command {
 		Synopsis: "Show what is in a stopped node's directory",
 		Args:     "<data dir>",
 		Long: `Shows the node's id, its term and vote, where its log begins and ends, how far its own search
-for damage (the scrub) was, and its segments, offset files and checkpoints. The node must be
-stopped. The command changes nothing.
+for damage (the scrub) was, and its segments, offset files, checkpoints and topics. The node
+must be stopped. The command changes nothing.
 
-It reads only headers and checkpoints; 'logd inspect verify' reads every byte. If it finds
-damage, it exits with 1.`,
+It reads only headers, checkpoints and the newest entries; 'logd inspect verify' reads every
+byte. If it finds damage, it exits with 1.`,
 		Examples: `inspect list /var/lib/logd/data
 inspect list -format json /var/lib/logd/data >n1.json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -90,12 +90,13 @@ func writeListing(env cli.Env, d *inspected) error {
 	if e := d.DurableEnd; e != nil {
 		end = fmt.Sprintf("entry %d of term %d, segment %s up to %d", e.Index, e.Term, e.Segment, e.Place)
 	}
+	word := positionWord(d.Topics != nil)
 	facts := []cli.Fact{
 		{Name: "Node", Value: dash(d.NodeID)},
 		{Name: "Cluster", Value: dash(d.Cluster)},
 		{Name: "Term", Value: fmt.Sprint(d.Term)},
 		{Name: "Vote", Value: vote},
-		{Name: "Starts After", Value: fmt.Sprintf("entry %d of term %d, at offset %d", d.Start.Index, d.Start.Term, d.Start.Offset)},
+		{Name: "Starts After", Value: fmt.Sprintf("entry %d of term %d, at %s %d", d.Start.Index, d.Start.Term, strings.ToLower(word), d.Start.Offset)},
 		{Name: "Durable End", Value: end},
 	}
 	if n := d.NextStart; n.Refused != "" {
@@ -104,9 +105,12 @@ func writeListing(env cli.Env, d *inspected) error {
 		facts = append(facts,
 			cli.Fact{Name: "Entries", Value: fmt.Sprintf("%d to %d, the last of term %d", n.First, n.Last, n.LastTerm)},
 			cli.Fact{Name: "Commit Known", Value: fmt.Sprint(n.CommitKnown)},
-			cli.Fact{Name: "Offsets", Value: fmt.Sprintf("[%d, %d), as far as the offset index goes", n.Lowest, n.Next)})
+			cli.Fact{Name: word + "s", Value: fmt.Sprintf("[%d, %d), as far as the offset index goes", n.LowestPosition, n.NextPosition)})
 	}
 	facts = append(facts, scrubFacts(d.Scrub)...)
+	if d.TopicsError != "" {
+		facts = append(facts, cli.Fact{Name: "Topics", Value: "unknown: " + d.TopicsError})
+	}
 	if d.Unfinished != "" {
 		facts = append(facts, cli.Fact{Name: "Unfinished", Value: d.Unfinished})
 	}
@@ -125,11 +129,19 @@ func writeListing(env cli.Env, d *inspected) error {
 	for _, f := range d.Offsets {
 		offsets.Add(f.File, f.First, f.Bytes)
 	}
-	checkpoints := cli.NewRows("CHECKPOINT", "INDEX", "TERM", "NEXT OFFSET", "BYTES", "VERIFIED", "SERVERS")
+	checkpoints := cli.NewRows("CHECKPOINT", "INDEX", "TERM", nextColumn(d.Topics != nil), "BYTES", "VERIFIED", "SERVERS")
 	for _, c := range d.Checkpoints {
 		checkpoints.Add(c.File, c.Index, c.Term, c.Next, c.Bytes, c.Verified, strings.Join(c.Servers, ", "))
 	}
-	for _, rows := range []*cli.Rows{segments, offsets, checkpoints} {
+	tables := []*cli.Rows{segments, offsets, checkpoints}
+	if d.Topics != nil {
+		topics := cli.NewRows("TOPIC", "ID", "LOWEST", "NEXT", "RETAIN")
+		for _, t := range d.Topics {
+			topics.Add(t.Name, t.ID, t.Lowest, t.Next, ageText(t.Retain))
+		}
+		tables = append(tables, topics)
+	}
+	for _, rows := range tables {
 		fmt.Fprintln(env.Stdout)
 		if err := rows.Write(env.Stdout); err != nil {
 			return err

@@ -28,6 +28,8 @@ type peer struct {
 	// NewID is the id of the node at this address, if that is the same node with an empty data
 	// directory.
 	NewID string `json:"new_id,omitempty"`
+
+	hasTopics bool // its cluster has enabled them
 }
 
 // selfReport is what a peer reports about itself.
@@ -35,7 +37,8 @@ type selfReport struct {
 	Ready       bool   `json:"ready"`
 	Draining    bool   `json:"draining"`
 	Lowest      uint64 `json:"lowest_offset"`
-	Next        uint64 `json:"next_offset"`
+	Next        uint64 `json:"next_offset"` // Lowest and Next are of the topic "default"
+	Position    uint64 `json:"position"`
 	CommitIndex uint64 `json:"commit_index"`
 	Version     string `json:"version,omitempty"`
 }
@@ -53,15 +56,24 @@ func peers(ctx context.Context, connect *cli.Connect) ([]peer, error) {
 	out := make([]peer, len(view.GetPeers()))
 	var wg sync.WaitGroup
 	for i, p := range view.GetPeers() {
-		out[i] = peer{ID: p.GetId(), Address: p.GetRpcAddr(), Voter: p.GetVoter(), Leader: p.GetId() == view.GetLeaderId()}
+		out[i] = peer{ID: p.GetId(), Address: p.GetRpcAddr(), Voter: p.GetVoter(), Leader: p.GetId() == view.GetLeaderId(), hasTopics: view.GetTopics()}
 		wg.Go(func() { out[i].ask(ctx, connect) })
 	}
 	wg.Wait()
 	return out, nil
 }
 
-// clusterView returns the first answer of a node's watch, which comes at once.
+// clusterView returns the cluster as a node sees it, with at least one peer.
 func clusterView(ctx context.Context, connect *cli.Connect) (*nodev1.ClusterView, error) {
+	view, err := firstView(ctx, connect)
+	if err == nil && len(view.GetPeers()) == 0 {
+		return nil, errors.New("the node is in no cluster yet: run logd members -admin on its machine to see what it waits for")
+	}
+	return view, err
+}
+
+// firstView returns the first answer of a node's watch, which comes at once.
+func firstView(ctx context.Context, connect *cli.Connect) (*nodev1.ClusterView, error) {
 	c, err := connect.Dial()
 	if err != nil {
 		return nil, err
@@ -78,9 +90,6 @@ func clusterView(ctx context.Context, connect *cli.Connect) (*nodev1.ClusterView
 	}
 	if err != nil {
 		return nil, withoutTLS(connect, err)
-	}
-	if len(view.GetPeers()) == 0 {
-		return nil, errors.New("the node is in no cluster yet: run logd members -admin on its machine to see what it waits for")
 	}
 	return view, nil
 }
@@ -113,9 +122,20 @@ func (p *peer) ask(ctx context.Context, connect *cli.Connect) {
 		}
 		return
 	}
+	lowest, next := stats.GetLowest(), stats.GetVisible()
+	if p.hasTopics { // these are positions, and the peer's view has the offsets
+		own := *connect
+		own.Address = p.Address
+		view, err := firstView(ctx, &own)
+		if err != nil {
+			p.State, p.Error = unreachable, cli.Explain(err).Error()
+			return
+		}
+		lowest, next = view.GetLowest(), view.GetVisible()
+	}
 	p.State = stats.GetState()
 	p.selfReport = &selfReport{
-		Ready: stats.GetReady(), Draining: stats.GetDraining(), Lowest: stats.GetLowest(), Next: stats.GetVisible(),
+		Ready: stats.GetReady(), Draining: stats.GetDraining(), Lowest: lowest, Next: next, Position: stats.GetVisible(),
 		CommitIndex: stats.GetCommitIndex(), Version: stats.GetVersion(),
 	}
 }
@@ -190,13 +210,13 @@ members -admin 127.0.0.1:8402`,
 				if *format == cli.JSON {
 					return cli.WriteJSON(env.Stdout, found)
 				}
-				rows := cli.NewRows("ID", "ADDRESS", "STATE", "VOTER", "READY", "NEXT OFFSET", "VERSION")
+				rows := cli.NewRows("ID", "ADDRESS", "STATE", "VOTER", "READY", nextColumn(found[0].hasTopics), "VERSION")
 				for _, p := range found {
 					if p.State == unreachable {
 						rows.Add(p.ID, p.Address, p.State, p.Voter)
 						continue
 					}
-					rows.Add(p.ID, p.Address, p.State, p.Voter, p.Ready, p.Next, p.Version)
+					rows.Add(p.ID, p.Address, p.State, p.Voter, p.Ready, p.Position, p.Version)
 				}
 				return writePeers(env, rows, found, connect.Address)
 			}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/google/uuid"
@@ -93,7 +94,8 @@ type (
 		LastTerm    uint64 `json:"last_term"`
 		LastIndex   uint64 `json:"last_index"`
 		CommitKnown uint64 `json:"commit_known_index"`
-		NextOffset  uint64 `json:"next_offset"`
+		NextOffset  uint64 `json:"next_offset"` // of the topic "default"
+		Position    uint64 `json:"position"`
 		Says        string `json:"says"` // has the most, of another cluster, damaged: why; or nothing
 	}
 )
@@ -202,14 +204,16 @@ func (r *recovery) compare(plan *datadir.Task, next offline.NextStart, others []
 			says = "has the most"
 		}
 		n := d.NextStart
-		found = append(found, survivorShown{d.NodeID, d.DataDir, d.Cluster, n.LastTerm, n.Last, n.CommitKnown, n.Next, says})
+		position := max(n.NextPosition, n.Next) // the listing of a version without topics has only the offset
+		found = append(found, survivorShown{d.NodeID, d.DataDir, d.Cluster, n.LastTerm, n.Last, n.CommitKnown, n.Next, position, says})
 	}
 	return found, behind
 }
 
 // show prints the survivors and what the command would do.
 func (r *recovery) show(plan *datadir.Task, found []survivorShown) error {
-	rows := cli.NewRows("SURVIVOR", "CLUSTER", "LAST TERM", "LAST INDEX", "COMMIT KNOWN", "NEXT OFFSET", "")
+	hasTopics := slices.ContainsFunc(found, func(s survivorShown) bool { return s.Position != s.NextOffset })
+	rows := cli.NewRows("SURVIVOR", "CLUSTER", "LAST TERM", "LAST INDEX", "COMMIT KNOWN", nextColumn(hasTopics), "")
 	for i, s := range found {
 		name := s.NodeID
 		if name == "" {
@@ -218,7 +222,7 @@ func (r *recovery) show(plan *datadir.Task, found []survivorShown) error {
 		if i == 0 {
 			name += " (this one)"
 		}
-		rows.Add(name, s.ClusterID, s.LastTerm, s.LastIndex, s.CommitKnown, s.NextOffset, s.Says)
+		rows.Add(name, s.ClusterID, s.LastTerm, s.LastIndex, s.CommitKnown, s.Position, s.Says)
 	}
 	if err := rows.Write(r.env.Stdout); err != nil {
 		return err

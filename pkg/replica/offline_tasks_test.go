@@ -185,7 +185,7 @@ func TestRecoverRefusesADamagedLog(t *testing.T) {
 func exported(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.Exported) {
 	o := inspect(t, fs)
 	var b bytes.Buffer
-	x, err := o.Export(&b, from, to, nil)
+	x, err := o.Export(&b, "", from, to, nil)
 	require.NoError(t, err)
 	require.NoError(t, o.Close())
 	return b.Bytes(), x
@@ -206,14 +206,14 @@ func TestExportAndImportKeepEveryRecordAtItsOffset(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%d to %d", tc.from, tc.to), func(t *testing.T) {
 			b, x := exported(t, fs, tc.from, tc.to)
-			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{x.First, x.Next})
+			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{x.Topics[0].First, x.Topics[0].Next})
 			h, next, err := export.Check(bytes.NewReader(b))
 			require.NoError(t, err)
 			require.Equal(t, testCluster, h.Cluster)
 			require.Equal(t, tc.next, next)
 
 			made, im := imported(t, b)
-			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{im.First, im.Next})
+			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{im.Topics[0].First, im.Topics[0].Next})
 			o := inspect(t, made)
 			v, err := o.Verify(nil)
 			require.NoError(t, err)
@@ -246,19 +246,17 @@ func TestExportSaysWhatItCannotGive(t *testing.T) {
 	t.Parallel()
 	fs, _, _ := survivor(t)
 	o := inspect(t, fs)
-	_, err := o.Export(io.Discard, 0, 121, nil)
-	require.ErrorContains(t, err, "up to 120 only")
+	_, err := o.Export(io.Discard, "", 0, 121, nil)
+	require.ErrorContains(t, err, "the log has [0, 120)")
 	require.NoError(t, o.Close())
 
 	moved, _ := stopped(t)
 	o = inspect(t, moved)
-	_, err = o.Export(io.Discard, 1, math.MaxUint64, nil)
-	var out *commitlog.OutOfRangeError
-	require.ErrorAs(t, err, &out)
-	x, err := o.Export(io.Discard, 0, math.MaxUint64, nil)
+	_, below := o.Export(io.Discard, "", 1, math.MaxUint64, nil)
+	x, err := o.Export(io.Discard, "", 0, math.MaxUint64, nil)
 	require.NoError(t, err)
-	require.Equal(t, out.Lowest, x.First, "from where the log starts")
-	require.Equal(t, uint64(220), x.Next)
+	require.ErrorContains(t, below, fmt.Sprintf("the log has [%d, 220)", x.Topics[0].First), "from where the log starts")
+	require.Equal(t, uint64(220), x.Topics[0].Next)
 	require.NoError(t, o.Close())
 }
 

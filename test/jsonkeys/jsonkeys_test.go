@@ -60,7 +60,7 @@ var instead = map[string]string{
 
 // units are what a number with such a key counts, which the key's end says.
 var units = map[string][]string{
-	"lowest": {"offset", "position"}, "next": {"offset", "index", "position"}, "first": {"offset", "index", "sequence"}, "last": {"offset", "index", "term"},
+	"lowest": {"offset", "position"}, "next": {"offset", "index"}, "first": {"offset", "index", "sequence"}, "last": {"offset", "index", "term"},
 	"free": {"bytes"}, "lag": {"records"}, "held": {"produces", "bytes"}, "commit": {"index"},
 }
 

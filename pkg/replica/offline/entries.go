@@ -1,12 +1,15 @@
 package offline
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -22,12 +25,18 @@ type Entry struct {
 	Err     error    // why it could not be decoded or decided; nil: it was
 }
 
-// Batch is a batch in an entry.
+// Batch is a batch in an entry. A batch with parts appears once for each part, with the part's count,
+// key and first sequence number.
 type Batch struct {
 	entry.Batch
 	Records     []byte // a view
 	Verdict     string // "accepted", "duplicate", …; "unknown" where entries before it are missing
-	FirstOffset uint64 // of an accepted batch or of the one it repeats
+	FirstOffset uint64 // in its topic, of an accepted batch or of the one that a duplicate repeats
+
+	Topic    string          // empty if the leader refused the part
+	Part     *record.Part    // nil for a batch without parts
+	TopicID  uint64          // of an accepted batch
+	Position record.Position // of an accepted batch
 }
 
 // Verdicts of a Batch.
@@ -37,16 +46,19 @@ const (
 )
 
 // Entries calls each for every entry from the newest checkpoint that lies
-// before the entry from, or before the offset from when byOffset, or from the
+// before the entry from, or before the position from when byPosition, or from the
 // start. It decides about every batch again, as the state machine did. Damage
 // on the way is in Findings. An error of each ends it.
-func (o *Node) Entries(from uint64, byOffset bool, each func(*Entry) error) error {
-	r, err := o.replayer(func(c *raftstore.CheckpointInfo) bool {
-		return !byOffset && c.Index < from || byOffset && c.Next <= from
-	})
+func (o *Node) Entries(from uint64, byPosition bool, each func(*Entry) error) error {
+	r, err := o.replayerBefore(from, byPosition)
 	if err != nil {
 		return err
 	}
+	return o.replay(r, each)
+}
+
+// replay calls each for every entry that r has not seen.
+func (o *Node) replay(r *replayer, each func(*Entry) error) error {
 	return o.Store.Log.Frames(r.at+1, func(f *commitlog.Frame) error {
 		if f.Index <= r.at {
 			return nil
@@ -57,16 +69,18 @@ func (o *Node) Entries(from uint64, byOffset bool, each func(*Entry) error) erro
 
 // replayer decides about entries that follow each other.
 type replayer struct {
-	m  *machine.Machine // nil: what it would be is not known
-	at uint64           // the entry seen last
+	m       *machine.Machine // nil: what it would be is not known
+	at      uint64           // the entry seen last
+	spoiled bool             // the machine failed in the middle of an entry
 }
 
-// replayer begins at the newest checkpoint that early accepts, else at the start.
-func (o *Node) replayer(early func(*raftstore.CheckpointInfo) bool) (*replayer, error) {
+// replayerBefore begins at the newest checkpoint before the entry or the position from, else at the start.
+func (o *Node) replayerBefore(from uint64, byPosition bool) (*replayer, error) {
 	all := o.Store.Checkpoints
 	for i := len(all) - 1; i >= 0; i-- {
 		c := &all[i]
-		if c.Damage != "" || c.Index < o.Store.Log.Start.Index || !early(c) {
+		early := !byPosition && c.Index < from || byPosition && c.Next <= from
+		if c.Damage != "" || c.Index < o.Store.Log.Start.Index || !early {
 			continue
 		}
 		m, err := o.machineAt(c)
@@ -125,7 +139,7 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	default:
 		e.What = "data"
 		e.Err = entry.Batches(f.Data, func(h *entry.Batch) {
-			e.Batches = append(e.Batches, Batch{Batch: *h, Records: f.Data[h.Pos : h.Pos+h.Len], Verdict: VerdictUnknown})
+			e.Batches = appendBatch(e.Batches, h, f.Data)
 		})
 	}
 	r.decide(e, typ)
@@ -135,6 +149,21 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	return e
 }
 
+// appendBatch appends the batch h of an entry's data, or each of its parts.
+func appendBatch(all []Batch, h *entry.Batch, data []byte) []Batch {
+	b := Batch{Batch: *h, Records: data[h.Pos : h.Pos+h.Len], Verdict: VerdictUnknown, Topic: record.DefaultTopic}
+	if h.Parts == nil {
+		return append(all, b)
+	}
+	b.Parts, b.PartPos = slices.Clone(h.Parts), nil // the decoder may use them again
+	for i, p := range b.Parts {
+		b.Part, b.Topic, b.Count, b.Key, b.Records = &b.Parts[i], p.Topic, p.Count, p.Key, p.Records
+		all = append(all, b)
+		b.FirstSeq += uint64(p.Count)
+	}
+	return all
+}
+
 // decide lets the state machine see the entry.
 func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	if r.m == nil || e.Err != nil || typ != raft.LogCommand && typ != raft.LogConfiguration {
@@ -142,10 +171,26 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	}
 	var made machine.Result
 	_, e.Err = r.m.Apply(e.Index, e.Term, typ == raft.LogConfiguration, e.Data, &made)
-	for i, out := range made.Outcomes {
-		e.Batches[i].Verdict = out.Verdict.String()
-		if out.Verdict == machine.Accepted || out.Verdict == machine.Duplicate {
-			e.Batches[i].FirstOffset = uint64(out.Offset)
+	if r.spoiled = e.Err != nil; r.spoiled {
+		return
+	}
+	batches, accepted := e.Batches, made.Accepted
+	for _, whole := range made.Outcomes {
+		n := max(1, len(batches[0].Parts))
+		for i := range n {
+			b, out := &batches[i], machine.PartOutcome{Verdict: whole.Verdict, Offset: whole.Offset}
+			if whole.Parts != nil {
+				out = whole.Parts[i]
+			}
+			b.Verdict = out.Verdict.String()
+			if out.Verdict == machine.Accepted || out.Verdict == machine.Duplicate {
+				b.FirstOffset = uint64(out.Offset)
+			}
+			if out.Verdict == machine.Accepted {
+				b.TopicID, b.Position = cmp.Or(accepted[0].Link.Topic, record.DefaultTopicID), record.Position(accepted[0].FirstOffset)
+				accepted = accepted[1:]
+			}
 		}
+		batches = batches[n:]
 	}
 }

@@ -5,87 +5,138 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"time"
+	"slices"
 
-	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
-// Exported says what an export holds: the records [First, Next).
+// Exported says what an export holds.
 type Exported struct {
-	First, Next uint64
-	Batches     uint64
-	Commit      uint64 // entry up to which this node knows the log to be committed
+	Topics  []export.Topic
+	Batches uint64
+	Commit  uint64 // entry up to which this node knows the log to be committed
 }
 
-// Export writes the committed records [from, to) to w; from 0 means the lowest
-// there is, to math.MaxUint64 as far as this node knows. The cluster may have
-// newer ones. Damage, or a record that is not there, is an error, and what was
-// written then has no end and is no export.
-func (o *Node) Export(w io.Writer, from, to uint64, progress func(index, last uint64) error) (x Exported, err error) {
-	if x.Commit, err = o.committed(); err != nil {
-		return x, err
-	}
-	lowest, err := o.lowestOffset()
+// Export writes the committed records of one topic to w, or of all if topic is empty. from and to are as
+// for export.Narrow. The cluster may have newer records than this node knows of. Damage, or a missing
+// record, is an error, and the output then has no end and is no export.
+func (o *Node) Export(w io.Writer, topic string, from, to uint64, progress func(index, last uint64) error) (Exported, error) {
+	commit, err := o.committed()
 	if err != nil {
-		return x, err
+		return Exported{}, err
 	}
-	if from == 0 {
-		from = lowest
+	x := exporter{Exported: Exported{Commit: commit}, node: o, progress: progress}
+	if err = x.plan(topic, from, to); err == nil {
+		err = x.write(w)
 	}
-	if from < lowest || from > to {
-		return x, &commitlog.OutOfRangeError{Offset: from, Lowest: lowest, Next: to}
-	}
-	x.First, x.Next = from, from
-	out, err := export.NewWriter(w, export.Header{Cluster: o.Cluster, First: from, MadeAt: time.Now().UnixNano()})
-	if err != nil {
-		return x, err
-	}
-	err = o.Entries(from, true, func(e *Entry) error {
-		if e.Index > x.Commit || x.Next >= to {
-			return errEnough
-		}
-		if progress != nil {
-			if err := progress(e.Index, x.Commit); err != nil {
-				return err
-			}
-		}
-		if e.Err != nil || e.Damaged {
-			return fmt.Errorf("entry %d is damaged; logd inspect verify says how", e.Index)
-		}
-		return o.exportEntry(out, &x, to, e)
-	})
-	if err != nil && !errors.Is(err, errEnough) {
-		return x, err
-	}
-	if to != math.MaxUint64 && x.Next < to {
-		return x, fmt.Errorf("offsets up to %d were asked for, but this node knows them to be committed up to %d only", to, x.Next)
-	}
-	return x, out.End()
+	return x.Exported, err
 }
 
-func (o *Node) exportEntry(out *export.Writer, x *Exported, to uint64, e *Entry) error {
-	for i := range e.Batches {
-		b := &e.Batches[i]
-		if b.Verdict == VerdictUnknown {
-			return fmt.Errorf("entries before entry %d are missing; logd inspect verify says which", e.Index)
-		}
-		end := b.FirstOffset + uint64(b.Count)
-		if b.Verdict != VerdictAccepted || end <= x.Next || b.FirstOffset >= to {
-			continue
-		}
-		if b.FirstOffset > x.Next {
-			return fmt.Errorf("offset %d is missing before entry %d", x.Next, e.Index)
-		}
-		first, last := x.Next, min(end, to)
-		records := record.Slice(b.Records, first-b.FirstOffset, last-b.FirstOffset)
-		if err := out.Batch(&export.Batch{FirstOffset: first, Count: uint32(last - first), Timestamp: b.Timestamp, Records: records}); err != nil {
-			return fmt.Errorf("write export: %w", err)
-		}
-		x.Next, x.Batches = last, x.Batches+1
+// exporter is one run of Export.
+type exporter struct {
+	Exported
+	node     *Node
+	progress func(index, last uint64) error // may be nil
+	topics   []Topic                        // in the order of Exported.Topics
+	begin    record.Position                // no record of the export lies below it
+}
+
+// plan fixes the topics and their offsets. It reads no more of the log than from and to need, so that
+// an operator can save the records on both sides of damage.
+func (x *exporter) plan(name string, from, to uint64) error {
+	m, damage := x.node.stateAt(x.Commit)
+	if m == nil || damage != nil && to == math.MaxUint64 {
+		return damage
+	}
+	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return name != "" && t.Name != name })
+	if len(x.topics) == 0 {
+		return errors.Join(fmt.Errorf("this node knows no topic %q", name), damage)
+	}
+	x.begin = floorOf(x.topics)
+	if err := x.findFirst(record.Offset(from)); err != nil {
+		return err
+	}
+	for _, t := range x.topics {
+		x.Topics = append(x.Topics, export.Topic{Name: t.Name, First: uint64(t.Lowest), Next: uint64(t.Next), Age: t.Age})
+	}
+	if err := export.Narrow(x.Topics, from, to); err != nil {
+		return errors.Join(fmt.Errorf("of the records that this node knows to be committed: %w", err), damage)
 	}
 	return nil
+}
+
+// findFirst sets the Lowest of each topic from the entries, since the offset index may be damaged. If
+// from is not 0, the search begins near that offset, and Lowest is exact only if it lies above from.
+func (x *exporter) findFirst(from record.Offset) error {
+	if t := &x.topics[0]; from > 0 && t.HasRecords() {
+		near, err := x.node.PositionBefore(t.Name, min(from, t.Next-1))
+		if err != nil {
+			return err
+		}
+		x.begin = max(x.begin, near)
+	}
+	search := searchLowest(x.topics)
+	return x.walk(func() bool { return len(search) == 0 }, func(b *Batch) error {
+		search.see(b.TopicID, b.Position, record.Offset(b.FirstOffset), b.Count)
+		return nil
+	})
+}
+
+func (x *exporter) write(w io.Writer) error {
+	out, err := export.NewWriter(w, export.NewHeader(x.node.Cluster, x.Topics))
+	if err != nil {
+		return err
+	}
+	byID := make(map[uint64]export.Topic, len(x.topics))
+	for i, t := range x.topics {
+		byID[t.ID] = x.Topics[i]
+	}
+	left := export.Records(x.Topics)
+	err = x.walk(func() bool { return left == 0 }, func(b *Batch) error {
+		t := byID[b.TopicID] // without offsets if the topic is deleted or not asked for
+		first, next := max(t.First, b.FirstOffset), min(t.Next, b.FirstOffset+uint64(b.Count))
+		if first >= next {
+			return nil
+		}
+		left -= next - first
+		records := record.Slice(b.Records, first-b.FirstOffset, next-b.FirstOffset)
+		return out.Batch(&export.Batch{Topic: t.Name, FirstOffset: first, Count: uint32(next - first), Timestamp: b.Timestamp, Records: records})
+	})
+	if err != nil {
+		return err
+	}
+	x.Batches = out.Batches()
+	return out.End()
+}
+
+// walk calls each for the accepted batches from the checkpoint before x.begin on, until isDone.
+func (x *exporter) walk(isDone func() bool, each func(*Batch) error) error {
+	if isDone() {
+		return nil
+	}
+	r, err := x.node.replayerBefore(uint64(x.begin), true)
+	if err != nil {
+		return err
+	}
+	err = x.node.replayCommitted(r, x.Commit, func(e *Entry) (err error) {
+		if x.progress != nil {
+			err = x.progress(e.Index, x.Commit)
+		}
+		for i := range e.Batches {
+			if b := &e.Batches[i]; err == nil && b.Verdict == VerdictAccepted {
+				err = each(b)
+			}
+		}
+		if err == nil && isDone() {
+			return errEnough
+		}
+		return err
+	})
+	if err == nil && !isDone() {
+		return errors.New("the entries lack records that a checkpoint counts; logd inspect verify says more")
+	}
+	return err
 }
 
 // committed is the highest entry that this directory says to be committed.
@@ -101,17 +152,4 @@ func (o *Node) committed() (uint64, error) {
 		}
 	}
 	return commit, nil
-}
-
-// lowestOffset is the lowest that may be read, as far as checkpoints tell.
-func (o *Node) lowestOffset() (uint64, error) {
-	lowest := o.Store.Log.Start.Offset
-	if c := o.Store.AtOrBefore(math.MaxUint64); c != nil {
-		m, err := o.machineAt(c)
-		if err != nil {
-			return 0, err
-		}
-		lowest = max(lowest, uint64(m.Lowest))
-	}
-	return lowest, nil
 }

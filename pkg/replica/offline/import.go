@@ -36,13 +36,13 @@ type Import struct {
 	Cluster string // uuid of the new cluster
 	// SegmentBytes as in Config.
 	SegmentBytes int64
-	Progress     func(next uint64) error // told of offsets; an error ends the import; may be nil
+	Progress     func(records uint64) error // told how many were read; an error ends the import; may be nil
 }
 
 // Imported says what was made.
 type Imported struct {
-	NodeID      string
-	First, Next uint64 // the records [First, Next) are readable
+	NodeID string
+	Topics []export.Topic
 }
 
 // Run makes a data directory of a new cluster's one node, which has the records
@@ -89,7 +89,7 @@ func (im Import) Run(from io.Reader) (out Imported, err error) {
 	if err != nil {
 		return out, err
 	}
-	out.First, out.Next = x.Header.First, x.Reached()
+	out.Topics = x.Header.Contents(x.Reached())
 	if err := datadir.WriteClusterID(im.FS, dir, im.Cluster); err != nil {
 		return out, err
 	}
@@ -129,6 +129,9 @@ func (i *importer) run(id string) error {
 	if err := i.begin(); err != nil {
 		return err
 	}
+	if err := i.createTopics(); err != nil {
+		return err
+	}
 	for {
 		b, err := i.x.Next()
 		if errors.Is(err, io.EOF) {
@@ -145,14 +148,37 @@ func (i *importer) run(id string) error {
 }
 
 // begin installs the checkpoint that the log starts at, with the configuration
-// and the first offset.
+// and the first offset of "default".
 func (i *importer) begin() error {
-	m := machine.NewAt(i.im.Cluster, importIndex, importTerm, record.Position(i.x.Header.First))
+	first := export.Default(i.x.Header.Contents(0)).First
+	m := machine.NewAt(i.im.Cluster, importIndex, importTerm, record.Position(first))
 	if err := i.store.SetUint64([]byte("CurrentTerm"), importTerm); err != nil {
 		return err
 	}
 	i.m, i.index = m, importIndex
 	return i.store.Install(raftstore.Installed{Index: importIndex, Term: importTerm, Next: uint64(m.Next), Config: i.config, ConfigIndex: importIndex, State: m.Encode()})
+}
+
+// createTopics enables topics and creates those of the export, if it is of version 2.
+func (i *importer) createTopics() error {
+	topics := i.x.Header.Topics
+	if topics == nil {
+		return nil
+	}
+	// The first leader replaces these limits with its own.
+	if err := i.append(entry.SetLimits(entry.Limits{Max: uint32(len(topics))})); err != nil {
+		return err
+	}
+	for _, t := range topics {
+		c := entry.TopicChange{Op: entry.Create, Name: t.Name, Age: t.Age, First: record.Offset(t.First), Time: i.x.Header.MadeAt}
+		if t.Name == record.DefaultTopic {
+			c.Op, c.First = entry.SetAge, 0
+		}
+		if err := i.append(entry.ChangeTopic(c)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // add puts a batch into the entry being gathered.
@@ -163,10 +189,15 @@ func (i *importer) add(b *export.Batch) error {
 			return err
 		}
 	}
-	i.data = append(entry.AppendHeader(i.data, &h, len(b.Records)), b.Records...)
+	if b.Topic == "" {
+		i.data = append(entry.AppendHeader(i.data, &h, len(b.Records)), b.Records...)
+	} else {
+		h.Parts = []record.Part{{Topic: b.Topic, Count: b.Count, Records: b.Records}}
+		i.data = entry.AppendParts(i.data, &h)
+	}
 	i.batches++
 	if i.im.Progress != nil {
-		return i.im.Progress(b.FirstOffset + uint64(b.Count))
+		return i.im.Progress(i.x.Reached() - i.x.Header.First)
 	}
 	return nil
 }
@@ -178,10 +209,15 @@ func (i *importer) entry() error {
 	}
 	data := entry.BeginData(nil, i.batches)
 	data = append(data, i.data...)
+	i.data, i.batches = i.data[:0], 0
+	return i.append(data)
+}
+
+// append adds an entry to those that the next flush stores.
+func (i *importer) append(data []byte) error {
 	i.index++
 	i.logs = append(i.logs, &raft.Log{Index: i.index, Term: importTerm, Type: raft.LogCommand, Data: data, AppendedAt: time.Now()})
 	i.bytes += len(data)
-	i.data, i.batches = i.data[:0], 0
 	if i.bytes < importCallBytes {
 		return nil
 	}
@@ -200,6 +236,9 @@ func (i *importer) flush() error {
 	for _, l := range i.logs {
 		if _, err := i.m.Apply(l.Index, l.Term, false, l.Data, &i.made); err != nil {
 			return err
+		}
+		if i.made.Change != machine.Accepted {
+			return fmt.Errorf("the export has more topics than a cluster can hold: %v", i.made.Change)
 		}
 	}
 	i.logs, i.bytes = nil, 0

@@ -208,7 +208,7 @@ type NextStart struct {
 	Last     uint64
 	LastTerm uint64
 	Commit   uint64 // highest entry this node knows to be committed
-	Lowest   uint64 // offsets, as far as the offset index goes
+	Lowest   uint64 // positions, as far as the offset index goes
 	Next     uint64
 	Changes  []string // files that would be written or removed
 }

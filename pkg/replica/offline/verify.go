@@ -150,8 +150,11 @@ func (a *audit) compare(b *commitlog.Applied, f *commitlog.Frame) {
 		return
 	}
 	if a.rec.Applied != *b || a.rec.Place != f.Place {
-		a.o.found(commitlog.Finding{Kind: commitlog.FindOffsets, Path: path.Join(a.o.dir, "log", a.rec.File), Place: a.rec.FilePlace, Index: b.Index,
-			What: fmt.Sprintf("offset %d is said to be in entry %d at %d, but is in entry %d at %d", b.FirstOffset, a.rec.Index, a.rec.Place, b.Index, f.Place)})
+		what := fmt.Sprintf("position %d is said to be in entry %d at %d, but is in entry %d at %d", b.FirstOffset, a.rec.Index, a.rec.Place, b.Index, f.Place)
+		if a.rec.Link != b.Link {
+			what = fmt.Sprintf("position %d is linked to its topic as %+v, but the entries make it %+v", b.FirstOffset, a.rec.Link, b.Link)
+		}
+		a.o.found(commitlog.Finding{Kind: commitlog.FindOffsets, Path: path.Join(a.o.dir, "log", a.rec.File), Place: a.rec.FilePlace, Index: b.Index, What: what})
 	}
 	a.advance()
 }
@@ -204,7 +207,7 @@ func (a *audit) end() {
 	}
 	if a.more {
 		a.o.found(commitlog.Finding{Kind: commitlog.FindOffsets, Path: path.Join(a.o.dir, "log", a.rec.File), Place: a.rec.FilePlace, Index: a.rec.Index,
-			What: fmt.Sprintf("it goes on with offset %d in entry %d, where the entries have none", a.rec.FirstOffset, a.rec.Index)})
+			What: fmt.Sprintf("it goes on with position %d in entry %d, where the entries have none", a.rec.FirstOffset, a.rec.Index)})
 	}
 }
 

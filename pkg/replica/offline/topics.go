@@ -1,0 +1,146 @@
+package offline
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Topic is a topic of a stopped node. It has the records [Lowest, Next).
+type Topic struct {
+	machine.Topic
+	Lowest record.Offset
+}
+
+// Topics returns the topics by name, as of the entry commit or the last one before damage. It returns
+// none if the cluster has not enabled topics. The lowest offsets come from the offset index.
+func (o *Node) Topics(commit uint64) ([]Topic, error) {
+	m, err := o.stateAt(commit)
+	if err != nil && !errors.As(err, new(damageError)) {
+		return nil, err
+	}
+	if m == nil || !m.HasTopics() {
+		return nil, nil
+	}
+	topics := o.topicsOf(m)
+	search := searchLowest(topics)
+	err = o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
+		search.see(r.Link.Topic, record.Position(r.FirstOffset), record.Offset(r.Link.Offset), r.Count)
+		return nil
+	})
+	return topics, err
+}
+
+// damageError says that the state machine cannot get past an entry.
+type damageError struct{ index uint64 }
+
+func (e damageError) Error() string {
+	return fmt.Sprintf("entry %d is damaged or missing; logd inspect verify says how", e.index)
+}
+
+// stateAt returns the state machine after the entry commit. With a damageError it returns the state
+// before the damage, or nil if that is unknown.
+func (o *Node) stateAt(commit uint64) (*machine.Machine, error) {
+	r, err := o.replayerBefore(commit+1, false)
+	if err != nil {
+		return nil, err
+	}
+	m := r.m
+	err = o.replayCommitted(r, commit, func(*Entry) error { return nil })
+	if r.spoiled {
+		m = nil
+	}
+	return m, err
+}
+
+// replayCommitted calls each for the entries up to commit, until each returns errEnough. It returns a
+// damageError at the first entry that it cannot decide.
+func (o *Node) replayCommitted(r *replayer, commit uint64, each func(*Entry) error) error {
+	decided := r.at
+	if r.m != nil && decided >= commit {
+		return nil
+	}
+	err := o.replay(r, func(e *Entry) error {
+		if r.m == nil {
+			return damageError{decided + 1}
+		}
+		decided = e.Index
+		if err := each(e); err != nil || decided < commit {
+			return err
+		}
+		return errEnough
+	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return cmp.Or[error](err, damageError{decided + 1})
+}
+
+// topicsOf returns the topics of m by name. Lowest is Next where only the batches can tell it.
+func (o *Node) topicsOf(m *machine.Machine) (topics []Topic) {
+	for t := range m.Topics() {
+		t.Floor = max(t.Floor, m.Lowest, record.Position(o.Store.Log.Start.Offset))
+		lowest := t.Next
+		if t.ID == record.DefaultTopicID && (!m.HasTopics() || t.Floor < m.Summary().Split) {
+			lowest = record.Offset(t.Floor)
+		}
+		topics = append(topics, Topic{t, lowest})
+	}
+	slices.SortFunc(topics, func(a, b Topic) int { return cmp.Compare(a.Name, b.Name) })
+	return topics
+}
+
+// lowestSearch holds, by id, the topics whose lowest offset is not known yet.
+type lowestSearch map[uint64]*Topic
+
+func searchLowest(topics []Topic) lowestSearch {
+	s := lowestSearch{}
+	for i := range topics {
+		if t := &topics[i]; t.HasRecords() && t.Lowest == t.Next {
+			s[t.ID] = t
+		}
+	}
+	return s
+}
+
+// see sets the lowest offset of a topic if the batch has it. Batches come in the order of the log.
+func (s lowestSearch) see(id uint64, at record.Position, first record.Offset, count uint32) {
+	if t := s[id]; t != nil && at+record.Position(count) > t.Floor {
+		t.Lowest = first + record.Offset(max(at, t.Floor)-at)
+		delete(s, id)
+	}
+}
+
+// floorOf returns a position at or below all records of the topics.
+func floorOf(topics []Topic) record.Position {
+	floor := record.Position(math.MaxUint64)
+	for i := range topics {
+		if topics[i].HasRecords() {
+			floor = min(floor, topics[i].Floor)
+		}
+	}
+	return floor
+}
+
+// PositionBefore returns a position at or below the record of a topic, as close as checkpoints tell.
+func (o *Node) PositionBefore(topic string, offset record.Offset) (record.Position, error) {
+	for _, c := range slices.Backward(o.Store.Checkpoints) {
+		if c.Damage != "" {
+			continue
+		}
+		m, err := o.machineAt(&c)
+		if err != nil {
+			return 0, err
+		}
+		if t, ok := m.Topic(topic); ok && t.Next <= offset {
+			return m.Next, nil
+		}
+	}
+	return 0, nil
+}

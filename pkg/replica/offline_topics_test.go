@@ -1,0 +1,246 @@
+package replica_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"path"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/pkg/replica/export"
+	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
+)
+
+// savedRecord is a record as an export has to keep it.
+type savedRecord struct {
+	topic  string
+	offset uint64
+	time   int64
+	value  string
+}
+
+func savedRecords(t testing.TB, b export.Batch) (all []savedRecord) {
+	for i, value := range split(t, commitlog.RecordBatch{Count: b.Count, Records: b.Records}) {
+		all = append(all, savedRecord{b.Topic, b.FirstOffset + uint64(i), b.Timestamp, value})
+	}
+	return all
+}
+
+// stoppedTopics is a stopped node, and what it keeps.
+type stoppedTopics struct {
+	fs      *memfs.FS
+	id      string
+	topics  []export.Topic
+	records []savedRecord
+}
+
+// stopWithTopics returns a node with records from before topics, refused parts, a deleted name that
+// returned, and an empty topic. Topics without an age have given up their records below floor.
+func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
+	c := newCluster(t, func(cfg *replica.Config) { cfg.SegmentBytes, cfg.CheckpointEntries, cfg.Dir = 4096, 8, "/data" })
+	var err error
+	s.fs = memfs.New()
+	s.id, err = datadir.LoadNodeID(s.fs, "/", "n1")
+	require.NoError(t, err)
+	n := c.add(s.id)
+	n.fs = s.fs
+	n.start()
+	require.NoError(t, n.r.Bootstrap(t.Context(), testCluster, []string{s.id}))
+	c.leader()
+
+	var log []savedRecord // by position; a deleted topic's records have no topic
+	next, now := map[string]uint64{}, time.Now().UnixNano()
+	part := func(topic string) record.Part {
+		values := numbered(len(log), len(log)+2)
+		for _, v := range values {
+			log = append(log, savedRecord{topic, next[topic], now, v})
+			next[topic]++
+		}
+		return record.Part{Topic: topic, Count: 2, Records: framed(values...)}
+	}
+	submit := func(b replica.Batch) {
+		b.Count, b.Timestamp = uint32(2*max(1, len(b.Parts))), now
+		now++
+		p, err := n.r.Submit(b)
+		require.NoError(t, err)
+		_, err = p.Wait(t.Context())
+		require.NoError(t, err)
+	}
+	for range 3 {
+		submit(replica.Batch{Records: part("default").Records})
+	}
+	ages := map[string]time.Duration{"aged": 100 * time.Hour, "empty": time.Hour}
+	for name, age := range ages {
+		require.NoError(t, n.r.CreateTopic(t.Context(), name, age, 0))
+	}
+	submit(replica.Batch{Parts: []record.Part{part("early"), part("gone")}})
+	conflict := record.Part{Topic: "orders", Count: 2, Records: framed("no", "no"), Conditional: true, Expected: 999}
+	for i := range 20 {
+		submit(replica.Batch{Parts: []record.Part{part("aged"), conflict, part("orders"), {Count: 2, Refused: true}, part("back")}})
+		submit(replica.Batch{Records: part("default").Records})
+		if i != 10 {
+			continue
+		}
+		for _, name := range []string{"gone", "back"} {
+			require.NoError(t, n.r.DeleteTopic(t.Context(), name, 0))
+			for j := range log {
+				if log[j].topic == name {
+					log[j].topic, next[name] = "", 0
+				}
+			}
+		}
+		require.NoError(t, n.r.CreateTopic(t.Context(), "back", 0, 0))
+	}
+	require.NoError(t, n.r.SetLowest(t.Context(), uint64(floor)))
+	require.NoError(t, n.r.Checkpoint())
+	submit(replica.Batch{Parts: []record.Part{part("orders")}})
+	require.NoError(t, n.stop())
+
+	kept := map[string]uint64{}
+	for position, r := range log {
+		if r.topic != "" && (position >= floor || ages[r.topic] != 0) {
+			s.records = append(s.records, r)
+			kept[r.topic]++
+		}
+	}
+	for _, name := range []string{"aged", "back", "default", "early", "empty", "orders"} {
+		s.topics = append(s.topics, export.Topic{Name: name, First: next[name] - kept[name], Next: next[name], Age: ages[name]})
+	}
+	return s
+}
+
+// only returns the records [from, to) of a topic.
+func (s stoppedTopics) only(topic string, from, to uint64) (all []savedRecord) {
+	for _, r := range s.records {
+		if r.topic == topic && from <= r.offset && r.offset < to {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// requireServed verifies the directory, starts a node in it, and compares each of its topics with s.
+func (s stoppedTopics) requireServed(t *testing.T, fs *memfs.FS, id string) {
+	o := inspect(t, fs)
+	v, err := o.Verify(nil)
+	require.NoError(t, err)
+	require.Empty(t, v.Findings)
+	listed, err := o.Topics(v.Next.Commit)
+	require.NoError(t, err)
+	require.Len(t, listed, len(s.topics))
+	require.NoError(t, o.Close())
+	_, n := alone(t, fs, id)
+	for i, want := range s.topics {
+		l := listed[i]
+		require.Equal(t, want, export.Topic{Name: l.Name, First: uint64(l.Lowest), Next: uint64(l.Next), Age: l.Age})
+		topic, err := n.r.Topics().Find(want.Name)
+		require.NoError(t, err)
+		lowest, err := n.r.Topics().Lowest(topic)
+		require.NoError(t, err)
+		require.Equal(t, want, export.Topic{Name: topic.Name, First: uint64(lowest), Next: uint64(topic.Next), Age: topic.Age})
+		for _, r := range s.only(want.Name, 0, want.Next) {
+			got, err := n.r.Topics().Read(topic, record.Offset(r.offset), 1, func(n int) []byte { return make([]byte, n) })
+			require.NoError(t, err)
+			b := got[0]
+			require.Contains(t, savedRecords(t, export.Batch{Topic: r.topic, FirstOffset: uint64(b.First), Count: b.Count, Timestamp: b.Timestamp, Records: b.Records}), r)
+		}
+	}
+}
+
+func recordsOfExport(t *testing.T, file []byte) (all []savedRecord) {
+	x, err := export.NewReader(bytes.NewReader(file))
+	require.NoError(t, err)
+	for {
+		b, err := x.Next()
+		if errors.Is(err, io.EOF) {
+			return all
+		}
+		require.NoError(t, err)
+		all = append(all, savedRecords(t, *b)...)
+	}
+}
+
+func TestExportImportAndRecoverKeepTopics(t *testing.T) {
+	t.Parallel()
+	// Before topics were enabled, at that moment, inside a batch, and behind almost everything.
+	for _, floor := range []int{3, 6, 53, 170} {
+		t.Run(fmt.Sprint("floor ", floor), func(t *testing.T) {
+			t.Parallel()
+			s := stopWithTopics(t, floor)
+			file, x := exported(t, s.fs, 0, math.MaxUint64)
+			require.Equal(t, s.topics, x.Topics)
+			require.Equal(t, s.records, recordsOfExport(t, file))
+			made, im := imported(t, file)
+			again, _ := exported(t, made, 0, math.MaxUint64)
+			require.Equal(t, s.records, recordsOfExport(t, again), "the order over all topics is kept")
+			s.requireServed(t, made, im.NodeID)
+			recoverNode(t, s.fs)
+			s.requireServed(t, s.fs, s.id)
+		})
+	}
+}
+
+func TestExportOfOneTopicGoesAroundDamage(t *testing.T) {
+	t.Parallel()
+	s := stopWithTopics(t, 53)
+	try := func(topic string, from, to uint64, refusal string) {
+		t.Helper()
+		o := inspect(t, s.fs)
+		var b bytes.Buffer
+		_, err := o.Export(&b, topic, from, to, nil)
+		require.NoError(t, o.Close())
+		if refusal != "" {
+			require.ErrorContains(t, err, refusal)
+			return
+		}
+		require.NoError(t, err)
+		require.Equal(t, s.only(topic, from, to), recordsOfExport(t, b.Bytes()))
+	}
+	try("back", 0, math.MaxUint64, "")
+	try("back", 3, 7, "")
+	try("orders", 11, 12, "")
+	try("orders", 42, 42, "")
+	try("orders", 10, 12, "the log has [11, 42)")
+	try("gone", 0, math.MaxUint64, `no topic "gone"`)
+	try("", 1, 2, "name one with -topic")
+
+	o := inspect(t, s.fs)
+	var hit commitlog.Frame
+	require.NoError(t, o.Entries(0, false, func(e *offline.Entry) error {
+		if slices.ContainsFunc(e.Batches, func(b offline.Batch) bool { return b.Topic == "orders" && b.FirstOffset == 16 }) {
+			hit = *e.Frame
+		}
+		return nil
+	}))
+	require.NoError(t, o.Close())
+	require.NoError(t, s.fs.Corrupt(path.Join("/data/log", path.Base(hit.Segment)), hit.Place+100, 1))
+	try("", 0, math.MaxUint64, fmt.Sprintf("entry %d is damaged", hit.Index))
+	try("orders", 0, 17, "is damaged")
+	try("orders", 0, 16, "")
+	try("orders", 41, math.MaxUint64, "")
+}
+
+func TestImportRefusesMoreTopicsThanAClusterHolds(t *testing.T) {
+	t.Parallel()
+	topics := make([]export.Topic, 12_000)
+	for i := range topics {
+		topics[i].Name = fmt.Sprintf("%0128d", i)
+	}
+	var b bytes.Buffer
+	x, err := export.NewWriter(&b, export.NewHeader(testCluster, topics))
+	require.NoError(t, err)
+	require.NoError(t, x.End())
+	_, err = offline.Import{FS: memfs.New(), Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster}.Run(&b)
+	require.ErrorContains(t, err, "more topics than a cluster can hold")
+}
