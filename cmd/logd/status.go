@@ -50,12 +50,24 @@ func writeStatus(env cli.Env, st agent.Status) error {
 	facts.Add("Leader", st.LeaderID)
 	facts.Add("Term", st.Term)
 	facts.Add("Cluster", st.ClusterID)
-	facts.Add("Offsets", fmt.Sprintf("%d to %d", st.Lowest, st.Visible))
+	offsets := fmt.Sprintf("%d to %d", st.Lowest, st.Visible)
+	if st.Topics.Enabled {
+		facts.Add("Position", st.Position)
+		facts.Add("Topics", fmt.Sprintf("%d besides default", st.Topics.Count))
+		offsets += " in default"
+	}
+	facts.Add("Offsets", offsets)
 	disk := fmt.Sprintf("%d MiB free", st.DiskFree>>20)
 	if st.DiskLow {
 		disk += ", which is too little"
 	}
+	if t := st.Topics; t.Enabled && t.Holder != "" {
+		disk += fmt.Sprintf("; topic %s holds %s", t.Holder, sizeText(t.Held))
+	}
 	facts.Add("Disk", disk)
+	for _, warning := range st.Topics.Warnings {
+		facts.Add("Warning", warning)
+	}
 	if st.Repairs != "" {
 		facts.Add("Repairs", "waits for "+st.Repairs)
 	}

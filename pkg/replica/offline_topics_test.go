@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -103,7 +104,9 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 		require.NoError(t, n.r.CreateTopic(t.Context(), "back", 0, 0))
 	}
 	require.NoError(t, n.r.SetLowest(t.Context(), uint64(floor)))
-	require.NoError(t, n.r.Checkpoint())
+	if err := n.r.Checkpoint(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		require.NoError(t, err)
+	}
 	submit(replica.Batch{Parts: []record.Part{part("orders")}})
 	require.NoError(t, n.stop())
 
