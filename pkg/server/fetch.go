@@ -124,6 +124,9 @@ func (s *Server) fetchStream(named bool) streamHandler {
 			if f.cluster = s.view().ClusterID; f.cluster == "" {
 				return apierr.Draining{} // it may be about to join one
 			}
+			if err := s.refusePartialBackup(); err != nil && !named {
+				return err
+			}
 		}
 		heartbeat := defaultHeartbeat
 		if ms := f.req.GetHeartbeatMs(); ms != 0 {

@@ -1,0 +1,212 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+)
+
+const (
+	// backupReadBytes is how much a backup reads from the log for one message.
+	backupReadBytes = 256 << 10
+	// backupBatches bounds the batches of a message, whose topic names may outweigh their records.
+	backupBatches = 8192
+)
+
+// PlanBackup returns the topics at one position, behind everything acknowledged before the call. The log
+// shows whole entries only, so that position cuts no atomic batch.
+func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
+	by, name := callerOf(ctx), req.GetTopic()
+	if name != "" { // first, so that only a caller with the right learns whether the topic exists
+		if _, err := s.permit(by, name); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.reader.catchUp(ctx, waitOf(req.GetWaitMs())); err != nil {
+		return nil, err
+	}
+	oldest := s.log.Lowest() // before the topics' lowest offsets, which lie at or above it
+	topics, err := s.topics.List()
+	if err != nil {
+		return nil, err
+	}
+	end := uint64(topics[0].Visible)
+	plan := &nodev1.BackupPlan{ClusterId: s.view().ClusterID, Begin: end, End: end}
+	for _, t := range topics {
+		if name != "" && t.Name != name {
+			continue
+		}
+		lowest, err := s.topics.Lowest(t)
+		if err != nil {
+			return nil, err
+		}
+		if lowest < t.Next {
+			plan.Begin = min(plan.Begin, max(oldest, uint64(t.Floor)))
+		}
+		plan.Topics = append(plan.Topics, &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(lowest), Next: uint64(t.Next), RetainNanos: int64(t.Age)})
+	}
+	if plan.Topics == nil {
+		return nil, apierr.TopicNotFound{Topic: name}
+	}
+	if _, err := s.permitBackup(by, plan); err != nil {
+		return nil, err
+	}
+	return plan, nil
+}
+
+// permitBackup refuses a caller that may not consume every topic of the plan. The channel is closed when
+// the rules have changed since.
+func (s *Server) permitBackup(by caller, plan *nodev1.BackupPlan) (changed <-chan struct{}, _ error) {
+	for i, t := range plan.GetTopics() {
+		granted, err := s.permit(by, t.GetName())
+		if errors.As(err, new(apierr.PermissionDenied)) && !by.canSee(t.GetName()) {
+			err = apierr.PermissionDenied{Why: fmt.Sprintf("%q may not consume every topic of the backup; the node's log names one", by.principal)}
+		}
+		if err != nil {
+			return nil, err
+		}
+		if i == 0 { // the oldest rules that were asked
+			changed = granted.grant.Changed()
+		}
+	}
+	return changed, nil
+}
+
+// refusePartialBackup refuses the backup of a program without topics if it would leave some out.
+func (s *Server) refusePartialBackup() error {
+	topics, err := s.topics.List()
+	if len(topics) > 1 {
+		return apierr.Failed{Why: `the cluster has named topics, and this backup would have only "default": use a logd of the nodes' version`}
+	}
+	return err
+}
+
+// FetchBackup sends the records of a plan, in at least one message.
+func (s *Server) FetchBackup(req *nodev1.FetchBackupRequest, stream nodev1.Node_FetchBackupServer) error {
+	by, plan := callerOf(stream.Context()), req.GetPlan()
+	changed, err := s.permitBackup(by, plan)
+	switch cluster := s.view().ClusterID; {
+	case err != nil:
+		return err
+	case cluster == "":
+		return apierr.Draining{} // it may be about to join one
+	case cluster != plan.GetClusterId():
+		return apierr.Failed{Why: fmt.Sprintf("the node is of cluster %s, and the backup of %.40q", cluster, plan.GetClusterId())}
+	}
+	return s.tail(stream, func(ctx context.Context, snd *sender) error {
+		if _, err := s.reader.reach(ctx, record.Position(plan.GetEnd()), waitOf(req.GetWaitMs())); err != nil {
+			return err
+		}
+		b, err := s.openBackup(plan)
+		for err == nil {
+			select {
+			case <-ctx.Done():
+				err = context.Cause(ctx)
+			case <-changed:
+				changed, err = s.permitBackup(by, plan)
+			default:
+				if err = b.send(snd); len(b.missing) == 0 {
+					return err
+				}
+			}
+		}
+		return err
+	})
+}
+
+// backupStream is the state of one FetchBackup.
+type backupStream struct {
+	s       *Server
+	at, end record.Position
+	missing map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First moves on
+	single  *catalog.Topic                 // set if the plan has a single topic, which is read without the others
+}
+
+// openBackup checks that the ids in the plan belong to its names, since rights go by name and records by id.
+func (s *Server) openBackup(plan *nodev1.BackupPlan) (*backupStream, error) {
+	b := &backupStream{s: s, at: record.Position(plan.GetBegin()), end: record.Position(plan.GetEnd()), missing: map[uint64]*nodev1.BackupTopic{}}
+	for _, want := range plan.GetTopics() {
+		if want.GetFirst() >= want.GetNext() {
+			continue
+		}
+		t, err := s.topics.Find(want.GetName())
+		if err != nil && !errors.Is(err, catalog.ErrNotFound) {
+			return nil, err
+		}
+		if err != nil || t.ID != want.GetId() { // this node has reached the topic's records, so it is not merely behind
+			return nil, apierr.TopicNotFound{Topic: want.GetName(), Why: "it was deleted during the backup"}
+		}
+		if b.missing[t.ID] = want; len(plan.GetTopics()) == 1 {
+			b.single = &t
+		}
+	}
+	return b, nil
+}
+
+// send sends the next message.
+func (b *backupStream) send(snd *sender) (err error) {
+	var r room
+	defer r.free() // sending encodes a copy
+	resp := new(nodev1.FetchBackupResponse)
+	switch {
+	case len(b.missing) == 0:
+	case b.single != nil:
+		err = b.readTopic(resp, &r)
+	case b.at >= b.end:
+		err = apierr.Invalid{Field: "plan", Why: "it has offsets that do not lie between its positions"}
+	default:
+		err = b.readLog(resp, &r)
+	}
+	if err != nil {
+		return err
+	}
+	resp.Position = uint64(b.at)
+	return snd.send(resp)
+}
+
+func (b *backupStream) readTopic(resp *nodev1.FetchBackupResponse, r *room) error {
+	t := *b.single
+	batches, err := b.s.read(t, record.Offset(b.missing[t.ID].GetFirst()), backupReadBytes, r)
+	for _, batch := range batches[:min(len(batches), backupBatches)] {
+		b.take(resp, t.ID, batch)
+	}
+	return err
+}
+
+func (b *backupStream) readLog(resp *nodev1.FetchBackupResponse, r *room) error {
+	got, err := b.s.log.ReadInto(uint64(b.at), backupReadBytes, r.get)
+	if err != nil && b.s.reader.visible() < b.end {
+		return b.s.reader.behind() // the node replays its log after a repair
+	}
+	for _, g := range got[:min(len(got), backupBatches)] {
+		batch := record.Batch{First: record.Offset(g.TopicOffset), Position: record.Position(g.FirstOffset), Count: g.Count, Records: g.Records, Timestamp: g.Timestamp}
+		if g.Topic == 0 { // from before topics were enabled
+			batch.First = record.Offset(g.FirstOffset)
+		}
+		b.take(resp, cmp.Or(g.Topic, record.DefaultTopicID), batch)
+	}
+	return err
+}
+
+// take moves past a batch of the topic id, and adds to resp those of its records that come next in the plan.
+func (b *backupStream) take(resp *nodev1.FetchBackupResponse, id uint64, batch record.Batch) {
+	b.at = batch.End()
+	t, first := b.missing[id], uint64(batch.First)
+	if t == nil || t.GetFirst() < first || t.GetFirst() >= uint64(batch.Next()) {
+		return
+	}
+	next := min(t.GetNext(), uint64(batch.Next()))
+	resp.Batches = append(resp.Batches, &nodev1.BackupBatch{
+		Topic: t.GetName(), FirstOffset: t.GetFirst(), Count: uint32(next - t.GetFirst()), Timestamp: batch.Timestamp,
+		Records: record.Slice(batch.Records, t.GetFirst()-first, next-first),
+	})
+	if t.First = next; next == t.GetNext() {
+		delete(b.missing, id)
+	}
+}

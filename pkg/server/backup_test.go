@@ -1,0 +1,120 @@
+package server_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+const (
+	backupWriter = "p, alice, *, produce\n"
+	backupPolicy = backupWriter + "p, keeper, *, consume\n"
+)
+
+func (r *topicRig) keeper() nodev1.NodeClient {
+	return nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "keeper"))
+}
+
+func (r *topicRig) planBackup(topic string) got[*nodev1.BackupPlan] {
+	return call(r.keeper().PlanBackup(r.ctx, &nodev1.PlanBackupRequest{Topic: topic}))
+}
+
+// fetchBackup returns the batches of a plan, each as its topic, first offset and count.
+func (r *topicRig) fetchBackup(plan *nodev1.BackupPlan) (all got[[]string]) {
+	s, err := r.keeper().FetchBackup(r.ctx, &nodev1.FetchBackupRequest{Plan: plan})
+	for err == nil {
+		var resp *nodev1.FetchBackupResponse
+		resp, err = s.Recv()
+		for _, b := range resp.GetBatches() {
+			all.v = append(all.v, fmt.Sprintf("%s %d+%d", b.GetTopic(), b.GetFirstOffset(), b.GetCount()))
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		all.err = err
+	}
+	return all
+}
+
+func TestBackupIsOneCutWithoutDeletedAndExpiredRecords(t *testing.T) {
+	r := startTopics(t, backupPolicy)
+	require.NoError(t, r.real.CreateTopic(r.ctx, "aged", time.Hour, 0))
+	both := batchOf([]string{"aged", "a"}, []string{"orders", "b", "c"}, []string{"gone", "d"})
+	call(r.alice.ProduceBatch(r.ctx, both)).ok(t)
+	call(r.alice.ProduceBatch(r.ctx, both)).ok(t)
+	require.NoError(t, r.real.SetLowest(r.ctx, 2))
+	require.NoError(t, r.real.DeleteTopic(r.ctx, "gone", 0))
+	require.ErrorAs(t, r.planBackup("gone").refusal(t), new(apierr.TopicNotFound))
+	require.NoError(t, r.real.CreateTopic(r.ctx, "gone", 0, 0))
+
+	plan, one := r.planBackup("").ok(t), r.planBackup("orders").ok(t)
+	call(r.alice.ProduceBatch(r.ctx, both)).ok(t)
+	require.Len(t, plan.Topics, 4)
+	require.EqualValues(t, time.Hour, plan.Topics[0].RetainNanos)
+	require.Equal(t, []string{"aged 0+1", "orders 1+1", "aged 1+1", "orders 2+2"}, r.fetchBackup(plan).ok(t))
+	one.Topics[0].Next--
+	require.Equal(t, []string{"orders 1+1", "orders 2+1"}, r.fetchBackup(one).ok(t))
+	require.Empty(t, r.fetchBackup(r.planBackup("default").ok(t)).ok(t))
+
+	plan.Begin = 1
+	require.ErrorAs(t, r.fetchBackup(plan).refusal(t), new(apierr.Invalid), "a record of the plan lies before it")
+	require.NoError(t, r.real.DeleteTopic(r.ctx, "aged", 0))
+	require.ErrorAs(t, r.fetchBackup(plan).refusal(t), new(apierr.TopicNotFound))
+	plan.Topics[0].First = plan.Topics[0].Next
+	require.NoError(t, r.real.SetLowest(r.ctx, 8))
+	require.ErrorAs(t, r.fetchBackup(plan).refusal(t), new(apierr.OutOfRange))
+	require.ErrorAs(t, r.fetchBackup(one).refusal(t), new(apierr.OutOfRange))
+	plan.ClusterId = "another"
+	require.ErrorContains(t, r.fetchBackup(plan).err, "the node is of cluster")
+}
+
+func TestBackupNeedsTheRightOnEveryTopic(t *testing.T) {
+	r := startTopics(t, backupPolicy)
+	r.fill("orders", "a")
+	for range 8 {
+		r.fill("secret", strings.Repeat("x", 300<<10))
+	}
+	plan := r.planBackup("").ok(t)
+	// A fixed window holds the node back while the test does not read.
+	slow := nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "keeper", grpc.WithStaticStreamWindowSize(64<<10)))
+	open := call(slow.FetchBackup(r.ctx, &nodev1.FetchBackupRequest{Plan: plan})).ok(t)
+	call(open.Recv()).ok(t)
+	r.reload(staff + backupWriter + "p, keeper, orders, consume\np, keeper, default, consume\n")
+	var err error
+	for err == nil {
+		_, err = open.Recv()
+	}
+	requireDenied(t, err)
+	for _, err := range []error{r.planBackup("").err, r.fetchBackup(plan).err} {
+		requireDenied(t, err, "every topic")
+		require.NotContains(t, err.Error(), "secret")
+	}
+	requireDenied(t, r.planBackup("absent").err)
+	one := r.planBackup("orders").ok(t)
+	require.Equal(t, []string{"orders 0+1"}, r.fetchBackup(one).ok(t))
+	one.Topics[0].Id = plan.Topics[2].Id
+	require.ErrorAs(t, r.fetchBackup(one).refusal(t), new(apierr.TopicNotFound), "the id of another topic")
+}
+
+func TestBackupWithoutTopicsIsRefusedWhileNamesExist(t *testing.T) {
+	r := startTopics(t, backupPolicy)
+	old := func() error {
+		_, err := call(r.keeper().FetchStream(r.ctx, &nodev1.FetchRequest{ForBackup: true})).ok(t).Recv()
+		return err
+	}
+	r.fill("default", "a")
+	require.NoError(t, old())
+	r.fill("orders", "b")
+	require.ErrorContains(t, old(), "has named topics")
+	require.NoError(t, r.real.DeleteTopic(r.ctx, "orders", 0))
+	require.NoError(t, old())
+}
