@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -41,21 +42,27 @@ func (c *Connect) UntilLed(ctx context.Context, try func(context.Context) error)
 // ToLeader calls do with the server at c.Address and, if that is a follower, again with the leader
 // that it names. It waits for an election as UntilLed does.
 func (c *Connect) ToLeader(ctx context.Context, do func(context.Context, *client.Client) error) error {
-	at := func(ctx context.Context, address string) error {
-		server, err := c.DialTo(address)
+	server, err := c.Dial()
+	if err != nil {
+		return err
+	}
+	defer server.Close()
+	return c.UntilLed(ctx, func(ctx context.Context) error {
+		refusal := do(ctx, server)
+		var other apierr.NotLeader
+		if info, _ := apierr.From(refusal); !errors.As(info.Err(), &other) || other.Address == "" {
+			return refusal
+		}
+		leader, err := c.DialTo(other.Address)
 		if err != nil {
 			return err
 		}
-		defer server.Close()
-		return do(ctx, server)
-	}
-	return c.UntilLed(ctx, func(ctx context.Context) error {
-		err := at(ctx, c.Address)
-		var other apierr.NotLeader
-		if info, _ := apierr.From(err); errors.As(info.Err(), &other) && other.Address != "" {
-			return at(ctx, other.Address)
+		defer leader.Close()
+		// A follower names a dead leader until the election. This call finds that out and, unlike do, may be repeated.
+		if _, err := leader.Servers(ctx); apierr.Unreached(err) {
+			return fmt.Errorf("%w; this machine cannot connect to it: %w", refusal, Explain(err))
 		}
-		return err
+		return do(ctx, leader)
 	})
 }
 

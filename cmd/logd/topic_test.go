@@ -1,0 +1,270 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/internal/cli"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// shell runs command lines in an environment.
+type shell struct {
+	t       *testing.T
+	environ []string
+}
+
+func (s shell) ends(code int, line string, more ...string) result {
+	s.t.Helper()
+	got := logdIn(s.t, s.environ, "", append(strings.Fields(line), more...)...)
+	require.Equal(s.t, code, got.code, "%s\n%s%s", line, got.stdout, got.stderr)
+	return got
+}
+
+func (s shell) ok(line string, more ...string) string {
+	s.t.Helper()
+	return s.ends(0, line, more...).stdout
+}
+
+// oneNode starts a cluster of one node, which no election disturbs. It returns a shell for the proxy and an
+// administrator's for the node.
+func oneNode(t *testing.T) (c *devcluster.Cluster, user, admin shell) {
+	t.Parallel()
+	c = clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 })
+	return c, shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}, adminShell(t, c, c.Nodes()[0])
+}
+
+func adminShell(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) shell {
+	f := c.Files(tlsconf.RoleAdmin)
+	return shell{t, []string{"LOGD_ADDR=" + n.Addr(), "LOGD_CACERT=" + f.CA, "LOGD_CERT=" + f.Cert, "LOGD_KEY=" + f.Key}}
+}
+
+func TestTopicCommands(t *testing.T) {
+	c, user, admin := oneNode(t)
+	user.ok("produce -topic orders placed")
+	user.ok("produce plain")
+	require.Contains(t, user.ok("produce -topic orders -expected-offset 1 paid sent"), "first offset 1  last offset 2")
+	require.Contains(t, user.ends(1, "produce -topic orders -expected-offset 0 late").stderr, "is 3, not 0")
+	big := strings.Repeat("x", 600<<10)
+	require.Contains(t, user.ends(1, "produce -topic orders -expected-offset 3", big, big).stderr, "record 2 does not fit")
+	require.Equal(t, "placed\npaid\nsent\n", user.ok("consume -topic orders -from 1h"))
+	require.Equal(t, "sent\n", user.ok("consume -topic orders -f -from -1 -n 1"))
+	require.Equal(t, "paid\n", user.ok("consume -topic orders -linearizable -from 1"))
+	require.Equal(t, "plain\n", user.ok("consume"))
+	require.Contains(t, user.ends(1, "consume -topic order").stderr, "not found")
+	require.Regexp(t, `NEXT POSITION.*\n.* true +4 `, admin.ok("members"))
+	require.Regexp(t, `"next_offset": 1,\s+"position": 4`, admin.ok("members -format json"))
+
+	require.Contains(t, user.ok("topic create audit"), "Created topic audit")
+	require.Contains(t, user.ends(1, "topic create audit").stderr, "exists already")
+	user.ends(1, "topic delete audit")
+	admin.ok("topic set audit -retain-age 90m")
+	require.Contains(t, user.ok("topic describe audit"), "Retain: 1h30m\n")
+	require.Regexp(t, `\naudit +0 +0 +0B +0B +1h30m +-\ndefault +0 +1 .*\norders +0 +3 `, user.ok("topic list"))
+	var out buffer
+	asked := cli.Env{Stdin: strings.NewReader("no\n"), Stdout: &out, Stderr: &out, Environ: admin.environ, Interactive: true}
+	require.Equal(t, 1, cli.Main(t.Context(), "logd", "1", commands(telemetry.Build{}), asked, []string{"topic", "delete", "audit"}))
+	require.Contains(t, out.String(), "Type audit to continue")
+	require.Contains(t, admin.ok("topic delete audit"), "Topic orders holds the most")
+
+	user.ok("bench produce -topic b -topics 3 -n 30")
+	user.ok("bench produce -topic s1,s2 -stream -n 10")
+	var listed []topicShown
+	require.NoError(t, json.Unmarshal([]byte(user.ok("topic list -prefix b- -format json")), &listed))
+	require.Len(t, listed, 3)
+	for _, topic := range listed {
+		require.EqualValues(t, 10, topic.Next)
+	}
+	require.Contains(t, user.ok("bench consume -topic b-0,orders -format json"), `"records": 13,`)
+
+	node := c.Nodes()[0]
+	node.Stop()
+	dir := node.Config().DataDir
+	require.Regexp(t, `(?s)Positions: \[0, 44\).*\norders +2 +0 +3 `, user.ok("inspect list", dir))
+	require.Regexp(t, `"next_offset": 1,\s+"position": 44`, user.ok("recover -dry-run -format json", dir))
+	require.Contains(t, user.ok("inspect dump -topic orders", dir), "conflict offset - of topic orders, expected 0")
+	dumped := user.ok("inspect dump -records -topic orders -offsets 2", dir)
+	require.Contains(t, dumped, "sent")
+	require.NotContains(t, dumped, "placed")
+	require.Contains(t, user.ok("inspect dump -records -offsets 0", dir), "plain")
+}
+
+func TestTopicMistakes(t *testing.T) {
+	old := shell{t, []string{"LOGD_ADDR=" + serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &archivist{ends: end}) })}}
+	for _, line := range []string{
+		"produce -topic= x", "produce -expected-offset 0 x", "consume -topic a/b", "topic create", "topic delete a b",
+		"topic describe .a", "topic set a", "bench produce -topics 2", "bench consume -topic a,",
+	} {
+		old.ends(2, line)
+	}
+	for _, line := range []string{"produce -topic a x", "topic list", "backup -topic a"} {
+		require.Contains(t, old.ends(1, line).stderr, "has no topics")
+	}
+}
+
+// lister answers ListTopics with its errors in turn, and then with a topic and an invalid name.
+type lister struct {
+	logv1.UnimplementedTopicsServer
+	errs  []error
+	calls atomic.Int32
+}
+
+func (l *lister) ListTopics(context.Context, *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
+	if i := int(l.calls.Add(1)) - 1; i < len(l.errs) {
+		return nil, l.errs[i]
+	}
+	return &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: "orders"}, {Name: "or;else"}}}, nil
+}
+
+func serveLister(t *testing.T, errs ...error) string {
+	return serve(t, func(srv *grpc.Server) { logv1.RegisterTopicsServer(srv, &lister{errs: errs}) })
+}
+
+func TestTopicCommandsFindTheLeader(t *testing.T) {
+	follower := serveLister(t, apierr.NotLeader{}, apierr.NotLeader{Leader: "dead", Address: nobody(t)},
+		apierr.NotLeader{Leader: "n2", Address: serveLister(t)}, apierr.Corrupt{})
+	require.Contains(t, shell{t: t}.ok("topic list -address", follower), "orders")
+}
+
+func TestTopicNamesAreCompleted(t *testing.T) {
+	address := serveLister(t)
+	defer func(was *os.File) { os.Stdout = was }(os.Stdout) // the library writes there
+	offered := func(line string, environ ...string) string {
+		var err error
+		os.Stdout, err = os.Create(filepath.Join(t.TempDir(), "out"))
+		require.NoError(t, err)
+		t.Setenv("COMP_LINE", line)
+		logdIn(t, environ, "")
+		require.NoError(t, os.Stdout.Close())
+		text, err := os.ReadFile(os.Stdout.Name())
+		require.NoError(t, err)
+		return string(text)
+	}
+	require.Equal(t, "orders\n", offered("logd consume -address "+address+" -topic o", "LOGD_ADDR="+nobody(t)))
+	require.Equal(t, "orders\n", offered("logd topic delete o", "LOGD_ADDR="+address))
+	require.Empty(t, offered("logd topic delete o", "LOGD_ADDR="+nobody(t)))
+}
+
+// interrupter passes a backup on to a node, and ends each stream after one message.
+type interrupter struct {
+	nodev1.UnimplementedNodeServer
+	node    nodev1.NodeClient
+	between func()
+}
+
+func (r *interrupter) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
+	return r.node.PlanBackup(ctx, req)
+}
+
+func (r *interrupter) FetchBackup(req *nodev1.FetchBackupRequest, out nodev1.Node_FetchBackupServer) error {
+	in, err := r.node.FetchBackup(out.Context(), req)
+	if err != nil {
+		return err
+	}
+	resp, err := in.Recv()
+	if err != nil {
+		return err
+	}
+	r.between()
+	return cmp.Or[error](out.Send(resp), apierr.Draining{})
+}
+
+func TestBackupOfTopicsSurvivesARestartAndIsRestored(t *testing.T) {
+	c, user, admin := oneNode(t)
+	file := func(name string) string { return filepath.Join(t.TempDir(), name) }
+	user.ok("produce before topics")
+	require.EqualValues(t, 1, admin.ok("backup")[8], "the version of the file")
+	admin.ok("topic create -retain-age 1h empty")
+	for _, topic := range []string{"a", "gone", "default", "a"} {
+		user.ok("produce -topic", topic, strings.Repeat("x", 150<<10))
+	}
+	admin.ok("topic delete gone")
+	require.Contains(t, admin.ends(1, "backup -from 1").stderr, "name one with -topic")
+	require.Contains(t, admin.ends(0, "backup -topic a -from 1").stderr, "the records [1, 2) in topic a")
+
+	node, f := c.Nodes()[0], c.Files(tlsconf.RoleAdmin)
+	conn, err := (&cli.Connect{Certs: cli.Certs{CACert: f.CA, Cert: f.Cert, Key: f.Key}, Address: node.Addr()}).Dial()
+	require.NoError(t, err)
+	defer conn.Close()
+	var messages atomic.Int32
+	via := &interrupter{node: nodev1.NewNodeClient(conn.Conn()), between: func() {
+		if messages.Add(1) == 1 {
+			_, err := conn.Topic("a").Produce(t.Context(), &logv1.Record{Value: []byte("too late")})
+			assert.NoError(t, errors.Join(err, node.Kill(), node.Revive()))
+		}
+	}}
+	saved := file("backup")
+	user.ok("backup -timeout 2m -o", saved, "-address", serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, via) }))
+	require.Greater(t, messages.Load(), int32(1))
+	require.Regexp(t, `5 records in 3 topics.*\n.*\na +0 +2 +-\ndefault +0 +3 +-\nempty +0 +0 +1h\n`, user.ok("inspect verify", saved))
+
+	_, err = c.WaitLeader(t.Context())
+	require.NoError(t, err)
+	want := admin.ok("consume -format json") + admin.ok("consume -format json -topic a -n 2")
+	node.Stop()
+	dir, exported := node.Config().DataDir, file("export")
+	user.ok("inspect export -o", exported, dir)
+	_, online := readExport(t, saved)
+	_, offline := readExport(t, exported)
+	require.Equal(t, offline[:len(offline)-1], online)
+
+	require.NoError(t, os.RemoveAll(dir))
+	user.ok("inspect import -name node1 -i", saved, dir)
+	user.ok("inspect verify", dir)
+	require.NoError(t, node.Revive())
+	_, err = c.WaitLeader(t.Context())
+	require.NoError(t, err)
+	admin = adminShell(t, c, node) // it has another port
+	require.Contains(t, admin.ok("topic describe empty"), "Retain: 1h\n")
+	require.Equal(t, want, admin.ok("consume -format json")+admin.ok("consume -format json -topic a"))
+	admin.ok("produce -topic a -expected-offset 2 next")
+}
+
+func TestBackupOfAnyNodeUnderLoadHasWholeBatches(t *testing.T) {
+	t.Parallel()
+	c := clustertest.Start(t)
+	log, r := clustertest.Dial(t, c), &logv1.Record{Value: []byte("x")}
+	ctx, stop := context.WithCancel(t.Context())
+	var acked atomic.Uint64
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer stop()
+	for range 4 {
+		writers.Go(func() {
+			for ctx.Err() == nil {
+				if _, err := log.ProduceBatch(ctx, "", log.Topic("a").Part(r), log.Topic("default").Part(r, r)); err == nil {
+					acked.Add(1)
+				}
+			}
+		})
+	}
+	for _, node := range c.Nodes() {
+		before := acked.Load()
+		require.Eventually(t, func() bool { return acked.Load() > before+10 }, 2*time.Minute, time.Millisecond)
+		before = acked.Load()
+		file := filepath.Join(t.TempDir(), "backup")
+		adminShell(t, c, node).ok("backup -timeout 2m -o", file)
+		h, _ := readExport(t, file)
+		require.GreaterOrEqual(t, h.Topics[0].Next, before)
+		require.Equal(t, 2*h.Topics[0].Next, h.Topics[1].Next)
+	}
+}

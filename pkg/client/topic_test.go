@@ -1,0 +1,114 @@
+package client_test
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+func TestConditionsAreRepeatedWithOneRequestID(t *testing.T) {
+	unknown := apierr.OutcomeUnknown{}
+	for name, tc := range map[string]struct{ second, want error }{
+		"appended":                         {nil, nil},
+		"another record has the offset":    {apierr.Conflict{Expected: 7, Next: 8}, apierr.Conflict{Expected: 7, Next: 8}},
+		"the first attempt may yet get it": {apierr.Conflict{Expected: 7, Next: 6}, unknown},
+	} {
+		var ids []string
+		orders := answering(t, &ids, unknown, tc.second).Topic("orders")
+		require.Equal(t, tc.want, orders.ProduceAt(t.Context(), "", 7, record(1)), name)
+		require.Equal(t, tc.second, orders.ProduceAt(t.Context(), "", 7, record(2)), name)
+		require.Len(t, ids, 3)
+		require.Equal(t, ids[0], ids[1])
+		require.NotEqual(t, ids[0], ids[2])
+	}
+}
+
+// reborn is a server whose first call fails, and whose topic is replaced after each record. It lists one
+// topic a page.
+type reborn struct {
+	logv1.UnimplementedTopicsServer
+	id atomic.Uint64
+}
+
+func (s *reborn) GetOffsets(context.Context, *logv1.TopicOffsetsRequest) (*logv1.TopicOffsetsResponse, error) {
+	if s.id.CompareAndSwap(0, 2) {
+		return nil, apierr.Draining{}
+	}
+	return &logv1.TopicOffsetsResponse{TopicId: s.id.Load()}, nil
+}
+
+func (s *reborn) ConsumeStream(req *logv1.TopicConsumeRequest, stream logv1.Topics_ConsumeStreamServer) error {
+	if id := s.id.Add(1) - 1; req.GetTopicId() != 0 && req.GetTopicId() != id {
+		return apierr.TopicNotFound{Topic: req.GetTopic()}
+	}
+	if err := stream.Send(&logv1.ConsumeResponse{Record: &logv1.Record{Offset: req.GetOffset()}}); err != nil {
+		return err
+	}
+	return apierr.Draining{}
+}
+
+func (*reborn) ListTopics(_ context.Context, req *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
+	names := []string{"a1", "a2", "a3"}
+	i := slices.Index(names, req.GetAfter()) + 1
+	return &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: names[i]}}, More: i < 2}, nil
+}
+
+func (*reborn) ProduceBatch(context.Context, *logv1.ProduceBatchRequest) (*logv1.ProduceBatchResponse, error) {
+	return &logv1.ProduceBatchResponse{}, nil
+}
+
+func dialReborn(t *testing.T) *client.Client {
+	lis, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	srv := grpc.NewServer()
+	logv1.RegisterTopicsServer(srv, new(reborn))
+	done := make(chan error, 1) // 1: Serve's result
+	go func() { done <- srv.Serve(lis) }()
+	c, err := client.Dial(lis.Addr().String(), nil)
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		require.NoError(t, c.Close())
+		srv.Stop()
+		require.NoError(t, <-done)
+	})
+	return c
+}
+
+func TestFollowDoesNotGoOnInANewTopicOfTheSameName(t *testing.T) {
+	seen := 0
+	err := dialReborn(t).Topic("orders").Follow(t.Context(), 0, func(r *logv1.Record) error {
+		require.Zero(t, r.GetOffset())
+		seen++
+		return nil
+	})
+	require.Equal(t, apierr.ReasonTopicNotFound, apierr.ReasonOf(err))
+	require.Equal(t, 1, seen)
+}
+
+func TestTopicsAreListedOverAllPages(t *testing.T) {
+	all, err := dialReborn(t).Topics(t.Context(), "")
+	require.NoError(t, err)
+	require.Len(t, all, 3)
+}
+
+func TestWhatATopicRefusesByItself(t *testing.T) {
+	c := dialReborn(t)
+	_, err := c.Topic("a").Describe(t.Context())
+	require.ErrorAs(t, err, new(apierr.TopicNotFound), "only longer names exist")
+	_, err = c.Topic("a").SetRetention(t.Context(), time.Millisecond)
+	require.ErrorAs(t, err, new(apierr.Invalid), "it would be sent as 0")
+	_, err = c.Topic("a").Create(t.Context(), -time.Second)
+	require.ErrorAs(t, err, new(apierr.Invalid))
+	_, err = c.ProduceBatch(t.Context(), "", c.Topic("a").Part(record(1)))
+	require.ErrorContains(t, err, "0 offsets for 1 parts")
+}
