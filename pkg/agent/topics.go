@@ -18,6 +18,9 @@ const (
 	calmPercent = 75
 )
 
+// unknownRoom stands for the space on a disk that cannot be measured.
+const unknownRoom = 1 << 56
+
 // topicUsage says how near the topics are to their limits. It is immutable once published.
 type topicUsage struct {
 	catalog.Usage
@@ -34,7 +37,11 @@ func (a *Agent) measureTopics() *topicUsage {
 	topics, st := a.replica.Topics(), a.replica.Stats()
 	u := &topicUsage{Usage: topics.Usage(), roomBy: "the disk"}
 	u.MaxTopics = cmp.Or(u.MaxTopics, int(a.replica.TopicLimits().Max))
-	u.room = max(uint64(max(st.LogBytes, 0))+st.DiskFree, st.DiskReserve) - st.DiskReserve
+	u.room = unknownRoom
+	if st.DiskReserve != 0 { // the disk has been measured; DiskFree includes the log's unused space
+		log := a.replica.Log().Stats()
+		u.room = max(uint64(max(log.Bytes-log.Unused, 0))+st.DiskFree, st.DiskReserve) - st.DiskReserve
+	}
 	if size := uint64(a.live.Load().Retain.Size); size != 0 && size < u.room {
 		u.room, u.roomBy = size, "retain.size"
 	}
@@ -64,11 +71,11 @@ func (a *Agent) lookAtTopics(u *topicUsage) {
 	u.warnings = map[string]string{}
 	check := func(kind string, used, limit uint64, warning, over string) {
 		switch warned := was[kind] != ""; {
-		case used > 0 && !warned && used*100 >= limit*warnPercent:
+		case used > 0 && !warned && 100*float64(used) >= warnPercent*float64(limit):
 			u.warnings[kind] = warning
 			a.logger.Warn(warning, "node", a.id)
 			a.events.Addf(kind, events.Warning, a.id, "%s", warning)
-		case used > 0 && warned && used*100 >= limit*calmPercent:
+		case used > 0 && warned && 100*float64(used) >= calmPercent*float64(limit):
 			u.warnings[kind] = warning
 		case warned:
 			a.logger.Info(over, "node", a.id)

@@ -1,0 +1,212 @@
+package agent_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/agent"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/testutil"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// operated is a node as its operator sees it.
+type operated struct {
+	*node
+	ctx           context.Context
+	cfg           config.Node
+	log           lines
+	ahead         atomic.Int64 // how far its clock is ahead
+	admin, client logv1.TopicsClient
+}
+
+func (w *world) operate(c config.Node) *operated {
+	o := &operated{cfg: c, ctx: testutil.Context(w.t, patience)}
+	a, err := agent.Open(c, agent.Deps{
+		Logger: hclog.New(&hclog.LoggerOptions{Output: &o.log}),
+		Clock:  func() time.Time { return time.Now().Add(time.Duration(o.ahead.Load())) },
+	})
+	require.NoError(w.t, err)
+	o.node = w.run(a)
+	o.admin = logv1.NewTopicsClient(w.dial(o.node, tlsconf.RoleAdmin))
+	o.client = logv1.NewTopicsClient(w.dial(o.node, tlsconf.RoleClient))
+	return o
+}
+
+func (o *operated) reload() {
+	_, err := o.Reload(func() (config.Node, error) { return o.cfg, nil })
+	require.NoError(o.t, err)
+}
+
+func (o *operated) write(topic string, records, size int) {
+	o.t.Helper()
+	for range records {
+		_, err := o.client.Produce(o.ctx, &logv1.TopicProduceRequest{Topic: topic, Record: &logv1.Record{Value: make([]byte, size)}})
+		require.NoError(o.t, err)
+	}
+}
+
+// lists waits until the topics are those, each as "name lowest-next age".
+func (o *operated) lists(want ...string) {
+	o.t.Helper()
+	testutil.Eventually(o.t, patience, func() error {
+		resp, err := o.admin.ListTopics(o.ctx, &logv1.ListTopicsRequest{})
+		var got []string
+		for _, t := range resp.GetTopics() {
+			got = append(got, fmt.Sprintf("%s %d-%d %dh", t.Name, t.Lowest, t.Next, t.RetainSeconds/3600))
+		}
+		if err == nil && fmt.Sprint(got) != fmt.Sprint(want) {
+			err = fmt.Errorf("the topics are %q, not %q", got, want)
+		}
+		return err
+	})
+}
+
+func (o *operated) get(path string) string {
+	req, err := http.NewRequestWithContext(o.ctx, http.MethodGet, "http://"+o.AdminAddr()+path, nil)
+	require.NoError(o.t, err)
+	req.Close = true
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(o.t, err)
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	require.NoError(o.t, err)
+	return string(body)
+}
+
+// shows waits until the admin server's answer matches all patterns.
+func (o *operated) shows(path string, patterns ...string) {
+	o.t.Helper()
+	testutil.Eventually(o.t, patience/2, func() error {
+		body := o.get(path)
+		for _, p := range patterns {
+			if !regexp.MustCompile(p).MatchString(body) {
+				return fmt.Errorf("%s lacks %s:\n%.6000s", path, p, body)
+			}
+		}
+		return nil
+	})
+}
+
+func TestTheLeaderAppliesTopicBlocks(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.config("n1", 1)
+	c.Topics.Create = false
+	c.Declared = []config.Topic{{Name: "audit", RetainAge: 24 * time.Hour}, {Name: "orders"}}
+	o := w.operate(c)
+	o.lists("audit 0-0 24h", "default 0-0 0h", "orders 0-0 0h")
+	_, err := o.client.Produce(o.ctx, &logv1.TopicProduceRequest{Topic: "ordres", Record: &logv1.Record{}})
+	require.Equal(t, apierr.ReasonTopicNotFound, apierr.ReasonOf(err), err)
+
+	o.write("orders", 1, 1)
+	_, err = o.admin.DeleteTopic(o.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})
+	require.NoError(t, err)
+	o.lists("audit 0-0 24h", "default 0-0 0h", "orders 0-0 0h")
+	for _, topic := range []string{"orders", "audit"} {
+		_, err = o.admin.SetTopic(o.ctx, &logv1.SetTopicRequest{Topic: topic, RetainSeconds: new(uint64(9 * 3600))})
+		require.NoError(t, err)
+	}
+	o.lists("audit 0-0 24h", "default 0-0 0h", "orders 0-0 9h")
+
+	const told = "this change of retain_age deletes records"
+	o.write("orders", 4, 1)
+	o.write("audit", 3, 1)
+	o.ahead.Store(int64(2 * time.Hour))
+	o.write("audit", 2, 1)
+	o.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: 3 * time.Hour}}
+	o.reload()
+	o.lists("audit 0-5 3h", "default 0-0 0h", "orders 0-4 9h")
+	require.Empty(t, o.log.with(told))
+
+	o.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: time.Hour}}
+	o.reload()
+	o.lists("audit 3-5 1h", "default 0-0 0h", "orders 0-4 9h")
+	require.Len(t, o.log.with(told), 1)
+	require.Contains(t, o.log.with(told)[0], "topic=audit records=3 lowest=0 lowest_after=3 left=2")
+	o.shows("/", "a change of retain_age deletes 3 records")
+}
+
+// One reload shortens retain and exempts a topic from it. The exemption has to wait for a member.
+func TestRetainWaitsForADeclaredAge(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	var all []*operated
+	for i := range 3 {
+		all = append(all, w.operate(w.config(fmt.Sprint("n", i), 3)))
+	}
+	for _, o := range all {
+		o.until("ready", ready)
+	}
+	all[2].drain()
+	w.produce("keep me", all[0].node, all[1].node)
+	for _, o := range all {
+		o.cfg.Retain.Age = time.Nanosecond
+		o.cfg.Declared = []config.Topic{{Name: "default", RetainAge: time.Hour}, {Name: "brief"}}
+	}
+	all[0].reload()
+	all[1].reload()
+	testutil.Eventually(t, patience, func() error {
+		if regexp.MustCompile(`is not in force: .*` + all[2].ID()).MatchString(all[0].get("/api/status") + all[1].get("/api/status")) {
+			return nil
+		}
+		return errors.New("no warning names the member")
+	})
+	all[2] = w.operate(all[2].cfg)
+	asked := 0
+	testutil.Eventually(t, patience, func() error {
+		asked++
+		o := all[asked%3]
+		_, _ = o.client.Produce(o.ctx, &logv1.TopicProduceRequest{Topic: "brief", Record: &logv1.Record{}}) // only the leader takes it
+		if resp, err := o.client.GetOffsets(o.ctx, &logv1.TopicOffsetsRequest{Topic: "brief"}); resp.GetLowest() == 0 {
+			return errors.Join(errors.New("retain is not in force"), err)
+		}
+		return nil
+	})
+	w.requireReads(all[asked%3].node, 0, "keep me")
+}
+
+func TestTheOperatorSeesTopicsAndTheirLimits(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.config("n1", 1)
+	c.Log.SegmentSize, c.Retain.Size = 64*config.KiB, 2*config.MiB
+	c.Topics.Max, c.Topics.Metrics = 5, []string{"orders", "missing"}
+	o := w.operate(c)
+	o.until("ready", ready)
+	o.shows("/metrics", `\nlogd_topics_enabled 0\n`, `\nlogd_topics 0\n`, `\nlogd_topics_limit 5\n`)
+
+	_, err := o.admin.CreateTopic(o.ctx, &logv1.CreateTopicRequest{Topic: "audit", RetainSeconds: 3600})
+	require.NoError(t, err)
+	for _, topic := range []string{"audit", "default", "a", "b"} {
+		o.write(topic, 1, 10)
+	}
+	o.write("orders", 28, 62_000) // 83 % of retain.size
+	o.shows("/api/status", `"next_offset": ?1,`, `"position": ?32,`, `"holds_most": ?"audit"`)
+	o.shows("/", `(?s)data-key="orders".*>28<.*>1\.7 MiB<.*data-key="b".*data-key="default".*data-key="audit"`, `before position 32`,
+		`class="why">4 of at most 5 topics exist.*audit\S* holds 1\.\d MiB .*retain.size allows 2.0 MiB`, `Warning.*4 of at most 5`, `Warning.*audit\S* holds`)
+	o.shows("/metrics", `\nlogd_topics 4\n`, `\nlogd_topic_records_total{topic="orders"} 28\n`, `\nlogd_topics_pinned_bytes 1\.\d+e\+06`)
+	require.NotRegexp(t, `topic="(audit|missing)"`, o.get("/metrics"))
+
+	_, err = o.admin.SetTopic(o.ctx, &logv1.SetTopicRequest{Topic: "audit", RetainSeconds: new(uint64(0))})
+	require.NoError(t, err)
+	o.cfg.Topics.Max, o.cfg.Topics.Metrics = 100, []string{"audit"}
+	o.reload()
+	o.shows("/", "well within their limits", "well below topics.max again", "enough space again")
+	o.shows("/metrics", `\nlogd_topics_limit 100\n`, `topic="audit"`)
+	require.NotContains(t, o.get("/metrics"), `topic="orders"`)
+	require.Len(t, o.log.with("4 of at most 5"), 1)
+	require.Len(t, o.log.with(`topic "audit" holds`), 1)
+}
