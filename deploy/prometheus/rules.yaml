@@ -193,6 +193,33 @@ groups:
           summary: 'Records do not age: the nodes'' clocks disagree.'
           description: The leader at {{ $labels.instance }} removes nothing by age until they are within a minute, and disks fill.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionpaused
+      - alert: LogdTopicPinsDisk
+        expr: logd_topics_pinned_bytes > 0.8 * logd_topics_room_bytes
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A topic with an age of its own holds {{ $value | humanize1024 }}B at {{ $labels.instance }}.
+          description: That is more than 80 % of retain.size or of the disk, and retain cannot free it. When the disk is full, the cluster refuses the records of all topics.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicpinsdisk
+      - alert: LogdTopicsNearLimit
+        expr: max by (cluster, namespace, job) (logd_topics / logd_topics_limit) >= 0.8 or max by (cluster, namespace, job) (logd_topics_state_bytes / logd_topics_state_limit_bytes) >= 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The topics of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.
+          description: At the limit of their number or of their state, the cluster creates no more topics. Existing topics keep working.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicsnearlimit
+      - alert: LogdTopicBlockFails
+        expr: logd_topics_blocks_failing == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The leader at {{ $labels.instance }} cannot apply a topic block.
+          description: A declared topic is missing or has another age. The leader's log and page say why.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicblockfails
       - alert: LogdGossipMembersMissing
         expr: logd_replica_voters > on (cluster, namespace, job, instance) logd_gossip_members{role="storage",state="alive"}
         for: 10m

@@ -42,8 +42,8 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 		}
 		return float64(n)
 	})
-	gauge("lowest_offset", "Lowest readable offset.", func() float64 { return float64(log.Lowest()) })
-	gauge("visible_offset", "Offset that the next record gets.", func() float64 { return float64(log.Visible()) })
+	gauge("lowest_offset", "Lowest position that any topic keeps; without named topics, the lowest offset.", func() float64 { return float64(log.Lowest()) })
+	gauge("visible_offset", "Position of the next record, counted over all topics; without named topics, its offset.", func() float64 { return float64(log.Visible()) })
 	gauge("retained_bytes", "What the log's segments take on disk.", func() float64 { return float64(log.Stats().Bytes) })
 	gauge("removing_bytes", "What is below the start of the log and not removed yet.", func() float64 { return float64(log.Stats().GoingBytes) })
 	gauge("oldest_record_age_seconds", "Age of the oldest readable record, by this node's clock and its leader's stamp.", r.oldest)

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/logd-io/logd/config"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -64,6 +65,7 @@ func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 	}
 	c, err := devcluster.Start(devcluster.Options{
 		AnyPort: true, Heartbeat: time.Second,
+		Configure: func(c *config.Node) { c.Topics.Metrics = []string{"default"} },
 		Registry: func(name string) *prometheus.Registry {
 			reg := telemetry.NewRegistry(program(name), telemetry.ReadBuild("v0"))
 			sink, err := telemetry.NewSink(program(name), reg)
@@ -245,7 +247,7 @@ var labels = map[string]string{
 	"action": "of authz", "certificate": "leaf and ca", "code": "of gRPC", "grpc_code": "of gRPC", "grpc_method": "of our services, or other",
 	"grpc_service": "ours, or other", "grpc_type": "four, or other", "goversion": "one", "limit": "four", "source": "four", "why": "four", "method": "of our services, or other",
 	"outcome": "of throttle", "peer": "nodes of the Raft configuration", "reason": "of control", "result": "two or three", "revision": "one", "role": "two", "setting": "tls, upstream.tls, listener.tls",
-	"state": "three", "upstream": "nodes in the table, and at most 64", "verdict": "three", "version": "one",
+	"state": "three", "topic": "at most 50 that the operator lists", "upstream": "nodes in the table, and at most 64", "verdict": "three", "version": "one",
 }
 
 func TestNamesFollowTheRules(t *testing.T) {

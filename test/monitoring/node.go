@@ -1,6 +1,9 @@
 package monitoring
 
-const perNode = "{{instance}}"
+const (
+	perNode = "{{instance}}"
+	listed  = "Only the topics in `topics { metrics }`."
+)
 
 // Node is the dashboard of logd.
 func Node() Dashboard {
@@ -88,6 +91,30 @@ func Node() Dashboard {
 				rateOf("logd_replica_disk_refused_total", "instance", "disk "+perNode),
 				rateOf("logd_replica_unknown_outcomes_total", "instance", "unknown "+perNode)),
 		}},
+		{"Topics", []Panel{
+			graph("Topics", "none", "Besides default, and `topics { max }`. Enabled is 1 once the cluster has used topics.",
+				query{`max(logd_topics{@})`, "topics"},
+				query{`max(logd_topics_limit{@})`, "limit"},
+				query{`max(logd_topics_enabled{@})`, "enabled"},
+				query{`max(logd_topics_blocks_failing{@})`, "a topic block fails"}),
+			graph("State of topics", "bytes", "At the limit the cluster creates no more topics.",
+				query{`max(logd_topics_state_bytes{@})`, "state"},
+				query{`max(logd_topics_state_limit_bytes{@})`, "limit"}),
+			graph("Disk pinned by topics", "bytes", "The space that `retain` cannot free because of topics with an age of their own, and the space that the log may take.",
+				query{`logd_topics_pinned_bytes{@}`, "pinned " + perNode},
+				query{`logd_topics_room_bytes{@}`, "room " + perNode}),
+			graph("Records by topic", "cps", listed,
+				query{`max by (topic) (rate(logd_topic_records_total{@}[$__rate_interval]))`, "{{topic}}"}),
+			graph("Written by topic", "Bps", listed,
+				query{`max by (topic) (rate(logd_topic_written_bytes_total{@}[$__rate_interval]))`, "{{topic}}"}),
+			graph("Size by topic", "bytes", listed+" A topic also holds the later records of other topics on disk.",
+				query{`max by (topic) (logd_topic_bytes{@})`, "{{topic}}"},
+				query{`max by (topic) (logd_topic_held_bytes{@})`, "{{topic}} holds"}),
+			graph("Lowest offset by topic", "none", listed+" Retention raises it.",
+				query{`max by (topic) (logd_topic_lowest_offset{@})`, "{{topic}}"}),
+			graph("Since the last write", "s", listed,
+				query{`time() - max by (topic) (logd_topic_last_write_timestamp_seconds{@} > 0)`, "{{topic}}"}),
+		}},
 		{"Disk", []Panel{
 			graph("fdatasync", "s", "Every produce waits for one on a majority. A p99 above a third of the heartbeat timeout is too slow.",
 				quantiles("logd_commitlog_sync_seconds", "", "instance", perNode)...),
@@ -112,7 +139,7 @@ func Node() Dashboard {
 				query{`logd_replica_oldest_record_age_seconds{@}`, perNode}),
 			graph("Segments", "none", "Files of the log.",
 				query{`logd_commitlog_segments{@}`, perNode}),
-			graph("Readable records", "none", "Between the lowest and the visible offset.",
+			graph("Readable records", "none", "From the oldest record of any topic on. Other topics may have given up some of them.",
 				query{`logd_replica_visible_offset{@} - logd_replica_lowest_offset{@}`, perNode}),
 			graph("Checkpoints and retention", "none", "Checkpoints taken, ones installed from a leader, and times the leader moved the lowest offset, in each interval.",
 				query{`sum(increase(logd_replica_checkpoints_total{@}[$__rate_interval]))`, "taken"},

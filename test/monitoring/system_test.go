@@ -92,7 +92,7 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	policy := filepath.Join(t.TempDir(), "policy.csv")
 	require.NoError(t, os.WriteFile(policy, []byte(rules), 0o600))
 	c, proxy, leader, err := harness.Up(ctx, harness.Options{
-		Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second, NodeConfig: fmt.Sprintf("acl {\n  policy = %q\n}\n", policy),
+		Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second, NodeConfig: fmt.Sprintf("acl {\n  policy = %q\n}\ntopics { metrics = [\"default\"] }\ntopic \"orders\" {}\n", policy),
 	})
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	require.NoError(t, err)

@@ -367,6 +367,67 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdRetentionPaused"}', value: 1}
 
+  - name: LogdTopicPinsDisk
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_topics_pinned_bytes{cluster="c",job="logd",instance="n1"}', values: '790x5 810x60'}
+      - {series: 'logd_topics_room_bytes{cluster="c",job="logd",instance="n1"}', values: '1000x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdTopicPinsDisk"}', value: 1}
+
+  - name: LogdTopicsNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_topics{cluster="c",job="logd",instance="n1"}', values: '79x5 80x60'}
+      - {series: 'logd_topics_limit{cluster="c",job="logd",instance="n1"}', values: '100x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdTopicsNearLimit"}', value: 1}
+
+  - name: long names fill the state of topics
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_topics{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_topics_limit{cluster="c",job="logd",instance="n1"}', values: '100x60'}
+      - {series: 'logd_topics_state_bytes{cluster="c",job="logd",instance="n1"}', values: '79x5 80x60'}
+      - {series: 'logd_topics_state_limit_bytes{cluster="c",job="logd",instance="n1"}', values: '100x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdTopicsNearLimit"}', value: 1}
+
+  - name: LogdTopicBlockFails
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x25'}
+      - {series: 'logd_topics_blocks_failing{cluster="c",job="logd",instance="n1"}', values: '0x5 1x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdTopicBlockFails"}', value: 1}
+
   - name: LogdGossipMembersMissing
     interval: 1m
     input_series:
