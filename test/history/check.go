@@ -27,6 +27,9 @@ const (
 	MonotonicReads Rule = "monotonic-reads"
 	Range          Rule = "range"
 	Nodes          Rule = "nodes"
+	Condition      Rule = "condition"
+	Atomic         Rule = "atomic"
+	Causal         Rule = "causal"
 )
 
 // Violation is what in a history contradicts a rule.
@@ -38,7 +41,10 @@ type Violation struct {
 
 // Report is what a check found, and how much it looked at.
 type Report struct {
-	h *History
+	h     *History
+	topic string // the topic that is being checked
+	index []int  // where its events are in h; nil: at the same index
+
 	// Violations holds the first of each rule; Count all of them.
 	Violations []Violation
 	Count      map[Rule]int
@@ -53,6 +59,10 @@ type Report struct {
 	Streams    int // ConsumeStreams
 	Delivered  int // records they delivered
 	Sessions   int
+	Topics     int
+	Batches    int // calls of ProduceBatch
+	Conditions int // conditional produces
+	Conflicts  int // of these, the ones that met a conflict
 }
 
 // mostShown is how many violations of one rule a report keeps: they come in crowds.
@@ -61,7 +71,16 @@ const mostShown = 5
 func (r *Report) broken(rule Rule, events []int, format string, args ...any) {
 	r.Count[rule]++
 	if r.Count[rule] <= mostShown {
-		r.Violations = append(r.Violations, Violation{Rule: rule, Why: fmt.Sprintf(format, args...), Events: events})
+		why := fmt.Sprintf(format, args...)
+		if r.topic != "" {
+			why = "in " + r.topic + ": " + why
+		}
+		if r.index != nil {
+			for n, i := range events {
+				events[n] = r.index[i]
+			}
+		}
+		r.Violations = append(r.Violations, Violation{Rule: rule, Why: why, Events: events})
 	}
 }
 
@@ -105,8 +124,8 @@ func (r *Report) String() string {
 	for _, c := range r.Count {
 		n += c
 	}
-	return fmt.Sprintf("%d records in the log (%d acknowledged, %d unknown, %d refused), %d read singly and %d by %d streams, %d answers about the end, %d linearizable, %d sessions: %d violations",
-		r.Records, r.Acked, r.Unknown, r.Refused, r.Reads, r.Delivered, r.Streams, r.EndAnswers, r.Linear, r.Sessions, n)
+	return fmt.Sprintf("%d records in the log (%d acknowledged, %d unknown, %d refused), %d read singly and %d by %d streams, %d answers about the end, %d linearizable, %d sessions, %d topics, %d batches, %d conditions with %d conflicts: %d violations",
+		r.Records, r.Acked, r.Unknown, r.Refused, r.Reads, r.Delivered, r.Streams, r.EndAnswers, r.Linear, r.Sessions, r.Topics, r.Batches, r.Conditions, r.Conflicts, n)
 }
 
 // check is one run over a history.
@@ -127,15 +146,35 @@ type check struct {
 // nobody stands for an event that there is not.
 const nobody = -1
 
-// Check holds everything in h against everything else. It takes time and memory in
+// Check holds everything in h against everything else. For one topic it takes time and memory in
 // proportion to the number of events and records.
 func Check(h *History) *Report {
-	r := &Report{h: h, Count: map[Rule]int{}}
+	topics := h.Topics()
+	r := &Report{h: h, Count: map[Rule]int{}, Topics: len(topics)}
+	a := &across{Report: r, topics: map[string]*check{}, siblings: map[spot][]spot{}}
+	for _, topic := range topics {
+		part := h
+		if len(topics) > 1 {
+			part, r.index = h.Of(topic)
+		}
+		r.topic = topic
+		a.topics[topic] = r.check(part)
+	}
+	r.topic, r.index = "", nil
+	a.batches()
+	if len(topics) > 1 || r.Batches > 0 {
+		a.sessions()
+	}
+	return r
+}
+
+// check adds what it finds in the history of one topic to r.
+func (r *Report) check(h *History) *check {
 	c := &check{Report: r, h: h, log: &Log{}, stands: map[int32]uint64{}, shared: map[int32]bool{}}
 	if len(h.Logs) > 0 {
 		c.log = &h.Logs[0]
 	}
-	c.next, r.Records = c.log.Next(), len(c.log.Records)
+	c.next, r.Records = c.log.Next(), r.Records+len(c.log.Records)
 	c.count()
 	c.nodes()
 	c.claim()
@@ -145,7 +184,8 @@ func Check(h *History) *Report {
 	c.streams()
 	c.producers()
 	c.sessions()
-	return r
+	c.conditions()
+	return c
 }
 
 func (c *check) count() {

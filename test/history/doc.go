@@ -34,7 +34,16 @@
 //   - read-your-writes, monotonic-reads: where the log ends, a session is told nothing
 //     that contradicts what it was told before, by whichever proxy;
 //   - range: an answer does not contradict its own question;
-//   - nodes: the logs of the nodes are equal.
+//   - nodes: the logs of the nodes are equal;
+//   - condition: a conditional record stands at the expected offset, a conflict names
+//     another one, and a repeated request does not conflict with its own record.
+//
+// These rules hold for each topic. Between topics
+//
+//   - atomic: the logs have all records of a ProduceBatch or none, with no other record
+//     between them, and a session that has seen one of them sees all;
+//   - causal: a session that has seen a record sees, in every topic, the records that any
+//     client knew before that record was sent.
 //
 // A session is what its clients say it is: clients of a plaintext sidecar that name
 // none are one, and one that moves between proxies carries its position along.
@@ -44,6 +53,7 @@
 // Offsets are dense, so an append-only log orders its own appends, and checking is
 // linear where it is NP-hard for other objects: everything is put into buckets by
 // the length of log it proves, and walked in that order with the latest start so far
-// for real time, and the earliest end so far for sessions. Nothing is sorted by time.
+// for real time, and the earliest end so far for sessions. Only the rules between topics
+// sort by time.
 // Package linear checks samples with another algorithm that knows none of this.
 package history

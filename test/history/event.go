@@ -54,6 +54,12 @@ type Event struct {
 	Sum     uint64 // Produce, Consume, Deliver: the record's Sum
 	Time    int64  // its timestamp; 0 in a Produce that leaves it to the log
 	Key     uint64 // Produce: of principal and request id; 0: it had none
+
+	Topic string // empty: the unnamed log. The second topic that has the name x is "x#2"
+	Batch int32  // the ProduceBatch it is of, from 1; 0: none
+	// Conditional marks a Produce whose record must get the offset Asked, and the Ends that
+	// stands for its conflict.
+	Conditional bool
 }
 
 // knows is the length of log that e proves to exist by its end; 0 when it proves
@@ -89,6 +95,7 @@ type Record struct {
 // Log is what a node holds at the end: the records from offset Base on.
 type Log struct {
 	Node    string
+	Topic   string // as in Event
 	Base    uint64
 	Records []Record
 }
@@ -109,7 +116,7 @@ func (l *Log) Add(rec *logv1.Record) error {
 }
 
 // History is what was recorded. The events of one stream are in the order in which
-// they happened; otherwise the order means nothing. The first log is the one that
+// they happened; otherwise the order means nothing. The first log of a topic is the one that
 // clients are held against.
 type History struct {
 	Conns  []Who
@@ -168,6 +175,12 @@ func (h *History) Format(e *Event) string {
 		s += " (session " + who.Session + ")"
 	}
 	s += ": " + e.Op.String()
+	if e.Topic != "" {
+		s += " in " + e.Topic
+	}
+	if e.Conditional {
+		s += fmt.Sprintf(" expecting %d", e.Asked)
+	}
 	if e.Linear {
 		s += " linearizable"
 	}

@@ -29,6 +29,10 @@ type line struct {
 	Time    int64  `json:"time,omitempty"`
 	Key     uint64 `json:"key,omitempty"`
 
+	Topic       string `json:"topic,omitempty"` // of an event or a log
+	Batch       int32  `json:"batch,omitempty"`
+	Conditional bool   `json:"conditional,omitempty"`
+
 	Log *string `json:"log,omitempty"` // the node's name; At is its first offset
 	Rec bool    `json:"rec,omitempty"`
 }
@@ -47,7 +51,7 @@ func (h *History) Write(w io.Writer) error {
 		l := line{
 			Op: e.Op.String(), Outcome: e.Outcome.String(), Linear: e.Linear, By: e.Conn, Stream: e.Stream,
 			Start: e.Start, End: e.End, Asked: e.Asked, Offset: e.Offset, Lowest: e.Lowest, Next: e.Next,
-			Sum: e.Sum, Time: e.Time, Key: e.Key,
+			Sum: e.Sum, Time: e.Time, Key: e.Key, Topic: e.Topic, Batch: e.Batch, Conditional: e.Conditional,
 		}
 		if e.End == Forever {
 			l.End = 0
@@ -57,7 +61,7 @@ func (h *History) Write(w io.Writer) error {
 		}
 	}
 	for _, log := range h.Logs {
-		if err := enc.Encode(line{Log: &log.Node, Offset: log.Base}); err != nil {
+		if err := enc.Encode(line{Log: &log.Node, Topic: log.Topic, Offset: log.Base}); err != nil {
 			return err
 		}
 		for _, rec := range log.Records {
@@ -91,7 +95,7 @@ func (h *History) add(l line) error {
 	case l.Conn != nil:
 		h.Conns = append(h.Conns, *l.Conn)
 	case l.Log != nil:
-		h.Logs = append(h.Logs, Log{Node: *l.Log, Base: l.Offset})
+		h.Logs = append(h.Logs, Log{Node: *l.Log, Topic: l.Topic, Base: l.Offset})
 	case l.Rec:
 		if len(h.Logs) == 0 {
 			return errors.New("a record of no log")
@@ -112,7 +116,7 @@ func (h *History) add(l line) error {
 		h.Events = append(h.Events, Event{
 			Op: Op(op), Outcome: Outcome(outcome), Linear: l.Linear, Conn: l.By, Stream: l.Stream,
 			Start: l.Start, End: l.End, Asked: l.Asked, Offset: l.Offset, Lowest: l.Lowest, Next: l.Next,
-			Sum: l.Sum, Time: l.Time, Key: l.Key,
+			Sum: l.Sum, Time: l.Time, Key: l.Key, Topic: l.Topic, Batch: l.Batch, Conditional: l.Conditional,
 		})
 	}
 	return nil

@@ -19,14 +19,16 @@ import (
 type Recorder struct {
 	began   time.Time
 	streams atomic.Int32 // numbers given to streams
+	batches atomic.Int32 // numbers given to batches
 
-	mu    sync.Mutex
-	conns []*Conn // guarded by mu
-	logs  []Log   // guarded by mu
+	mu        sync.Mutex
+	conns     []*Conn        // guarded by mu
+	logs      []Log          // guarded by mu
+	deletions map[string]int // by the name of a topic; guarded by mu
 }
 
 // NewRecorder begins a recording.
-func NewRecorder() *Recorder { return &Recorder{began: time.Now()} }
+func NewRecorder() *Recorder { return &Recorder{began: time.Now(), deletions: map[string]int{}} }
 
 // Conn is a client's connection whose calls of log.v1 are recorded. It may be used
 // by many goroutines; with one each they do not meet.
@@ -52,6 +54,7 @@ func (r *Recorder) Conn(cc grpc.ClientConnInterface, who Who) *Conn {
 
 // AddLog adds what a node holds at the end. Its records belong to r from now on.
 func (r *Recorder) AddLog(l Log) {
+	l.Topic = r.topic(l.Topic)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.logs = append(r.logs, l)
@@ -102,25 +105,23 @@ func (c *Conn) end(i int, at int64, what func(*Event)) {
 
 // Invoke is one unary call.
 func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	var e Event
-	switch req := args.(type) {
-	case *logv1.ProduceRequest:
-		e = produced(req.GetRecord())
+	call := func() error { return c.cc.Invoke(ctx, method, args, reply, opts...) }
+	if req, ok := args.(*logv1.ProduceBatchRequest); ok {
+		return c.batch(ctx, req, reply.(*logv1.ProduceBatchResponse), call)
+	}
+	e, ok := c.r.asked(args)
+	if !ok {
+		return call()
+	}
+	if e.Op == Produce {
 		e.Key = c.key(ctx)
-	case *logv1.ConsumeRequest:
-		e = Event{Op: Consume, Asked: req.GetOffset(), Linear: req.GetLinearizable()}
-	case *logv1.GetOffsetsRequest:
-		e = Event{Op: Ends}
-	default:
-		return c.cc.Invoke(ctx, method, args, reply, opts...)
 	}
 	i := c.begin(e)
-	err := c.cc.Invoke(ctx, method, args, reply, opts...)
+	if err := call(); err != nil {
+		c.fail(i, c.r.now(), err)
+		return err
+	}
 	c.end(i, c.r.now(), func(e *Event) {
-		if err != nil {
-			e.failed(err)
-			return
-		}
 		e.Outcome = OK
 		switch resp := reply.(type) {
 		case *logv1.ProduceResponse:
@@ -129,9 +130,11 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts 
 			e.read(resp.GetRecord())
 		case *logv1.GetOffsetsResponse:
 			e.Lowest, e.Next = resp.GetLowest(), resp.GetNext()
+		case *logv1.TopicOffsetsResponse:
+			e.Lowest, e.Next = resp.GetLowest(), resp.GetNext()
 		}
 	})
-	return err
+	return nil
 }
 
 // NewStream opens a stream.
@@ -141,9 +144,9 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 		return nil, err
 	}
 	switch method {
-	case logv1.Log_ConsumeStream_FullMethodName:
+	case logv1.Log_ConsumeStream_FullMethodName, logv1.Topics_ConsumeStream_FullMethodName:
 		return &consuming{ClientStream: s, c: c, stream: c.r.streams.Add(1)}, nil
-	case logv1.Log_ProduceStream_FullMethodName:
+	case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName:
 		return &producing{ClientStream: s, c: c, stream: c.r.streams.Add(1)}, nil
 	}
 	return s, nil
@@ -155,11 +158,13 @@ type consuming struct {
 	c      *Conn
 	stream int32
 	open   int // place of the Open event
+	topic  string
 }
 
 func (s *consuming) SendMsg(m any) error {
-	if req, ok := m.(*logv1.ConsumeRequest); ok {
-		s.open = s.c.begin(Event{Op: Open, Stream: s.stream, Asked: req.GetOffset()})
+	if e, ok := s.c.r.asked(m); ok {
+		s.topic = e.Topic
+		s.open = s.c.begin(Event{Op: Open, Stream: s.stream, Asked: e.Asked, Topic: e.Topic})
 	}
 	return s.ClientStream.SendMsg(m)
 }
@@ -172,7 +177,7 @@ func (s *consuming) RecvMsg(m any) error {
 		return err
 	}
 	if resp, ok := m.(*logv1.ConsumeResponse); ok {
-		e := Event{Op: Deliver, Outcome: OK, Conn: s.c.index, Stream: s.stream, Start: at, End: at}
+		e := Event{Op: Deliver, Outcome: OK, Conn: s.c.index, Stream: s.stream, Start: at, End: at, Topic: s.topic}
 		e.read(resp.GetRecord())
 		s.c.mu.Lock()
 		s.c.events = append(s.c.events, e)
@@ -192,8 +197,7 @@ type producing struct {
 }
 
 func (s *producing) SendMsg(m any) error {
-	if req, ok := m.(*logv1.ProduceRequest); ok {
-		e := produced(req.GetRecord())
+	if e, ok := s.c.r.asked(m); ok {
 		e.Stream = s.stream
 		s.mu.Lock()
 		s.pending = append(s.pending, s.c.begin(e))
@@ -216,7 +220,7 @@ func (s *producing) RecvMsg(m any) error {
 	s.pending = s.pending[1:]
 	if err != nil {
 		s.pending = nil
-		s.c.end(i, at, func(e *Event) { e.failed(err) })
+		s.c.fail(i, at, err)
 	} else if resp, ok := m.(*logv1.ProduceResponse); ok {
 		s.c.end(i, at, func(e *Event) { e.Outcome, e.Offset = OK, resp.GetOffset() })
 	}
@@ -239,6 +243,7 @@ func (e *Event) failed(err error) {
 	retry := apierr.RetryOf(info.Reason)
 	switch {
 	case e.Op == Produce && (retry == apierr.RetryElsewhere || retry == apierr.RetryLater || info.Reason == apierr.ReasonInvalid || info.Reason == apierr.ReasonRequestIDReused ||
+		info.Reason == apierr.ReasonConflict || info.Reason == apierr.ReasonTopicNotFound || info.Reason == apierr.ReasonTopicLimit ||
 		info.Reason == "" && (info.Code == codes.PermissionDenied || info.Code == codes.Unauthenticated)):
 		e.Outcome = Refused
 	case e.Op == Produce:

@@ -182,14 +182,22 @@ type Sampled struct {
 	Unknown      int // windows that were given up for time
 }
 
-// Sample checks windows of width offsets of h's log at random places, and fails on
-// the first that has no order.
+// Sample checks windows of width offsets at random places, in the topics of h in turn, and
+// fails on the first that has no order.
 func Sample(h *history.History, rng *rand.Rand, windows int, width uint64, limit time.Duration) (s Sampled, err error) {
-	log := &h.Logs[0]
-	if n := uint64(len(log.Records)); n < width {
-		width = n
+	parts := []*history.History{h}
+	if topics := h.Topics(); len(topics) > 1 {
+		parts = nil
+		for _, topic := range topics {
+			if part, _ := h.Of(topic); len(part.Logs) > 0 {
+				parts = append(parts, part)
+			}
+		}
 	}
-	for range windows {
+	for i := range windows {
+		h := parts[i%len(parts)]
+		log := &h.Logs[0]
+		width := min(width, uint64(len(log.Records)))
 		from := log.Base + rng.Uint64N(log.Next()-log.Base-width+1)
 		got, ops := Check(h, from, from+width, limit)
 		s.Windows++
@@ -198,7 +206,7 @@ func Sample(h *history.History, rng *rand.Rand, windows int, width uint64, limit
 		case porcupine.Unknown:
 			s.Unknown++
 		case porcupine.Illegal:
-			return s, fmt.Errorf("what is known of the offsets [%d, %d) has no order", from, from+width)
+			return s, fmt.Errorf("what is known of the offsets [%d, %d) of topic %q has no order", from, from+width, cmp.Or(log.Topic, "default"))
 		}
 	}
 	return s, nil

@@ -1,0 +1,99 @@
+package history
+
+import (
+	"context"
+	"fmt"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Deleted notes that the name means another topic from here on. No call for it may be under way.
+func (r *Recorder) Deleted(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.deletions[name]++
+}
+
+// topic returns what the history calls the topic that has this name.
+func (r *Recorder) topic(name string) string {
+	if name == "" || name == record.DefaultTopic {
+		return ""
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := r.deletions[name]; n > 0 {
+		return fmt.Sprintf("%s#%d", name, n+1)
+	}
+	return name
+}
+
+// asked returns the event that a request of Log or Topics begins. ok is false for other messages.
+func (r *Recorder) asked(request any) (e Event, ok bool) {
+	switch req := request.(type) {
+	case *logv1.ProduceRequest:
+		e = produced(req.GetRecord())
+	case *logv1.TopicProduceRequest:
+		e = produced(req.GetRecord())
+		e.Conditional, e.Asked = req.ExpectedOffset != nil, req.GetExpectedOffset()
+	case *logv1.ConsumeRequest:
+		e = Event{Op: Consume, Asked: req.GetOffset(), Linear: req.GetLinearizable()}
+	case *logv1.TopicConsumeRequest:
+		e = Event{Op: Consume, Asked: req.GetOffset(), Linear: req.GetLinearizable()}
+	case *logv1.GetOffsetsRequest, *logv1.TopicOffsetsRequest:
+		e = Event{Op: Ends}
+	default:
+		return e, false
+	}
+	if named, ok := request.(interface{ GetTopic() string }); ok {
+		e.Topic = r.topic(named.GetTopic())
+	}
+	return e, true
+}
+
+// batch records a ProduceBatch, which call makes, as one produce for each record.
+func (c *Conn) batch(ctx context.Context, req *logv1.ProduceBatchRequest, resp *logv1.ProduceBatchResponse, call func() error) error {
+	number := c.r.batches.Add(1)
+	parts := make([][]int, len(req.GetParts()))
+	for p, part := range req.GetParts() {
+		for n, rec := range part.GetRecords() {
+			e := produced(rec)
+			e.Topic, e.Batch, e.Key = c.r.topic(part.GetTopic()), number, c.key(ctx)
+			e.Conditional, e.Asked = n == 0 && part.ExpectedOffset != nil, part.GetExpectedOffset()
+			parts[p] = append(parts[p], c.begin(e))
+		}
+	}
+	err := call()
+	at := c.r.now()
+	if err == nil && len(resp.GetOffsets()) != len(parts) {
+		err = fmt.Errorf("the answer has %d offsets for %d parts", len(resp.GetOffsets()), len(parts))
+	}
+	for p, events := range parts {
+		for n, i := range events {
+			if err != nil {
+				c.fail(i, at, err)
+				continue
+			}
+			c.end(i, at, func(e *Event) { e.Outcome, e.Offset = OK, resp.GetOffsets()[p]+uint64(n) })
+		}
+	}
+	return err
+}
+
+// fail ends event i with err. A conflict is also a linearizable answer about the end of its topic,
+// which gets an event of its own. That holds only if a batch has one part for the topic.
+func (c *Conn) fail(i int, at int64, err error) {
+	info, _ := apierr.From(err)
+	topic := c.r.topic(info.Metadata[apierr.KeyTopic])
+	c.end(i, at, func(e *Event) {
+		e.failed(err)
+		if info.Reason == apierr.ReasonConflict && e.Conditional && e.Topic == topic {
+			next, _ := info.Uint(apierr.KeyNext)
+			c.events = append(c.events, Event{
+				Op: Ends, Outcome: OK, Linear: true, Conditional: true, Conn: e.Conn, Topic: topic,
+				Start: e.Start, End: at, Asked: e.Asked, Next: next, Key: e.Key,
+			})
+		}
+	})
+}

@@ -1,0 +1,192 @@
+package history
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// Topics returns the topics of h, sorted. The unnamed log, "", is always among them.
+func (h *History) Topics() []string {
+	seen := map[string]bool{"": true}
+	for i := range h.Events {
+		if topic := h.Events[i].Topic; topic != "" {
+			seen[topic] = true
+		}
+	}
+	for _, l := range h.Logs {
+		seen[l.Topic] = true
+	}
+	return slices.Sorted(maps.Keys(seen))
+}
+
+// Of returns the history of one topic, and for each of its events the index in h.Events.
+func (h *History) Of(topic string) (part *History, index []int) {
+	part = &History{Conns: h.Conns}
+	for i := range h.Events {
+		if e := &h.Events[i]; e.Topic == topic {
+			part.Events, index = append(part.Events, *e), append(index, i)
+		}
+	}
+	for _, l := range h.Logs {
+		if l.Topic == topic {
+			part.Logs = append(part.Logs, l)
+		}
+	}
+	return part, index
+}
+
+// conditions checks that conditional records stand where they had to, and that conflicts were real.
+func (c *check) conditions() {
+	for i := range c.h.Events {
+		e := &c.h.Events[i]
+		if !e.Conditional {
+			continue
+		}
+		if e.Op == Ends {
+			c.Conflicts++
+			if e.Next == e.Asked {
+				c.broken(Condition, []int{i}, "the condition held, and the answer was a conflict")
+			}
+			if _, place, ok := c.at(e.Asked); ok && e.Key != 0 && e.Asked < e.Next {
+				if own := c.owner[place]; own != nobody && c.h.Events[own].Key == e.Key {
+					c.broken(Condition, []int{int(own), i}, "a repeated request conflicted with its own record")
+				}
+			}
+			continue
+		}
+		c.Conditions++
+		at, there := e.Offset, e.Outcome == OK
+		if !there && !c.shared[int32(i)] {
+			at, there = c.stands[int32(i)]
+		}
+		if there && at != e.Asked {
+			c.broken(Condition, []int{i}, "the record had to get offset %d, and is at %d", e.Asked, at)
+		}
+	}
+}
+
+// spot is where a record is.
+type spot struct {
+	topic  string
+	offset uint64
+}
+
+// across checks what holds between topics, after each topic has been checked by itself.
+type across struct {
+	*Report
+	topics   map[string]*check
+	siblings map[spot][]spot // for a record of a batch, all records of the batch
+}
+
+// batches checks that the logs have all records of a ProduceBatch or none. The content of these
+// records must be unique, and retention must have removed none.
+func (a *across) batches() {
+	calls := map[int32][]int{}
+	for i := range a.h.Events {
+		if n := a.h.Events[i].Batch; n != 0 {
+			calls[n] = append(calls[n], i)
+		}
+	}
+	if a.Batches = len(calls); a.Batches == 0 {
+		return
+	}
+	offsets := map[string]map[uint64]uint64{} // by topic and sum
+	for topic, c := range a.topics {
+		offsets[topic] = make(map[uint64]uint64, len(c.log.Records))
+		for place, rec := range c.log.Records {
+			offsets[topic][rec.Sum] = c.log.Base + uint64(place)
+		}
+	}
+	for _, events := range calls {
+		var found []spot
+		next := map[string]uint64{}
+		for _, i := range events {
+			e := &a.h.Events[i]
+			at, ok := offsets[e.Topic][e.Sum]
+			if !ok {
+				continue
+			}
+			if due, ok := next[e.Topic]; ok && at != due {
+				a.broken(Atomic, events, "a record of the batch is at %d instead of %d", at, due)
+			}
+			found, next[e.Topic] = append(found, spot{e.Topic, at}), at+1
+		}
+		if len(found) != 0 && len(found) != len(events) {
+			a.broken(Atomic, events, "the logs have %d of the batch's %d records", len(found), len(events))
+		}
+		for _, s := range found {
+			a.siblings[s] = found
+		}
+	}
+}
+
+// witness is a number, and the event that proves it.
+type witness struct {
+	n  int64
+	by int
+}
+
+// sight is what a session has seen.
+type sight struct {
+	lengths map[string]witness // by topic
+	sent    witness            // the latest time at which one of these records was sent
+}
+
+// sessions checks that a session which has seen a record also sees, in every topic, the rest of the
+// record's batch and all records that were known before that record was sent.
+func (a *across) sessions() {
+	events := a.h.Events
+	var proofs, answers []int
+	for i := range events {
+		if events[i].knows() > 0 {
+			proofs = append(proofs, i)
+		}
+		if events[i].answersEnd() {
+			answers = append(answers, i)
+		}
+	}
+	slices.SortFunc(proofs, func(i, j int) int { return cmp.Compare(events[i].End, events[j].End) })
+	slices.SortFunc(answers, func(i, j int) int { return cmp.Compare(events[i].Start, events[j].Start) })
+	sights := map[string]*sight{}
+	for _, who := range a.h.Conns {
+		sights[who.Session] = &sight{lengths: map[string]witness{}}
+	}
+	first := map[string][]int{} // by topic and place: the first event that proved the record to exist
+	for _, i := range answers {
+		for ; len(proofs) > 0 && events[proofs[0]].End < events[i].Start; proofs = proofs[1:] {
+			e := &events[proofs[0]]
+			c, s := a.topics[e.Topic], sights[a.h.Conns[e.Conn].Session]
+			_, place, ok := c.at(e.knows() - 1)
+			if !ok {
+				continue
+			}
+			for len(first[e.Topic]) <= place {
+				first[e.Topic] = append(first[e.Topic], proofs[0])
+			}
+			if n := int64(e.knows()); n > s.lengths[e.Topic].n {
+				s.lengths[e.Topic] = witness{n, proofs[0]}
+			}
+			if c.sent[place] > s.sent.n {
+				s.sent = witness{c.sent[place], proofs[0]}
+			}
+		}
+		if session := a.h.Conns[events[i].Conn].Session; session != "" {
+			a.missed(i, sights[session], first[events[i].Topic])
+		}
+	}
+}
+
+// missed checks that answer i could leave out the record behind the end that it names.
+func (a *across) missed(i int, s *sight, first []int) {
+	e := &a.h.Events[i]
+	if _, place, ok := a.topics[e.Topic].at(e.Next); ok && place < len(first) && a.h.Events[first[place]].End < s.sent.n {
+		a.broken(Causal, []int{first[place], s.sent.by, i}, "the session missed offset %d, and had seen a record that was sent after it was known", e.Next)
+	}
+	for _, sibling := range a.siblings[spot{e.Topic, e.Next}] {
+		if seen := s.lengths[sibling.topic]; uint64(seen.n) > sibling.offset || sibling.topic == e.Topic && sibling.offset < e.Next {
+			a.broken(Atomic, []int{i}, "the session missed offset %d, and saw offset %d of topic %q from the same batch", e.Next, sibling.offset, sibling.topic)
+			return
+		}
+	}
+}
