@@ -1,9 +1,10 @@
 // Command demo shows the main job with real processes: three storage nodes and
-// one proxy; naive producers and a naive tail on the proxy; and a leader that is
+// one proxy; naive producers and tails of three topics on the proxy; and a leader that is
 // killed twice. It ends with one line of figures, and fails when one is wrong.
 package main
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -26,6 +27,9 @@ import (
 //
 //go:embed alice.txt
 var alice string
+
+// topics get the records in turn. The first is the unnamed log.
+var topics = []string{"", "orders", "audit"}
 
 func main() {
 	var d demo
@@ -84,7 +88,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	d.say("%s leads; %d naive producers and a naive tail use the proxy at %s", leader.Name, d.producers, proxy.Addr)
+	d.say("%s leads; %d naive producers and three tails use default, orders and audit at the proxy %s", leader.Name, d.producers, proxy.Addr)
 
 	conns := make([]grpc.ClientConnInterface, d.producers)
 	for i := range conns {
@@ -101,7 +105,13 @@ func (d *demo) run(ctx context.Context) (err error) {
 	}
 	defer tailConn.Close()
 
-	load := &harness.Load{Producers: d.producers, Total: d.records, Text: strings.Split(strings.TrimSpace(alice), "\n")}
+	for _, topic := range topics[1:] { // a tail needs its topic to exist
+		if _, err := logv1.NewTopicsClient(tailConn).CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: topic}); err != nil {
+			return fmt.Errorf("create topic %s: %w", topic, err)
+		}
+	}
+
+	load := &harness.Load{Topics: topics, Producers: d.producers, Total: d.records, Text: strings.Split(strings.TrimSpace(alice), "\n")}
 	tail := startTail(ctx, tailConn)
 	defer tail.stop()
 	produced := make(chan struct{})
@@ -139,7 +149,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err := d.revive(ctx, c, second, load, tail); err != nil {
 		return err
 	}
-	return d.verdict(ctx, c, load, tail)
+	return d.verdict(ctx, c, tailConn, load, tail)
 }
 
 // kill ends the leader with SIGKILL.
@@ -203,57 +213,62 @@ func (d *demo) until(ctx context.Context, load *harness.Load, tail *tail, n uint
 }
 
 // verdict reads every node's whole log and holds it against the acknowledgements.
-func (d *demo) verdict(ctx context.Context, c *harness.Cluster, load *harness.Load, tail *tail) error {
-	d.say("reading the whole log from each node")
+func (d *demo) verdict(ctx context.Context, c *harness.Cluster, conn grpc.ClientConnInterface, load *harness.Load, tail *tail) error {
+	d.say("reading every topic from each node")
 	var bad []error
-	var worst harness.Verdict
-	var logs [][]*logv1.Record
-	acked := load.Offsets()
-	leader, err := c.Leader(ctx)
-	if err != nil {
-		return err
-	}
-	st, err := c.Stats(ctx, leader)
-	if err != nil {
-		return err
-	}
-	for _, n := range c.Nodes {
-		recs, err := c.ReadNode(ctx, n, st.GetVisible())
+	var sum harness.Verdict
+	for _, topic := range topics {
+		v, err := d.compare(ctx, c, conn, topic, load.OffsetsIn(topic))
 		if err != nil {
-			return fmt.Errorf("read %s: %w", n.Name, err)
+			bad = append(bad, fmt.Errorf("topic %s: %w", cmp.Or(topic, "default"), err))
 		}
-		v, err := harness.Check(recs, acked)
-		if err != nil {
-			return fmt.Errorf("read %s: %w", n.Name, err)
-		}
-		worst = harness.Verdict{
-			InLog: v.InLog, Lost: max(worst.Lost, v.Lost), Duplicates: max(worst.Duplicates, v.Duplicates),
-		}
-		logs = append(logs, recs)
+		sum = harness.Verdict{InLog: sum.InLog + v.InLog, Lost: sum.Lost + v.Lost, Duplicates: sum.Duplicates + v.Duplicates}
 	}
-	for i, recs := range logs[1:] {
-		if err := harness.Same(logs[0], recs); err != nil {
-			bad = append(bad, fmt.Errorf("%s and %s differ: %w", c.Nodes[0].Name, c.Nodes[i+1].Name, err))
-		}
-	}
-	if err := tail.wait(ctx, st.GetVisible()); err != nil {
-		bad = append(bad, fmt.Errorf("the naive tail: %w", err))
+	if err := tail.wait(ctx, sum.InLog); err != nil {
+		bad = append(bad, fmt.Errorf("the naive tails: %w", err))
 	}
 	if err := load.Err(); err != nil {
 		bad = append(bad, fmt.Errorf("%d naive producers saw an error; the first: %w", load.Failed(), err))
 	}
-	if worst.Lost+worst.Duplicates+tail.gaps.Load() > 0 || load.Acked() != load.Produced() || worst.InLog != load.Produced() {
+	if sum.Lost+sum.Duplicates+tail.gaps.Load() > 0 || load.Acked() != load.Produced() || sum.InLog != load.Produced() {
 		bad = append(bad, errors.New("the figures below are not what they must be"))
 	}
 	d.say("done")
-	err = errors.Join(bad...)
+	err := errors.Join(bad...)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "demo:", err)
 		err = errors.New("failed")
 	}
 	fmt.Printf("produced %d  acked %d  in log %d  lost %d  duplicates %d  consumer gaps %d  held %d ms\n",
-		load.Produced(), load.Acked(), worst.InLog, worst.Lost, worst.Duplicates, tail.gaps.Load(), load.LongestWait().Milliseconds())
+		load.Produced(), load.Acked(), sum.InLog, sum.Lost, sum.Duplicates, tail.gaps.Load(), load.LongestWait().Milliseconds())
 	return err
+}
+
+// compare reads a topic from every node and returns the worst figures. It fails if nodes differ.
+func (d *demo) compare(ctx context.Context, c *harness.Cluster, proxy grpc.ClientConnInterface, topic string, acked map[uint64]uint64) (worst harness.Verdict, differ error) {
+	next, err := harness.End(ctx, harness.InTopic(proxy, topic))
+	if err != nil {
+		return worst, err
+	}
+	var first []*logv1.Record
+	for i, n := range c.Nodes {
+		recs, err := c.ReadTopic(ctx, n, topic, next)
+		if err != nil {
+			return worst, fmt.Errorf("read %s: %w", n.Name, err)
+		}
+		v, err := harness.Check(recs, acked)
+		if err != nil {
+			return worst, fmt.Errorf("read %s: %w", n.Name, err)
+		}
+		worst = harness.Verdict{InLog: v.InLog, Lost: max(worst.Lost, v.Lost), Duplicates: max(worst.Duplicates, v.Duplicates)}
+		if i == 0 {
+			first = recs
+		} else if err := harness.Same(first, recs); err != nil {
+			differ = fmt.Errorf("%s and %s differ: %w", c.Nodes[0].Name, n.Name, err)
+		}
+	}
+	d.say("topic %s has %d records", cmp.Or(topic, "default"), worst.InLog)
+	return worst, differ
 }
 
 func (d *demo) say(format string, args ...any) {
@@ -277,5 +292,5 @@ func (d *demo) progress(load *harness.Load, tail *tail) {
 	if d.tty {
 		fmt.Print("\r\033[K")
 	}
-	fmt.Printf("%6.1fs  acked %d of %d, the tail has read %d%s", time.Since(d.start).Seconds(), load.Acked(), d.records, tail.next.Load(), end)
+	fmt.Printf("%6.1fs  acked %d of %d, the tails have read %d%s", time.Since(d.start).Seconds(), load.Acked(), d.records, tail.read.Load(), end)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -12,42 +13,44 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// tail is a naive consumer: one ConsumeStream from offset 0, never opened again.
+// tail is a naive consumer: for each topic one ConsumeStream from offset 0, never opened again.
 type tail struct {
-	next   atomic.Uint64 // the offset after the last record it has read
-	gaps   atomic.Uint64
-	cancel context.CancelFunc
-	done   chan struct{} // closed when the stream has ended
-	err    error         // why; read after done
+	read    atomic.Uint64 // records of all topics
+	gaps    atomic.Uint64
+	cancel  context.CancelFunc
+	streams sync.WaitGroup
+	ended   chan error // why a stream has ended; it has room for all
 }
 
 func startTail(ctx context.Context, conn grpc.ClientConnInterface) *tail {
 	ctx, cancel := context.WithCancel(ctx)
-	t := &tail{cancel: cancel, done: make(chan struct{})}
-	go func() { // joined by stop
-		defer close(t.done)
-		t.err = harness.Tail(ctx, conn, 0, func(rec *logv1.Record) bool {
-			t.next.Store(rec.GetOffset() + 1)
-			return true
+	t := &tail{cancel: cancel, ended: make(chan error, len(topics))}
+	for _, topic := range topics {
+		t.streams.Go(func() {
+			err := harness.Tail(ctx, harness.InTopic(conn, topic), 0, func(*logv1.Record) bool {
+				t.read.Add(1)
+				return true
+			})
+			var gap *harness.GapError
+			if errors.As(err, &gap) {
+				t.gaps.Add(1)
+			}
+			t.ended <- err
 		})
-		var gap *harness.GapError
-		if errors.As(t.err, &gap) {
-			t.gaps.Add(1)
-		}
-	}()
+	}
 	return t
 }
 
-// wait blocks until the tail has read everything below next.
-func (t *tail) wait(ctx context.Context, next uint64) error {
+// wait blocks until the streams together have read n records.
+func (t *tail) wait(ctx context.Context, n uint64) error {
 	return harness.Until(ctx, func() error {
 		select {
-		case <-t.done:
-			return harness.Ended(t.err)
+		case err := <-t.ended:
+			return harness.Ended(err)
 		default:
 		}
-		if at := t.next.Load(); at < next {
-			return fmt.Errorf("it has read %d of %d records", at, next)
+		if read := t.read.Load(); read != n {
+			return fmt.Errorf("they have read %d of %d records", read, n)
 		}
 		return nil
 	})
@@ -55,5 +58,5 @@ func (t *tail) wait(ctx context.Context, next uint64) error {
 
 func (t *tail) stop() {
 	t.cancel()
-	<-t.done
+	t.streams.Wait()
 }

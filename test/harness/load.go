@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Load is a set of simple producers that write numbered records. Each writes one at a time and
@@ -25,6 +27,7 @@ type Load struct {
 	Producers int
 	Total     uint64   // the number of records; 0: no limit until Stop
 	Text      []string // lines that the records contain in turn
+	Topics    []string // that the records go to in turn, named as for InTopic; none: the unnamed log
 
 	next    atomic.Uint64
 	acked   atomic.Uint64
@@ -50,17 +53,18 @@ func (l *Load) Run(ctx context.Context, conns ...grpc.ClientConnInterface) {
 	l.mu.Unlock()
 	var wg sync.WaitGroup
 	for i := range l.Producers {
-		wg.Go(func() { l.produce(ctx, logv1.NewLogClient(conns[i%len(conns)])) })
+		wg.Go(func() { l.produce(ctx, conns[i%len(conns)]) })
 	}
 	wg.Wait()
 }
 
-func (l *Load) produce(ctx context.Context, client logv1.LogClient) {
+func (l *Load) produce(ctx context.Context, conn grpc.ClientConnInterface) {
 	for ctx.Err() == nil && !l.stopped.Load() {
 		n := l.next.Add(1) - 1
 		if l.Total > 0 && n >= l.Total {
 			return
 		}
+		client := logv1.NewLogClient(InTopic(conn, l.topicOf(n)))
 		start := time.Now()
 		resp, err := client.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: Value(n, l.Text)}})
 		took := time.Since(start)
@@ -79,6 +83,14 @@ func (l *Load) produce(ctx context.Context, client logv1.LogClient) {
 		l.offsets[n] = resp.GetOffset()
 		l.mu.Unlock()
 	}
+}
+
+// topicOf returns the topic of record number n.
+func (l *Load) topicOf(n uint64) string {
+	if len(l.Topics) == 0 {
+		return ""
+	}
+	return l.Topics[n%uint64(len(l.Topics))]
 }
 
 func (l *Load) fail(err error) {
@@ -117,13 +129,18 @@ func (l *Load) Err() error {
 	return errors.Join(l.errs...)
 }
 
-// Offsets returns the offsets of the acknowledged records by their numbers.
-func (l *Load) Offsets() map[uint64]uint64 {
+// Offsets returns the offsets of the acknowledged records of the unnamed log by their numbers.
+func (l *Load) Offsets() map[uint64]uint64 { return l.OffsetsIn("") }
+
+// OffsetsIn is Offsets for one of Topics.
+func (l *Load) OffsetsIn(topic string) map[uint64]uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	m := make(map[uint64]uint64, len(l.offsets))
 	for n, off := range l.offsets {
-		m[n] = off
+		if l.topicOf(n) == topic {
+			m[n] = off
+		}
 	}
 	return m
 }
@@ -179,6 +196,16 @@ type GapError struct{ Want, Got uint64 }
 
 func (e *GapError) Error() string {
 	return fmt.Sprintf("the stream went on at offset %d instead of %d", e.Got, e.Want)
+}
+
+// End returns the next offset of the log by a linearizable read.
+func End(ctx context.Context, conn grpc.ClientConnInterface) (uint64, error) {
+	_, err := logv1.NewLogClient(conn).Consume(ctx, &logv1.ConsumeRequest{Offset: math.MaxUint64, Linearizable: true})
+	info, _ := apierr.From(err)
+	if next, ok := info.Uint(apierr.KeyNext); ok && info.Reason == apierr.ReasonOutOfRange {
+		return next, nil
+	}
+	return 0, fmt.Errorf("ask for the end: %w", err)
 }
 
 // ReadAll reads the whole log up to the current next offset.

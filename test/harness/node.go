@@ -27,12 +27,17 @@ func (c *Cluster) Stats(ctx context.Context, n *Node) (*nodev1.StatsResponse, er
 // ReadNode reads [0, next) directly from one node. It waits for records that the node does not
 // have yet.
 func (c *Cluster) ReadNode(ctx context.Context, n *Node, next uint64) ([]*logv1.Record, error) {
+	return c.ReadTopic(ctx, n, "", next)
+}
+
+// ReadTopic is ReadNode for a topic, which is named as for InTopic.
+func (c *Cluster) ReadTopic(ctx context.Context, n *Node, topic string, next uint64) ([]*logv1.Record, error) {
 	conn, err := c.Dial("client", n)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	return ReadTo(ctx, conn, 0, next)
+	return ReadTo(ctx, InTopic(conn, topic), 0, next)
 }
 
 // Same compares two logs record by record.
