@@ -23,6 +23,15 @@ import (
 //
 // LOGD_CHAOS=5m makes it as long; LOGD_CHAOS_SEED repeats a run's order of events.
 func TestChaos(t *testing.T) {
+	w, storm := prepareChaos(t)
+	c := newCrowd(w)
+	c.start()
+	storm(c)
+	c.plantsAreFound(c.finish())
+}
+
+// prepareChaos starts a cluster with two proxies, and returns a function that runs the storm.
+func prepareChaos(t *testing.T) (*world, func(*crowd)) {
 	slow(t)
 	length := 15 * time.Second
 	if v := os.Getenv("LOGD_CHAOS"); v != "" {
@@ -43,10 +52,7 @@ func TestChaos(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, w.Start())
 	require.NoError(t, w.Ready(w.ctx))
-	c := newCrowd(w)
-	c.start()
-	w.storm(rand.New(rand.NewPCG(seed, 1)), length, c.failed)
-	c.plantsAreFound(c.finish())
+	return w, func(c *crowd) { w.storm(rand.New(rand.NewPCG(seed, 1)), length, c.failed) }
 }
 
 // storm does one bad thing after another, and waits after each until all nodes

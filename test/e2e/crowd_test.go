@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +23,7 @@ const (
 	crowdUnary   = 64
 	crowdStreams = 4
 	crowdReaders = 4
-	crowdTails   = 3
+	crowdTails   = 3 // for each topic
 	crowdMovers  = 4 // when there is a second proxy
 )
 
@@ -30,6 +31,8 @@ const (
 type crowd struct {
 	w      *world
 	record *history.Recorder
+	topics []string // over which the clients are spread; the first is the unnamed log
+	quiet  []string // more topics to check, which only clients of the test's own write
 	ctx    context.Context
 	cancel context.CancelFunc
 	ending context.Context // over when nothing new is to be begun, or ctx is
@@ -48,13 +51,17 @@ type crowd struct {
 	tailing sync.WaitGroup
 }
 
-func newCrowd(w *world) *crowd {
-	c := &crowd{w: w, record: history.NewRecorder(), failed: make(chan struct{})}
+func newCrowd(w *world, named ...string) *crowd {
+	w.create(named...)
+	c := &crowd{w: w, topics: append([]string{""}, named...), record: history.NewRecorder(), failed: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(w.ctx)
 	c.ending, c.end = context.WithCancel(c.ctx)
 	w.t.Cleanup(func() { c.cancel(); c.wg.Wait(); c.tailing.Wait() })
 	return c
 }
+
+// topic returns the topic of client i of a kind.
+func (c *crowd) topic(i int) string { return c.topics[i%len(c.topics)] }
 
 func (c *crowd) fail(err error) {
 	if c.ctx.Err() != nil {
@@ -78,8 +85,19 @@ func (c *crowd) stopped() bool {
 }
 
 func (c *crowd) start() {
+	c.startNaive()
+	if len(c.w.Proxy) > 1 {
+		for i := range crowdMovers {
+			m := c.newMover(i, c.w.Proxy...)
+			c.wg.Go(func() { m.run(300 + i) })
+		}
+	}
+}
+
+// startNaive starts the clients that use only the first proxy.
+func (c *crowd) startNaive() {
 	client := func(kind string, i int) logv1.LogClient {
-		return logv1.NewLogClient(c.w.recorded(c.record, fmt.Sprint(kind, " ", i), c.w.proxy, app))
+		return logv1.NewLogClient(harness.InTopic(c.w.recorded(c.record, fmt.Sprint(kind, " ", i), c.w.proxy, app), c.topic(i)))
 	}
 	for i := range crowdUnary {
 		unary := client("unary", i)
@@ -93,22 +111,16 @@ func (c *crowd) start() {
 		reader := client("reader", i)
 		c.wg.Go(func() { c.reader(200+i, reader) })
 	}
-	for i := range crowdTails {
+	for i := range crowdTails * len(c.topics) {
 		conn, at := c.w.recorded(c.record, fmt.Sprint("tail ", i), c.w.proxy, app), new(atomic.Uint64)
 		c.tails = append(c.tails, at)
 		c.tailing.Go(func() {
-			err := harness.Tail(c.ctx, conn, 0, func(rec *logv1.Record) bool {
+			err := harness.Tail(c.ctx, harness.InTopic(conn, c.topic(i)), 0, func(rec *logv1.Record) bool {
 				at.Store(rec.GetOffset() + 1)
 				return true
 			})
 			c.fail(fmt.Errorf("tail: %w", err))
 		})
-	}
-	if len(c.w.Proxy) > 1 {
-		for i := range crowdMovers {
-			m := c.newMover(i, c.w.Proxy...)
-			c.wg.Go(func() { m.run(300 + i) })
-		}
 	}
 }
 
@@ -196,18 +208,27 @@ func (c *crowd) finish() *history.History {
 	c.end()
 	c.wg.Wait()
 	next := w.logEnd("client")
+	ends, total := map[string]uint64{"": next}, next
+	for _, topic := range slices.Concat(c.topics[1:], c.quiet) {
+		ends[topic] = w.topicEnd("client", topic)
+		total += ends[topic]
+		w.addLogs(c.record, topic, 0, ends[topic])
+	}
+	if c.err() != nil {
+		t.Log(c.err())
+	}
 	if err := c.err(); err != nil {
 		h, _ := w.verify(c.record, 0, next)
 		t.Fatalf("nothing is wrong with what was told, but clients saw errors (kept: %s):\n%v", w.keep(h, historyFolder()), err)
 	}
 
-	require.Equal(t, c.appended.Load(), next, "records in the log")
+	require.Equal(t, c.appended.Load(), total, "records in the log")
 	w.until("the tails", func() error {
 		if err := c.err(); err != nil {
 			return harness.Ended(err)
 		}
 		for i, at := range c.tails {
-			if at.Load() < next {
+			if next := ends[c.topic(i)]; at.Load() < next {
 				return fmt.Errorf("tail %d has read %d of %d", i, at.Load(), next)
 			}
 		}

@@ -110,8 +110,22 @@ func write(t *testing.T, name string, at int64, b []byte) {
 // what the others have, and nobody who produces or consumes notices. (P6)
 func TestADamagedFollowerIsRepaired(t *testing.T) {
 	t.Parallel()
+	damageFollowers(startSmall(t).load())
+}
+
+func TestADamagedFollowerWithTopicsIsRepaired(t *testing.T) {
+	slow(t)
+	t.Parallel()
 	w := startSmall(t)
-	tr := w.load()
+	unnamed := w.load() // its first records are from before topics
+	unnamed.more(200)
+	damageFollowers(w.loadOf(w.proxy, "orders", "audit", "payments", "clicks"))
+	unnamed.finish()
+}
+
+// damageFollowers damages a follower in one way after another, and finishes tr.
+func damageFollowers(tr *traffic) {
+	t, w := tr.w.t, tr.w
 	tr.fewSegments()
 	for _, damage := range []struct {
 		name string

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"cmp"
 	"compress/gzip"
+	"context"
 	"errors"
 	"math/rand/v2"
 	"os"
@@ -45,15 +46,7 @@ func (w *world) naiveTo(p *harness.Proxy, opts ...grpc.DialOption) *grpc.ClientC
 // history that does not pass is kept, and one that does when LOGD_HISTORY says where.
 func (w *world) verify(r *history.Recorder, from, next uint64) (*history.History, *history.Report) {
 	w.t.Helper()
-	for _, n := range w.Nodes {
-		l := history.Log{Node: n.Name}
-		err := harness.Tail(w.ctx, w.dial("client", n), from, func(rec *logv1.Record) bool {
-			require.NoError(w.t, l.Add(rec))
-			return rec.GetOffset()+1 < next
-		})
-		require.NoError(w.t, err, n.Name)
-		r.AddLog(l)
-	}
+	w.addLogs(r, "", from, next)
 	h := r.History()
 	report := history.Check(h)
 	w.t.Log(report)
@@ -66,6 +59,27 @@ func (w *world) verify(r *history.Recorder, from, next uint64) (*history.History
 	}
 	require.NoError(w.t, err, "seed of the samples %d", seed)
 	return h, report
+}
+
+// addLogs gives r the records [from, next) that each node has of a topic.
+func (w *world) addLogs(r *history.Recorder, topic string, from, next uint64) {
+	w.t.Helper()
+	for _, n := range w.Nodes {
+		require.NoError(w.t, addLog(w.ctx, r, w.dial("client", n), history.Log{Node: n.Name, Topic: topic, Base: from}, next), n.Name)
+	}
+}
+
+// addLog fills l up to next, and gives it to r unless that fails.
+func addLog(ctx context.Context, r *history.Recorder, conn grpc.ClientConnInterface, l history.Log, next uint64) error {
+	var gap error
+	err := harness.Tail(ctx, harness.InTopic(conn, l.Topic), l.Base, func(rec *logv1.Record) bool {
+		gap = l.Add(rec)
+		return gap == nil && l.Next() < next
+	})
+	if err = errors.Join(err, gap); err == nil {
+		r.AddLog(l)
+	}
+	return err
 }
 
 // historyFolder is where histories are kept.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"os"
 	"os/exec"
@@ -21,7 +20,6 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -254,10 +252,15 @@ func (w *world) logs(p *harness.Process, pattern string) {
 }
 
 // load starts naive producers and a naive tail on the proxy.
-func (w *world) load() *traffic {
-	tr := &traffic{w: w, Load: &harness.Load{Producers: 16}, ended: make(chan struct{}), tailed: make(chan error, 1)}
-	conns := []grpc.ClientConnInterface{w.naive(), w.naive(), w.naive(), w.naive()}
-	tailConn := w.naive()
+func (w *world) load() *traffic { return w.loadOf(w.proxy, "") }
+
+// loadOf starts naive producers of those topics, and a naive tail of the first, on p. It creates the
+// named topics.
+func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
+	w.create(topics...)
+	tr := &traffic{w: w, Load: &harness.Load{Producers: 16, Topics: topics}, ended: make(chan struct{}), tailed: make(chan error, 1)}
+	conns := []grpc.ClientConnInterface{w.naiveTo(p), w.naiveTo(p), w.naiveTo(p), w.naiveTo(p)}
+	tailConn := harness.InTopic(w.naiveTo(p), topics[0])
 	ctx, cancel := context.WithCancel(w.ctx)
 	go func() { // joined by finish or the cleanup
 		defer close(tr.ended)
@@ -278,36 +281,48 @@ func (w *world) load() *traffic {
 // logEnd is where the log ends for a linearizable read: what was acknowledged before is
 // below it. A node that has just been elected, or one that does not know yet that another
 // was, may show less. cert is of somebody who may consume.
-func (w *world) logEnd(cert string) (next uint64) {
+func (w *world) logEnd(cert string) uint64 {
 	w.t.Helper()
+	return w.topicEnd(cert, "")
+}
+
+// topicEnd is logEnd for a topic, which is named as for harness.InTopic.
+func (w *world) topicEnd(cert, topic string) (next uint64) {
+	w.t.Helper()
+	require.NoError(w.t, w.askAny(w.ctx, cert, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		next, err = harness.End(ctx, harness.InTopic(conn, topic))
+		return err
+	}))
+	return next
+}
+
+// askAny calls the running nodes in turn until a call succeeds. Any goroutine may use it.
+func (w *world) askAny(ctx context.Context, cert string, call func(context.Context, grpc.ClientConnInterface) error) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
 	ask := func(n *harness.Node) error {
+		if !n.Running() {
+			return errors.New("it does not run")
+		}
 		conn, err := w.Dial(cert, n)
 		if err != nil {
 			return err
 		}
 		defer conn.Close()
-		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		_, err = logv1.NewLogClient(conn).Consume(ctx, &logv1.ConsumeRequest{Offset: math.MaxUint64, Linearizable: true})
-		info, _ := apierr.From(err)
-		if at, ok := info.Uint(apierr.KeyNext); ok && info.Reason == apierr.ReasonOutOfRange {
-			next = at
-			return nil
-		}
-		return fmt.Errorf("%s: %w", n.Name, err)
+		return call(ctx, conn)
 	}
-	w.until("a node says where the log ends", func() error {
-		err := errors.New("no node runs")
+	return harness.Until(ctx, func() (all error) {
 		for _, n := range w.Nodes {
-			if n.Running() {
-				if err = ask(n); err == nil {
-					return nil
-				}
+			err := ask(n)
+			if err == nil {
+				return nil
 			}
+			all = errors.Join(all, fmt.Errorf("%s: %w", n.Name, err))
 		}
-		return err
+		return all
 	})
-	return next
 }
 
 // stats of a node, waiting for it to answer.

@@ -27,18 +27,21 @@ import (
 type mover struct {
 	c       *crowd
 	name    string
-	clients []logv1.LogClient // one a proxy
-	at      int               // the proxy it is with
+	conns   []grpc.ClientConnInterface // one a proxy
+	streams []grpc.ClientConnInterface // the same, for follow
+	at      int                        // the proxy it is with
+	topic   string                     // of the current step
 	steps   []func(p int) error
 
 	cluster  string
-	position uint64 // the highest it was told
+	position uint64            // the highest it was told
+	next     map[string]uint64 // by topic: the session has seen the offsets below it
 	requests int
 }
 
 // newMover makes a client of these proxies.
 func (c *crowd) newMover(i int, proxies ...*harness.Proxy) *mover {
-	m := &mover{c: c, name: fmt.Sprint("mover ", i)}
+	m := &mover{c: c, name: fmt.Sprint("mover ", i), next: map[string]uint64{}}
 	m.steps = []func(p int) error{m.write, m.reread, m.beyond, m.ends, m.follow}
 	for _, p := range proxies {
 		who := history.Who{Name: m.name + " at " + p.Name, Session: m.name, Principal: app}
@@ -47,9 +50,22 @@ func (c *crowd) newMover(i int, proxies ...*harness.Proxy) *mover {
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, MaxDelay: 50 * time.Millisecond},
 			MinConnectTimeout: 5 * time.Second,
 		}
-		m.clients = append(m.clients, logv1.NewLogClient(c.record.Conn(c.w.naiveTo(p, grpc.WithConnectParams(quick)), who)))
+		conn := c.w.naiveTo(p, grpc.WithConnectParams(quick))
+		m.conns = append(m.conns, c.record.Conn(conn, who))
+		if len(c.topics) > 1 {
+			who.Session = "" // a stream tells offsets, which give no position to take along
+		}
+		m.streams = append(m.streams, c.record.Conn(conn, who))
 	}
 	return m
+}
+
+// seen returns how far the session has seen the current topic.
+func (m *mover) seen() uint64 {
+	if len(m.c.topics) == 1 {
+		return m.position
+	}
+	return m.next[m.topic]
 }
 
 // context carries the session and its position.
@@ -73,7 +89,7 @@ func (m *mover) learn(md metadata.MD) {
 
 // move goes to another proxy.
 func (m *mover) move() {
-	m.at = (m.at + 1) % len(m.clients)
+	m.at = (m.at + 1) % len(m.conns)
 	m.c.moves.Add(1)
 }
 
@@ -82,9 +98,9 @@ func (m *mover) move() {
 func (m *mover) do(call func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error) error {
 	for {
 		var md metadata.MD
-		err := call(m.context(), m.clients[m.at], grpc.Header(&md))
+		err := call(m.context(), logv1.NewLogClient(harness.InTopic(m.conns[m.at], m.topic)), grpc.Header(&md))
+		m.learn(md)
 		if err == nil {
-			m.learn(md)
 			return nil
 		}
 		gone := status.Code(err) == codes.Unavailable && apierr.ReasonOf(err) == ""
@@ -96,19 +112,12 @@ func (m *mover) do(call func(ctx context.Context, client logv1.LogClient, header
 	}
 }
 
-// end is nil for the word that an offset is beyond the end.
-func end(err error) error {
-	if apierr.ReasonOf(err) == apierr.ReasonOutOfRange {
-		return nil
-	}
-	return err
-}
-
 func (m *mover) run(p int) {
 	for !m.c.stopped() {
 		if rand.IntN(2) == 0 {
 			m.move()
 		}
+		m.topic = m.c.topic(rand.Int())
 		if err := m.steps[rand.IntN(len(m.steps))](p); err != nil {
 			m.c.fail(fmt.Errorf("%s: %w", m.name, err))
 			return
@@ -117,34 +126,48 @@ func (m *mover) run(p int) {
 	}
 }
 
-// write appends a record once, however often that takes, and now and then once more
-// than it needs.
+// write appends a record.
 func (m *mover) write(p int) error {
+	req := m.numbered(p)
+	return m.once(1, func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
+		resp, err := client.Produce(ctx, req, header)
+		if err == nil {
+			m.next[m.topic] = resp.GetOffset() + 1
+		}
+		return err
+	})
+}
+
+// numbered returns the mover's next record.
+func (m *mover) numbered(p int) *logv1.ProduceRequest {
 	m.requests++
-	req, id := numbered(p, m.requests), fmt.Sprint(m.name, " ", m.requests)
-	once := func() error {
-		return m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
-			_, err := client.Produce(metadata.AppendToOutgoingContext(ctx, "logd-request-id", id), req, header)
-			return err
-		})
+	return numbered(p, m.requests)
+}
+
+// once appends records with call under one request id, however often that takes, and now and then
+// once more than it needs.
+func (m *mover) once(records uint64, call func(context.Context, logv1.LogClient, grpc.CallOption) error) error {
+	id := fmt.Sprint(m.name, " ", m.requests)
+	withID := func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
+		return call(metadata.AppendToOutgoingContext(ctx, "logd-request-id", id), client, header)
 	}
-	if err := once(); err != nil {
+	if err := m.do(withID); err != nil {
 		return err
 	}
-	m.c.appended.Add(1)
+	m.c.appended.Add(records)
 	if rand.IntN(4) > 0 {
 		return nil
 	}
 	m.move()
-	return once()
+	return m.do(withID)
 }
 
 // reread reads something that the session has seen to exist.
 func (m *mover) reread(int) error {
-	if m.position == 0 {
+	if m.seen() == 0 {
 		return nil
 	}
-	req := &logv1.ConsumeRequest{Offset: m.position - 1 - rand.Uint64N(min(m.position, 20)), Linearizable: rand.IntN(4) == 0}
+	req := &logv1.ConsumeRequest{Offset: m.seen() - 1 - rand.Uint64N(min(m.seen(), 20)), Linearizable: rand.IntN(4) == 0}
 	return m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		_, err := client.Consume(ctx, req, header)
 		return err
@@ -153,8 +176,8 @@ func (m *mover) reread(int) error {
 
 // beyond reads where the log ends as far as the session knows, or a little further.
 func (m *mover) beyond(int) error {
-	req := &logv1.ConsumeRequest{Offset: m.position + rand.Uint64N(10), Linearizable: rand.IntN(3) == 0}
-	return end(m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
+	req := &logv1.ConsumeRequest{Offset: m.seen() + rand.Uint64N(10), Linearizable: rand.IntN(3) == 0}
+	return unless(apierr.ReasonOutOfRange, m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		_, err := client.Consume(ctx, req, header)
 		return err
 	}))
@@ -162,17 +185,19 @@ func (m *mover) beyond(int) error {
 
 func (m *mover) ends(int) error {
 	return m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
-		_, err := client.GetOffsets(ctx, &logv1.GetOffsetsRequest{}, header)
+		resp, err := client.GetOffsets(ctx, &logv1.GetOffsetsRequest{}, header)
+		m.next[m.topic] = max(m.next[m.topic], resp.GetNext())
 		return err
 	})
 }
 
 // follow takes a few records from a stream that begins at most at the position, and
-// leaves it. Each of them is at once the session's position.
+// leaves it. Without topics, each of them is at once the session's position.
 func (m *mover) follow(int) error {
-	from := m.position - min(m.position, rand.Uint64N(5))
+	from := m.seen() - min(m.seen(), rand.Uint64N(5))
 	for left := 1 + rand.IntN(20); left > 0 && m.c.ending.Err() == nil; {
-		err := m.do(func(ctx context.Context, client logv1.LogClient, _ grpc.CallOption) error {
+		err := m.do(func(ctx context.Context, _ logv1.LogClient, _ grpc.CallOption) error {
+			client := logv1.NewLogClient(harness.InTopic(m.streams[m.at], m.topic))
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			defer context.AfterFunc(m.c.ending, cancel)() // nobody may write any more

@@ -32,7 +32,7 @@ const (
 )
 
 // What users stored with a release opens whole: every record is as it was, batches that
-// come again are known, the log goes on, and a node that joins gets all of it.
+// come again are known, the log goes on and takes topics, and a node that joins gets all of it.
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
 	if release := os.Getenv("LOGD_TEST_RELEASE"); release != "" {
@@ -66,11 +66,23 @@ func TestReleasedData(t *testing.T) {
 				require.Equal(t, next+i, offset)
 				want = append(want, &logv1.Record{Offset: offset, Value: []byte(value)})
 			}
+
+			orders := w.loadOf(w.proxy, "orders", "audit")
+			orders.more(100)
+			orders.halt()
+			require.Equal(t, repeated, produceOld(t, w, requested), "request ids outlast the first use of topics")
+			require.Equal(t, again.GetFirstOffset(), appendOld(t, w).GetFirstOffset())
+			require.Equal(t, next+100, produceOld(t, w, "beside topics"))
+			want = append(want, &logv1.Record{Offset: next + 100, Value: []byte("beside topics")})
+			w.restart(n, bin)
+			w.has(n, want)
+
 			joiner, err := w.AddNode(0)
 			require.NoError(t, err)
 			w.boot(joiner)
 			require.NoError(t, w.NodeReady(w.ctx, joiner))
 			w.has(joiner, want)
+			orders.finish()
 		})
 	}
 }

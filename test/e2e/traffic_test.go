@@ -38,9 +38,13 @@ func (tr *traffic) finish() {
 	tr.halt()
 	require.NoError(tr.w.t, tr.Err())
 	require.Zero(tr.w.t, tr.Failed())
-	v := tr.check()
-	require.Equal(tr.w.t, tr.Acked(), v.InLog)
-	tr.tailReads(v.InLog)
+	for i, topic := range tr.Topics {
+		v := tr.checkTopic(topic)
+		require.EqualValues(tr.w.t, len(tr.OffsetsIn(topic)), v.InLog, "records in topic %q", topic)
+		if i == 0 {
+			tr.tailReads(v.InLog)
+		}
+	}
 }
 
 // halt stops the producers and waits for the calls under way.
@@ -52,17 +56,22 @@ func (tr *traffic) halt() {
 // check reads every running node's whole log: every acknowledged record at its
 // offset, none twice, all nodes equal.
 func (tr *traffic) check() harness.Verdict {
+	tr.w.t.Helper()
+	return tr.checkTopic("")
+}
+
+func (tr *traffic) checkTopic(topic string) harness.Verdict {
 	t, w := tr.w.t, tr.w
 	t.Helper()
-	acked := tr.Offsets()
-	next := w.logEnd("client")
+	acked := tr.OffsetsIn(topic)
+	next := w.topicEnd("client", topic)
 	var first []*logv1.Record
 	var verdict harness.Verdict
 	for _, n := range w.Nodes {
 		if !n.Running() {
 			continue
 		}
-		recs, err := w.ReadNode(w.ctx, n, next)
+		recs, err := w.ReadTopic(w.ctx, n, topic, next)
 		require.NoError(t, err, n.Name)
 		verdict, err = harness.Check(recs, acked)
 		require.NoError(t, err, n.Name)

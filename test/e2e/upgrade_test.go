@@ -26,12 +26,7 @@ func TestUpgrade(t *testing.T) {
 			tr.more(200)
 			for _, to := range []string{bin, old, bin} {
 				for _, n := range w.Nodes {
-					ctx, cancel := context.WithTimeout(w.ctx, patience)
-					require.NoError(t, n.Stop(ctx))
-					cancel()
-					n.Path = filepath.Join(to, "logd")
-					require.NoError(t, n.Process.Start())
-					require.NoError(t, w.NodeReady(w.ctx, n))
+					w.restart(n, to)
 					tr.more(100)
 				}
 			}
@@ -65,4 +60,15 @@ func oldPrograms(t *testing.T) string {
 		t.Skip("LOGD_OLD_BIN names no programs of before: make upgrade does")
 	}
 	return old
+}
+
+// restart stops a node, starts it with the program in that folder, and waits until it is ready.
+func (w *world) restart(n *harness.Node, programs string) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.ctx, patience)
+	defer cancel()
+	require.NoError(w.t, n.Stop(ctx))
+	n.Path = filepath.Join(programs, "logd")
+	require.NoError(w.t, n.Start())
+	require.NoError(w.t, w.NodeReady(w.ctx, n))
 }

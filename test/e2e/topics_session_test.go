@@ -1,0 +1,75 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/test/harness"
+)
+
+// A client that has written orders reads everything that audit got before, although the proxy reads
+// from followers, one of which has just missed those records. The first round creates both topics.
+func TestWriteOrdersThenReadAudit(t *testing.T) {
+	slow(t)
+	t.Parallel()
+	w := start(t)
+	w.create("other") // enabling topics needs all nodes
+	conn := w.naive()
+	orders, audit := harness.InTopic(conn, "orders"), harness.InTopic(conn, "audit")
+	auditor := metadata.AppendToOutgoingContext(w.ctx, "logd-session", "auditor")
+	shop := metadata.AppendToOutgoingContext(w.ctx, "logd-session", "shop")
+	for round := range uint64(10) {
+		lagging := w.followers()[round%2]
+		require.NoError(t, lagging.Signal(syscall.SIGSTOP))
+		var last uint64
+		for i := range uint64(5) {
+			var err error
+			last, err = produce(auditor, audit, fmt.Sprint(round))
+			require.NoError(t, err)
+			require.Equal(t, 5*round+i, last)
+		}
+		offset, err := produce(shop, orders, "an order")
+		require.NoError(t, err)
+		require.Equal(t, round, offset)
+		require.NoError(t, lagging.Signal(syscall.SIGCONT))
+		for range 2 { // the followers take turns
+			resp, err := logv1.NewLogClient(audit).Consume(shop, &logv1.ConsumeRequest{Offset: last})
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprint(round), string(resp.GetRecord().GetValue()))
+		}
+	}
+	require.Zero(t, w.logEnd("client"), "records in the unnamed log")
+}
+
+// create creates those of the topics that have a name.
+func (w *world) create(topics ...string) {
+	w.t.Helper()
+	for _, topic := range topics {
+		if topic != "" {
+			require.NoError(w.t, w.createTopic(w.ctx, topic))
+		}
+	}
+}
+
+func (w *world) createTopic(ctx context.Context, topic string) error {
+	return w.askAny(ctx, "admin", func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		_, err := logv1.NewTopicsClient(conn).CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: topic})
+		return unless(apierr.ReasonTopicExists, err)
+	})
+}
+
+// unless returns err, or nil if it has that reason.
+func unless(reason apierr.Reason, err error) error {
+	if apierr.ReasonOf(err) == reason {
+		return nil
+	}
+	return err
+}

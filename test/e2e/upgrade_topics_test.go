@@ -1,0 +1,164 @@
+package e2e_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/test/harness"
+)
+
+// startBeforeTopics starts nodes and w.proxy of a version without topics, and two proxies of this
+// version, of which bound has listener { topic = "orders" }.
+func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
+	old := oldPrograms(t)
+	w = prepare(t, nil, ofApp, func(o *harness.Options) { o.Bin = old })
+	for range 2 {
+		p, err := w.AddProxy("")
+		require.NoError(t, err)
+		p.Path = filepath.Join(bin, "logproxy")
+	}
+	current, bound = w.Proxy[1], w.Proxy[2]
+	text, err := os.ReadFile(bound.Config)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(bound.Config, []byte(strings.Replace(string(text), "listener {", "listener {\n  topic = \"orders\"", 1)), 0o600))
+	require.NoError(t, w.Start())
+	require.NoError(t, w.Ready(w.ctx))
+	if w.stats(w.Nodes[0]).GetFormat() >= 2 {
+		t.Skip("the programs in LOGD_OLD_BIN have topics")
+	}
+	return w, current, bound
+}
+
+// While any node is old, the cluster refuses everything that needs topics, by whichever way it
+// comes. None of it reaches the unnamed log, and the way back stays open.
+func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
+	w, current, bound := startBeforeTopics(t)
+	tr := w.loadOf(current, "")
+	old := w.Nodes[2]
+	refuses := func(leader *harness.Node) {
+		w.until("clear refusals under "+leader.Name, func() error {
+			w.elect(leader)
+			answers := map[string]error{}
+			for way, conn := range map[string]grpc.ClientConnInterface{"old proxy": w.naive(), "new proxy": w.naiveTo(current), "leader": w.dial("client", leader)} {
+				for use, err := range useTopics(w.ctx, conn) {
+					answers[use+", "+way] = err
+				}
+			}
+			_, answers["listener, new proxy"] = produce(w.ctx, w.naiveTo(bound), "stray")
+			for what, err := range answers {
+				require.Error(t, err, what)
+			}
+			for what, err := range answers {
+				onlyOld := leader == old && !strings.HasSuffix(what, "new proxy") // no program on the way knows better
+				if onlyOld && status.Code(err) == codes.Unimplemented || strings.Contains(err.Error(), old.Name) && strings.Contains(err.Error(), "upgrade") {
+					continue
+				}
+				return fmt.Errorf("%s: %w", what, err) // after an election, or before the proxies know of it
+			}
+			return nil
+		})
+		tr.more(100)
+	}
+	refuses(old)
+	w.restart(w.Nodes[0], bin)
+	w.restart(w.Nodes[1], bin)
+	refuses(old)
+	refuses(w.Nodes[0])
+
+	w.restart(old, bin)
+	topics := logv1.NewTopicsClient(w.naiveTo(current))
+	list, err := topics.ListTopics(w.ctx, &logv1.ListTopicsRequest{})
+	require.NoError(t, err)
+	require.Len(t, list.GetTopics(), 1)
+	_, err = topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})
+	require.NoError(t, notFound("a read", err))
+	for _, n := range w.Nodes {
+		w.restart(n, oldPrograms(t))
+		tr.more(100)
+	}
+	tr.finish()
+}
+
+// useTopics makes each kind of call that needs topics, and returns the answers.
+func useTopics(ctx context.Context, conn grpc.ClientConnInterface) map[string]error {
+	topics, stray, answers := logv1.NewTopicsClient(conn), &logv1.Record{Value: []byte("stray")}, map[string]error{}
+	_, answers["named"] = topics.Produce(ctx, &logv1.TopicProduceRequest{Topic: "orders", Record: stray})
+	_, answers["conditional"] = topics.Produce(ctx, &logv1.TopicProduceRequest{Topic: "default", Record: stray, ExpectedOffset: new(uint64(0))})
+	_, answers["batch"] = topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{{Topic: "default", Records: []*logv1.Record{stray, stray}}}})
+	_, answers["stream"] = harness.Produce(ctx, harness.InTopic(conn, "orders"), 1, func(sent int) bool { return sent < 2 })
+	_, answers["create"] = topics.CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: "orders"})
+	return answers
+}
+
+// elect makes n the leader.
+func (w *world) elect(n *harness.Node) {
+	w.t.Helper()
+	w.until(n.Name+" leads", func() error {
+		leader := w.leader()
+		if leader == n {
+			return nil
+		}
+		_, err := nodev1.NewNodeClient(w.dial("admin", leader)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{TargetId: w.stats(n).GetNodeId()})
+		return errors.Join(fmt.Errorf("%s leads", leader.Name), err)
+	})
+}
+
+// An old proxy keeps every promise about the unnamed log while the cluster begins to use topics,
+// positions run ahead of offsets, and the leader dies. An old node cannot start on that data, and
+// does it no harm.
+func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
+	w, current, bound := startBeforeTopics(t)
+	c := newCrowd(w)
+	c.startNaive()
+	more := func() {
+		want := c.appended.Load() + 500
+		w.until("the old proxy's clients write", func() error {
+			if !c.stopped() && c.appended.Load() < want {
+				return errors.New("not yet")
+			}
+			return nil
+		})
+	}
+	more()
+	for _, n := range w.Nodes {
+		w.restart(n, bin)
+	}
+	named := w.loadOf(current, "audit", "payments")
+	named.more(500)
+	for i, conn := range []grpc.ClientConnInterface{w.naiveTo(bound), harness.InTopic(w.naive(), "orders")} {
+		offset, err := produce(w.ctx, conn, "an order")
+		require.NoError(t, err)
+		require.EqualValues(t, i, offset)
+	}
+	more()
+
+	leader := w.leader()
+	require.NoError(t, leader.Kill())
+	more()
+	leader.Path = filepath.Join(oldPrograms(t), "logd")
+	require.NoError(t, leader.Start())
+	ctx, cancel := w.within(patience)
+	defer cancel()
+	code, err := leader.Wait(ctx)
+	require.NoError(t, err)
+	require.NotZero(t, code)
+	t.Logf("the old program ends with:\n%s", leader.Tail(3))
+	leader.Path = filepath.Join(bin, "logd")
+	require.NoError(t, leader.Start())
+	require.NoError(t, w.NodeReady(w.ctx, leader))
+	more()
+	named.finish()
+	c.finish()
+}
