@@ -59,6 +59,7 @@ type Grant struct {
 	caller Caller
 	method string
 	topic  string // set by CheckTopic
+	from   *Authorizer
 	by     *version
 }
 
@@ -92,7 +93,7 @@ func (a *Authorizer) CheckTopic(g Grant, topic string) (Grant, error) {
 
 // Renew decides again about a call in progress, by the rules that are in force now.
 func (a *Authorizer) Renew(g Grant) (Grant, error) {
-	g.by = a.inForce.Load()
+	g.from, g.by = a, a.inForce.Load()
 	if denied := g.by.check(g.caller, g.method, g.topic); denied != nil {
 		a.metrics.denied.WithLabelValues(denied.label()).Inc()
 		return Grant{}, denied
@@ -101,9 +102,9 @@ func (a *Authorizer) Renew(g Grant) (Grant, error) {
 }
 
 // Can returns whether the principal of the call may do one of the actions on a topic, by the rules
-// that made the grant. It counts no refusal.
+// that are in force now. It counts no refusal.
 func (g Grant) Can(topic string, actions ...Action) bool {
-	return g.by != nil && g.by.canAny(g.caller, topic, actions)
+	return g.from != nil && g.from.inForce.Load().canAny(g.caller, topic, actions)
 }
 
 // check returns the refusal of a call, or nil. Without a topic, the method's rule names the object.

@@ -24,7 +24,7 @@ func (s *Server) judge(by caller, parts []record.Part) write {
 	room := entry.MaxBatchBytes
 	for at := 0; at < len(parts); {
 		group := parts[at : at+record.GroupLen(parts[at:])]
-		err := s.storeGroup(&by, group, w.batch.Timestamp, room)
+		err := s.storeGroup(by, group, w.batch.Timestamp, room)
 		if err != nil && w.refused == nil {
 			w.refused = make([]refusal, len(parts))
 		}
@@ -44,11 +44,11 @@ func (s *Server) judge(by caller, parts []record.Part) write {
 }
 
 // storeGroup gives the records of a group the form in which the log stores them, in at most room bytes,
-// or returns why the group is refused. It renews the grant of by.
-func (s *Server) storeGroup(by *caller, group []record.Part, now int64, room int) (err error) {
+// or returns why the group is refused.
+func (s *Server) storeGroup(by caller, group []record.Part, now int64, room int) error {
 	for i := range group {
 		p := &group[i]
-		if *by, err = s.permit(*by, p.Topic); err != nil {
+		if _, err := s.permit(by, p.Topic); err != nil {
 			return err
 		}
 		stored, err := record.StoreBatch(p.Records, p.Count, s.cfg.MaxRecordBytes, now)

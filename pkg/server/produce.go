@@ -60,7 +60,7 @@ func (s *Server) topicRecord(by caller, in []byte) (write, error) {
 	if err != nil {
 		return write{}, invalid(err)
 	}
-	if by, err = s.permit(by, r.Topic); err != nil {
+	if _, err := s.permit(by, r.Topic); err != nil {
 		return write{}, err
 	}
 	w, err := s.one(r.Record)

@@ -31,8 +31,8 @@ type request struct {
 }
 
 // submitKeyed hands a batch without parts, but with a request id, to the replica.
-// A record whose request id belongs to another record is
-// refused with [apierr.RequestIDReused] before it is submitted: a proxy takes what it has
+// A record whose request id belongs to another record is refused with
+// [apierr.RequestIDReused] before it is submitted: a proxy takes what it has
 // sent behind a refused batch to be refused, too, and sends it again under other
 // sequences. Only a repeat costs a look into the log.
 func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -106,6 +107,18 @@ func TestOnlyAFirstUseEnablesTopics(t *testing.T) {
 	call(r.alice.Produce(r.ctx, recordTo("orders", "b"))).ok(t)
 }
 
+func TestALimitIsNamed(t *testing.T) {
+	r := startTopics(t, everybody)
+	for verdict, limit := range map[machine.Verdict]string{
+		machine.TooMany: "max", machine.TooFast: "creations_per_minute", machine.StateFull: "state", machine.ShareFull: "share",
+	} {
+		refusal := &replica.TopicError{Topic: "orders", Verdict: verdict}
+		r.refuseWith(func(replica.Batch) error { return refusal })
+		require.Equal(t, apierr.TopicLimit{Topic: "orders", Limit: limit, Why: refusal.Why()},
+			call(r.alice.Produce(r.ctx, recordTo("orders", "x"))).refusal(t))
+	}
+}
+
 func TestAFollowerSendsAFirstUseToTheLeader(t *testing.T) {
 	r := startTopics(t, everybody)
 	r.real.SetTopicLimits(replica.TopicLimits{NoCreate: true}) // only the leader's setting counts
@@ -142,11 +155,15 @@ func TestNoAnswerRevealsAForbiddenTopic(t *testing.T) {
 	require.Equal(t, []string{"orders"}, r.listed(r.alice, &logv1.ListTopicsRequest{Limit: 1}))
 	require.Nil(t, call(lee.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})).ok(t).HoldsMost)
 
+	r.reload(staff + everybody)
+	early := call(p.Append(r.ctx)).ok(t) // it opens while alice may see the topic
+	call(early.Header()).ok(t)
+	r.reload(staff + onlyOrders)
 	r.refuseWith(func(replica.Batch) error { return &replica.DiskLowError{Holder: "secret", RetryAfter: time.Second} })
 	require.ErrorContains(t, call(r.root.Produce(r.ctx, recordTo("orders", "x"))).err, "secret")
 	for _, err := range []error{
 		call(r.alice.Produce(r.ctx, recordTo("orders", "x"))).err,
-		sendParts(t, call(p.Append(r.ctx)).ok(t), 0, partOf("orders", "x")).err,
+		sendParts(t, early, 0, partOf("orders", "x")).err,
 	} {
 		require.IsType(t, apierr.Overloaded{}, reasonOf(t, err))
 		require.NotContains(t, err.Error(), "secret")

@@ -1,0 +1,62 @@
+package devcluster_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// Creating and deleting a topic take no position, so a follower has to wait for them by their count.
+func TestALaggingFollowerSeesTopicsComeAndGo(t *testing.T) {
+	c := start(t, devcluster.Options{})
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	src, err := tlsconf.Load(c.Files(tlsconf.RoleAdmin))
+	require.NoError(t, err)
+	var follower *devcluster.Node
+	first, at := leader(t, c), map[*devcluster.Node]logv1.TopicsClient{}
+	for _, n := range c.Nodes() {
+		conn, err := grpc.NewClient(n.Addr(), grpc.WithTransportCredentials(
+			credentials.NewTLS(src.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, n.Name))))
+		require.NoError(t, err)
+		defer conn.Close()
+		if at[n] = logv1.NewTopicsClient(conn); n != first {
+			follower = n
+		}
+	}
+	// answer repeats a call while elections or the lag keep a node from answering.
+	answer := func(call func() (any, error)) apierr.Reason {
+		for {
+			_, err := call()
+			switch reason := apierr.ReasonOf(err); {
+			case err == nil, reason == apierr.ReasonOutOfRange, reason == apierr.ReasonTopicNotFound, reason == apierr.ReasonTopicExists:
+				return reason
+			}
+			require.NoError(t, ctx.Err(), "%v", err)
+		}
+	}
+	read := func() (any, error) {
+		return at[follower].Consume(ctx, &logv1.TopicConsumeRequest{Topic: "orders", Linearizable: true})
+	}
+	follower.Lag(100 * time.Millisecond)
+	defer follower.Lag(0)
+	for range 3 {
+		answer(func() (any, error) {
+			return at[leader(t, c)].CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: "orders"})
+		})
+		require.Equal(t, apierr.ReasonOutOfRange, answer(read))
+		answer(func() (any, error) {
+			return at[leader(t, c)].DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: "orders"})
+		})
+		require.Equal(t, apierr.ReasonTopicNotFound, answer(read))
+	}
+}
