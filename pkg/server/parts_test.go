@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -75,6 +76,22 @@ func TestProduceStreamAppendsNothingBehindARefusal(t *testing.T) {
 			require.Equal(t, []string{"a", "b", "c"}, r.all("orders"))
 		})
 	}
+}
+
+func TestATopicDeletedUnderAStreamLeavesLaterOutcomesUnknown(t *testing.T) {
+	r := startTopics(t, everybody)
+	r.fill("orders", "a")
+	r.hold()
+	remove := sync.OnceValue(func() error { return r.real.DeleteTopic(r.ctx, "orders", 0) })
+	r.refuseWith(func(replica.Batch) error { return remove() })
+	s := call(r.alice.ProduceStream(r.ctx)).ok(t)
+	require.NoError(t, s.Send(recordTo("orders", "x")))
+	require.NoError(t, s.Send(recordTo("default", "behind")))
+	first, _ := <-r.arrived, <-r.arrived
+	r.settle(first, nil)
+	end := call(s.Recv())
+	require.Equal(t, apierr.OutcomeUnknown{}, end.refusal(t))
+	require.ErrorContains(t, end.err, "orders")
 }
 
 func TestARefusedPartCostsNoOtherItsRecords(t *testing.T) {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 
@@ -17,6 +18,7 @@ import (
 // of the stream: io.EOF for a clean one.
 type submitted struct {
 	seq     uint64 // what the stream calls the batch
+	number  uint64 // among the batches of the stream, from 1
 	count   uint32
 	cost    int64 // of the stream's bytes
 	pending Pending
@@ -51,6 +53,7 @@ type pipeline struct {
 
 	mu    sync.Mutex
 	ended bool          // guarded by mu; once true, nothing is submitted or queued
+	count uint64        // of the batches submitted; guarded by mu
 	queue []submitted   // oldest first: a slot each, and one for the end; guarded by mu
 	news  chan struct{} // room for one: something was queued
 }
@@ -131,7 +134,8 @@ func (p *pipeline) take(w write, cost int64) bool {
 		p.endLocked(err)
 		return false
 	}
-	b.cost = cost
+	p.count++
+	b.number, b.cost = p.count, cost
 	p.put(b)
 	return true
 }
@@ -210,8 +214,7 @@ func (p *pipeline) settle(ctx context.Context, snd *sender, b submitted) error {
 	}
 	ack, err := p.ack(b, r)
 	if err != nil {
-		p.end(err)
-		return err
+		return p.refuse(b, err)
 	}
 	if err := snd.send(ack); err != nil {
 		return err
@@ -219,4 +222,16 @@ func (p *pipeline) settle(ctx context.Context, snd *sender, b submitted) error {
 	p.room.Release(b.cost)
 	<-p.slots
 	return nil
+}
+
+// refuse ends the stream at b, and returns the client's error. A refusal promises that nothing behind b
+// is appended. So the outcome is unknown if more is in flight, as when b's topic was deleted under it.
+func (p *pipeline) refuse(b submitted, refusal error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.endLocked(refusal)
+	if p.count == b.number {
+		return refusal
+	}
+	return fmt.Errorf("a record was refused (%s); for those behind it %w", refusal.Error(), apierr.OutcomeUnknown{})
 }

@@ -33,10 +33,22 @@ func (d directed) View() replica.View       { return d.role.View() }
 func (d directed) Changes() <-chan struct{} { return d.role.Changes() }
 
 func (d directed) Submit(b replica.Batch) (server.Pending, error) {
-	if _, err := d.role.Submit(b); err != nil {
+	gate, err := d.role.Submit(b)
+	if err != nil {
 		return nil, err
 	}
-	return d.Replica.Submit(b)
+	p, err := d.Replica.Submit(b)
+	return gated{gate, p}, err
+}
+
+// gated is a real outcome that the test can hold back.
+type gated struct{ gate, real server.Pending }
+
+func (g gated) Done() <-chan struct{} { return g.gate.Done() }
+
+func (g gated) Result() (replica.Result, error) {
+	<-g.real.Done()
+	return g.real.Result()
 }
 
 func (d directed) EnableTopics(ctx context.Context) error {
@@ -74,8 +86,11 @@ func startTopics(t *testing.T, policy string, tweak ...func(*server.Config)) *to
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported },
 	})
 	require.NoError(t, err)
-	ran := make(chan error, 1)
-	go func() { ran <- rep.Run(t.Context()) }()
+	ran := make(chan struct{})
+	go func() {
+		defer close(ran)
+		_ = rep.Run(t.Context()) // an early end fails the calls
+	}()
 	t.Cleanup(func() {
 		<-ran
 		require.NoError(t, rep.Close())
