@@ -44,7 +44,7 @@ OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED)
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help build images deb dev demo soak check test test-race test-long test-system test-browser test-deploy upgrade sim crash fuzz bench bench-commit bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses reproducible supply-check ci clean
+.PHONY: help build images deb dev demo soak check test test-race test-long test-system test-browser test-deploy upgrade sim crash fuzz bench old bench-commit bench-topics bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses reproducible supply-check ci clean
 
 help: ## list the targets
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -121,11 +121,14 @@ test-browser: ## the admin pages in Debian's chromium (TEST_FLAGS=-update makes 
 test-long: ## the tests that take a minute each, without the race detector
 	$(GO) test -v -run '^TestLong' -count 1 -timeout 10m $(TEST_FLAGS) ./test/e2e
 
-upgrade: ## roll a loaded cluster from the programs of OLD (a tag or commit; the last release) to these, and back
+# The programs of OLD, in bin/old.
+old:
 	@git cat-file -e '$(OLD)^{commit}' 2>/dev/null || { echo "there is no $(OLD) here: make upgrade OLD=<commit>, in a clone with its history" >&2; exit 1; }
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
 	git archive $(OLD) | tar -x -C "$$tmp"; \
-	cd "$$tmp" && $(GO) build -buildvcs=false -ldflags '-X main.version=$(OLD)' -o $(BIN)/old/ ./cmd/...
+	cd "$$tmp" && $(GO) build -tags grpcnotrace -trimpath -buildvcs=false -ldflags '-X main.version=$(OLD)' -o $(BIN)/old/ ./cmd/...
+
+upgrade: old ## roll a loaded cluster from the programs of OLD (a tag or commit; the last release) to these, and back
 	LOGD_OLD_BIN=$(BIN)/old $(GO) test -v -run '^TestUpgrade' -count 1 $(TEST_FLAGS) ./test/e2e
 
 sim: ## replication in virtual time, every step checked (SIM_HOURS=50, SIM_FOR=seconds, SIM_FROM=, SIM_SEED=)
@@ -162,6 +165,9 @@ bench-commit: ## measure durable commits beside those of OLD, on disks of differ
 	test/benchcommit/build.sh "$$tmp" $(BIN)/slow-old
 	test/benchcommit/build.sh . $(BIN)/slow
 	$(GO) run -buildvcs=false ./test/benchcommit -bin $(BIN)/slow -old $(BIN)/slow-old $(BENCH_FLAGS)
+
+bench-topics: build old ## measure one topic and many beside the unnamed log of OLD (BENCH_FLAGS)
+	$(GO) run -buildvcs=false ./test/benchtopics -bin $(BIN) -old $(BIN)/old $(BENCH_FLAGS)
 
 bench-log: build ## measure the local log beside its peers, and a node's storage (BENCH_FLAGS of the first)
 	cd test/benchlog && GOWORK=off $(GO) run -buildvcs=false . $(BENCH_FLAGS)
