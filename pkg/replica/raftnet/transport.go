@@ -7,8 +7,10 @@
 package raftnet
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -242,10 +244,14 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *r
 	return t.again(func() error { return t.out.TimeoutNow(id, addr, req, resp) })
 }
 
-// InstallSnapshot implements raft.Transport.
+// InstallSnapshot implements raft.Transport. A follower that installs a checkpoint restarts its Raft and
+// answers only the next attempt, so every attempt needs all of data.
 func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	// Only a failed dial is sure to have left data unread.
-	err := t.persist(id, req.Term, isDialError, func() error { return t.out.InstallSnapshot(id, addr, req, resp, data) })
+	state, err := io.ReadAll(data)
+	if err != nil {
+		return fmt.Errorf("read checkpoint: %w", err)
+	}
+	err = t.persist(id, req.Term, isDialError, func() error { return t.out.InstallSnapshot(id, addr, req, resp, bytes.NewReader(state)) })
 	if t.opt.Votes != nil && err == nil && resp.Success {
 		t.opt.Votes.Marks.Raise(string(id), raftstore.Mark{Index: req.LastLogIndex, Term: req.LastLogTerm})
 	}

@@ -1,0 +1,49 @@
+package raftnet
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+)
+
+// A follower closes the connection when it installs a checkpoint. An attempt without the state would end
+// with a timeout, and a short retention would overtake the follower meanwhile, again and again.
+func TestEveryAttemptSendsTheWholeCheckpoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const peer = "b.00000002"
+		state := []byte("the state")
+		var received atomic.Int32
+		follower := func(conn net.Conn) {
+			defer conn.Close()
+			for buf := make([]byte, 4096); ; {
+				n, err := conn.Read(buf)
+				if err != nil {
+					return
+				}
+				if bytes.HasSuffix(buf[:n], state) {
+					received.Add(1)
+					return
+				}
+			}
+		}
+		trans := New(Options{
+			ID: "a.00000001", Cluster: "0f0e0d0c-0b0a-4908-8706-050403020100", Logger: hclog.NewNullLogger(),
+			Dial: func(context.Context, string) (net.Conn, error) {
+				near, far := net.Pipe()
+				go follower(far)
+				return near, nil
+			},
+		})
+		defer trans.Close()
+		err := trans.InstallSnapshot(peer, peer, &raft.InstallSnapshotRequest{Size: int64(len(state))}, new(raft.InstallSnapshotResponse), bytes.NewReader(state))
+		require.True(t, isClosedConn(err), "%v", err)
+		require.EqualValues(t, maxPool+1, received.Load())
+	})
+}
