@@ -2,6 +2,9 @@ package replica
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"time"
 
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
@@ -18,7 +21,7 @@ func (e *engine) learn() {
 		return
 	}
 	if !r.learned {
-		said, _ := e.askVoters()
+		said := e.askAtStart()
 		if e.trans.Context().Err() != nil {
 			return // the next run of Raft asks again
 		}
@@ -41,6 +44,27 @@ func (e *engine) learn() {
 			}
 		}
 	}
+}
+
+// askAtStart returns the answers of the other nodes to this one, which has just started. If they show that
+// its data is from the past, a silent voter may be the only one with the newest records. The node then goes
+// on asking, until there is a leader or election.LongPatience is over.
+func (e *engine) askAtStart() map[string]election.Answer {
+	began := time.Now()
+	said, _ := e.askVoters()
+	for first := true; e.r.votes.IsFromThePast() && e.leaderless() && time.Since(began) < election.LongPatience; first = false {
+		silent := slices.DeleteFunc(e.voterIDs(), func(id string) bool { _, ok := said[id]; return ok || id == e.r.cfg.ID })
+		if len(silent) == 0 || !wait.Until(firstAsk, e.trans.Context().Done()) {
+			break
+		}
+		if first {
+			e.r.logger.Warn("this node lacks entries that it had acknowledged, and waits for silent voters before it votes: start them",
+				"node", e.r.cfg.ID, "silent", silent, "at_most", election.LongPatience)
+		}
+		more, _ := e.askVoters()
+		maps.Copy(said, more)
+	}
+	return said
 }
 
 // askVoters asks the other nodes how far the voters had acknowledged, for election.Patience at most.

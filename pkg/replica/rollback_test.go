@@ -64,6 +64,38 @@ func TestANodeFromThePastWaitsForWhatItHadAcknowledged(t *testing.T) {
 	})
 }
 
+// A node that learns that its data is old waits longer for the voter that may have more, but not for ever.
+func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
+	for _, returns := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c, whole, old, late := lostMemory(t)
+			before := old.fs.Kill()
+			old.fs = before.Kill()
+			for _, n := range []*node{whole, old, late} {
+				n.start()
+			}
+			old.visible(40)
+			late.visible(40)
+			time.Sleep(5 * time.Second) // late hears how far old has come
+			_ = late.stop()
+			c.produce([16]byte{1}, 40, numbered(40, 50)...)
+			c.close()
+
+			old.fs = before
+			old.start()
+			late.start()
+			time.Sleep(20 * time.Second)
+			want := late
+			if returns {
+				whole.start()
+				want = whole
+			}
+			require.Equal(t, want.id, c.leader().id)
+			c.close()
+		})
+	}
+}
+
 // It keeps what it was told: the complete node goes away again before the other has
 // fetched anything, and no node leads until it is back.
 func TestANodeFromThePastKeepsWhatItWasTold(t *testing.T) {

@@ -1,19 +1,21 @@
 package e2e_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // A machine comes back on a copy of its disk, after every process has ended and while the
-// node that was down since before the copy is up again first. All that was acknowledged
-// in between is there.
+// node that missed the newest records is up again first. All that was acknowledged is there.
 func TestAMachineIsRestoredFromACopy(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -32,18 +34,26 @@ func TestAMachineIsRestoredFromACopy(t *testing.T) {
 	require.NoError(t, old.Start())
 	require.NoError(t, w.NodeReady(w.ctx, old))
 
+	copied := w.stats(old).GetLastIndex()
+	w.until("the third node has on disk that the copy is old", func() error {
+		marks := election.Open(vfs.OS{}, filepath.Join(late.DataDir, "raft"), "", hclog.NewNullLogger())
+		if mark := marks.Of(w.stats(old).GetNodeId()); mark.Index <= copied {
+			return fmt.Errorf("it knows of entry %d, and the copy may have %d", mark.Index, copied)
+		}
+		return nil
+	})
 	require.NoError(t, late.Kill())
 	tr.more(500)
+	tr.halt()
 	w.kill(whole, old)
 	require.NoError(t, os.RemoveAll(old.DataDir))
 	require.NoError(t, os.Rename(before, old.DataDir))
 	require.NoError(t, os.Chmod(old.DataDir, 0o700))
 	require.NoError(t, old.Start())
 	require.NoError(t, late.Start())
-	rest(w.ctx, time.Second) // the others could elect one of them
+	w.logs(old.Process, "waits for silent voters")
 	require.NoError(t, whole.Start())
 
-	tr.more(200)
 	require.NoError(t, w.Ready(w.ctx))
 	tr.finish()
 }

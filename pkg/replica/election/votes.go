@@ -23,7 +23,7 @@ import (
 // lost without a word. votes keeps such a node from doing so.
 //
 // A node that starts asks every other voter how far it had acknowledged (its mark, see
-// acks). Until all have answered, or startPatience is over, it neither votes nor
+// Marks). Until all have answered, or Patience is over, it neither votes nor
 // stands. From then on:
 //
 //   - A node whose log ends before its own mark does not stand, and votes only for
@@ -59,6 +59,8 @@ const (
 	// Patience bounds the time for which a node that starts waits for the
 	// answers of the other voters. It covers the start of a whole cluster at once.
 	Patience = 3 * time.Second
+	// LongPatience takes its place once the node knows that its data is from the past.
+	LongPatience = 30 * time.Second
 	// bestCounts is how many heartbeat timeouts the most complete voter has to be
 	// elected before a node that started votes for others.
 	bestCounts = 10
@@ -121,6 +123,12 @@ func (v *Votes) FreeTerm() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.term + 1
+}
+
+// IsFromThePast reports whether this node's log ends before an entry that it is known to have acknowledged.
+func (v *Votes) IsFromThePast() bool {
+	_, behind := v.behind()
+	return behind
 }
 
 // behind returns this node's mark, and whether its log ends before it.
