@@ -111,6 +111,8 @@ func (h *past) repeat(l *node, when string) {
 		require.NoError(h.t, err, "%s: batch %d", when, i)
 		want := h.results[i]
 		want.Duplicate = true
+		require.GreaterOrEqual(h.t, res.Position, want.Position)
+		want.Position = res.Position
 		require.Equal(h.t, want, res, "%s: batch %d", when, i)
 		// The first record alone, or one more, is not what was appended: no OK for it.
 		for _, msgs := range [][]string{{"x"}, {"x", "y", "z"}} {
@@ -120,12 +122,12 @@ func (h *past) repeat(l *node, when string) {
 	}
 	res, err := l.decided(h.keyed)
 	require.NoError(h.t, err, when)
-	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true}, res, when)
+	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}, res, when)
 	elsewhere := h.keyed // the client's repeat, through another proxy's producer
 	elsewhere.Producer, elsewhere.Owner = [16]byte{2, byte(end), byte(len(when))}, 2
 	res, err = l.decided(elsewhere)
 	require.NoError(h.t, err, when)
-	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true}, res, when)
+	require.Equal(h.t, replica.Result{FirstOffset: record.Offset(h.keyedAt), Count: 1, Duplicate: true, Position: res.Position}, res, when)
 	_, err = l.decided(sequenced(1, 4, 15, "gap"))
 	require.ErrorAs(h.t, err, &gap, when)
 	_, err = l.decided(sequenced(1, 3, 1, "older epoch"))

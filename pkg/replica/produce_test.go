@@ -79,20 +79,20 @@ func TestVerdictsReachTheProducer(t *testing.T) {
 	require.Equal(t, uint32(1), fenced.Epoch)
 	res, err := submit(seq(1, 0))
 	require.NoError(t, err)
-	require.Equal(t, replica.Result{FirstOffset: 0, Count: 1, Duplicate: true}, res)
+	require.Equal(t, replica.Result{FirstOffset: 0, Count: 1, Duplicate: true, Position: 1}, res)
 	keyed := one("k")
 	keyed.Key = [16]byte{7}
 	_, known := l.r.OffsetOf(keyed.Key)
 	require.False(t, known)
 	res, err = submit(keyed)
 	require.NoError(t, err)
-	require.Equal(t, replica.Result{FirstOffset: 1, Count: 1}, res)
+	require.Equal(t, replica.Result{FirstOffset: 1, Count: 1, Position: 2}, res)
 	off, known := l.r.OffsetOf(keyed.Key)
 	require.True(t, known, "as soon as the result is there")
 	require.EqualValues(t, 1, off)
 	res, err = submit(keyed)
 	require.NoError(t, err)
-	require.Equal(t, replica.Result{FirstOffset: 1, Count: 1, Duplicate: true}, res)
+	require.Equal(t, replica.Result{FirstOffset: 1, Count: 1, Duplicate: true, Position: 2}, res)
 	require.Equal(t, uint64(2), l.r.Log().Visible(), "refused and repeated batches leave no holes")
 }
 

@@ -78,7 +78,8 @@ var may = deptest.May{
 	{Package: "pkg/proxy/session", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/produce", Imports: []string{"pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/consume", Imports: []string{"pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
-	{Package: "pkg/proxy/forward", Imports: []string{"pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/relay", "pkg/proxy/session", "pkg/api/..."}},
+	{Package: "pkg/proxy/manage", Imports: []string{"pkg/proxy/relay", "pkg/proxy/route", "pkg/api/...", "pkg/apierr"}},
+	{Package: "pkg/proxy/forward", Imports: []string{"pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/relay", "pkg/proxy/session", "pkg/api/..."}},
 	{Package: "pkg/proxy/forward/forwardtest", Imports: []string{"pkg/proxy/forward", "pkg/proxy/relay", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/balance"}},
 	{Package: "pkg/proxy", Imports: []string{
 		"pkg/proxy/...", "config", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/certwatch", "pkg/discovery/...", "pkg/membership", "pkg/record",
@@ -99,7 +100,7 @@ var may = deptest.May{
 var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/textfile"}
 
 // dataPath are the packages that a client's calls go through in a proxy.
-var dataPath = []string{"pkg/proxy/forward", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/session", "pkg/proxy/relay"}
+var dataPath = []string{"pkg/proxy/forward", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/session", "pkg/proxy/relay"}
 
 var never = map[string]deptest.Never{
 	"the proxy links no storage": {

@@ -199,7 +199,7 @@ func TestOnceAgainstTheWholeLog(t *testing.T) {
 			at := fmt.Sprintf("seed %d, batch %d: %+v", seed, i, h)
 			require.Equal(t, want, whole.decide(&h), at)
 			require.Equal(t, want, restored.decide(&h), "restored; %s", at)
-			require.Equal(t, model.next, whole.Next.Offset(), at)
+			require.Equal(t, model.next, record.Offset(whole.Next), at)
 			seen[want.Verdict]++
 			if rng.IntN(10) == 0 {
 				m, err := Decode(restored.Encode())
@@ -244,7 +244,7 @@ func TestTheWindow(t *testing.T) {
 	for i := range 65536 {
 		require.Equal(t, Accepted, m.decide(key(i)).Verdict)
 	}
-	require.Equal(t, Outcome{Verdict: Duplicate, Count: 1, Offset: base.Offset()}, m.decide(key(0)))
+	require.Equal(t, Outcome{Verdict: Duplicate, Count: 1, Offset: record.Offset(base)}, m.decide(key(0)))
 	require.Equal(t, Accepted, m.decide(key(65536)).Verdict)
 	require.Equal(t, Accepted, m.decide(key(0)).Verdict, "it was forgotten, and is new")
 	require.Equal(t, Duplicate, m.decide(key(2)).Verdict)
