@@ -1,0 +1,226 @@
+package e2e_test
+
+import (
+	"bufio"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/test/harness"
+)
+
+// topicTail is a consume stream whose methods end the test if it does not go on as expected.
+type topicTail struct {
+	t *testing.T
+	grpc.ServerStreamingClient[logv1.ConsumeResponse]
+}
+
+func (w *world) tailOfTopic(c logv1.TopicsClient, topic string) topicTail {
+	w.t.Helper()
+	s, err := c.ConsumeStream(w.ctx, &logv1.TopicConsumeRequest{Topic: topic})
+	require.NoError(w.t, err)
+	return topicTail{w.t, s}
+}
+
+func (s topicTail) gets(value string) {
+	s.t.Helper()
+	resp, err := s.Recv()
+	require.NoError(s.t, err)
+	require.Equal(s.t, value, string(resp.GetRecord().GetValue()))
+}
+
+func (s topicTail) endsWith(code codes.Code) {
+	s.t.Helper()
+	_, err := s.Recv()
+	require.Equal(s.t, code, status.Code(err), "%v", err)
+}
+
+// writeToEach appends a record with value to each of the topics, in one batch.
+func (w *world) writeToEach(c logv1.TopicsClient, value string, topics ...string) {
+	w.t.Helper()
+	req := new(logv1.ProduceBatchRequest)
+	for _, topic := range topics {
+		req.Parts = append(req.Parts, &logv1.TopicRecords{Topic: topic, Records: []*logv1.Record{{Value: []byte(value)}}})
+	}
+	_, err := c.ProduceBatch(w.ctx, req)
+	require.NoError(w.t, err)
+}
+
+// The proxy's principal has no right on "default", and its listener means "orders".
+func TestProxyReadsTopics(t *testing.T) {
+	t.Parallel()
+	rights := func(topics ...string) string {
+		policy := groundRules
+		for _, topic := range topics {
+			policy += fmt.Sprintf("p, proxy1, %[1]s, produce\np, proxy1, %[1]s, consume\n", topic)
+		}
+		return policy
+	}
+	w := preparePoliced(t, rights("orders", "audit", "drafts", "late"))
+	listener := filepath.Join(t.TempDir(), "listener.hcl")
+	require.NoError(t, os.WriteFile(listener, []byte(`listener { topic = "orders" }`), 0o600))
+	w.proxy.Args = append(w.proxy.Args, "-config", listener)
+	require.NoError(t, w.Start())
+	require.NoError(t, w.Ready(w.ctx))
+	log, topics := logv1.NewLogClient(w.naive()), logv1.NewTopicsClient(w.naive())
+
+	_, err := log.Consume(w.ctx, &logv1.ConsumeRequest{})
+	require.ErrorContains(t, err, "offset 0 outside [0, 0)")
+	s, err := log.ConsumeStream(w.ctx, &logv1.ConsumeRequest{})
+	require.NoError(t, err)
+	orders := topicTail{t, s}
+	w.writeToEach(topics, "first", "audit", "drafts", "orders")
+	audit, drafts, staying := w.tailOfTopic(topics, "audit"), w.tailOfTopic(topics, "drafts"), w.tailOfTopic(topics, "orders")
+	got, err := topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "audit"})
+	require.NoError(t, err)
+	require.Equal(t, "first", string(got.GetRecord().GetValue()))
+	for _, s := range []topicTail{orders, audit, drafts, staying} {
+		s.gets("first")
+	}
+
+	_, err = topics.DeleteTopic(w.ctx, &logv1.DeleteTopicRequest{Topic: "drafts"})
+	require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
+	w.until("the topic is deleted", func() error {
+		_, err := logv1.NewTopicsClient(w.dial("admin", w.leader())).DeleteTopic(w.ctx, &logv1.DeleteTopicRequest{Topic: "drafts"})
+		if apierr.ReasonOf(err) == apierr.ReasonTopicNotFound {
+			return nil
+		}
+		return err
+	})
+	drafts.endsWith(codes.NotFound)
+	w.write(rights("orders", "late"))
+	audit.endsWith(codes.PermissionDenied)
+
+	require.NoError(t, w.leader().Kill())
+	_, err = topics.CreateTopic(w.ctx, &logv1.CreateTopicRequest{Topic: "late"})
+	require.NoError(t, err)
+	put, err := log.Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("second")}})
+	require.NoError(t, err)
+	require.EqualValues(t, 1, put.GetOffset())
+	orders.gets("second")
+	staying.gets("second")
+
+	for path, want := range map[string]string{
+		"/api/status": `"position":4,"next_offset":null`,
+		"/":           ">late<",
+		"/metrics":    `logproxy_requests_total{code="OK",method="CreateTopic"`,
+	} {
+		w.until(path+" has "+want, func() error {
+			body, err := harness.Get(w.ctx, "http://"+w.proxy.Admin+path)
+			if err == nil && !strings.Contains(strings.Join(strings.Fields(body), ""), want) {
+				return fmt.Errorf("it is %.3000s", body)
+			}
+			return err
+		})
+	}
+	w.pageTails("second", func() { w.writeToEach(topics, "third", "orders") }, "third")
+	staying.gets("third")
+
+	require.NoError(t, w.proxy.Stop(w.ctx))
+	_, err = staying.Recv()
+	require.Equal(t, apierr.ReasonDraining, apierr.ReasonOf(err), "%v", err)
+}
+
+// pageTails waits until the newest records on the proxy's page have the value before, calls write, and
+// waits for the value after.
+func (w *world) pageTails(before string, write func(), after string) {
+	w.t.Helper()
+	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, "http://"+w.proxy.Admin+"/api/tail", nil)
+	require.NoError(w.t, err)
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(w.t, err)
+	defer resp.Body.Close()
+	for lines := bufio.NewScanner(resp.Body); !strings.Contains(lines.Text(), `"`+after+`"`); {
+		require.True(w.t, lines.Scan(), "the stream has ended: %v", lines.Err())
+		if strings.Contains(lines.Text(), `"`+before+`"`) {
+			write()
+		}
+	}
+}
+
+func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
+	old := oldPrograms(t)
+	w := prepare(t, nil)
+	for _, n := range w.Nodes {
+		n.Path = filepath.Join(old, "logd")
+	}
+	require.NoError(t, w.Start())
+	require.NoError(t, w.Ready(w.ctx))
+	topics := logv1.NewTopicsClient(w.naive())
+	_, err := logv1.NewLogClient(w.naive()).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("v")}})
+	require.NoError(t, err)
+	w.tailOfTopic(topics, "default").gets("v")
+	got, err := topics.GetOffsets(w.ctx, &logv1.TopicOffsetsRequest{Topic: "default"})
+	require.NoError(t, err)
+	require.Equal(t, []uint64{1, 1}, []uint64{got.GetNext(), got.GetTopicId()})
+
+	_, listed := topics.ListTopics(w.ctx, &logv1.ListTopicsRequest{})
+	if listed == nil {
+		return // the old programs have topics
+	}
+	_, read := topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})
+	_, tailed := w.tailOfTopic(topics, "orders").Recv()
+	for _, err := range []error{listed, read, tailed} {
+		require.ErrorContains(t, err, "runs a version of logd without topics")
+	}
+}
+
+// It logs what idle tails of 10,000 topics cost.
+func TestLongIdleTailsOfManyTopics(t *testing.T) {
+	long(t)
+	const count, aBatch, idle = 10_000, 50, 30 * time.Second
+	w := prepare(t, nil, patient, func(o *harness.Options) {
+		o.NodeConfig, o.ProxyConfig = "topics { max = 11000 }", "limits { max_calls = 11000 }"
+	})
+	require.NoError(t, w.Start())
+	require.NoError(t, w.Ready(w.ctx))
+	admin := logv1.NewTopicsClient(w.dial("admin", w.leader()))
+	var names []string
+	var tails []topicTail
+	var through logv1.TopicsClient
+	for i := range count {
+		names = append(names, fmt.Sprint("t", i))
+	}
+	value := strings.Repeat("v", 4096)
+	for some := range slices.Chunk(names, aBatch) {
+		if len(tails)%500 == 0 {
+			through = logv1.NewTopicsClient(w.naive())
+		}
+		w.writeToEach(admin, value, some...)
+		for _, name := range some {
+			tails = append(tails, w.tailOfTopic(through, name))
+		}
+		for _, s := range tails[len(tails)-aBatch:] {
+			s.gets(value)
+		}
+	}
+	before, err := w.proxy.CPU()
+	require.NoError(t, err)
+	w.pause(idle)
+	after, err := w.proxy.CPU()
+	require.NoError(t, err)
+	memory, err := w.proxy.OwnMemory()
+	require.NoError(t, err)
+	t.Logf("the proxy takes %.1f %% of a CPU and %d MiB, with %.0f goroutines", 100*(after-before).Seconds()/idle.Seconds(), memory>>20, w.gauge(w.proxy.Admin, "go_goroutines"))
+	require.Zero(t, w.gauge(w.proxy.Admin, "logproxy_forward_tail_ring_bytes"))
+
+	require.NoError(t, w.follower().Kill())
+	for some := range slices.Chunk(names, aBatch) {
+		w.writeToEach(through, "again", some...)
+	}
+	for _, s := range tails {
+		s.gets("again")
+	}
+}
