@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -50,12 +51,16 @@ func (s topicTail) endsWith(code codes.Code) {
 // writeToEach appends a record with value to each of the topics, in one batch.
 func (w *world) writeToEach(c logv1.TopicsClient, value string, topics ...string) {
 	w.t.Helper()
+	_, err := c.ProduceBatch(w.ctx, batchToEach(value, topics))
+	require.NoError(w.t, err)
+}
+
+func batchToEach(value string, topics []string) *logv1.ProduceBatchRequest {
 	req := new(logv1.ProduceBatchRequest)
 	for _, topic := range topics {
 		req.Parts = append(req.Parts, &logv1.TopicRecords{Topic: topic, Records: []*logv1.Record{{Value: []byte(value)}}})
 	}
-	_, err := c.ProduceBatch(w.ctx, req)
-	require.NoError(w.t, err)
+	return req
 }
 
 // The proxy's principal has no right on "default", and its listener means "orders".
@@ -198,7 +203,13 @@ func TestLongIdleTailsOfManyTopics(t *testing.T) {
 		if len(tails)%500 == 0 {
 			through = logv1.NewTopicsClient(w.naive())
 		}
-		w.writeToEach(admin, value, some...)
+		w.until("the topics are created", func() error { // by an administrator, whom no share limits
+			_, err := admin.ProduceBatch(metadata.AppendToOutgoingContext(w.ctx, "logd-request-id", some[0]), batchToEach(value, some))
+			if err != nil {
+				admin = logv1.NewTopicsClient(w.dial("admin", w.leader()))
+			}
+			return err
+		})
 		for _, name := range some {
 			tails = append(tails, w.tailOfTopic(through, name))
 		}
