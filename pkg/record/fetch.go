@@ -105,29 +105,23 @@ func EachBatch(resp []byte, fn func(Batch) error) error {
 
 // Visible returns the position up to which the answering node shows the log, from a
 // FetchResponse that EachBatch accepted, or 0 if the response does not say.
-func Visible(resp []byte) Position { return Position(fetchNumber(resp, fetchVisible)) }
-
-// TopicID returns the id of the topic that a FetchResponse is about, or 0 if the response does
-// not say.
-func TopicID(resp []byte) uint64 { return fetchNumber(resp, fetchTopicID) }
-
-// fetchNumber returns the value of a numeric field of a FetchResponse.
-func fetchNumber(resp []byte, field protowire.Number) (value uint64) {
+func Visible(resp []byte) (visible Position) {
 	for len(resp) > 0 {
 		num, typ, n := protowire.ConsumeTag(resp)
 		if n < 0 {
-			return value
+			return visible
 		}
 		resp = resp[n:]
-		if num == field && typ == protowire.VarintType {
-			value, _ = protowire.ConsumeVarint(resp)
+		if num == fetchVisible && typ == protowire.VarintType {
+			v, _ := protowire.ConsumeVarint(resp)
+			visible = Position(v)
 		}
 		if n = protowire.ConsumeFieldValue(num, typ, resp); n < 0 {
-			return value
+			return visible
 		}
 		resp = resp[n:]
 	}
-	return value
+	return visible
 }
 
 // parseBatch accepts fields that nodes of later versions may add, groups among them, since

@@ -161,10 +161,10 @@ func FuzzFetchResponse(f *testing.F) {
 			require.Equal(t, []any{w.GetFirstOffset(), w.GetCount(), string(w.GetRecords()), w.GetTimestamp()}, []any{uint64(got[i].First), got[i].Count, string(got[i].Records), got[i].Timestamp})
 		}
 		require.Equal(t, record.Position(m.GetVisible()), record.Visible(b))
-		require.Equal(t, m.GetTopicId(), record.TopicID(b))
-		require.Equal(t, m.GetTopicId(), record.TopicID(bytes.Join(record.TopicFetchResponse(got, 1, m.GetTopicId(), ""), nil)))
 
 		var back nodev1.FetchResponse
+		require.NoError(t, proto.Unmarshal(bytes.Join(record.TopicFetchResponse(got, 1, m.GetTopicId(), ""), nil), &back))
+		require.Equal(t, m.GetTopicId(), back.GetTopicId())
 		require.NoError(t, proto.Unmarshal(bytes.Join(record.FetchResponse(got, record.Position(m.GetVisible()), record.Offset(m.GetLowest()), "c"), nil), &back))
 		require.Len(t, back.GetBatches(), len(got))
 		for i, w := range back.GetBatches() {
