@@ -85,6 +85,8 @@ func TestTheLeadersLimitsAreInForce(t *testing.T) {
 		r.SetTopicLimits(replica.TopicLimits{Max: 2})
 		s.eventually(func() bool { return s.part(forTopic("b", "x")).Err == nil }, "the new limit counts")
 		s.keeps("b", 0, 1)
+		require.NoError(s.t, r.Transfer(s.t.Context(), ""))
+		require.NoError(s.t, s.part(forTopic("c", "x")).Err, "a new leader's limits count at once")
 	})
 }
 

@@ -127,6 +127,7 @@ func (e *engine) announce() {
 			return // not the leader any more; the next term announces again
 		}
 		if a, ok := f.Response().(*appliedControl); ok {
+			e.enforceLimits(e.trans.Context()) // before clients hear of this leader
 			e.lead.Store(max(e.lead.Load(), a.term))
 			wait.Wake(e.changed)
 		}
