@@ -17,6 +17,7 @@ import (
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -56,7 +57,7 @@ func TestAgent(t *testing.T) {
 	file, dir := node(t, tlsconf.RoleStorage)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	var out, errs buffer
+	var out, errs testutil.Log
 	done := make(chan int, 1) // 1: the exit code
 	go func() {
 		done <- cli.Main(ctx, "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")),
@@ -120,7 +121,7 @@ func TestAgent(t *testing.T) {
 	require.Contains(t, got.stderr, dir)
 
 	// Its log, at a level that its own does not show, up to the end of a drain.
-	var seen buffer
+	var seen testutil.Log
 	watched := make(chan int, 1) // 1: the exit code
 	go func() {
 		watched <- cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")),

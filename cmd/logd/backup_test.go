@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/replica/export"
@@ -343,7 +344,7 @@ func TestBackupForASlowReader(t *testing.T) {
 	}}
 	a.ends = end
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, a) })
-	out, errs := &stuck{d: time.Second}, new(buffer)
+	out, errs := &stuck{d: time.Second}, new(testutil.Log)
 	code := cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")), cli.Env{Stdout: out, Stderr: errs},
 		[]string{"backup", "-address", addr, "-timeout", "500ms"})
 	require.Equal(t, 0, code, errs.String())

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -129,7 +130,7 @@ func TestDevConsole(t *testing.T) {
 	require.Equal(t, 3, strings.Count(got.stdout, "storage"), got.stdout)
 	require.Contains(t, got.stdout, "proxy", "gossip knows the proxy too")
 
-	var out buffer
+	var out testutil.Log
 	keys := make(chan byte)
 	done := make(chan error, 1) // 1: run's result
 	go func() { done <- (&console{out: &out, cluster: c}).run(ctx, keys) }()
@@ -186,7 +187,7 @@ func TestDevConsole(t *testing.T) {
 func TestDevWithoutATerminal(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	var out, errs buffer
+	var out, errs testutil.Log
 	done := make(chan error, 1) // 1: dev's result
 	go func() {
 		done <- dev(ctx, cli.Env{Stdin: strings.NewReader("q"), Stdout: &out, Stderr: &errs}, devOptions(t))
@@ -210,7 +211,7 @@ func TestDevShowsWholePaths(t *testing.T) {
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	var out, errs buffer
+	var out, errs testutil.Log
 	opt := devOptions(t)
 	opt.Dir, opt.Nodes = "kept", 1
 	require.NoError(t, os.MkdirAll("kept/node1", 0o700))
@@ -243,7 +244,7 @@ func TestDevBesideAnother(t *testing.T) {
 }
 
 func TestRawTerminalLines(t *testing.T) {
-	var out buffer
+	var out testutil.Log
 	n, err := returning{&out}.Write([]byte("a\nb\n"))
 	require.NoError(t, err)
 	require.Equal(t, 4, n)

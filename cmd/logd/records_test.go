@@ -25,6 +25,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -261,7 +262,7 @@ func TestProduceInterrupted(t *testing.T) {
 	s, addr := startLog(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	stdin, typing := io.Pipe()
-	var out, errs buffer
+	var out, errs testutil.Log
 	done := make(chan int, 1) // 1: the exit code
 	go func() {
 		done <- cli.Main(ctx, "logd", "", commands(telemetry.Build{}), cli.Env{Stdin: stdin, Stdout: &out, Stderr: &errs}, []string{"produce", "-address", addr})
@@ -407,7 +408,7 @@ func TestATailGoesOnSoonAfterARestart(t *testing.T) {
 func TestConsumeFollowsUntilInterrupted(t *testing.T) {
 	s, addr := startLog(t, "before")
 	ctx, cancel := context.WithCancel(t.Context())
-	var out, errs buffer
+	var out, errs testutil.Log
 	done := make(chan int, 1) // 1: the exit code
 	go func() {
 		done <- cli.Main(ctx, "logd", "", commands(telemetry.Build{}), cli.Env{Stdout: &out, Stderr: &errs}, []string{"consume", "-follow", "-from=0", "-address", addr})

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -80,7 +81,7 @@ func TestTopicCommands(t *testing.T) {
 	admin.ok("topic set audit -retain-age 90m")
 	require.Contains(t, user.ok("topic describe audit"), "Retain: 1h30m\n")
 	require.Regexp(t, `\naudit +0 +0 +0B +0B +1h30m +-\ndefault +0 +1 .*\norders +0 +3 `, user.ok("topic list"))
-	var out buffer
+	var out testutil.Log
 	asked := cli.Env{Stdin: strings.NewReader("no\n"), Stdout: &out, Stderr: &out, Environ: admin.environ, Interactive: true}
 	require.Equal(t, 1, cli.Main(t.Context(), "logd", "1", commands(telemetry.Build{}), asked, []string{"topic", "delete", "audit"}))
 	require.Contains(t, out.String(), "Type audit to continue")

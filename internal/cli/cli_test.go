@@ -13,7 +13,6 @@ import (
 	"os/signal"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -26,6 +25,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
@@ -314,32 +314,14 @@ func TestAnAdminServerThatIsNotThere(t *testing.T) {
 	require.NoError(t, a.WaitEnded(t.Context()))
 }
 
-// buffer may be written and read at once.
-type buffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *buffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *buffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
-}
-
 func TestProgressOnlyOnATerminal(t *testing.T) {
-	var out buffer
+	var out testutil.Log
 	p := cli.ShowProgress(cli.Env{Stderr: &out, Terminal: true}, func() string { return "at 7" })
 	require.Eventually(t, func() bool { return strings.Contains(out.String(), "at 7") }, time.Minute, 10*time.Millisecond)
 	p.Stop()
 	require.True(t, strings.HasSuffix(out.String(), "\r\x1b[K"), "the line is taken away")
 
-	var none buffer
+	var none testutil.Log
 	p = cli.ShowProgress(cli.Env{Stderr: &none}, func() string { return "at 7" })
 	p.Stop()
 	require.Empty(t, none.String())
@@ -369,7 +351,7 @@ func (p *process) Close() error {
 
 func TestServeRunsThenCloses(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	var out, errs buffer
+	var out, errs testutil.Log
 	p := &process{err: errors.New("disk gone")}
 	done := make(chan error, 1) // 1: Serve's result
 	go func() {

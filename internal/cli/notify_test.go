@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // manager is a service manager's end of the notification socket.
@@ -198,7 +199,7 @@ func TestNotifyTheWatchdog(t *testing.T) {
 // A manager that is gone, or one of a kind we do not know, is no reason not to run.
 func TestNotifyNobody(t *testing.T) {
 	for socket, complaints := range map[string]int{filepath.Join(t.TempDir(), "gone"): 1, "vsock:2:1": 0, "": 0} {
-		var errs buffer
+		var errs testutil.Log
 		env := cli.Env{Stdout: io.Discard, Stderr: &errs, Environ: []string{"NOTIFY_SOCKET=" + socket}}
 		cli.Opening(env, "reading the log")()
 		complained := strings.Count(errs.String(), "Cannot notify the service manager")

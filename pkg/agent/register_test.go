@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
-	"github.com/logd-io/logd/pkg/internal/testutil"
 )
 
 const serverset = "/discovery/test/logd"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/bootstrap"
-	"github.com/logd-io/logd/pkg/internal/testutil"
 )
 
 // raft is a node's Raft as far as bootstrap sees it, in memory.

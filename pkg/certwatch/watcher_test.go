@@ -1,24 +1,23 @@
 package certwatch_test
 
 import (
-	"bytes"
 	"context"
 	"crypto/x509"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
+	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/certwatch"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -27,21 +26,10 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // buffer is a log.
-type buffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer // guarded by mu
-}
-
-func (b *buffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
+type buffer struct{ testutil.Log }
 
 func (b *buffer) count(line string) int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return strings.Count(b.b.String(), line)
+	return strings.Count(b.String(), line)
 }
 
 // watched is a running watcher of files that can be changed.
@@ -115,7 +103,7 @@ func (w *watched) serial() string {
 func (w *watched) reloads(loaded, failed int) {
 	w.t.Helper()
 	const name = "logd_tls_reloads_total"
-	require.NoError(w.t, testutil.GatherAndCompare(w.reg, strings.NewReader(
+	require.NoError(w.t, promtest.GatherAndCompare(w.reg, strings.NewReader(
 		"# HELP "+name+" Changes of the certificate files that were taken, or not.\n# TYPE "+name+" counter\n"+
 			name+`{result="failed",setting="tls"} `+digits(failed)+"\n"+
 			name+`{result="loaded",setting="tls"} `+digits(loaded)+"\n"), name))

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/membership"
 )
 

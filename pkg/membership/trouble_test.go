@@ -1,7 +1,6 @@
 package membership_test
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"net"
@@ -15,26 +14,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/membership"
 )
 
 // logged keeps what is logged.
-type logged struct {
-	mu sync.Mutex
-	b  bytes.Buffer // guarded by mu
-}
-
-func (l *logged) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
+type logged struct{ testutil.Log }
 
 func (l *logged) has(text string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Contains(l.b.String(), text)
+	return strings.Contains(l.String(), text)
 }
 
 func (l *logged) logger() hclog.Logger {
@@ -163,7 +151,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			require.NoError(t, os.WriteFile(cfg.SnapshotPath, []byte(tc.text), 0o600))
 			n2 := start(t, cfg)
 			require.Equal(t, tc.says != "", out.has("damaged or cut short"))
-			require.True(t, out.has(tc.says), "%s", &out.b)
+			require.True(t, out.has(tc.says), "%s", out.String())
 			testutil.EventuallyOn(t, bound, n2.Changes, func() error {
 				if m := find(n2, "n1"); m.State != membership.Alive {
 					return fmt.Errorf("n1 is %+v", m)
@@ -324,7 +312,7 @@ func TestOwnAddressIsNoCompany(t *testing.T) {
 		}
 		return nil
 	})
-	require.False(t, out.has(p1.Addr()), "%s", &out.b)
+	require.False(t, out.has(p1.Addr()), "%s", out.String())
 }
 
 // What will be said of a node later must fit beside what it says at first.

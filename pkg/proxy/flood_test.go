@@ -1,7 +1,6 @@
 package proxy_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"regexp"
@@ -15,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/internal/testutil"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
@@ -93,7 +92,7 @@ func TestSeriesOfNodesThatHaveGoneMakeRoom(t *testing.T) {
 }
 
 func TestAccessLogNamesTheUpstream(t *testing.T) {
-	var out buffer
+	var out testutil.Log
 	n, r := serving(t, proxy.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Debug})})
 	client := logv1.NewLogClient(dial(t, r.Addr(), nil))
 	ctx := testutil.Context(t, bound)
@@ -116,22 +115,4 @@ func TestAccessLogNamesTheUpstream(t *testing.T) {
 	require.Contains(t, body, `logproxy_requests_total{code="OK",method="Produce",upstream="`+n.id+`"} 1`)
 	require.Contains(t, body, `logproxy_requests_total{code="Canceled",method="ConsumeStream",upstream="`+n.id+`"} 1`)
 	require.Contains(t, body, `logproxy_request_duration_seconds_count{code="OK",method="GetServers",upstream="none"} 1`)
-}
-
-// buffer is a log that is read while it is written.
-type buffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *buffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *buffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
 }

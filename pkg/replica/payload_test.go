@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"encoding/binary"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,13 +10,7 @@ import (
 )
 
 // records frames messages as a producer does.
-func records(msgs ...string) []byte {
-	var b []byte
-	for _, m := range msgs {
-		b = append(binary.AppendUvarint(b, uint64(len(m))), m...)
-	}
-	return b
-}
+var records = simFramed
 
 func proposalOf(batches ...Batch) *proposal {
 	b := newBatcher(nil, nil, 1<<30, nil, nil, newMetrics(nil))

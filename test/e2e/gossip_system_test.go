@@ -155,13 +155,7 @@ func TestSystemUDPBlocked(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	h := newHosts(t)
-	w := prepare(t, h)
-	for _, i := range []int{1, 2, 3, 101} {
-		h.drop(i, "meta l4proto udp")
-	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w, h := startWithoutUDP(t)
 	tr := w.load()
 	tr.more(200)
 	admins := map[string]*harness.Process{w.proxy.Admin: w.proxy.Process}
@@ -205,4 +199,16 @@ func TestSystemUDPBlocked(t *testing.T) {
 		})
 	}
 	tr.finish()
+}
+
+// startWithoutUDP starts a cluster and a proxy on hosts that drop all UDP.
+func startWithoutUDP(t *testing.T) (*world, *hosts) {
+	h := newHosts(t)
+	w := prepare(t, h)
+	for _, i := range []int{1, 2, 3, 101} {
+		h.drop(i, "meta l4proto udp")
+	}
+	require.NoError(t, w.Start())
+	require.NoError(t, w.Ready(w.ctx))
+	return w, h
 }

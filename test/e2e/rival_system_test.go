@@ -16,13 +16,7 @@ func TestSystemTwoProcessesWithoutUDP(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	h := newHosts(t)
-	w := prepare(t, h)
-	for _, i := range []int{1, 2, 3, 101} {
-		h.drop(i, "meta l4proto udp")
-	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w, h := startWithoutUDP(t)
 	tr := w.load()
 	tr.more(200)
 	f := w.follower()

@@ -8,10 +8,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/dns"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
-	"github.com/logd-io/logd/pkg/internal/testutil"
 )
 
 const bound = 30 * time.Second // a machine that hangs, not a claim

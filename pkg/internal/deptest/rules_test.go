@@ -33,6 +33,7 @@ var may = deptest.May{
 	{Package: "internal/planted"},
 	{Package: "internal/lookup"},
 	{Package: "internal/owner"},
+	{Package: "internal/testutil"},
 	{Package: "internal/textfile"},
 	{Package: "pkg/commitlog/...", Imports: []string{"pkg/commitlog/...", "pkg/vfs/...", "internal/planted"}},
 	{Package: "pkg/raftstore/...", Imports: []string{"pkg/raftstore/...", "pkg/commitlog", "pkg/vfs", "internal/planted"}},
@@ -97,7 +98,7 @@ var may = deptest.May{
 
 // always may be imported by every package: the first two by compositions and
 // transports, which the rules below keep to.
-var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/textfile"}
+var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/textfile", "internal/testutil"}
 
 // dataPath are the packages that a client's calls go through in a proxy.
 var dataPath = []string{"pkg/proxy/forward", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/session", "pkg/proxy/relay"}
@@ -158,7 +159,7 @@ var neverBoth = deptest.NeverBoth{
 
 // testOnly are the packages that help tests and are no tests themselves.
 var testOnly = []string{
-	"test/...", "pkg/internal/testutil", "pkg/internal/http2test", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
+	"test/...", "internal/testutil", "pkg/internal/http2test", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
 	"pkg/proxy/forward/forwardtest",
 	"pkg/vfs/vfstest", "pkg/commitlog/commitlogtest", "pkg/devcluster/clustertest",
 }

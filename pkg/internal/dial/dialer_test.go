@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/dial"
-	"github.com/logd-io/logd/pkg/internal/testutil"
 )
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -79,24 +79,10 @@ func BenchmarkProduce(b *testing.B) {
 					client = through
 				}
 				req := forwardtest.Request(string(make([]byte, 100)))
-				_, err := client.Produce(context.Background(), req)
-				require.NoError(b, err)
-				b.ReportAllocs()
-				var left atomic.Int64
-				left.Store(int64(b.N))
-				b.ResetTimer()
-				var wg sync.WaitGroup
-				for range clients {
-					wg.Go(func() {
-						for left.Add(-1) >= 0 {
-							if _, err := client.Produce(context.Background(), req); err != nil {
-								b.Error(err)
-								return
-							}
-						}
-					})
-				}
-				wg.Wait()
+				testutil.Calls(b, clients, func() error {
+					_, err := client.Produce(context.Background(), req)
+					return err
+				})
 			})
 		}
 	}

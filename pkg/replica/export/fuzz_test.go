@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // What passes as an export is one: written again it is the same.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }

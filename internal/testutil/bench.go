@@ -1,0 +1,30 @@
+package testutil
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+// Calls measures b.N calls, which that many goroutines share, after one to warm up.
+func Calls(b *testing.B, goroutines int, call func() error) {
+	if err := call(); err != nil {
+		b.Fatal(err)
+	}
+	b.ReportAllocs()
+	var left atomic.Int64
+	left.Store(int64(b.N))
+	b.ResetTimer()
+	var wg sync.WaitGroup
+	for range goroutines {
+		wg.Go(func() {
+			for left.Add(-1) >= 0 {
+				if err := call(); err != nil {
+					b.Error(err)
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+}
