@@ -119,8 +119,34 @@ func TestADamagedFollowerWithTopicsIsRepaired(t *testing.T) {
 	w := startSmall(t)
 	unnamed := w.load() // its first records are from before topics
 	unnamed.more(200)
-	damageFollowers(w.loadOf(w.proxy, "orders", "audit", "payments", "clicks"))
+	named := w.loadOf(w.proxy, "orders", "audit", "payments", "clicks")
+	damageFollowers(named)
+	unnamed.halt()
+
+	// A node that starts from a checkpoint finds the records before it only through its index.
+	n := w.follower()
+	w.checkpoint(n, w.proxy)
+	require.NoError(t, n.Kill())
+	index, err := filepath.Glob(filepath.Join(n.DataDir, "raft", "log", "*.off"))
+	require.NoError(t, err)
+	require.Greater(t, len(index), 1, "files from before topics, and with them")
+	write(t, index[1], 1024, bytes.Repeat([]byte{0xa5}, 1024))
+	require.NoError(t, n.Start())
+	require.NoError(t, w.NodeReady(w.ctx, n))
+	w.logs(n.Process, "the offset index ends too early and is extended")
+	named.finish()
 	unnamed.finish()
+}
+
+// checkpoint writes large records to a topic of their own through p, until n takes a checkpoint.
+func (w *world) checkpoint(n *harness.Node, p *harness.Proxy) {
+	w.t.Helper()
+	const taken = "logd_replica_checkpoints_total"
+	conn := harness.InTopic(w.naiveTo(p), "bulk")
+	for before := w.metric(n, taken); w.metric(n, taken) <= before; {
+		_, err := harness.Produce(w.ctx, conn, 1_000_000, func(sent int) bool { return sent < 4 })
+		require.NoError(w.t, err)
+	}
 }
 
 // damageFollowers damages a follower in one way after another, and finishes tr.

@@ -145,6 +145,7 @@ func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
 	more()
 
 	leader := w.leader()
+	w.checkpoint(leader, current)
 	require.NoError(t, leader.Kill())
 	more()
 	leader.Path = filepath.Join(oldPrograms(t), "logd")
