@@ -167,6 +167,7 @@ func (e *FormatError) Error() string {
 type TopicError struct {
 	Topic   string
 	Verdict machine.Verdict
+	Part    int // the number, in its batch, of the part that met the refusal
 	// Expected and Next are those of a Conflict. For KeyReused, Next is the offset of a record with the key.
 	Expected, Next record.Offset
 }

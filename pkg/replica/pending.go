@@ -70,7 +70,7 @@ func partResults(parts []record.Part, outcomes []machine.PartOutcome, base recor
 			case machine.Repeated: // it was appended, at an offset that this node cannot tell
 				err = ErrOutcomeUnknown
 			default:
-				err = &TopicError{Topic: parts[o.Cause].Topic, Verdict: o.Verdict, Expected: parts[o.Cause].Expected, Next: o.Offset}
+				err = &TopicError{Topic: parts[o.Cause].Topic, Verdict: o.Verdict, Part: o.Cause, Expected: parts[o.Cause].Expected, Next: o.Offset}
 			}
 		}
 		for i := from; i < to; i++ {

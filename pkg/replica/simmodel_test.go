@@ -39,7 +39,7 @@ type simBatch struct {
 type simKey struct {
 	key    [16]byte
 	topic  *simTopic
-	part   int // of its group
+	part   int // among its group's parts for the topic
 	offset record.Offset
 }
 

@@ -89,6 +89,10 @@ func (m *simModel) control(c entry.Control) {
 	}
 }
 
+func partsFor(topic string, parts []record.Part) int {
+	return len(slices.DeleteFunc(slices.Clone(parts), func(p record.Part) bool { return p.Topic != topic }))
+}
+
 // judge returns the outcomes of the group of h that begins at from, and changes nothing.
 func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 	group := h.Parts[from:][:record.GroupLen(h.Parts[from:])]
@@ -100,7 +104,7 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		if p.Refused {
 			return refusal(machine.Refused, i, 0)
 		}
-		if offset, ok := m.recall(group[0].Key, m.topic(p.Topic), i); ok {
+		if offset, ok := m.recall(group[0].Key, m.topic(p.Topic), partsFor(p.Topic, group[:i])); ok {
 			out, last = append(out, machine.PartOutcome{Verdict: machine.Duplicate, Offset: offset}), i
 		}
 	}
@@ -142,7 +146,7 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 				m.create(p.Topic, 0)
 			}
 			placed[i] = m.next
-			m.remember(index, h.Parts[from].Key, m.topic(p.Topic), i-from)
+			m.remember(index, h.Parts[from].Key, m.topic(p.Topic), partsFor(p.Topic, h.Parts[from:i]))
 			m.append(m.topic(p.Topic), p.Records)
 		}
 	}

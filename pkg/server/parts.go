@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // refusal is why this node has refused a part. The zero value means that it has not.
@@ -102,9 +103,15 @@ func (p *parted) Result() (replica.Result, error) {
 // They may be there although this node has refused them: an earlier attempt was allowed.
 func (p *parted) refusalOf(r replica.Result, at, end int) error {
 	first, result := &p.parts[at], r.Parts[at]
+	e, refused := errors.AsType[*replica.TopicError](result.Err)
 	switch {
-	case first.Refused && errors.As(result.Err, new(*replica.TopicError)):
+	case refused && first.Refused:
 		return p.refused[at].err
+	case refused && e.Verdict == machine.KeyReused && p.s.reused(e.Topic, e.Next, r.Position, p.parts[e.Part].Records) == nil:
+		// It may be an honest repeat, of which a topic is deleted or a key forgotten. A refusal would have
+		// the client send it again under another id.
+		return fmt.Errorf("%w: this request id has appended these records to topic %q at offset %d, but is not known for every part",
+			apierr.OutcomeUnknown{}, e.Topic, e.Next)
 	case result.Err != nil || !result.Duplicate || first.Key == record.Key{}:
 		return result.Err
 	}

@@ -38,10 +38,19 @@ func TestARequestIDCoversAllRecordsOfABatch(t *testing.T) {
 		require.Equal(t, []uint64{1, 0}, call(r.alice.ProduceBatch(ctx, req)).ok(t).Offsets)
 		r.fill("b", "4")
 	}
-	for _, second := range [][]string{{"b", "2", "other"}, {"b", "2"}, {"b", "2", "3", "4"}, {"c", "2", "3"}} {
+	for _, second := range [][]string{{"b", "2", "other"}, {"b", "2"}, {"b", "2", "3", "4"}} {
 		require.IsType(t, apierr.RequestIDReused{}, call(r.alice.ProduceBatch(ctx, batchOf(first, second))).refusal(t), second)
 	}
+	require.IsType(t, apierr.RequestIDReused{}, call(r.alice.ProduceBatch(ctx, batchOf([]string{"a", "other"}, []string{"c", "2"}))).refusal(t))
+	swapped := batchOf([]string{"b", "2", "3"}, first)
+	require.Equal(t, []uint64{0, 1}, call(r.alice.ProduceBatch(ctx, swapped)).ok(t).Offsets, "the order of topics does not count")
 	require.Equal(t, []string{"2", "3", "4", "4"}, r.all("b"))
+
+	call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "b"})).ok(t)
+	again := call(r.alice.ProduceBatch(ctx, req))
+	require.Equal(t, apierr.OutcomeUnknown{}, again.refusal(t), "a batch that was appended is not called refused")
+	require.ErrorContains(t, again.err, `topic "a" at offset 1`)
+	require.Equal(t, []string{"0", "1"}, r.all("a"))
 }
 
 func TestARequestIDForDefaultIsTheSameInBothServices(t *testing.T) {

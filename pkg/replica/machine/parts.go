@@ -42,8 +42,8 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 			if t == nil {
 				t = m.topics.create(p.Topic, b.Creator, b.Timestamp)
 			}
-			if key := b.Parts[from].Key; key != (record.Key{}) {
-				m.keys.add(keyIn(t, key, i-from), t.Next)
+			if b.Parts[from].Key != (record.Key{}) {
+				m.keys.add(keyIn(t, b.Parts[from:to], i-from), t.Next)
 			}
 			if m.planted.OffsetIsPosition {
 				o.Parts[i].Offset = record.Offset(m.Next)
@@ -145,7 +145,7 @@ func (m *Machine) recall(group []record.Part, out []PartOutcome) (known, last in
 	}
 	for i := range group {
 		if t := m.topics.byName[group[i].Topic]; t != nil {
-			if offset, ok := m.keys.find(keyIn(t, group[0].Key, i)); ok {
+			if offset, ok := m.keys.find(keyIn(t, group, i)); ok {
 				out[i] = PartOutcome{Verdict: Duplicate, Offset: offset}
 				known, last = known+1, i
 			}
@@ -154,10 +154,17 @@ func (m *Machine) recall(group []record.Part, out []PartOutcome) (known, last in
 	return known, last
 }
 
-// keyIn returns the key under which the machine remembers part n of a group. It depends on the topic's
-// id, so a request id counts neither for another topic nor for a later one of the same name. A first
-// part for the default topic has the key of a batch without parts.
-func keyIn(t *Topic, key record.Key, n int) record.Key {
+// keyIn returns the key under which the machine remembers group[i], a part for t. It depends on the topic's
+// id, so a request id counts neither for another topic nor for a later one of the same name. It does not
+// depend on the order of the group's topics. The first part for the default topic has the key of a batch
+// without parts.
+func keyIn(t *Topic, group []record.Part, i int) record.Key {
+	key, n := group[0].Key, 0
+	for j := range i {
+		if group[j].Topic == t.Name {
+			n++
+		}
+	}
 	if t.ID != record.DefaultTopicID || n > 0 {
 		le := binary.LittleEndian
 		le.PutUint64(key[:], le.Uint64(key[:])^mix(mix(0, t.ID), uint64(n)))
