@@ -293,6 +293,7 @@ func (a *Agent) openServer() (err error) {
 		Hold:                 a.hold.tell,
 		Replica:              submitter{a.replica},
 		Log:                  a.replica.Log(),
+		Declared:             a.declaredAge,
 		Promises:             a.boot,
 		Keyring:              keyring{a.gossip},
 		TLS:                  a.tls,

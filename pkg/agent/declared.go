@@ -49,6 +49,16 @@ func (a *Agent) declare(ctx context.Context) error {
 	}
 }
 
+// declaredAge returns retain_age of the topic block with that name, if there is one.
+func (a *Agent) declaredAge(name string) (time.Duration, bool) {
+	for _, d := range a.live.Load().Declared {
+		if d.Name == name {
+			return d.RetainAge, true
+		}
+	}
+	return 0, false
+}
+
 // declareAll applies the blocks while this node leads, and returns the first failure.
 func (a *Agent) declareAll(ctx context.Context, declared []config.Topic) (first error) {
 	for _, d := range declared {

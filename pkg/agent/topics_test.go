@@ -111,14 +111,12 @@ func TestTheLeaderAppliesTopicBlocks(t *testing.T) {
 	_, err := o.client.Produce(o.ctx, &logv1.TopicProduceRequest{Topic: "ordres", Record: &logv1.Record{}})
 	require.Equal(t, apierr.ReasonTopicNotFound, apierr.ReasonOf(err), err)
 
-	o.write("orders", 1, 1)
 	_, err = o.admin.DeleteTopic(o.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})
-	require.NoError(t, err)
-	o.lists("audit 0-0 24h", "default 0-0 0h", "orders 0-0 0h")
-	for _, topic := range []string{"orders", "audit"} {
-		_, err = o.admin.SetTopic(o.ctx, &logv1.SetTopicRequest{Topic: topic, RetainSeconds: new(uint64(9 * 3600))})
-		require.NoError(t, err)
-	}
+	require.ErrorContains(t, err, "would undo this: remove it")
+	_, err = o.admin.SetTopic(o.ctx, &logv1.SetTopicRequest{Topic: "audit", RetainSeconds: new(uint64(9 * 3600))})
+	require.ErrorContains(t, err, "would undo this: change retain_age")
+	_, err = o.admin.SetTopic(o.ctx, &logv1.SetTopicRequest{Topic: "orders", RetainSeconds: new(uint64(9 * 3600))})
+	require.NoError(t, err, "its block has no age")
 	o.lists("audit 0-0 24h", "default 0-0 0h", "orders 0-0 9h")
 
 	const told = "this change of retain_age deletes records"

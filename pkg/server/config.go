@@ -130,6 +130,10 @@ type Config struct {
 	Keyring  Keyring // nil: there is no gossip
 	TLS      *tlsconf.Source
 	Authz    *authz.Authorizer // nil: roles alone decide
+	// Declared returns the age in this node's topic block of that name, if there is such a block. Nil: there
+	// are none.
+	Declared func(topic string) (age time.Duration, ok bool)
+
 	// Addresses is host:port of a node's RPC listener, "" when unknown.
 	Addresses func(id string) string
 	// ReadIndex asks the node with that id for its ReadIndex. Nil: followers
@@ -187,6 +191,9 @@ func (c *Config) fill() {
 	}
 	if c.Hold == nil {
 		c.Hold = func() *nodev1.Hold { return nil }
+	}
+	if c.Declared == nil {
+		c.Declared = func(string) (time.Duration, bool) { return 0, false }
 	}
 	if c.Addresses == nil {
 		c.Addresses = func(string) string { return "" }

@@ -90,10 +90,12 @@ func (t *topicsServer) SetTopic(ctx context.Context, req *logv1.SetTopicRequest)
 		return nil, err
 	}
 	age, err := ageOf(req.GetRetainSeconds())
-	switch {
+	switch declared, _ := s.cfg.Declared(name); {
 	case err != nil:
 	case req.RetainSeconds == nil:
 		err = s.leads(ctx)
+	case declared != 0 && declared != age:
+		err = declaredTopic(name, "change retain_age in it")
 	default:
 		s.audit.allowed(by, by.grant.Method(), "topic", name, "retain_age", age)
 		err = s.replica.SetTopicAge(ctx, name, age)
@@ -112,6 +114,9 @@ func (t *topicsServer) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRe
 	if err != nil {
 		return nil, err
 	}
+	if _, ok := s.cfg.Declared(name); ok {
+		return nil, declaredTopic(name, "remove it")
+	}
 	s.audit.allowed(by, by.grant.Method(), "topic", name)
 	if err := s.replica.DeleteTopic(ctx, name, req.GetTopicId()); err != nil {
 		return nil, err
@@ -121,6 +126,11 @@ func (t *topicsServer) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRe
 		resp.HoldsMost, _ = s.describeTopic(holder) // the topic is deleted, with or without this hint
 	}
 	return resp, nil
+}
+
+// declaredTopic refuses a change that the leader would undo at once.
+func declaredTopic(name, advice string) error {
+	return apierr.Precondition{Why: fmt.Sprintf("the configuration has a block topic %q, which would undo this: %s on every node, and reload", name, advice)}
 }
 
 func ageOf(seconds uint64) (time.Duration, error) {
