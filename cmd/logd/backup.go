@@ -158,7 +158,7 @@ func (b *backup) makePlan(ctx context.Context) (transient bool, err error) {
 	}
 	b.topics = nil
 	for _, t := range b.plan.GetTopics() {
-		b.topics = append(b.topics, export.Topic{Name: t.GetName(), First: t.GetFirst(), Next: t.GetNext(), Age: time.Duration(t.GetRetainNanos())})
+		b.topics = append(b.topics, export.Topic{Name: t.GetName(), First: t.GetFirst(), Next: t.GetNext(), Age: time.Duration(t.GetRetainNanos()), ID: t.GetId()})
 	}
 	err = export.Narrow(b.topics, b.from, b.to)
 	b.records = export.Records(b.topics)

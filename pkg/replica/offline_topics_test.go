@@ -108,6 +108,8 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 		require.NoError(t, err)
 	}
 	submit(replica.Batch{Parts: []record.Part{part("orders")}})
+	topics, err := n.r.Topics().List()
+	require.NoError(t, err)
 	require.NoError(t, n.stop())
 
 	kept := map[string]uint64{}
@@ -117,8 +119,8 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 			kept[r.topic]++
 		}
 	}
-	for _, name := range []string{"aged", "back", "default", "early", "empty", "orders"} {
-		s.topics = append(s.topics, export.Topic{Name: name, First: next[name] - kept[name], Next: next[name], Age: ages[name]})
+	for i, name := range []string{"aged", "back", "default", "early", "empty", "orders"} {
+		s.topics = append(s.topics, export.Topic{Name: name, First: next[name] - kept[name], Next: next[name], Age: ages[name], ID: topics[i].ID})
 	}
 	return s
 }
@@ -146,12 +148,12 @@ func (s stoppedTopics) requireServed(t *testing.T, fs *memfs.FS, id string) {
 	_, n := alone(t, fs, id)
 	for i, want := range s.topics {
 		l := listed[i]
-		require.Equal(t, want, export.Topic{Name: l.Name, First: uint64(l.Lowest), Next: uint64(l.Next), Age: l.Age})
+		require.Equal(t, want, export.Topic{Name: l.Name, First: uint64(l.Lowest), Next: uint64(l.Next), Age: l.Age, ID: l.ID})
 		topic, err := n.r.Topics().Find(want.Name)
 		require.NoError(t, err)
 		lowest, err := n.r.Topics().Lowest(topic)
 		require.NoError(t, err)
-		require.Equal(t, want, export.Topic{Name: topic.Name, First: uint64(lowest), Next: uint64(topic.Next), Age: topic.Age})
+		require.Equal(t, want, export.Topic{Name: topic.Name, First: uint64(lowest), Next: uint64(topic.Next), Age: topic.Age, ID: topic.ID})
 		for _, r := range s.only(want.Name, 0, want.Next) {
 			got, err := n.r.Topics().Read(topic, record.Offset(r.offset), 1, func(n int) []byte { return make([]byte, n) })
 			require.NoError(t, err)
@@ -246,4 +248,23 @@ func TestImportRefusesMoreTopicsThanAClusterHolds(t *testing.T) {
 	require.NoError(t, x.End())
 	_, err = offline.Import{FS: memfs.New(), Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster}.Run(&b)
 	require.ErrorContains(t, err, "more topics than a cluster can hold")
+}
+
+func TestTopicsAreListedWithoutTheIndex(t *testing.T) {
+	t.Parallel()
+	s := stopWithTopics(t, 53)
+	names, err := s.fs.List("/data/log")
+	require.NoError(t, err)
+	for _, name := range names {
+		if path.Ext(name) == ".off" {
+			require.NoError(t, s.fs.Remove("/data/log/"+name))
+		}
+	}
+	_, x := exported(t, s.fs, 0, math.MaxUint64)
+	o := inspect(t, s.fs)
+	listed, err := o.Topics(x.Commit)
+	require.NoError(t, err)
+	for i, want := range s.topics {
+		require.EqualValues(t, want.First, listed[i].Lowest, want.Name)
+	}
 }

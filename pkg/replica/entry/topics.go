@@ -3,6 +3,7 @@ package entry
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -55,7 +56,7 @@ const (
 type TopicChange struct {
 	Op      Op
 	Name    string
-	ID      uint64        // SetAge, Delete: the id that the topic must have; 0: any
+	ID      uint64        // SetAge, Delete: the id that the topic must have; 0: any. Create: the lowest id that it may get
 	Age     time.Duration // Create, SetAge: how long the topic keeps records; 0: as the cluster does
 	First   record.Offset // Create: the offset of the first record
 	Creator uint64        // Create: as in Batch
@@ -77,6 +78,8 @@ func (c *TopicChange) Check() error {
 	switch {
 	case c.Age < 0:
 		return &record.InvalidError{Field: "retain_seconds", Why: "the age is negative"}
+	case c.Op == Create && c.ID > math.MaxInt64:
+		return &record.InvalidError{Field: "topic_id", Why: "the id is too large"}
 	case c.Op == Delete && c.Name == record.DefaultTopic:
 		return &record.InvalidError{Field: "topic", Why: `"default" cannot be deleted`}
 	}

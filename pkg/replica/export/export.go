@@ -34,7 +34,7 @@ import (
 // Version 1, above, holds the topic "default" alone. Version 2 differs in this:
 //
 //	header  has the number of topics in place of the first offset; they follow, sorted by name
-//	topic   first offset u64 | next offset u64 | age i64, ns | name bytes u8
+//	topic   first offset u64 | next offset u64 | age i64, ns | id u64 | name bytes u8
 //	        | crc u32, of the 25 bytes before | name | crc u32, of the name
 //	batch   has the number of its topic u32, from 0, before its first crc
 //	end     has the number of records in place of the next offset
@@ -44,7 +44,7 @@ const (
 	magic         = "LOGDEXP1"
 	version       = 1
 	versionTopics = 2
-	topicBytes    = 8 + 8 + 8 + 1 + 4
+	topicBytes    = 8 + 8 + 8 + 8 + 1 + 4
 	headerBytes   = 8 + 4 + 36 + 8 + 8 + 4
 	batchBytes    = 1 + 8 + 4 + 8 + 4 + 4
 	endBytes      = 1 + 8 + 8 + 4 + 4

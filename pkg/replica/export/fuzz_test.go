@@ -86,11 +86,11 @@ func repair(b []byte) {
 		batchBytes += 4
 		for range binary.LittleEndian.Uint64(b[48:]) {
 			name := at + topicBytes
-			if name > len(b) || name+int(b[at+24])+4 > len(b) {
+			if name > len(b) || name+int(b[at+32])+4 > len(b) {
 				return
 			}
 			sum(at, name-4)
-			at = name + int(b[at+24]) + 4
+			at = name + int(b[at+32]) + 4
 			sum(name, at-4)
 		}
 	}

@@ -17,6 +17,7 @@ type Topic struct {
 	Name        string
 	First, Next uint64        // the export has the records [First, Next)
 	Age         time.Duration // how long the topic keeps records; 0: as the cluster does
+	ID          uint64        // an import keeps it, since consumers store it beside their offsets
 }
 
 // Narrow limits a single topic to the offsets [from, to), or returns an error if it lacks some of
@@ -58,7 +59,7 @@ func (h Header) Contents(next uint64) []Topic {
 	if len(h.Topics) > 0 {
 		return h.Topics
 	}
-	return []Topic{{Name: record.DefaultTopic, First: h.First, Next: next}}
+	return []Topic{{Name: record.DefaultTopic, First: h.First, Next: next, ID: record.DefaultTopicID}}
 }
 
 // Records returns how many records the topics have together.
@@ -84,6 +85,7 @@ func appendTopic(b []byte, t Topic) []byte {
 	b = binary.LittleEndian.AppendUint64(b, t.First)
 	b = binary.LittleEndian.AppendUint64(b, t.Next)
 	b = binary.LittleEndian.AppendUint64(b, uint64(t.Age))
+	b = binary.LittleEndian.AppendUint64(b, t.ID)
 	b = summed(append(b, byte(len(t.Name))), at)
 	return summed(append(b, t.Name...), at+topicBytes)
 }
@@ -101,7 +103,7 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 		if !sound(b) {
 			return nil, x.bad("checksum of a topic")
 		}
-		t, length := Topic{First: le.Uint64(b), Next: le.Uint64(b[8:]), Age: time.Duration(le.Uint64(b[16:]))}, int(b[24])
+		t, length := Topic{First: le.Uint64(b), Next: le.Uint64(b[8:]), Age: time.Duration(le.Uint64(b[16:])), ID: le.Uint64(b[24:])}, int(b[32])
 		if b, err = x.take(length + 4); err != nil {
 			return nil, err
 		}

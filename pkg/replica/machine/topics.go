@@ -218,6 +218,7 @@ func (m *Machine) change(c *entry.TopicChange) Verdict {
 		if v := m.admit(1, stateSize(c.Name), c.Creator, c.Time); v != Accepted {
 			return v
 		}
+		s.NextID = max(s.NextID, c.ID)
 		t = s.create(c.Name, c.Creator, c.Time)
 		t.Age, t.Next = c.Age, c.First
 	case t == nil || c.ID != 0 && c.ID != t.ID:

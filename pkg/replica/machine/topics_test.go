@@ -69,6 +69,7 @@ func (d *driven) restart() {
 
 func longName(i int) string { return fmt.Sprintf("%0128d", i) }
 
+// I31: the parts of a group share their verdict.
 func TestEachLimitRefusesOnlyNewTopics(t *testing.T) {
 	for _, tc := range []struct {
 		limits  entry.Limits
@@ -170,7 +171,7 @@ func TestTheFormatOfTopicsStays(t *testing.T) {
 	for _, data := range topicEntries() {
 		d.apply(data)
 	}
-	require.Equal(t, "ca1fee552ef63fc526d3d254eb9d2d133dcf91788f861718e492e25f e381554c4d7fbd01", fmt.Sprintf("%x %x", sha256.Sum224(d.Encode()), d.Fingerprint()))
+	require.Equal(t, "66e5944dff65902e7e8cd2806e3e7f94ca1a0fbeff0d18107e531951 e381554c4d7fbd01", fmt.Sprintf("%x %x", sha256.Sum224(d.Encode()), d.Fingerprint()))
 }
 
 func topicEntries() [][]byte {

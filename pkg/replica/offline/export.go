@@ -58,7 +58,7 @@ func (x *exporter) plan(name string, from, to uint64) error {
 		return err
 	}
 	for _, t := range x.topics {
-		x.Topics = append(x.Topics, export.Topic{Name: t.Name, First: uint64(t.Lowest), Next: uint64(t.Next), Age: t.Age})
+		x.Topics = append(x.Topics, export.Topic{Name: t.Name, First: uint64(t.Lowest), Next: uint64(t.Next), Age: t.Age, ID: t.ID})
 	}
 	if err := export.Narrow(x.Topics, from, to); err != nil {
 		return errors.Join(fmt.Errorf("of the records that this node knows to be committed: %w", err), damage)

@@ -1,11 +1,13 @@
 package offline
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -169,10 +171,10 @@ func (i *importer) createTopics() error {
 	if err := i.append(entry.SetLimits(entry.Limits{Max: uint32(len(topics))})); err != nil {
 		return err
 	}
-	for _, t := range topics {
-		c := entry.TopicChange{Op: entry.Create, Name: t.Name, Age: t.Age, First: record.Offset(t.First), Time: i.x.Header.MadeAt}
+	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b export.Topic) int { return cmp.Compare(a.ID, b.ID) }) {
+		c := entry.TopicChange{Op: entry.Create, Name: t.Name, ID: t.ID, Age: t.Age, First: record.Offset(t.First), Time: i.x.Header.MadeAt}
 		if t.Name == record.DefaultTopic {
-			c.Op, c.First = entry.SetAge, 0
+			c.Op, c.ID, c.First = entry.SetAge, 0, 0
 		}
 		if err := i.append(entry.ChangeTopic(c)); err != nil {
 			return err

@@ -19,7 +19,8 @@ type Topic struct {
 }
 
 // Topics returns the topics by name, as of the entry commit or the last one before damage. It returns
-// none if the cluster has not enabled topics. The lowest offsets come from the offset index.
+// none if the cluster has not enabled topics. The lowest offsets come from the offset index, or from the
+// entries where the index lacks a topic.
 func (o *Node) Topics(commit uint64) ([]Topic, error) {
 	m, err := o.stateAt(commit)
 	if err != nil && !errors.As(err, new(damageError)) {
@@ -34,6 +35,12 @@ func (o *Node) Topics(commit uint64) ([]Topic, error) {
 		search.see(r.Link.Topic, record.Position(r.FirstOffset), record.Offset(r.Link.Offset), r.Count)
 		return nil
 	})
+	if err == nil && len(search) > 0 {
+		x := exporter{Exported: Exported{Commit: commit}, node: o, topics: topics, begin: floorOf(topics)}
+		if err = x.findFirst(0); errors.As(err, new(damageError)) {
+			err = nil // the list serves a damaged node too
+		}
+	}
 	return topics, err
 }
 
