@@ -1,6 +1,7 @@
 package record
 
 import (
+	"bytes"
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -90,9 +91,8 @@ func Store(rec []byte, limit int, now int64) ([]byte, error) {
 }
 
 // StoreBatch checks count records of at most limit bytes each and returns them as the log
-// stores them: without offset, term and type, and with a timestamp. It returns records
-// itself, which then must not change, if no record needs a change. Otherwise it copies
-// them, since records may grow. The error is an *InvalidError.
+// stores them: without offset, term and type, and with a timestamp. It always copies
+// them, since records may grow and the caller reuses its buffer. The error is an *InvalidError.
 func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, error) {
 	var out []byte // nil while no record needed a change
 	rest := records
@@ -125,7 +125,7 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 		return nil, &InvalidError{"records", fmt.Sprintf("%d bytes after the %d records of count", len(rest), count)}
 	}
 	if out == nil {
-		return records, nil
+		return bytes.Clone(records), nil
 	}
 	return out, nil
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -61,7 +62,7 @@ func (s *Server) parseAppend(ctx context.Context, by caller, in []byte) (w write
 	default:
 		w, err = s.appendDefault(by, &r)
 	}
-	w.batch.Producer, w.batch.Epoch, w.batch.FirstSeq, w.traceparent = r.Producer, r.Epoch, r.FirstSequence, r.Traceparent
+	w.batch.Producer, w.batch.Epoch, w.batch.FirstSeq, w.traceparent = r.Producer, r.Epoch, r.FirstSequence, slices.Clone(r.Traceparent)
 	return w, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -339,4 +340,21 @@ func TestClientThatLeavesAppendLeavesNothingBehind(t *testing.T) {
 
 func TestNothingIsSubmittedBehindTheEndOfAStream(t *testing.T) {
 	require.Zero(t, server.TakenAfterEnd(3))
+}
+
+// Large batches are received into memory that the next one reuses.
+func TestWaitingBatchesKeepTheirRecords(t *testing.T) {
+	r := start(t)
+	r.hold()
+	stream := r.append()
+	waiting := map[*pending][]byte{}
+	for i, letter := range "abcdefgh" {
+		b := batch(uint64(i), strings.Repeat(string(letter), 8<<10))
+		require.NoError(t, stream.Send(b))
+		waiting[<-r.arrived] = b.Records
+	}
+	for p, sent := range waiting {
+		require.Equal(t, sent, p.batch.Records)
+		r.settle(p, nil)
+	}
 }

@@ -6,6 +6,8 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
 // frame is a message in its wire format. The hot methods take and give frames,
@@ -13,6 +15,9 @@ import (
 type frame struct {
 	// in is a received message; it belongs to the receiver.
 	in []byte
+	// borrows asks that a large message be received into pooled, which the receiver gives back.
+	borrows bool
+	pooled  *[]byte
 	// out is a message to send, in pieces that do not change any more, unless they
 	// lie in room.
 	out [][]byte
@@ -60,7 +65,13 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 func (codec) Unmarshal(data mem.BufferSlice, v any) error {
 	switch m := v.(type) {
 	case *frame:
-		m.in = data.Materialize() // a copy: gRPC reuses its buffers, and the replica keeps records
+		if n := data.Len(); m.borrows && n >= buffers.MinPooled {
+			m.pooled = buffers.Pool.Get(n)
+			m.in = *m.pooled
+			data.CopyTo(m.in)
+			return nil
+		}
+		m.in = data.Materialize() // a copy: gRPC reuses its buffers
 		return nil
 	case proto.Message:
 		buf := data.MaterializeToBuffer(mem.DefaultBufferPool())

@@ -33,7 +33,7 @@ func (s *Server) judge(by caller, parts []record.Part) write {
 			p := &group[i]
 			w.batch.Count += p.Count
 			if err != nil {
-				w.refused[at+i] = refusal{err, p.Records}
+				w.refused[at+i] = refusal{err, slices.Clone(p.Records)}
 				p.Refused, p.Records = true, nil
 			}
 		}

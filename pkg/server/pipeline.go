@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/buffers"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -28,7 +29,8 @@ type submitted struct {
 
 // stages is what a kind of stream does with each message. An error of a stage ends the stream.
 type stages struct {
-	// prepare makes a write of a received message. It may wait.
+	// prepare makes a write of a received message. It may wait. The write must not refer to in, whose
+	// memory takes another message afterwards.
 	prepare func(ctx context.Context, in []byte) (write, error)
 	// submit hands the write to the replica. It does not wait.
 	submit func(w write) (submitted, error)
@@ -95,7 +97,7 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 		case <-ctx.Done():
 			return
 		}
-		in := new(frame)
+		in := &frame{borrows: true}
 		if err := stream.RecvMsg(in); err != nil {
 			p.end(err)
 			return
@@ -107,6 +109,9 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 			}
 		}
 		w, err := p.prepare(ctx, in.in)
+		if in.pooled != nil {
+			buffers.Pool.Put(in.pooled)
+		}
 		if err != nil {
 			p.end(err)
 			return
