@@ -3,13 +3,10 @@ package replica
 import (
 	"fmt"
 	"maps"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-
-	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 // How many lines of one kind Raft logs: in a row, and then one in so long.
@@ -81,7 +78,7 @@ func (l *raftLog) line(level hclog.Level, msg string, args []any) {
 // hasJustStarted returns whether a line is about a peer that does not vote yet.
 func hasJustStarted(args []any) bool {
 	for i := 0; i+1 < len(args); i += 2 {
-		if err, ok := args[i+1].(error); ok && args[i] == "error" && strings.Contains(err.Error(), election.JustStarted) {
+		if err, ok := args[i+1].(error); ok && args[i] == "error" && isJustStarted(err) {
 			return true
 		}
 	}

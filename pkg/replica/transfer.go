@@ -5,15 +5,41 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 // Transfer hands leadership to target, or to the most up-to-date voter that answers
 // when it is "". Batches are refused meanwhile, and those submitted before are decided
 // first: Raft would otherwise end them with an unknown outcome.
+//
+// A voter that has just started refuses to lead for a moment. Transfer then tries again, and takes
+// batches in between.
 func (r *Replica) Transfer(ctx context.Context, target string) error {
+	for giveUp := time.Now().Add(election.Patience); ; {
+		err := r.transfer(ctx, target)
+		if !isJustStarted(err) || time.Now().After(giveUp) {
+			return err
+		}
+		select {
+		case <-time.After(r.cfg.Heartbeat / 4):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// isJustStarted reports whether err is the answer of a peer that neither votes nor leads yet.
+func isJustStarted(err error) bool {
+	return err != nil && strings.Contains(err.Error(), election.JustStarted)
+}
+
+// transfer is one attempt of Transfer.
+func (r *Replica) transfer(ctx context.Context, target string) error {
 	r.transfers.Add(1)
 	defer r.transfers.Add(-1)
 	e := r.engine.Load()
