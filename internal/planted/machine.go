@@ -16,6 +16,12 @@ type Machine struct {
 	OffsetIsPosition bool
 	// RefusalEndsBatch: a refused part keeps the producer's sequence from moving on.
 	RefusalEndsBatch bool
+	// RewindKeepsEpoch: the tokens of a cursor stay valid when it is rewound.
+	RewindKeepsEpoch bool
+	// DoneFinishesEarlier: a queue that finishes a record forgets the open ones before it.
+	DoneFinishesEarlier bool
+	// OutputAgain: a group is appended although its input is finished.
+	OutputAgain bool
 	// MaxTopics, if not 0, is a limit from the node's own configuration, used in place of the replicated one.
 	MaxTopics uint32
 	// MaxProducers and MaxKeys are the sizes of the tables; 0: as in production.

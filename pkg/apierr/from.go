@@ -130,6 +130,9 @@ func (i Info) Err() error {
 	case ReasonResumeFailed:
 		return ResumeFailed{Offset: u(KeyOffset)}
 	}
+	if err := i.consumerErr(); err != nil {
+		return err
+	}
 	switch i.Code {
 	case codes.Unauthenticated:
 		return Unauthenticated{Why: i.Message}

@@ -30,6 +30,11 @@ const (
 	ReasonTopicNotFound   Reason = "TOPIC_NOT_FOUND"
 	ReasonTopicExists     Reason = "TOPIC_EXISTS"
 	ReasonTopicLimit      Reason = "TOPIC_LIMIT"
+	ReasonCursorMoved     Reason = "CURSOR_MOVED"
+	ReasonCursorNotFound  Reason = "CURSOR_NOT_FOUND"
+	ReasonQueueNotFound   Reason = "QUEUE_NOT_FOUND"
+	ReasonAlreadyDone     Reason = "ALREADY_DONE"
+	ReasonConsumerLimit   Reason = "CONSUMER_LIMIT"
 )
 
 // Keys of the ErrorInfo metadata. Numbers are decimal.
@@ -52,6 +57,7 @@ const (
 	KeyServed       = "served"         // uuid of the cluster that a proxy serves
 	KeyFound        = "found"          // uuid of the cluster that the nodes belong to which it finds
 	KeyTopic        = "topic"          // name of a topic
+	KeyName         = "name"           // of a cursor or a queue
 	KeyExpected     = "expected"       // the offset that a conditional append asked for
 	KeyPosition     = "position"       // how many records, of all topics, the answering node shows
 )
@@ -81,7 +87,8 @@ func RetryOf(r Reason) Retry {
 		return RetryLater
 	case ReasonInvalid, ReasonRequestIDReused, ReasonFenced, ReasonUnknownProducer, ReasonSequenceGap,
 		ReasonOutOfRange, ReasonBehind, ReasonPositionUnknown, ReasonResumeFailed, ReasonNotRead,
-		ReasonConflict, ReasonTopicNotFound, ReasonTopicExists, ReasonTopicLimit:
+		ReasonConflict, ReasonTopicNotFound, ReasonTopicExists, ReasonTopicLimit,
+		ReasonCursorMoved, ReasonCursorNotFound, ReasonQueueNotFound, ReasonAlreadyDone, ReasonConsumerLimit:
 		return RetryNever
 	default:
 		return RetrySameSequence

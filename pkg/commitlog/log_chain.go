@@ -49,6 +49,19 @@ func (l *Log) SeekChain(c Chain, position uint64) (offset, bytes uint64, err err
 	return l.offsets.seekChain(c, position)
 }
 
+// FindInChain returns the batch of a topic that has the topic's offset, without reading its records.
+// Its errors are those of ReadChain.
+func (l *Log) FindInChain(c Chain, offset uint64) (Applied, error) {
+	if err := l.check(); err != nil {
+		return Applied{}, err
+	}
+	found, err := l.offsets.findChain(c, offset, 0, nil)
+	if err != nil {
+		return Applied{}, err
+	}
+	return found[0].Applied, nil
+}
+
 // BatchAt returns the published batch that has position, or an *OutOfRangeError. It finds every
 // batch from Start on, also below Lowest, and earlier ones while the index has them.
 func (l *Log) BatchAt(position uint64) (Applied, error) {

@@ -16,19 +16,27 @@ const (
 // CheckTopic returns an *InvalidError unless name is 1 to 128 of [A-Za-z0-9._-], and begins with a
 // letter or a digit.
 func CheckTopic(name string) error {
+	if name == "" {
+		return &InvalidError{"topic", `the name is empty; the unnamed log is "default"`}
+	}
+	return checkName("topic", name)
+}
+
+// checkName holds the name in a request's field to the rule of CheckTopic.
+func checkName(field, name string) error {
 	switch {
 	case name == "":
-		return &InvalidError{"topic", `the name is empty; the unnamed log is "default"`}
+		return &InvalidError{field, "the name is empty"}
 	case len(name) > MaxTopicName:
-		return &InvalidError{"topic", fmt.Sprintf("the name has %d bytes, at most %d", len(name), MaxTopicName)}
+		return &InvalidError{field, fmt.Sprintf("the name has %d bytes, at most %d", len(name), MaxTopicName)}
 	}
 	for i, c := range name {
 		switch {
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
 		case c != '.' && c != '_' && c != '-':
-			return &InvalidError{"topic", fmt.Sprintf("%q contains %q; a name has only A-Z a-z 0-9 . _ -", name, c)}
+			return &InvalidError{field, fmt.Sprintf("%q contains %q; a name has only A-Z a-z 0-9 . _ -", name, c)}
 		case i == 0:
-			return &InvalidError{"topic", fmt.Sprintf("%q must begin with a letter or a digit", name)}
+			return &InvalidError{field, fmt.Sprintf("%q must begin with a letter or a digit", name)}
 		}
 	}
 	return nil
@@ -42,6 +50,7 @@ type Part struct {
 	Records []byte // Count times {uvarint length, record}
 
 	Key         Key    // of the group's request id, on its first part; zero: it has none
+	Done        *Mark  // finishes the group's input in the same step; only on its first part
 	Expected    Offset // the offset that the first record must get, if Conditional
 	Conditional bool
 	Joined      bool // the part belongs to the group of the part before it

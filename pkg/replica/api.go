@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -103,6 +104,8 @@ type Batch struct {
 	// Parts take the place of Key and Records, which are for the default topic. Count is the sum of
 	// their counts. Each group of parts is appended or refused by itself.
 	Parts []record.Part
+	// Marks are commits and acknowledgements. A batch with marks has nothing else, and needs no room on the disk.
+	Marks []record.Mark
 	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an
 	// administrator, with neither a share nor a rate.
 	Creator uint64
@@ -128,15 +131,16 @@ type Result struct {
 	FirstOffset record.Offset
 	Count       uint32
 	Duplicate   bool
-	Position    record.Position // a node that shows it shows the batch
-	Parts       []PartResult    // of a batch with parts, in place of FirstOffset
+	Position    record.Position   // a node that shows it shows the batch
+	Parts       []PartResult      // of a batch with parts, in place of FirstOffset
+	Marks       []machine.Verdict // of a batch with marks
 }
 
 // PartResult says where a part is in its topic, or why it is not.
 type PartResult struct {
 	Offset    record.Offset
 	Duplicate bool  // by its batch's sequence, or by its request key
-	Err       error // a *TopicError or ErrOutcomeUnknown, the same for a whole group
+	Err       error // a *TopicError, a *dispatch.RefusedError or ErrOutcomeUnknown, the same for a whole group
 }
 
 // Peer is one server of the Raft configuration.

@@ -70,7 +70,7 @@ func (b *batcher) submit(batch Batch) (*Pending, error) {
 	p := &Pending{
 		batch: batch,
 		born:  time.Now(),
-		size:  int64(len(batch.Records) + entry.HeaderSize(batch.Key != [16]byte{})),
+		size:  int64(len(batch.Records) + entry.HeaderSize(batch.Key != [16]byte{}) + entry.MarksSize(batch.Marks...)),
 		done:  make(chan struct{}),
 	}
 	if batch.Parts != nil {

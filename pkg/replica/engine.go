@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
@@ -71,6 +72,7 @@ func (r *Replica) startEngine() (err error) {
 		checkpointEntries: r.cfg.CheckpointEntries, checkpointBytes: r.cfg.CheckpointBytes,
 		compared: e.detector.compared, probe: r.probe, settled: e.ready.Load,
 	}
+	e.fsm.made.Touched = make(map[record.Consumer]struct{})
 	e.fsm.m.Plant(r.probe.planted().machine)
 	if r.probe != nil && r.probe.made != nil {
 		r.probe.made(e.fsm.m, 0)

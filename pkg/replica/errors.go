@@ -191,6 +191,8 @@ func (e *TopicError) Why() string {
 		return "it was deleted within the last hour; logd topic create brings the name back"
 	case machine.NotCreated:
 		return "only an administrator creates topics in this cluster (topics.create), with logd topic create"
+	case machine.InUse:
+		return "a queue sends its dead letters there; delete the queue first"
 	case machine.TooMany:
 		return "the cluster has as many topics as topics.max allows; delete some, or raise it"
 	case machine.TooFast:

@@ -123,6 +123,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	f.topics.Wake()
+	f.topics.ShowConsumers(f.m, f.made.Touched)
+	clear(f.made.Touched)
 	if f.m.Lowest != lowest {
 		f.log.SetLowest(uint64(f.m.Lowest))
 		d.retain = true

@@ -96,6 +96,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 func (m *metrics) count(pr *proposal) {
 	now := time.Now()
 	for _, p := range pr.waiting {
+		if p.batch.Marks != nil {
+			continue
+		}
 		m.batchSize.Observe(float64(p.batch.Count))
 		m.seconds.Observe(now.Sub(p.born).Seconds())
 		switch {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -44,7 +45,7 @@ func (p *Pending) Wait(ctx context.Context) (Result, error) {
 func (p *Pending) decide(o machine.Outcome, base record.Offset, next record.Position) {
 	switch o.Verdict {
 	case machine.Accepted, machine.Duplicate:
-		p.res = Result{FirstOffset: o.Offset + base, Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate, Position: next}
+		p.res = Result{FirstOffset: o.Offset + base, Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate, Position: next, Marks: o.Marks}
 		if o.Parts != nil {
 			p.res.FirstOffset, p.res.Parts = 0, partResults(p.batch.Parts, o.Parts, base)
 		}
@@ -69,6 +70,8 @@ func partResults(parts []record.Part, outcomes []machine.PartOutcome, base recor
 			case machine.Accepted, machine.Duplicate:
 			case machine.Repeated: // it was appended, at an offset that this node cannot tell
 				err = ErrOutcomeUnknown
+			case machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale:
+				err = &dispatch.RefusedError{Consumer: parts[from].Done.Consumer, Verdict: o.Verdict}
 			default:
 				err = &TopicError{Topic: parts[o.Cause].Topic, Verdict: o.Verdict, Part: o.Cause, Expected: parts[o.Cause].Expected, Next: o.Offset}
 			}

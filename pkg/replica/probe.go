@@ -63,7 +63,7 @@ func (p *probe) planted() bugs {
 func (pr *proposal) guess(next record.Offset) {
 	rest := pr.waiting
 	for _, n := range pr.groups {
-		o := machine.Outcome{Verdict: machine.Accepted, Offset: next}
+		o := machine.Outcome{Verdict: machine.Accepted, Offset: next, Marks: make([]machine.Verdict, len(rest[0].batch.Marks))}
 		for _, p := range rest[:n] {
 			o.Count += p.batch.Count
 		}

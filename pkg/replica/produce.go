@@ -31,13 +31,13 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
-	if err := e.room(); err != nil {
+	if err := e.room(); err != nil && b.Marks == nil {
 		return nil, err
 	}
 	if e.detector.doubted() {
 		return nil, ErrDraining // it may be this node that is wrong
 	}
-	if b.Parts != nil && !r.topics.IsEnabled() {
+	if (b.Parts != nil || b.Marks != nil) && !r.topics.IsEnabled() {
 		if !r.View().IsLeader || r.topics.IsEnabled() {
 			return nil, ErrDraining // a new leader has yet to apply its log
 		}
@@ -60,6 +60,9 @@ func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 // checkBatch refuses a batch that nodes could not apply. It counts the records although the
 // server has done so: a wrong count would shift every later offset, on all nodes and for good.
 func checkBatch(b *Batch) error {
+	if b.Marks != nil {
+		return entry.CheckMarks(b.Marks...)
+	}
 	if b.recordBytes() > entry.MaxBatchBytes {
 		return &record.InvalidError{Field: "records", Why: fmt.Sprintf("%d bytes in one batch, more than %d", b.recordBytes(), entry.MaxBatchBytes)}
 	}

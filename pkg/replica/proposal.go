@@ -30,10 +30,10 @@ func canMerge(a, b *Batch) bool {
 
 // isPlain reports whether the batch is records for one topic, and nothing else.
 func (b *Batch) isPlain() bool {
-	if b.Producer != [16]byte{} || b.Key != (record.Key{}) || len(b.Parts) > 1 {
+	if b.Producer != [16]byte{} || b.Key != (record.Key{}) || len(b.Parts) > 1 || b.Marks != nil {
 		return false
 	}
-	return b.Parts == nil || b.Parts[0].Key == record.Key{} && !b.Parts[0].Conditional && !b.Parts[0].Refused
+	return b.Parts == nil || b.Parts[0].Key == record.Key{} && !b.Parts[0].Conditional && !b.Parts[0].Refused && b.Parts[0].Done == nil
 }
 
 // encode builds the entry with one allocation. It copies the records, since Raft takes an
@@ -49,6 +49,10 @@ func (pr *proposal) encode() []byte {
 		group := rest[:n]
 		rest = rest[n:]
 		first := &group[0].batch
+		if first.Marks != nil {
+			out = entry.AppendMarks(out, first.Marks...)
+			continue
+		}
 		h := entry.Batch{
 			Producer: first.Producer, Owner: first.Owner, Epoch: first.Epoch,
 			FirstSeq: first.FirstSeq, Key: first.Key, Timestamp: first.Timestamp,

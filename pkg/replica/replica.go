@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/repair"
@@ -28,17 +29,18 @@ import (
 
 // Replica is one replicated log on one node.
 type Replica struct {
-	cfg      Config
-	logger   hclog.Logger
-	metrics  *metrics
-	store    *raftstore.Store
-	topics   *catalog.Catalog
-	lock     io.Closer // of the data directory
-	rules    rules     // allRules, but for tests
-	reserve  *reserve  // of disk space
-	older    bool      // test switch, see reads
-	trusting bool      // test switch: retention by age never doubts a clock
-	probe    *probe    // of tests; nil in production
+	cfg       Config
+	logger    hclog.Logger
+	metrics   *metrics
+	store     *raftstore.Store
+	topics    *catalog.Catalog
+	consumers *dispatch.Dispatcher
+	lock      io.Closer // of the data directory
+	rules     rules     // allRules, but for tests
+	reserve   *reserve  // of disk space
+	older     bool      // test switch, see reads
+	trusting  bool      // test switch: retention by age never doubts a clock
+	probe     *probe    // of tests; nil in production
 
 	// life serialises what starts and stops Raft; the fields after it are
 	// guarded by it.
@@ -143,6 +145,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	}
 	r.repair.Store = r.store
 	r.topics = catalog.New(r.store.Log())
+	r.consumers = dispatch.New(dispatchRaft{r}, r.topics)
 	r.SetTopicLimits(cfg.TopicLimits)
 	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newest, r.logger)
 	r.startTerm = r.store.Term()

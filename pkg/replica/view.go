@@ -29,6 +29,11 @@ func (r *Replica) publish(v View) {
 	if old != nil && old.equal(&v) {
 		return
 	}
+	if v.IsLeader && !v.Draining {
+		r.consumers.Lead(v.Term)
+	} else {
+		r.consumers.Lead(0)
+	}
 	r.view.Store(&v)
 	close(r.viewed)
 	r.viewed = make(chan struct{})

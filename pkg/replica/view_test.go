@@ -6,6 +6,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/replica/dispatch"
 )
 
 // Changes of the leader are those that a running node sees: who is restarted while a
@@ -13,7 +15,7 @@ import (
 // like a cluster that cannot keep a leader.
 func TestAStartIsNoChangeOfLeader(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	r := &Replica{metrics: newMetrics(reg), logger: hclog.NewNullLogger(), viewed: make(chan struct{})}
+	r := &Replica{metrics: newMetrics(reg), logger: hclog.NewNullLogger(), viewed: make(chan struct{}), consumers: dispatch.New(nil, nil)}
 	changes := func() float64 {
 		all, err := reg.Gather()
 		require.NoError(t, err)

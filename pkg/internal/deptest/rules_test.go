@@ -40,6 +40,7 @@ var may = deptest.May{
 	{Package: "pkg/replica/identity", Imports: []string{"pkg/record"}},
 	{Package: "pkg/replica/entry", Imports: []string{"pkg/record", "pkg/replica/identity"}},
 	{Package: "pkg/replica/catalog", Imports: []string{"pkg/record", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
+	{Package: "pkg/replica/dispatch", Imports: []string{"pkg/record", "pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog", "internal/planted"}},
 	{Package: "pkg/replica/machine", Imports: []string{"pkg/record", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog", "internal/planted"}},
 	{Package: "pkg/replica/datadir", Imports: []string{"pkg/replica/identity", "pkg/record", "pkg/vfs"}},
 	{Package: "pkg/replica/export", Imports: []string{"pkg/replica/entry", "pkg/replica/identity", "pkg/record"}},
@@ -52,7 +53,7 @@ var may = deptest.May{
 	{Package: "pkg/replica/repair", Imports: []string{"pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica", Imports: []string{
 		"pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/replica/machine", "pkg/replica/raftnet",
-		"pkg/replica/repair", "pkg/replica/catalog",
+		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch",
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs", "internal/planted",
 	}},
 	{Package: "pkg/membership/...", Imports: []string{"pkg/membership/..."}},
@@ -61,11 +62,11 @@ var may = deptest.May{
 	{Package: "pkg/authz", Imports: []string{"pkg/record"}},
 	{Package: "pkg/tlsconf/...", Imports: []string{"pkg/tlsconf"}},
 	{Package: "pkg/certwatch", Imports: []string{"pkg/tlsconf"}},
-	{Package: "pkg/server/...", Imports: []string{"pkg/server/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/entry", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
+	{Package: "pkg/server/...", Imports: []string{"pkg/server/...", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/commitlog", "pkg/replica", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/machine", "pkg/replica/identity", "pkg/replica/repair", "pkg/bootstrap", "pkg/record"}},
 	{Package: "pkg/agent/...", Imports: []string{
 		"pkg/agent/...", "config", "pkg/api/...", "pkg/apierr", "pkg/authz", "pkg/autopilot", "pkg/bootstrap", "pkg/certwatch", "pkg/commitlog",
 		"pkg/membership", "pkg/raftstore", "pkg/record", "pkg/replica", "pkg/replica/datadir", "pkg/replica/identity", "pkg/replica/offline", "pkg/replica/repair",
-		"pkg/replica/catalog", "pkg/replica/machine", "pkg/server", "pkg/vfs", "pkg/discovery/zk", "pkg/registrar",
+		"pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/machine", "pkg/server", "pkg/vfs", "pkg/discovery/zk", "pkg/registrar",
 	}},
 	{Package: "pkg/registrar", Imports: []string{"pkg/discovery/zk"}},
 

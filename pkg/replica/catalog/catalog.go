@@ -7,6 +7,7 @@
 //	c.Stage(m, changes)   // before the log publishes what m has accepted
 //	log.Publish(accepted) // the one step in which records of all topics appear
 //	c.Wake()
+//	c.ShowConsumers(m, touched)
 //
 // Not promised to importers outside this repository.
 package catalog
@@ -41,6 +42,7 @@ type Log interface {
 	ReadInto(position uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
 	ReadChain(c commitlog.Chain, offset uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
 	SeekChain(c commitlog.Chain, position uint64) (offset, bytes uint64, err error)
+	FindInChain(c commitlog.Chain, offset uint64) (commitlog.Applied, error)
 	BytesBelow(position uint64) int64
 }
 
@@ -60,11 +62,12 @@ type Catalog struct {
 	log     Log
 	enabled atomic.Bool // written under mu
 
-	mu      sync.RWMutex // guards all below; never held across a write to the disk
-	summary machine.Summary
-	bytes   uint64 // of all entries applied
-	slots   map[string]*slot
-	holder  *slot // see Holder; nil: no topic has records
+	mu        sync.RWMutex // guards all below; never held across a write to the disk
+	summary   machine.Summary
+	bytes     uint64 // of all entries applied
+	slots     map[string]*slot
+	consumers map[record.Consumer]*consumerSlot // each has its topic in slots
+	holder    *slot                             // see Holder; nil: no topic has records
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
 	written           []*slot // by the staged batches
@@ -98,7 +101,9 @@ func (s *signal) fire() {
 }
 
 // New returns the catalog of a log. Until Load it knows only a log without topics.
-func New(log Log) *Catalog { return &Catalog{log: log, slots: make(map[string]*slot)} }
+func New(log Log) *Catalog {
+	return &Catalog{log: log, slots: make(map[string]*slot), consumers: make(map[record.Consumer]*consumerSlot)}
+}
 
 // IsEnabled reports whether the cluster has enabled topics, as far as this node has applied the log.
 func (c *Catalog) IsEnabled() bool { return c.enabled.Load() }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -20,6 +21,9 @@ func (u *Update) Add(c entry.Control) {
 	if c.Topic != nil {
 		u.Names = append(u.Names, c.Topic.Name)
 	}
+	if c.Consumer != nil && c.Consumer.Queue {
+		u.Names = append(u.Names, c.Consumer.Topic+record.DeadSuffix)
+	}
 	u.Floors = u.Floors || c.Lowest > 0 || c.Floors != nil
 }
 
@@ -31,6 +35,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	clear(c.slots)
 	c.holder = nil
 	c.stage(m, Update{Floors: true})
+	c.loadConsumers(m)
 	c.wake()
 }
 
@@ -56,6 +61,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 			search = search || s.staged.HasRecords()
 			if s.staged.ID != t.ID {
 				delete(c.slots, name)
+				c.dropConsumers(name)
 				s.grew.fire()
 			}
 		}

@@ -17,6 +17,7 @@ type Control struct {
 	Limits    *Limits
 	Topic     *TopicChange
 	Floors    []Floor
+	Consumer  *ConsumerChange
 }
 
 func (c Control) String() string {
@@ -29,6 +30,8 @@ func (c Control) String() string {
 		return fmt.Sprintf("at most %d topics, %d new ones a minute, created by writing: %t", c.Limits.Max, c.Limits.PerMinute, !c.Limits.NoCreate)
 	case c.Topic != nil:
 		return c.Topic.String()
+	case c.Consumer != nil:
+		return c.Consumer.String()
 	case c.Floors != nil:
 		return fmt.Sprintf("floors, as {age position}: %v", c.Floors)
 	case c.Announced != nil:
@@ -101,6 +104,8 @@ func DecodeControl(payload []byte) (Control, error) {
 		}}, nil
 	case controlLimits, controlTopic, controlFloors:
 		return decodeTopics(payload[1], body)
+	case controlConsumer:
+		return decodeConsumer(body)
 	default:
 		return Control{}, &unknownKind{fmt.Sprintf("control entry of type %d", payload[1])}
 	}

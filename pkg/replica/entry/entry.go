@@ -38,7 +38,7 @@ const (
 //	           after it
 //	  succeed  type 4 | former uuid, 36 characters | uuid, 36 characters
 //
-// parts.go and topics.go draw the entries that a cluster writes once it has enabled topics.
+// parts.go, marks.go, topics.go and consumers.go draw the entries that a cluster writes once it has enabled topics.
 const (
 	kindData    = 1
 	kindControl = 2
@@ -50,6 +50,7 @@ const (
 
 	flagKeyed = 1
 	flagParts = 2
+	flagMarks = 4
 
 	batchFixed   = 16 + 8 + 4 + 8 + 4 + 1 + 8 + 4
 	batchFlagsAt = 16 + 8 + 4 + 8 + 4
@@ -112,6 +113,8 @@ type Batch struct {
 	Parts   []record.Part
 	PartPos []uint32 // where in the payload the records of each part begin
 	Creator uint64   // identifies the principal, for the limits on creating topics; 0: an administrator
+
+	Marks []record.Mark // a batch with marks has nothing else
 }
 
 // Keyed reports whether the batch has a request key.
@@ -143,7 +146,7 @@ func AppendHeader(dst []byte, h *Batch, n int) []byte {
 }
 
 // Batches calls each for every batch of a data entry, in order. It reads headers only, and
-// allocates only for parts. h is valid until each returns.
+// allocates only for parts and marks. h is valid until each returns.
 func Batches(payload []byte, each func(h *Batch)) error {
 	if len(payload) == 0 {
 		return ErrMalformed
@@ -175,7 +178,7 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		}
 		copy(h.Producer[:], p)
 		flags, at := p[batchFlagsAt], batchFlagsAt+1
-		if flags&^(flagKeyed|flagParts) != 0 {
+		if flags&^(flagKeyed|flagParts) != 0 && flags != flagMarks {
 			return &unknownKind{fmt.Sprintf("batch with flags %#x", flags)}
 		}
 		if flags&flagKeyed != 0 {
@@ -191,7 +194,7 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		h.Timestamp = int64(binary.LittleEndian.Uint64(p[at:]))
 		h.Len = binary.LittleEndian.Uint32(p[at+8:])
 		at += 12
-		if uint64(h.Len) > uint64(len(p)-at) || h.Count == 0 || h.Count > h.Len && flags&flagParts == 0 {
+		if uint64(h.Len) > uint64(len(p)-at) || (h.Count == 0) != (flags == flagMarks) || h.Count > h.Len && flags&flagParts == 0 {
 			return fmt.Errorf("%w: %d records in %d bytes at %d", ErrMalformed, h.Count, h.Len, pos)
 		}
 		h.Pos = uint32(pos + at)
@@ -201,6 +204,10 @@ func Batches(payload []byte, each func(h *Batch)) error {
 				return err
 			}
 			parts, partPos = h.Parts, h.PartPos
+		} else if flags == flagMarks {
+			if err := h.decodeMarks(p[at : at+int(h.Len)]); err != nil {
+				return err
+			}
 		}
 		each(&h)
 		pos += at + int(h.Len)

@@ -11,7 +11,7 @@ import (
 //
 //	parts  creator u64 | part...
 //	part   flags u8 | name length u8 | topic name | count u32
-//	       | request key 16B, if flags&1 | expected offset u64, if flags&2
+//	       | request key 16B, if flags&1 | expected offset u64, if flags&2 | mark, if flags&16
 //	       | records length u32 | records
 //
 // flags&4 joins a part to the one before it. A part with flags&8 was refused by the leader, and has
@@ -21,6 +21,7 @@ const (
 	partConditional
 	partJoined
 	partRefused
+	partDone
 	partFlags = 1<<iota - 1
 
 	partFixed = 1 + 1 + 4 + 4
@@ -31,6 +32,9 @@ func PartsSize(parts []record.Part) int {
 	size := 8
 	for i := range parts {
 		size += partFixed + keyBytes + 8 + len(parts[i].Topic) + len(parts[i].Records)
+		if done := parts[i].Done; done != nil {
+			size += MarksSize(*done)
+		}
 	}
 	return size
 }
@@ -46,16 +50,20 @@ func AppendParts(dst []byte, h *Batch, more ...[]byte) []byte {
 	dst = AppendU64(dst, h.Creator)
 	for i, p := range h.Parts {
 		if p.Refused {
-			p.Topic, p.Records = "", nil
+			p.Topic, p.Records, p.Done = "", nil, nil
 		}
 		keyed := p.Key != record.Key{}
-		dst = append(dst, bit(keyed, partKeyed)|bit(p.Conditional, partConditional)|bit(p.Joined, partJoined)|bit(p.Refused, partRefused))
+		dst = append(dst, bit(keyed, partKeyed)|bit(p.Conditional, partConditional)|bit(p.Joined, partJoined)|
+			bit(p.Refused, partRefused)|bit(p.Done != nil, partDone))
 		dst = le.AppendUint32(AppendName(dst, p.Topic), p.Count)
 		if keyed {
 			dst = append(dst, p.Key[:]...)
 		}
 		if p.Conditional {
 			dst = AppendU64(dst, uint64(p.Expected))
+		}
+		if p.Done != nil {
+			dst = appendMark(dst, p.Done)
 		}
 		dst = le.AppendUint32(dst, 0)
 		records := len(dst)
@@ -96,6 +104,8 @@ func CheckParts(parts []record.Part, count uint32) error {
 			return invalid("part %d has %d records in %d bytes", i, p.Count, len(p.Records))
 		case p.Joined && (i == 0 || p.Key != record.Key{}):
 			return invalid("part %d is joined, and is the first or has a request key", i)
+		case p.Done != nil && (p.Joined || CheckMarks(*p.Done) != nil):
+			return invalid("part %d has a done, and is joined or the done is malformed", i)
 		case !p.Refused:
 			if err := record.CheckTopic(p.Topic); err != nil {
 				return err
@@ -126,6 +136,9 @@ func (h *Batch) decodeParts(body []byte) error {
 		}
 		if p.Conditional {
 			p.Expected = record.Offset(f.U64())
+		}
+		if flags&partDone != 0 {
+			p.Done = new(f.mark())
 		}
 		size := f.U32()
 		h.PartPos = append(h.PartPos, h.Pos+uint32(len(body)-len(f.Rest)))

@@ -58,6 +58,14 @@ type Result struct {
 	Outcomes []Outcome           // of each batch, in order
 	Accepted []commitlog.Applied // the batches and parts that were accepted
 	Change   Verdict             // on the last control entry
+	// Touched gets the names of the cursors and queues that may have changed, unless it is nil.
+	Touched map[record.Consumer]struct{}
+}
+
+func (r *Result) touch(c *Consumer) {
+	if r.Touched != nil {
+		r.Touched[c.Consumer] = struct{}{}
+	}
 }
 
 // Apply gives the machine the next committed entry: the data of a command, or if config is true
@@ -75,7 +83,7 @@ func (m *Machine) Apply(index, term uint64, config bool, data []byte, made *Resu
 	switch {
 	case config:
 	case entry.IsControl(data):
-		made.Change, err = m.control(data)
+		made.Change, err = m.control(data, made)
 	default:
 		err = m.batches(index, data, made)
 	}
@@ -104,11 +112,14 @@ var errNoTopics = fmt.Errorf("%w: topics are not enabled", entry.ErrMalformed)
 func (m *Machine) batches(index uint64, data []byte, made *Result) error {
 	var early error
 	err := entry.Batches(data, func(b *entry.Batch) {
-		if b.Parts != nil {
-			if m.topics == nil {
-				early = errNoTopics
-				return
-			}
+		switch {
+		case m.topics == nil && (b.Parts != nil || b.Marks != nil):
+			early = errNoTopics
+			return
+		case b.Marks != nil:
+			made.Outcomes = append(made.Outcomes, m.decideMarks(b.Marks, made))
+			return
+		case b.Parts != nil:
 			made.Outcomes = append(made.Outcomes, m.decideParts(b, index, made))
 			return
 		}
@@ -167,22 +178,25 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 }
 
 // control carries out a control entry and returns the verdict on it. An announcement changes nothing.
-func (m *Machine) control(data []byte) (Verdict, error) {
+func (m *Machine) control(data []byte, made *Result) (Verdict, error) {
 	c, err := entry.DecodeControl(data)
 	switch {
 	case err != nil:
 	case c.Former != "" && (m.Cluster == c.Former || m.Cluster == ""):
 		m.Cluster = c.Cluster // what was recovered of a cluster is another one
+		m.renewEpochs(made)
 	case c.Cluster != "" && m.Cluster == "":
 		m.Cluster = c.Cluster
 	case c.Cluster != "" && m.Cluster != c.Cluster:
 		err = &identity.MismatchError{Bound: m.Cluster, Got: c.Cluster}
 	case c.Limits != nil:
 		m.setLimits(*c.Limits)
-	case m.topics == nil && (c.Topic != nil || c.Floors != nil):
+	case m.topics == nil && (c.Topic != nil || c.Floors != nil || c.Consumer != nil):
 		err = errNoTopics
 	case c.Topic != nil:
-		return m.change(c.Topic), nil
+		return m.change(c.Topic, made), nil
+	case c.Consumer != nil:
+		return m.changeConsumer(c.Consumer, made), nil
 	case c.Floors != nil:
 		m.raiseFloors(c.Floors...)
 	case c.Cluster == "" && c.Announced == nil:

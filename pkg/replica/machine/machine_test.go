@@ -203,7 +203,7 @@ func TestASecondClusterIsFatal(t *testing.T) {
 
 func TestAnAnnouncementChangesNothing(t *testing.T) {
 	m := New()
-	_, err := m.control(entry.Announce(entry.Announcement{Index: 7, Digest: 1 << 63, By: "n1.00000001"}))
+	_, err := m.control(entry.Announce(entry.Announcement{Index: 7, Digest: 1 << 63, By: "n1.00000001"}), new(Result))
 	require.NoError(t, err)
 	require.Equal(t, New(), m)
 }

@@ -38,6 +38,9 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 				continue
 			}
 			p := &b.Parts[i]
+			if p.Done != nil {
+				m.mark(p.Done, made)
+			}
 			t := m.topics.byName[p.Topic]
 			if t == nil {
 				t = m.topics.create(p.Topic, b.Creator, b.Timestamp)
@@ -83,7 +86,7 @@ func (m *Machine) repeat(b *entry.Batch, first remembered, out []PartOutcome) {
 }
 
 // judge fills in the outcomes of the group b.Parts[from:to], and changes nothing. The request key counts
-// before conditions, so that a client that repeats itself hears its own offsets and no conflict.
+// before the mark and conditions, so that a client that repeats itself hears its own offsets and no refusal.
 func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
 	group, out := b.Parts[from:to], out[from:to]
 	refuse := func(v Verdict, cause int, next record.Offset) {
@@ -102,6 +105,12 @@ func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
 	} else if known > 0 {
 		refuse(KeyReused, cause, out[cause].Offset)
 		return
+	}
+	if done := group[0].Done; done != nil {
+		if v := m.judgeMark(done); v != Accepted && (v != AlreadyDone || !m.planted.OutputAgain) {
+			refuse(v, 0, 0)
+			return
+		}
 	}
 	s := m.topics
 	var fresh, size int // topics that the group creates

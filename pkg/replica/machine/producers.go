@@ -23,6 +23,7 @@ type Outcome struct {
 	Want    uint64        // gap: the sequence that has to come next
 	Epoch   uint32        // fenced: the current epoch
 	Parts   []PartOutcome // of a batch with parts, if accepted or duplicate
+	Marks   []Verdict     // of a batch of marks
 }
 
 // remembered is one batch a producer got appended.

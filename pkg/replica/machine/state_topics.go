@@ -15,6 +15,7 @@ import (
 //	| split u64 | split bytes u64 | next id u64 | changes u64 | minute i64 | created u64
 //	| topics u64  | topic...   (by id)
 //	| deleted u64 | {name length u8, name, time i64}...   (oldest first)
+//	| consumers u64 | {progress as in entries, epoch u64, creator u64, term u64, leased until i64}...   (sorted)
 //	topic: name length u8 | name | id u64 | next u64 | end u64 | floor u64 | bytes u64
 //	       | last write i64 | age i64 | creator u64
 const topicsVersion = 2
@@ -32,6 +33,10 @@ func (s *topics) encode(b []byte) []byte {
 	b = entry.AppendU64(b, uint64(len(s.deleted)))
 	for _, d := range s.deleted {
 		b = entry.AppendU64(entry.AppendName(b, d.name), uint64(d.time))
+	}
+	b = entry.AppendU64(b, uint64(len(s.consumers)))
+	for _, c := range s.consumers {
+		b = entry.AppendU64(c.Append(b), c.Epoch, c.Creator, c.Term, uint64(c.LeasedUntil))
 	}
 	return b
 }
@@ -63,5 +68,19 @@ func decodeTopics(f *entry.Fields, next record.Position) (*topics, error) {
 	for range deleted {
 		s.deleted = append(s.deleted, deletion{f.Name(), int64(f.U64())})
 	}
-	return s, nil
+	return s, s.decodeConsumers(f)
+}
+
+// decodeConsumers reads the cursors and queues of the topics in s.
+func (s *topics) decodeConsumers(f *entry.Fields) error {
+	var last record.Consumer
+	for range f.U64() {
+		c := &Consumer{Progress: f.Progress(), Epoch: f.U64(), Creator: f.U64(), Term: f.U64(), LeasedUntil: int64(f.U64())}
+		if t := s.byName[c.Topic]; f.Short || c.Check() != nil || t == nil || c.Next > t.Next || c.Compare(last) <= 0 {
+			return fmt.Errorf("%w: %s", ErrMalformed, c.Consumer)
+		}
+		s.insertConsumer(c)
+		last = c.Consumer
+	}
+	return nil
 }

@@ -12,9 +12,9 @@ import (
 
 // These constants decide verdicts, so they are part of the format: nodes that differ in them diverge.
 const (
-	// MaxTopicBytes is how much of a checkpoint all topics together may take.
+	// MaxTopicBytes is how much of a checkpoint all topics, cursors and queues together may take.
 	MaxTopicBytes = 1_800_000
-	// maxShare is how much the topics of one creator may take.
+	// maxShare is how much those of one creator may take.
 	maxShare = MaxTopicBytes / 10
 	// For deletedFor, no write creates one of the last maxDeleted deleted names again.
 	deletedFor = time.Hour
@@ -46,7 +46,7 @@ type Summary struct {
 	SplitBytes uint64
 	NextID     uint64
 	Changes    uint64 // how often a topic was created, changed or deleted; enabling counts as one
-	StateBytes int    // what the topics take in a checkpoint
+	StateBytes int    // what topics, cursors and queues may take in a checkpoint
 }
 
 // deletion remembers a deleted name.
@@ -64,6 +64,8 @@ type topics struct {
 	deleted []deletion     // oldest first
 	minute  int64          // since 1970, by the timestamps in entries
 	created uint64         // how many topics clients created in that minute
+
+	consumers []*Consumer // of all topics, sorted
 }
 
 func newTopics() *topics {
@@ -140,21 +142,36 @@ func (m *Machine) setLimits(limits entry.Limits) {
 func (s *topics) insert(t *Topic) {
 	s.byID = append(s.byID, t)
 	s.byName[t.Name] = t
-	s.StateBytes += stateSize(t.Name)
-	s.shares[t.Creator] += stateSize(t.Name)
+	s.charge(t.Creator, stateSize(t.Name))
+}
+
+// charge counts size more bytes of state for a creator; fewer if size is negative.
+func (s *topics) charge(creator uint64, size int) {
+	s.StateBytes += size
+	if s.shares[creator] += size; s.shares[creator] == 0 {
+		delete(s.shares, creator)
+	}
+}
+
+// fits returns the verdict of the limits on size more bytes of state for a creator.
+func (s *topics) fits(size int, creator uint64) Verdict {
+	switch {
+	case s.StateBytes+size > MaxTopicBytes:
+		return StateFull
+	case creator != 0 && s.shares[creator]+size > maxShare:
+		return ShareFull
+	}
+	return Accepted
 }
 
 // admit returns the verdict of the limits on creating n topics that take size bytes of state.
 func (m *Machine) admit(n, size int, creator uint64, now int64) Verdict {
 	s := m.topics
-	switch {
+	switch v := s.fits(size, creator); {
 	case uint64(len(s.byID)-1+n) > uint64(cmp.Or(m.planted.MaxTopics, s.Limits.Max)):
 		return TooMany
-	case s.StateBytes+size > MaxTopicBytes:
-		return StateFull
-	case creator == 0:
-	case s.shares[creator]+size > maxShare:
-		return ShareFull
+	case v != Accepted || creator == 0:
+		return v
 	case s.createdAt(now)+uint64(n) > uint64(s.Limits.PerMinute):
 		return TooFast
 	}
@@ -195,10 +212,7 @@ func (s *topics) remove(t *Topic, now int64) {
 	i, _ := s.search(t.ID)
 	s.byID = slices.Delete(s.byID, i, i+1)
 	delete(s.byName, t.Name)
-	s.StateBytes -= stateSize(t.Name)
-	if s.shares[t.Creator] -= stateSize(t.Name); s.shares[t.Creator] == 0 {
-		delete(s.shares, t.Creator)
-	}
+	s.charge(t.Creator, -stateSize(t.Name))
 	if s.deleted = append(s.deleted, deletion{t.Name, now}); len(s.deleted) > maxDeleted {
 		s.deleted = s.deleted[1:]
 	}
@@ -206,7 +220,7 @@ func (s *topics) remove(t *Topic, now int64) {
 }
 
 // change returns the verdict on a change of a topic, and carries it out.
-func (m *Machine) change(c *entry.TopicChange) Verdict {
+func (m *Machine) change(c *entry.TopicChange, made *Result) Verdict {
 	s := m.topics
 	t := s.byName[c.Name]
 	switch {
@@ -226,7 +240,11 @@ func (m *Machine) change(c *entry.TopicChange) Verdict {
 	case c.Op == entry.SetAge:
 		t.Age = c.Age
 		s.Changes++
+	case s.takesDeadLetters(t.Name):
+		return InUse
 	default:
+		from, to := s.consumersOf(t.Name)
+		s.removeConsumers(from, to, made)
 		s.remove(t, c.Time)
 		m.raiseFloors()
 	}

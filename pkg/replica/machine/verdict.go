@@ -1,6 +1,6 @@
 package machine
 
-// Verdict is what the machine decided about a batch, a part, or a change of a topic.
+// Verdict is what the machine decided about a batch, a part, a mark, or a change.
 type Verdict uint8
 
 // The verdicts. Only accepted records get offsets.
@@ -24,6 +24,14 @@ const (
 	TooFast    // Limits.PerMinute is reached
 	StateFull  // MaxTopicBytes is reached
 	ShareFull  // the creator's tenth of it is reached
+	InUse      // the topic to delete takes the dead letters of a queue
+
+	NoConsumer   // the cursor or queue to change does not exist
+	Shrinks      // the change would lower MaxOpen
+	Moved        // the mark is for another epoch, or its consumer is deleted
+	NotDelivered // the offset lies beyond all that the consumer can have been given
+	AlreadyDone  // the record of the mark is finished
+	Stale        // the attempt of the mark is over
 )
 
 var verdictNames = [...]string{
@@ -31,6 +39,8 @@ var verdictNames = [...]string{
 	Repeated: "repeated", Lapsed: "refused before", Refused: "refused", KeyReused: "request id reused", Conflict: "conflict",
 	NotFound: "not found", Exists: "exists", Deleted: "deleted", NotCreated: "creation forbidden",
 	TooMany: "too many topics", TooFast: "too many creations", StateFull: "state full", ShareFull: "share full",
+	InUse: "in use", NoConsumer: "does not exist", Shrinks: "max_in_flight cannot be lowered", Moved: "moved or deleted",
+	NotDelivered: "never delivered", AlreadyDone: "already done", Stale: "stale",
 }
 
 // String returns the name that inspect commands show.

@@ -76,5 +76,5 @@ func (t *Transport) withoutRecords(req *raft.AppendEntriesRequest, call func() e
 
 // HasRecords reports whether an entry brings records.
 func HasRecords(e *raft.Log) bool {
-	return e.Type == raft.LogCommand && !entry.IsControl(e.Data)
+	return e.Type == raft.LogCommand && entry.HasRecords(e.Data)
 }

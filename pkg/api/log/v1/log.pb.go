@@ -320,8 +320,12 @@ func (x *ConsumeRequest) GetLinearizable() bool {
 }
 
 type ConsumeResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Record        *Record                `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Record *Record                `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
+	// Only with a cursor. Sending it back commits all records up to this one.
+	Done string `protobuf:"bytes,3,opt,name=done,proto3" json:"done,omitempty"`
+	// Only with a cursor: how many records before this one retention took unread.
+	Skipped       uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -361,6 +365,20 @@ func (x *ConsumeResponse) GetRecord() *Record {
 		return x.Record
 	}
 	return nil
+}
+
+func (x *ConsumeResponse) GetDone() string {
+	if x != nil {
+		return x.Done
+	}
+	return ""
+}
+
+func (x *ConsumeResponse) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
 }
 
 type GetServersRequest struct {
@@ -634,9 +652,11 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\"L\n" +
 	"\x0eConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
-	"\flinearizable\x18\x02 \x01(\bR\flinearizable\"?\n" +
+	"\flinearizable\x18\x02 \x01(\bR\flinearizable\"m\n" +
 	"\x0fConsumeResponse\x12&\n" +
-	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06recordJ\x04\b\x01\x10\x02\"\x13\n" +
+	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x12\n" +
+	"\x04done\x18\x03 \x01(\tR\x04done\x12\x18\n" +
+	"\askipped\x18\x04 \x01(\x04R\askippedJ\x04\b\x01\x10\x02\"\x13\n" +
 	"\x11GetServersRequest\">\n" +
 	"\x12GetServersResponse\x12(\n" +
 	"\aservers\x18\x01 \x03(\v2\x0e.log.v1.ServerR\aservers\"P\n" +

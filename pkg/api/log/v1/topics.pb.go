@@ -35,8 +35,11 @@ type TopicProduceRequest struct {
 	// If set, the record is appended only at this offset. Otherwise the answer is
 	// CONFLICT, with the topic's next offset.
 	ExpectedOffset *uint64 `protobuf:"varint,3,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The done of a cursor or the receipt of a queue. The record is appended and that input
+	// is finished in one step. If it was finished before, the answer is ALREADY_DONE.
+	Done          string `protobuf:"bytes,4,opt,name=done,proto3" json:"done,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopicProduceRequest) Reset() {
@@ -90,11 +93,20 @@ func (x *TopicProduceRequest) GetExpectedOffset() uint64 {
 	return 0
 }
 
+func (x *TopicProduceRequest) GetDone() string {
+	if x != nil {
+		return x.Done
+	}
+	return ""
+}
+
 // ProduceBatchRequest has 1 to 64 parts. Its records together, each counted with
 // 16 bytes more than it has, take at most 1 MiB.
 type ProduceBatchRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Parts         []*TopicRecords        `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Parts []*TopicRecords        `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
+	// As in TopicProduceRequest.
+	Done          string `protobuf:"bytes,2,opt,name=done,proto3" json:"done,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,6 +146,13 @@ func (x *ProduceBatchRequest) GetParts() []*TopicRecords {
 		return x.Parts
 	}
 	return nil
+}
+
+func (x *ProduceBatchRequest) GetDone() string {
+	if x != nil {
+		return x.Done
+	}
+	return ""
 }
 
 // TopicRecords are one or more records that get consecutive offsets in a topic.
@@ -253,7 +272,19 @@ type TopicConsumeRequest struct {
 	Topic        string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
 	// If not 0, the answer is TOPIC_NOT_FOUND unless the topic has this id. A
 	// consumer that resumes sends it, since the name may mean a new topic by then.
-	TopicId       uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Read from where this cursor stands; offset and topic_id must be 0. The fields below need
+	// a cursor.
+	Cursor string `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// From an earlier answer: go on behind its record. Consume also commits up to that record,
+	// within about 100 ms. A stream never commits.
+	Done string `protobuf:"bytes,6,opt,name=done,proto3" json:"done,omitempty"`
+	// Consume only: how long to wait for a record, at most 5 minutes. If none comes, the answer
+	// has only done.
+	WaitMs uint32 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// ConsumeStream only: wait until no other exclusive stream owns the cursor, and take it
+	// over. The former owner gets CURSOR_MOVED from then on.
+	Exclusive     bool `protobuf:"varint,8,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -314,6 +345,34 @@ func (x *TopicConsumeRequest) GetTopicId() uint64 {
 		return x.TopicId
 	}
 	return 0
+}
+
+func (x *TopicConsumeRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *TopicConsumeRequest) GetDone() string {
+	if x != nil {
+		return x.Done
+	}
+	return ""
+}
+
+func (x *TopicConsumeRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *TopicConsumeRequest) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return false
 }
 
 type TopicOffsetsRequest struct {
@@ -871,26 +930,32 @@ var File_log_v1_topics_proto protoreflect.FileDescriptor
 
 const file_log_v1_topics_proto_rawDesc = "" +
 	"\n" +
-	"\x13log/v1/topics.proto\x12\x06log.v1\x1a\x10log/v1/log.proto\"\x95\x01\n" +
+	"\x13log/v1/topics.proto\x12\x06log.v1\x1a\x16log/v1/consumers.proto\x1a\x10log/v1/log.proto\"\xa9\x01\n" +
 	"\x13TopicProduceRequest\x12&\n" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12,\n" +
-	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
-	"\x10_expected_offset\"A\n" +
+	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01\x12\x12\n" +
+	"\x04done\x18\x04 \x01(\tR\x04doneB\x12\n" +
+	"\x10_expected_offset\"U\n" +
 	"\x13ProduceBatchRequest\x12*\n" +
-	"\x05parts\x18\x01 \x03(\v2\x14.log.v1.TopicRecordsR\x05parts\"\x90\x01\n" +
+	"\x05parts\x18\x01 \x03(\v2\x14.log.v1.TopicRecordsR\x05parts\x12\x12\n" +
+	"\x04done\x18\x02 \x01(\tR\x04done\"\x90\x01\n" +
 	"\fTopicRecords\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12(\n" +
 	"\arecords\x18\x02 \x03(\v2\x0e.log.v1.RecordR\arecords\x12,\n" +
 	"\x0fexpected_offset\x18\x03 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01B\x12\n" +
 	"\x10_expected_offset\"0\n" +
 	"\x14ProduceBatchResponse\x12\x18\n" +
-	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\"\x82\x01\n" +
+	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\"\xe5\x01\n" +
 	"\x13TopicConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12\x14\n" +
 	"\x05topic\x18\x03 \x01(\tR\x05topic\x12\x19\n" +
-	"\btopic_id\x18\x04 \x01(\x04R\atopicId\"M\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x16\n" +
+	"\x06cursor\x18\x05 \x01(\tR\x06cursor\x12\x12\n" +
+	"\x04done\x18\x06 \x01(\tR\x04done\x12\x17\n" +
+	"\await_ms\x18\a \x01(\rR\x06waitMs\x12\x1c\n" +
+	"\texclusive\x18\b \x01(\bR\texclusive\"M\n" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topicB\a\n" +
@@ -932,7 +997,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"C\n" +
 	"\x13DeleteTopicResponse\x12,\n" +
 	"\n" +
-	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost2\xc1\x05\n" +
+	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost2\x8e\n" +
+	"\n" +
 	"\x06Topics\x12A\n" +
 	"\aProduce\x12\x1b.log.v1.TopicProduceRequest\x1a\x17.log.v1.ProduceResponse\"\x00\x12K\n" +
 	"\fProduceBatch\x12\x1b.log.v1.ProduceBatchRequest\x1a\x1c.log.v1.ProduceBatchResponse\"\x00\x12K\n" +
@@ -945,7 +1011,17 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"ListTopics\x12\x19.log.v1.ListTopicsRequest\x1a\x1a.log.v1.ListTopicsResponse\"\x00\x12:\n" +
 	"\vCreateTopic\x12\x1a.log.v1.CreateTopicRequest\x1a\r.log.v1.Topic\"\x00\x124\n" +
 	"\bSetTopic\x12\x17.log.v1.SetTopicRequest\x1a\r.log.v1.Topic\"\x00\x12H\n" +
-	"\vDeleteTopic\x12\x1a.log.v1.DeleteTopicRequest\x1a\x1b.log.v1.DeleteTopicResponse\"\x00B.Z,github.com/logd-io/logd/pkg/api/log/v1;logv1b\x06proto3"
+	"\vDeleteTopic\x12\x1a.log.v1.DeleteTopicRequest\x1a\x1b.log.v1.DeleteTopicResponse\"\x00\x129\n" +
+	"\x06Commit\x12\x15.log.v1.CommitRequest\x1a\x16.log.v1.CommitResponse\"\x00\x12=\n" +
+	"\fRewindCursor\x12\x1b.log.v1.RewindCursorRequest\x1a\x0e.log.v1.Cursor\"\x00\x12J\n" +
+	"\vListCursors\x12\x1c.log.v1.ListConsumersRequest\x1a\x1b.log.v1.ListCursorsResponse\"\x00\x12K\n" +
+	"\fDeleteCursor\x12\x1b.log.v1.DeleteCursorRequest\x1a\x1c.log.v1.DeleteCursorResponse\"\x00\x12<\n" +
+	"\aReceive\x12\x16.log.v1.ReceiveRequest\x1a\x17.log.v1.ReceiveResponse\"\x00\x120\n" +
+	"\x03Ack\x12\x12.log.v1.AckRequest\x1a\x13.log.v1.AckResponse\"\x00\x124\n" +
+	"\bSetQueue\x12\x17.log.v1.SetQueueRequest\x1a\r.log.v1.Queue\"\x00\x12H\n" +
+	"\n" +
+	"ListQueues\x12\x1c.log.v1.ListConsumersRequest\x1a\x1a.log.v1.ListQueuesResponse\"\x00\x12H\n" +
+	"\vDeleteQueue\x12\x1a.log.v1.DeleteQueueRequest\x1a\x1b.log.v1.DeleteQueueResponse\"\x00B.Z,github.com/logd-io/logd/pkg/api/log/v1;logv1b\x06proto3"
 
 var (
 	file_log_v1_topics_proto_rawDescOnce sync.Once
@@ -976,8 +1052,25 @@ var file_log_v1_topics_proto_goTypes = []any{
 	(*DeleteTopicRequest)(nil),   // 12: log.v1.DeleteTopicRequest
 	(*DeleteTopicResponse)(nil),  // 13: log.v1.DeleteTopicResponse
 	(*Record)(nil),               // 14: log.v1.Record
-	(*ProduceResponse)(nil),      // 15: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 16: log.v1.ConsumeResponse
+	(*CommitRequest)(nil),        // 15: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 16: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 17: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 18: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 19: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 20: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 21: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 22: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 23: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 24: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 25: log.v1.CommitResponse
+	(*Cursor)(nil),               // 26: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 27: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 28: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 29: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 30: log.v1.AckResponse
+	(*Queue)(nil),                // 31: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 32: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 33: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
 	14, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
@@ -995,18 +1088,36 @@ var file_log_v1_topics_proto_depIdxs = []int32{
 	10, // 12: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
 	11, // 13: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
 	12, // 14: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	15, // 15: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	3,  // 16: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	15, // 17: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	16, // 18: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	16, // 19: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	6,  // 20: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	9,  // 21: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	7,  // 22: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	7,  // 23: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	13, // 24: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	15, // [15:25] is the sub-list for method output_type
-	5,  // [5:15] is the sub-list for method input_type
+	15, // 15: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	16, // 16: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	17, // 17: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	18, // 18: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	19, // 19: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	20, // 20: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	21, // 21: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	17, // 22: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	22, // 23: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	23, // 24: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	3,  // 25: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	23, // 26: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	24, // 27: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	24, // 28: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	6,  // 29: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	9,  // 30: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	7,  // 31: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	7,  // 32: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	13, // 33: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	25, // 34: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	26, // 35: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	27, // 36: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	28, // 37: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	29, // 38: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	30, // 39: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	31, // 40: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	32, // 41: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	33, // 42: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	24, // [24:43] is the sub-list for method output_type
+	5,  // [5:24] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name
@@ -1017,6 +1128,7 @@ func file_log_v1_topics_proto_init() {
 	if File_log_v1_topics_proto != nil {
 		return
 	}
+	file_log_v1_consumers_proto_init()
 	file_log_v1_log_proto_init()
 	file_log_v1_topics_proto_msgTypes[0].OneofWrappers = []any{}
 	file_log_v1_topics_proto_msgTypes[2].OneofWrappers = []any{}

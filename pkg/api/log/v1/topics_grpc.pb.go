@@ -36,6 +36,15 @@ const (
 	Topics_CreateTopic_FullMethodName   = "/log.v1.Topics/CreateTopic"
 	Topics_SetTopic_FullMethodName      = "/log.v1.Topics/SetTopic"
 	Topics_DeleteTopic_FullMethodName   = "/log.v1.Topics/DeleteTopic"
+	Topics_Commit_FullMethodName        = "/log.v1.Topics/Commit"
+	Topics_RewindCursor_FullMethodName  = "/log.v1.Topics/RewindCursor"
+	Topics_ListCursors_FullMethodName   = "/log.v1.Topics/ListCursors"
+	Topics_DeleteCursor_FullMethodName  = "/log.v1.Topics/DeleteCursor"
+	Topics_Receive_FullMethodName       = "/log.v1.Topics/Receive"
+	Topics_Ack_FullMethodName           = "/log.v1.Topics/Ack"
+	Topics_SetQueue_FullMethodName      = "/log.v1.Topics/SetQueue"
+	Topics_ListQueues_FullMethodName    = "/log.v1.Topics/ListQueues"
+	Topics_DeleteQueue_FullMethodName   = "/log.v1.Topics/DeleteQueue"
 )
 
 // TopicsClient is the client API for Topics service.
@@ -68,6 +77,28 @@ type TopicsClient interface {
 	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic
 	// brings the name back, so that a forgotten producer does not.
 	DeleteTopic(ctx context.Context, in *DeleteTopicRequest, opts ...grpc.CallOption) (*DeleteTopicResponse, error)
+	// Commit moves a cursor behind a record, and answers when that is durable. It never
+	// moves a cursor back.
+	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
+	// RewindCursor puts a cursor at an offset, and creates it if need be. Its consumers get
+	// CURSOR_MOVED.
+	RewindCursor(ctx context.Context, in *RewindCursorRequest, opts ...grpc.CallOption) (*Cursor, error)
+	// ListCursors lists cursors with their lag.
+	ListCursors(ctx context.Context, in *ListConsumersRequest, opts ...grpc.CallOption) (*ListCursorsResponse, error)
+	// DeleteCursor deletes a cursor. A consumer that goes on creates it again.
+	DeleteCursor(ctx context.Context, in *DeleteCursorRequest, opts ...grpc.CallOption) (*DeleteCursorResponse, error)
+	// Receive leases records of a queue to the caller. A record is delivered again when its
+	// lease ends, or the leader changes, before it is finished.
+	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
+	// Ack says what became of received records, and answers when that is durable.
+	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*AckResponse, error)
+	// SetQueue creates a queue or changes its settings.
+	SetQueue(ctx context.Context, in *SetQueueRequest, opts ...grpc.CallOption) (*Queue, error)
+	// ListQueues lists queues with their lag.
+	ListQueues(ctx context.Context, in *ListConsumersRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error)
+	// DeleteQueue deletes a queue, but not its dead letters. A worker that goes on creates it
+	// again.
+	DeleteQueue(ctx context.Context, in *DeleteQueueRequest, opts ...grpc.CallOption) (*DeleteQueueResponse, error)
 }
 
 type topicsClient struct {
@@ -190,6 +221,96 @@ func (c *topicsClient) DeleteTopic(ctx context.Context, in *DeleteTopicRequest, 
 	return out, nil
 }
 
+func (c *topicsClient) Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CommitResponse)
+	err := c.cc.Invoke(ctx, Topics_Commit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) RewindCursor(ctx context.Context, in *RewindCursorRequest, opts ...grpc.CallOption) (*Cursor, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Cursor)
+	err := c.cc.Invoke(ctx, Topics_RewindCursor_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) ListCursors(ctx context.Context, in *ListConsumersRequest, opts ...grpc.CallOption) (*ListCursorsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListCursorsResponse)
+	err := c.cc.Invoke(ctx, Topics_ListCursors_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) DeleteCursor(ctx context.Context, in *DeleteCursorRequest, opts ...grpc.CallOption) (*DeleteCursorResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteCursorResponse)
+	err := c.cc.Invoke(ctx, Topics_DeleteCursor_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReceiveResponse)
+	err := c.cc.Invoke(ctx, Topics_Receive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*AckResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AckResponse)
+	err := c.cc.Invoke(ctx, Topics_Ack_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) SetQueue(ctx context.Context, in *SetQueueRequest, opts ...grpc.CallOption) (*Queue, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Queue)
+	err := c.cc.Invoke(ctx, Topics_SetQueue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) ListQueues(ctx context.Context, in *ListConsumersRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListQueuesResponse)
+	err := c.cc.Invoke(ctx, Topics_ListQueues_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *topicsClient) DeleteQueue(ctx context.Context, in *DeleteQueueRequest, opts ...grpc.CallOption) (*DeleteQueueResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteQueueResponse)
+	err := c.cc.Invoke(ctx, Topics_DeleteQueue_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TopicsServer is the server API for Topics service.
 // All implementations must embed UnimplementedTopicsServer
 // for forward compatibility.
@@ -220,6 +341,28 @@ type TopicsServer interface {
 	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic
 	// brings the name back, so that a forgotten producer does not.
 	DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error)
+	// Commit moves a cursor behind a record, and answers when that is durable. It never
+	// moves a cursor back.
+	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
+	// RewindCursor puts a cursor at an offset, and creates it if need be. Its consumers get
+	// CURSOR_MOVED.
+	RewindCursor(context.Context, *RewindCursorRequest) (*Cursor, error)
+	// ListCursors lists cursors with their lag.
+	ListCursors(context.Context, *ListConsumersRequest) (*ListCursorsResponse, error)
+	// DeleteCursor deletes a cursor. A consumer that goes on creates it again.
+	DeleteCursor(context.Context, *DeleteCursorRequest) (*DeleteCursorResponse, error)
+	// Receive leases records of a queue to the caller. A record is delivered again when its
+	// lease ends, or the leader changes, before it is finished.
+	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
+	// Ack says what became of received records, and answers when that is durable.
+	Ack(context.Context, *AckRequest) (*AckResponse, error)
+	// SetQueue creates a queue or changes its settings.
+	SetQueue(context.Context, *SetQueueRequest) (*Queue, error)
+	// ListQueues lists queues with their lag.
+	ListQueues(context.Context, *ListConsumersRequest) (*ListQueuesResponse, error)
+	// DeleteQueue deletes a queue, but not its dead letters. A worker that goes on creates it
+	// again.
+	DeleteQueue(context.Context, *DeleteQueueRequest) (*DeleteQueueResponse, error)
 	mustEmbedUnimplementedTopicsServer()
 }
 
@@ -259,6 +402,33 @@ func (UnimplementedTopicsServer) SetTopic(context.Context, *SetTopicRequest) (*T
 }
 func (UnimplementedTopicsServer) DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTopic not implemented")
+}
+func (UnimplementedTopicsServer) Commit(context.Context, *CommitRequest) (*CommitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Commit not implemented")
+}
+func (UnimplementedTopicsServer) RewindCursor(context.Context, *RewindCursorRequest) (*Cursor, error) {
+	return nil, status.Error(codes.Unimplemented, "method RewindCursor not implemented")
+}
+func (UnimplementedTopicsServer) ListCursors(context.Context, *ListConsumersRequest) (*ListCursorsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListCursors not implemented")
+}
+func (UnimplementedTopicsServer) DeleteCursor(context.Context, *DeleteCursorRequest) (*DeleteCursorResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteCursor not implemented")
+}
+func (UnimplementedTopicsServer) Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Receive not implemented")
+}
+func (UnimplementedTopicsServer) Ack(context.Context, *AckRequest) (*AckResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Ack not implemented")
+}
+func (UnimplementedTopicsServer) SetQueue(context.Context, *SetQueueRequest) (*Queue, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetQueue not implemented")
+}
+func (UnimplementedTopicsServer) ListQueues(context.Context, *ListConsumersRequest) (*ListQueuesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListQueues not implemented")
+}
+func (UnimplementedTopicsServer) DeleteQueue(context.Context, *DeleteQueueRequest) (*DeleteQueueResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteQueue not implemented")
 }
 func (UnimplementedTopicsServer) mustEmbedUnimplementedTopicsServer() {}
 func (UnimplementedTopicsServer) testEmbeddedByValue()                {}
@@ -443,6 +613,168 @@ func _Topics_DeleteTopic_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Topics_Commit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CommitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).Commit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_Commit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).Commit(ctx, req.(*CommitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_RewindCursor_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RewindCursorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).RewindCursor(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_RewindCursor_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).RewindCursor(ctx, req.(*RewindCursorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_ListCursors_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListConsumersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).ListCursors(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_ListCursors_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).ListCursors(ctx, req.(*ListConsumersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_DeleteCursor_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteCursorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).DeleteCursor(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_DeleteCursor_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).DeleteCursor(ctx, req.(*DeleteCursorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_Receive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReceiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).Receive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_Receive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).Receive(ctx, req.(*ReceiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_Ack_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AckRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).Ack(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_Ack_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).Ack(ctx, req.(*AckRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_SetQueue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetQueueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).SetQueue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_SetQueue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).SetQueue(ctx, req.(*SetQueueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_ListQueues_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListConsumersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).ListQueues(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_ListQueues_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).ListQueues(ctx, req.(*ListConsumersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Topics_DeleteQueue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteQueueRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TopicsServer).DeleteQueue(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Topics_DeleteQueue_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TopicsServer).DeleteQueue(ctx, req.(*DeleteQueueRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Topics_ServiceDesc is the grpc.ServiceDesc for Topics service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -481,6 +813,42 @@ var Topics_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteTopic",
 			Handler:    _Topics_DeleteTopic_Handler,
+		},
+		{
+			MethodName: "Commit",
+			Handler:    _Topics_Commit_Handler,
+		},
+		{
+			MethodName: "RewindCursor",
+			Handler:    _Topics_RewindCursor_Handler,
+		},
+		{
+			MethodName: "ListCursors",
+			Handler:    _Topics_ListCursors_Handler,
+		},
+		{
+			MethodName: "DeleteCursor",
+			Handler:    _Topics_DeleteCursor_Handler,
+		},
+		{
+			MethodName: "Receive",
+			Handler:    _Topics_Receive_Handler,
+		},
+		{
+			MethodName: "Ack",
+			Handler:    _Topics_Ack_Handler,
+		},
+		{
+			MethodName: "SetQueue",
+			Handler:    _Topics_SetQueue_Handler,
+		},
+		{
+			MethodName: "ListQueues",
+			Handler:    _Topics_ListQueues_Handler,
+		},
+		{
+			MethodName: "DeleteQueue",
+			Handler:    _Topics_DeleteQueue_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -148,8 +148,10 @@ type Part struct {
 	Records        []byte  `protobuf:"bytes,3,opt,name=records,proto3" json:"records,omitempty"`
 	ExpectedOffset *uint64 `protobuf:"varint,4,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
 	// 16 bytes, or empty. Only the first part of a group has one, for the whole group.
-	RequestKey    []byte `protobuf:"bytes,5,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`
-	Joined        bool   `protobuf:"varint,6,opt,name=joined,proto3" json:"joined,omitempty"`
+	RequestKey []byte `protobuf:"bytes,5,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`
+	Joined     bool   `protobuf:"varint,6,opt,name=joined,proto3" json:"joined,omitempty"`
+	// As in log.v1.TopicProduceRequest. Only the first part of a group has it.
+	Done          string `protobuf:"bytes,7,opt,name=done,proto3" json:"done,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -224,6 +226,13 @@ func (x *Part) GetJoined() bool {
 		return x.Joined
 	}
 	return false
+}
+
+func (x *Part) GetDone() string {
+	if x != nil {
+		return x.Done
+	}
+	return ""
 }
 
 // PartResult is the outcome of a part.
@@ -364,6 +373,153 @@ func (*EnableTopicsResponse) Descriptor() ([]byte, []int) {
 	return file_node_v1_node_proto_rawDescGZIP(), []int{4}
 }
 
+// HoldCursorRequest has the fields of log.v1.TopicConsumeRequest.
+type HoldCursorRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Cursor        string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Done          string                 `protobuf:"bytes,3,opt,name=done,proto3" json:"done,omitempty"`
+	Exclusive     bool                   `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldCursorRequest) Reset() {
+	*x = HoldCursorRequest{}
+	mi := &file_node_v1_node_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldCursorRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldCursorRequest) ProtoMessage() {}
+
+func (x *HoldCursorRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldCursorRequest.ProtoReflect.Descriptor instead.
+func (*HoldCursorRequest) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *HoldCursorRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *HoldCursorRequest) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *HoldCursorRequest) GetDone() string {
+	if x != nil {
+		return x.Done
+	}
+	return ""
+}
+
+func (x *HoldCursorRequest) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return false
+}
+
+type HoldCursorResponse struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Epoch   uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The first record to deliver, and how many before it retention took unread.
+	Offset  uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	Skipped uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// How much of the log the leader shows.
+	Position      uint64 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldCursorResponse) Reset() {
+	*x = HoldCursorResponse{}
+	mi := &file_node_v1_node_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldCursorResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldCursorResponse) ProtoMessage() {}
+
+func (x *HoldCursorResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldCursorResponse.ProtoReflect.Descriptor instead.
+func (*HoldCursorResponse) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *HoldCursorResponse) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *HoldCursorResponse) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *HoldCursorResponse) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *HoldCursorResponse) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *HoldCursorResponse) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
 type AppendResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	FirstSequence uint64                 `protobuf:"varint,1,opt,name=first_sequence,json=firstSequence,proto3" json:"first_sequence,omitempty"`
@@ -381,7 +537,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[5]
+	mi := &file_node_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -393,7 +549,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[5]
+	mi := &file_node_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -406,7 +562,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AppendResponse) GetFirstSequence() uint64 {
@@ -480,7 +636,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[6]
+	mi := &file_node_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -492,7 +648,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[6]
+	mi := &file_node_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -505,7 +661,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FetchRequest) GetOffset() uint64 {
@@ -595,7 +751,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[7]
+	mi := &file_node_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +763,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[7]
+	mi := &file_node_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +776,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FetchResponse) GetBatches() []*Batch {
@@ -675,7 +831,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_node_v1_node_proto_msgTypes[8]
+	mi := &file_node_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -687,7 +843,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[8]
+	mi := &file_node_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -700,7 +856,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Batch) GetFirstOffset() uint64 {
@@ -750,7 +906,7 @@ type PlanBackupRequest struct {
 
 func (x *PlanBackupRequest) Reset() {
 	*x = PlanBackupRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +918,7 @@ func (x *PlanBackupRequest) String() string {
 func (*PlanBackupRequest) ProtoMessage() {}
 
 func (x *PlanBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +931,7 @@ func (x *PlanBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanBackupRequest.ProtoReflect.Descriptor instead.
 func (*PlanBackupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PlanBackupRequest) GetTopic() string {
@@ -806,7 +962,7 @@ type BackupPlan struct {
 
 func (x *BackupPlan) Reset() {
 	*x = BackupPlan{}
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +974,7 @@ func (x *BackupPlan) String() string {
 func (*BackupPlan) ProtoMessage() {}
 
 func (x *BackupPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +987,7 @@ func (x *BackupPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupPlan.ProtoReflect.Descriptor instead.
 func (*BackupPlan) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BackupPlan) GetClusterId() string {
@@ -877,7 +1033,7 @@ type BackupTopic struct {
 
 func (x *BackupTopic) Reset() {
 	*x = BackupTopic{}
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -889,7 +1045,7 @@ func (x *BackupTopic) String() string {
 func (*BackupTopic) ProtoMessage() {}
 
 func (x *BackupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -902,7 +1058,7 @@ func (x *BackupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupTopic.ProtoReflect.Descriptor instead.
 func (*BackupTopic) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BackupTopic) GetName() string {
@@ -951,7 +1107,7 @@ type FetchBackupRequest struct {
 
 func (x *FetchBackupRequest) Reset() {
 	*x = FetchBackupRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1119,7 @@ func (x *FetchBackupRequest) String() string {
 func (*FetchBackupRequest) ProtoMessage() {}
 
 func (x *FetchBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1132,7 @@ func (x *FetchBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBackupRequest.ProtoReflect.Descriptor instead.
 func (*FetchBackupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FetchBackupRequest) GetPlan() *BackupPlan {
@@ -1005,7 +1161,7 @@ type FetchBackupResponse struct {
 
 func (x *FetchBackupResponse) Reset() {
 	*x = FetchBackupResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1017,7 +1173,7 @@ func (x *FetchBackupResponse) String() string {
 func (*FetchBackupResponse) ProtoMessage() {}
 
 func (x *FetchBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1030,7 +1186,7 @@ func (x *FetchBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBackupResponse.ProtoReflect.Descriptor instead.
 func (*FetchBackupResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FetchBackupResponse) GetBatches() []*BackupBatch {
@@ -1061,7 +1217,7 @@ type BackupBatch struct {
 
 func (x *BackupBatch) Reset() {
 	*x = BackupBatch{}
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1073,7 +1229,7 @@ func (x *BackupBatch) String() string {
 func (*BackupBatch) ProtoMessage() {}
 
 func (x *BackupBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1242,7 @@ func (x *BackupBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBatch.ProtoReflect.Descriptor instead.
 func (*BackupBatch) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BackupBatch) GetTopic() string {
@@ -1136,7 +1292,7 @@ type OffsetsRequest struct {
 
 func (x *OffsetsRequest) Reset() {
 	*x = OffsetsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1304,7 @@ func (x *OffsetsRequest) String() string {
 func (*OffsetsRequest) ProtoMessage() {}
 
 func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1317,7 @@ func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsRequest.ProtoReflect.Descriptor instead.
 func (*OffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *OffsetsRequest) GetTime() int64 {
@@ -1199,7 +1355,7 @@ type OffsetsResponse struct {
 
 func (x *OffsetsResponse) Reset() {
 	*x = OffsetsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +1367,7 @@ func (x *OffsetsResponse) String() string {
 func (*OffsetsResponse) ProtoMessage() {}
 
 func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +1380,7 @@ func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsResponse.ProtoReflect.Descriptor instead.
 func (*OffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OffsetsResponse) GetLowest() uint64 {
@@ -1276,7 +1432,7 @@ type WatchClusterRequest struct {
 
 func (x *WatchClusterRequest) Reset() {
 	*x = WatchClusterRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1288,7 +1444,7 @@ func (x *WatchClusterRequest) String() string {
 func (*WatchClusterRequest) ProtoMessage() {}
 
 func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1301,7 +1457,7 @@ func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
 func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *WatchClusterRequest) GetHeartbeatMs() uint32 {
@@ -1348,7 +1504,7 @@ type ClusterView struct {
 
 func (x *ClusterView) Reset() {
 	*x = ClusterView{}
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1360,7 +1516,7 @@ func (x *ClusterView) String() string {
 func (*ClusterView) ProtoMessage() {}
 
 func (x *ClusterView) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1373,7 +1529,7 @@ func (x *ClusterView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterView.ProtoReflect.Descriptor instead.
 func (*ClusterView) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClusterView) GetClusterId() string {
@@ -1458,7 +1614,7 @@ type Peer struct {
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1470,7 +1626,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1483,7 +1639,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Peer) GetId() string {
@@ -1519,7 +1675,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1687,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1700,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JoinRequest) GetId() string {
@@ -1577,7 +1733,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1589,7 +1745,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1602,7 +1758,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1624,7 +1780,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1792,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1805,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -1681,7 +1837,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1693,7 +1849,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1706,7 +1862,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 type StatsRequest struct {
@@ -1717,7 +1873,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1729,7 +1885,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1742,7 +1898,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 type StatsResponse struct {
@@ -1792,7 +1948,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1960,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1973,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *StatsResponse) GetNodeId() string {
@@ -2028,7 +2184,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2196,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2209,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Hold) GetTerm() uint64 {
@@ -2098,7 +2254,7 @@ type Autopilot struct {
 
 func (x *Autopilot) Reset() {
 	*x = Autopilot{}
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2266,7 @@ func (x *Autopilot) String() string {
 func (*Autopilot) ProtoMessage() {}
 
 func (x *Autopilot) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2279,7 @@ func (x *Autopilot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autopilot.ProtoReflect.Descriptor instead.
 func (*Autopilot) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Autopilot) GetHealthy() bool {
@@ -2170,7 +2326,7 @@ type ServerHealth struct {
 
 func (x *ServerHealth) Reset() {
 	*x = ServerHealth{}
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2182,7 +2338,7 @@ func (x *ServerHealth) String() string {
 func (*ServerHealth) ProtoMessage() {}
 
 func (x *ServerHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2195,7 +2351,7 @@ func (x *ServerHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerHealth.ProtoReflect.Descriptor instead.
 func (*ServerHealth) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ServerHealth) GetId() string {
@@ -2279,7 +2435,7 @@ type FetchEntriesRequest struct {
 
 func (x *FetchEntriesRequest) Reset() {
 	*x = FetchEntriesRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2291,7 +2447,7 @@ func (x *FetchEntriesRequest) String() string {
 func (*FetchEntriesRequest) ProtoMessage() {}
 
 func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2304,7 +2460,7 @@ func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesRequest.ProtoReflect.Descriptor instead.
 func (*FetchEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FetchEntriesRequest) GetFirst() uint64 {
@@ -2336,7 +2492,7 @@ type FetchEntriesResponse struct {
 
 func (x *FetchEntriesResponse) Reset() {
 	*x = FetchEntriesResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2504,7 @@ func (x *FetchEntriesResponse) String() string {
 func (*FetchEntriesResponse) ProtoMessage() {}
 
 func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2517,7 @@ func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesResponse.ProtoReflect.Descriptor instead.
 func (*FetchEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FetchEntriesResponse) GetEntries() []*Entry {
@@ -2409,7 +2565,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2577,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2590,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Entry) GetIndex() uint64 {
@@ -2488,7 +2644,7 @@ type FetchCheckpointRequest struct {
 
 func (x *FetchCheckpointRequest) Reset() {
 	*x = FetchCheckpointRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2500,7 +2656,7 @@ func (x *FetchCheckpointRequest) String() string {
 func (*FetchCheckpointRequest) ProtoMessage() {}
 
 func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2513,7 +2669,7 @@ func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FetchCheckpointRequest) GetMaxIndex() uint64 {
@@ -2540,7 +2696,7 @@ type FetchCheckpointResponse struct {
 
 func (x *FetchCheckpointResponse) Reset() {
 	*x = FetchCheckpointResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2552,7 +2708,7 @@ func (x *FetchCheckpointResponse) String() string {
 func (*FetchCheckpointResponse) ProtoMessage() {}
 
 func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2565,7 +2721,7 @@ func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FetchCheckpointResponse) GetIndex() uint64 {
@@ -2625,7 +2781,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2637,7 +2793,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2650,7 +2806,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 type ReadIndexResponse struct {
@@ -2666,7 +2822,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +2834,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +2847,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReadIndexResponse) GetTerm() uint64 {
@@ -2726,7 +2882,7 @@ type CompareHashRequest struct {
 
 func (x *CompareHashRequest) Reset() {
 	*x = CompareHashRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2894,7 @@ func (x *CompareHashRequest) String() string {
 func (*CompareHashRequest) ProtoMessage() {}
 
 func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2907,7 @@ func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashRequest.ProtoReflect.Descriptor instead.
 func (*CompareHashRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CompareHashRequest) GetIndex() uint64 {
@@ -2779,7 +2935,7 @@ type CompareHashResponse struct {
 
 func (x *CompareHashResponse) Reset() {
 	*x = CompareHashResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2791,7 +2947,7 @@ func (x *CompareHashResponse) String() string {
 func (*CompareHashResponse) ProtoMessage() {}
 
 func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2804,7 +2960,7 @@ func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashResponse.ProtoReflect.Descriptor instead.
 func (*CompareHashResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CompareHashResponse) GetKnown() bool {
@@ -2834,7 +2990,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +3002,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +3015,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TransferLeadershipRequest) GetTargetId() string {
@@ -2885,7 +3041,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2897,7 +3053,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2910,7 +3066,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -2929,7 +3085,7 @@ type RemovePeerRequest struct {
 
 func (x *RemovePeerRequest) Reset() {
 	*x = RemovePeerRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3097,7 @@ func (x *RemovePeerRequest) String() string {
 func (*RemovePeerRequest) ProtoMessage() {}
 
 func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3110,7 @@ func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerRequest.ProtoReflect.Descriptor instead.
 func (*RemovePeerRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RemovePeerRequest) GetId() string {
@@ -2972,7 +3128,7 @@ type RemovePeerResponse struct {
 
 func (x *RemovePeerResponse) Reset() {
 	*x = RemovePeerResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2984,7 +3140,7 @@ func (x *RemovePeerResponse) String() string {
 func (*RemovePeerResponse) ProtoMessage() {}
 
 func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2997,7 +3153,7 @@ func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerResponse.ProtoReflect.Descriptor instead.
 func (*RemovePeerResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 type ListKeysRequest struct {
@@ -3008,7 +3164,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3176,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3189,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 type InstallKeyRequest struct {
@@ -3046,7 +3202,7 @@ type InstallKeyRequest struct {
 
 func (x *InstallKeyRequest) Reset() {
 	*x = InstallKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3214,7 @@ func (x *InstallKeyRequest) String() string {
 func (*InstallKeyRequest) ProtoMessage() {}
 
 func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3227,7 @@ func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallKeyRequest.ProtoReflect.Descriptor instead.
 func (*InstallKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *InstallKeyRequest) GetKey() []byte {
@@ -3092,7 +3248,7 @@ type UseKeyRequest struct {
 
 func (x *UseKeyRequest) Reset() {
 	*x = UseKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3104,7 +3260,7 @@ func (x *UseKeyRequest) String() string {
 func (*UseKeyRequest) ProtoMessage() {}
 
 func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3117,7 +3273,7 @@ func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseKeyRequest.ProtoReflect.Descriptor instead.
 func (*UseKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UseKeyRequest) GetId() string {
@@ -3145,7 +3301,7 @@ type RemoveKeyRequest struct {
 
 func (x *RemoveKeyRequest) Reset() {
 	*x = RemoveKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3313,7 @@ func (x *RemoveKeyRequest) String() string {
 func (*RemoveKeyRequest) ProtoMessage() {}
 
 func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3326,7 @@ func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveKeyRequest.ProtoReflect.Descriptor instead.
 func (*RemoveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveKeyRequest) GetId() string {
@@ -3202,7 +3358,7 @@ type Keyring struct {
 
 func (x *Keyring) Reset() {
 	*x = Keyring{}
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3370,7 @@ func (x *Keyring) String() string {
 func (*Keyring) ProtoMessage() {}
 
 func (x *Keyring) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3383,7 @@ func (x *Keyring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyring.ProtoReflect.Descriptor instead.
 func (*Keyring) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Keyring) GetKeys() []*GossipKey {
@@ -3272,7 +3428,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3440,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3453,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GossipKey) GetId() string {
@@ -3336,7 +3492,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\vrequest_key\x18\x06 \x01(\fR\n" +
 	"requestKey\x12 \n" +
 	"\vtraceparent\x18\a \x01(\tR\vtraceparent\x12#\n" +
-	"\x05parts\x18\b \x03(\v2\r.node.v1.PartR\x05parts\"\xc7\x01\n" +
+	"\x05parts\x18\b \x03(\v2\r.node.v1.PartR\x05parts\"\xdb\x01\n" +
 	"\x04Part\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x18\n" +
@@ -3344,7 +3500,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x0fexpected_offset\x18\x04 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01\x12\x1f\n" +
 	"\vrequest_key\x18\x05 \x01(\fR\n" +
 	"requestKey\x12\x16\n" +
-	"\x06joined\x18\x06 \x01(\bR\x06joinedB\x12\n" +
+	"\x06joined\x18\x06 \x01(\bR\x06joined\x12\x12\n" +
+	"\x04done\x18\a \x01(\tR\x04doneB\x12\n" +
 	"\x10_expected_offset\":\n" +
 	"\n" +
 	"PartResult\x12\x16\n" +
@@ -3352,7 +3509,18 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\fR\x05error\"-\n" +
 	"\x13EnableTopicsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"\x16\n" +
-	"\x14EnableTopicsResponse\"\xd5\x01\n" +
+	"\x14EnableTopicsResponse\"s\n" +
+	"\x11HoldCursorRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
+	"\x04done\x18\x03 \x01(\tR\x04done\x12\x1c\n" +
+	"\texclusive\x18\x04 \x01(\bR\texclusive\"\x93\x01\n" +
+	"\x12HoldCursorResponse\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x18\n" +
+	"\askipped\x18\x04 \x01(\x04R\askipped\x12\x1a\n" +
+	"\bposition\x18\x05 \x01(\x04R\bposition\"\xd5\x01\n" +
 	"\x0eAppendResponse\x12%\n" +
 	"\x0efirst_sequence\x18\x01 \x01(\x04R\rfirstSequence\x12!\n" +
 	"\ffirst_offset\x18\x02 \x01(\x04R\vfirstOffset\x12\x14\n" +
@@ -3585,7 +3753,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tGossipKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03has\x18\x02 \x01(\rR\x03has\x12\x16\n" +
-	"\x06speaks\x18\x03 \x01(\rR\x06speaks2\xf4\f\n" +
+	"\x06speaks\x18\x03 \x01(\rR\x06speaks2\xbf\r\n" +
 	"\x04Node\x12?\n" +
 	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x128\n" +
 	"\x05Fetch\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x00\x12@\n" +
@@ -3595,7 +3763,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"FetchTopic\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x00\x12E\n" +
 	"\x10FetchTopicStream\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x000\x01\x12C\n" +
 	"\fTopicOffsets\x12\x17.node.v1.OffsetsRequest\x1a\x18.node.v1.OffsetsResponse\"\x00\x12M\n" +
-	"\fEnableTopics\x12\x1c.node.v1.EnableTopicsRequest\x1a\x1d.node.v1.EnableTopicsResponse\"\x00\x12?\n" +
+	"\fEnableTopics\x12\x1c.node.v1.EnableTopicsRequest\x1a\x1d.node.v1.EnableTopicsResponse\"\x00\x12I\n" +
+	"\n" +
+	"HoldCursor\x12\x1a.node.v1.HoldCursorRequest\x1a\x1b.node.v1.HoldCursorResponse\"\x000\x01\x12?\n" +
 	"\n" +
 	"PlanBackup\x12\x1a.node.v1.PlanBackupRequest\x1a\x13.node.v1.BackupPlan\"\x00\x12L\n" +
 	"\vFetchBackup\x12\x1b.node.v1.FetchBackupRequest\x1a\x1c.node.v1.FetchBackupResponse\"\x000\x01\x12F\n" +
@@ -3628,121 +3798,125 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
 	(*PartResult)(nil),                 // 2: node.v1.PartResult
 	(*EnableTopicsRequest)(nil),        // 3: node.v1.EnableTopicsRequest
 	(*EnableTopicsResponse)(nil),       // 4: node.v1.EnableTopicsResponse
-	(*AppendResponse)(nil),             // 5: node.v1.AppendResponse
-	(*FetchRequest)(nil),               // 6: node.v1.FetchRequest
-	(*FetchResponse)(nil),              // 7: node.v1.FetchResponse
-	(*Batch)(nil),                      // 8: node.v1.Batch
-	(*PlanBackupRequest)(nil),          // 9: node.v1.PlanBackupRequest
-	(*BackupPlan)(nil),                 // 10: node.v1.BackupPlan
-	(*BackupTopic)(nil),                // 11: node.v1.BackupTopic
-	(*FetchBackupRequest)(nil),         // 12: node.v1.FetchBackupRequest
-	(*FetchBackupResponse)(nil),        // 13: node.v1.FetchBackupResponse
-	(*BackupBatch)(nil),                // 14: node.v1.BackupBatch
-	(*OffsetsRequest)(nil),             // 15: node.v1.OffsetsRequest
-	(*OffsetsResponse)(nil),            // 16: node.v1.OffsetsResponse
-	(*WatchClusterRequest)(nil),        // 17: node.v1.WatchClusterRequest
-	(*ClusterView)(nil),                // 18: node.v1.ClusterView
-	(*Peer)(nil),                       // 19: node.v1.Peer
-	(*JoinRequest)(nil),                // 20: node.v1.JoinRequest
-	(*JoinResponse)(nil),               // 21: node.v1.JoinResponse
-	(*PromiseRequest)(nil),             // 22: node.v1.PromiseRequest
-	(*PromiseResponse)(nil),            // 23: node.v1.PromiseResponse
-	(*StatsRequest)(nil),               // 24: node.v1.StatsRequest
-	(*StatsResponse)(nil),              // 25: node.v1.StatsResponse
-	(*Hold)(nil),                       // 26: node.v1.Hold
-	(*Autopilot)(nil),                  // 27: node.v1.Autopilot
-	(*ServerHealth)(nil),               // 28: node.v1.ServerHealth
-	(*FetchEntriesRequest)(nil),        // 29: node.v1.FetchEntriesRequest
-	(*FetchEntriesResponse)(nil),       // 30: node.v1.FetchEntriesResponse
-	(*Entry)(nil),                      // 31: node.v1.Entry
-	(*FetchCheckpointRequest)(nil),     // 32: node.v1.FetchCheckpointRequest
-	(*FetchCheckpointResponse)(nil),    // 33: node.v1.FetchCheckpointResponse
-	(*ReadIndexRequest)(nil),           // 34: node.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 35: node.v1.ReadIndexResponse
-	(*CompareHashRequest)(nil),         // 36: node.v1.CompareHashRequest
-	(*CompareHashResponse)(nil),        // 37: node.v1.CompareHashResponse
-	(*TransferLeadershipRequest)(nil),  // 38: node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 39: node.v1.TransferLeadershipResponse
-	(*RemovePeerRequest)(nil),          // 40: node.v1.RemovePeerRequest
-	(*RemovePeerResponse)(nil),         // 41: node.v1.RemovePeerResponse
-	(*ListKeysRequest)(nil),            // 42: node.v1.ListKeysRequest
-	(*InstallKeyRequest)(nil),          // 43: node.v1.InstallKeyRequest
-	(*UseKeyRequest)(nil),              // 44: node.v1.UseKeyRequest
-	(*RemoveKeyRequest)(nil),           // 45: node.v1.RemoveKeyRequest
-	(*Keyring)(nil),                    // 46: node.v1.Keyring
-	(*GossipKey)(nil),                  // 47: node.v1.GossipKey
+	(*HoldCursorRequest)(nil),          // 5: node.v1.HoldCursorRequest
+	(*HoldCursorResponse)(nil),         // 6: node.v1.HoldCursorResponse
+	(*AppendResponse)(nil),             // 7: node.v1.AppendResponse
+	(*FetchRequest)(nil),               // 8: node.v1.FetchRequest
+	(*FetchResponse)(nil),              // 9: node.v1.FetchResponse
+	(*Batch)(nil),                      // 10: node.v1.Batch
+	(*PlanBackupRequest)(nil),          // 11: node.v1.PlanBackupRequest
+	(*BackupPlan)(nil),                 // 12: node.v1.BackupPlan
+	(*BackupTopic)(nil),                // 13: node.v1.BackupTopic
+	(*FetchBackupRequest)(nil),         // 14: node.v1.FetchBackupRequest
+	(*FetchBackupResponse)(nil),        // 15: node.v1.FetchBackupResponse
+	(*BackupBatch)(nil),                // 16: node.v1.BackupBatch
+	(*OffsetsRequest)(nil),             // 17: node.v1.OffsetsRequest
+	(*OffsetsResponse)(nil),            // 18: node.v1.OffsetsResponse
+	(*WatchClusterRequest)(nil),        // 19: node.v1.WatchClusterRequest
+	(*ClusterView)(nil),                // 20: node.v1.ClusterView
+	(*Peer)(nil),                       // 21: node.v1.Peer
+	(*JoinRequest)(nil),                // 22: node.v1.JoinRequest
+	(*JoinResponse)(nil),               // 23: node.v1.JoinResponse
+	(*PromiseRequest)(nil),             // 24: node.v1.PromiseRequest
+	(*PromiseResponse)(nil),            // 25: node.v1.PromiseResponse
+	(*StatsRequest)(nil),               // 26: node.v1.StatsRequest
+	(*StatsResponse)(nil),              // 27: node.v1.StatsResponse
+	(*Hold)(nil),                       // 28: node.v1.Hold
+	(*Autopilot)(nil),                  // 29: node.v1.Autopilot
+	(*ServerHealth)(nil),               // 30: node.v1.ServerHealth
+	(*FetchEntriesRequest)(nil),        // 31: node.v1.FetchEntriesRequest
+	(*FetchEntriesResponse)(nil),       // 32: node.v1.FetchEntriesResponse
+	(*Entry)(nil),                      // 33: node.v1.Entry
+	(*FetchCheckpointRequest)(nil),     // 34: node.v1.FetchCheckpointRequest
+	(*FetchCheckpointResponse)(nil),    // 35: node.v1.FetchCheckpointResponse
+	(*ReadIndexRequest)(nil),           // 36: node.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 37: node.v1.ReadIndexResponse
+	(*CompareHashRequest)(nil),         // 38: node.v1.CompareHashRequest
+	(*CompareHashResponse)(nil),        // 39: node.v1.CompareHashResponse
+	(*TransferLeadershipRequest)(nil),  // 40: node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 41: node.v1.TransferLeadershipResponse
+	(*RemovePeerRequest)(nil),          // 42: node.v1.RemovePeerRequest
+	(*RemovePeerResponse)(nil),         // 43: node.v1.RemovePeerResponse
+	(*ListKeysRequest)(nil),            // 44: node.v1.ListKeysRequest
+	(*InstallKeyRequest)(nil),          // 45: node.v1.InstallKeyRequest
+	(*UseKeyRequest)(nil),              // 46: node.v1.UseKeyRequest
+	(*RemoveKeyRequest)(nil),           // 47: node.v1.RemoveKeyRequest
+	(*Keyring)(nil),                    // 48: node.v1.Keyring
+	(*GossipKey)(nil),                  // 49: node.v1.GossipKey
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
 	2,  // 1: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
-	8,  // 2: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
-	11, // 3: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
-	10, // 4: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
-	14, // 5: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
-	19, // 6: node.v1.ClusterView.peers:type_name -> node.v1.Peer
-	19, // 7: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	27, // 8: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	26, // 9: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	28, // 10: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	31, // 11: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	47, // 12: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	10, // 2: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
+	13, // 3: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
+	12, // 4: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
+	16, // 5: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
+	21, // 6: node.v1.ClusterView.peers:type_name -> node.v1.Peer
+	21, // 7: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
+	29, // 8: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	28, // 9: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	30, // 10: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	33, // 11: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	49, // 12: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
 	0,  // 13: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	6,  // 14: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	6,  // 15: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	15, // 16: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	6,  // 17: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	6,  // 18: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	15, // 19: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	8,  // 14: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	8,  // 15: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	17, // 16: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	8,  // 17: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	8,  // 18: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	17, // 19: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
 	3,  // 20: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	9,  // 21: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	12, // 22: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	17, // 23: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	20, // 24: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	22, // 25: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	24, // 26: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	29, // 27: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	32, // 28: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	34, // 29: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	36, // 30: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	38, // 31: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	40, // 32: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	42, // 33: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	43, // 34: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	44, // 35: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	45, // 36: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	5,  // 37: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	7,  // 38: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	7,  // 39: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	16, // 40: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	7,  // 41: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	7,  // 42: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	16, // 43: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	4,  // 44: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	10, // 45: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	13, // 46: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	18, // 47: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	21, // 48: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	23, // 49: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	25, // 50: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	30, // 51: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	33, // 52: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	35, // 53: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	37, // 54: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	39, // 55: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	41, // 56: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	46, // 57: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	46, // 58: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	46, // 59: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	46, // 60: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	37, // [37:61] is the sub-list for method output_type
-	13, // [13:37] is the sub-list for method input_type
+	5,  // 21: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	11, // 22: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	14, // 23: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	19, // 24: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	22, // 25: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	24, // 26: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	26, // 27: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	31, // 28: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	34, // 29: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	36, // 30: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	38, // 31: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	40, // 32: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	42, // 33: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	44, // 34: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	45, // 35: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	46, // 36: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	47, // 37: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	7,  // 38: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	9,  // 39: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	9,  // 40: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	18, // 41: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	9,  // 42: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	9,  // 43: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	18, // 44: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	4,  // 45: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	6,  // 46: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	12, // 47: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	15, // 48: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	20, // 49: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	23, // 50: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	25, // 51: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	27, // 52: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	32, // 53: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	35, // 54: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	37, // 55: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	39, // 56: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	41, // 57: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	43, // 58: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	48, // 59: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	48, // 60: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	48, // 61: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	48, // 62: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	38, // [38:63] is the sub-list for method output_type
+	13, // [13:38] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -3754,16 +3928,16 @@ func file_node_v1_node_proto_init() {
 		return
 	}
 	file_node_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[8].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[15].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[16].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[10].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[17].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

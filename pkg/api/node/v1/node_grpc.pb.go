@@ -35,6 +35,7 @@ const (
 	Node_FetchTopicStream_FullMethodName   = "/node.v1.Node/FetchTopicStream"
 	Node_TopicOffsets_FullMethodName       = "/node.v1.Node/TopicOffsets"
 	Node_EnableTopics_FullMethodName       = "/node.v1.Node/EnableTopics"
+	Node_HoldCursor_FullMethodName         = "/node.v1.Node/HoldCursor"
 	Node_PlanBackup_FullMethodName         = "/node.v1.Node/PlanBackup"
 	Node_FetchBackup_FullMethodName        = "/node.v1.Node/FetchBackup"
 	Node_WatchCluster_FullMethodName       = "/node.v1.Node/WatchCluster"
@@ -80,6 +81,10 @@ type NodeClient interface {
 	// EnableTopics has the leader switch the cluster to the formats of topics, for good.
 	// A proxy sends batches with parts only after this call has succeeded.
 	EnableTopics(ctx context.Context, in *EnableTopicsRequest, opts ...grpc.CallOption) (*EnableTopicsResponse, error)
+	// HoldCursor tells, in one message, where a stream of a cursor begins, and stays open as
+	// long as that stream may go on. It ends with CURSOR_MOVED, or when this node ceases to
+	// lead; the caller then asks the next leader, with done.
+	HoldCursor(ctx context.Context, in *HoldCursorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldCursorResponse], error)
 	// PlanBackup fixes what a backup contains: the topics at one position, behind
 	// everything that was acknowledged before the call. It is refused unless the caller
 	// may consume each of them.
@@ -236,6 +241,25 @@ func (c *nodeClient) EnableTopics(ctx context.Context, in *EnableTopicsRequest, 
 	return out, nil
 }
 
+func (c *nodeClient) HoldCursor(ctx context.Context, in *HoldCursorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldCursorResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_HoldCursor_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[HoldCursorRequest, HoldCursorResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_HoldCursorClient = grpc.ServerStreamingClient[HoldCursorResponse]
+
 func (c *nodeClient) PlanBackup(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (*BackupPlan, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BackupPlan)
@@ -248,7 +272,7 @@ func (c *nodeClient) PlanBackup(ctx context.Context, in *PlanBackupRequest, opts
 
 func (c *nodeClient) FetchBackup(ctx context.Context, in *FetchBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchBackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_FetchBackup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_FetchBackup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -267,7 +291,7 @@ type Node_FetchBackupClient = grpc.ServerStreamingClient[FetchBackupResponse]
 
 func (c *nodeClient) WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterView], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_WatchCluster_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[5], Node_WatchCluster_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -316,7 +340,7 @@ func (c *nodeClient) Stats(ctx context.Context, in *StatsRequest, opts ...grpc.C
 
 func (c *nodeClient) FetchEntries(ctx context.Context, in *FetchEntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchEntriesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[5], Node_FetchEntries_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[6], Node_FetchEntries_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -450,6 +474,10 @@ type NodeServer interface {
 	// EnableTopics has the leader switch the cluster to the formats of topics, for good.
 	// A proxy sends batches with parts only after this call has succeeded.
 	EnableTopics(context.Context, *EnableTopicsRequest) (*EnableTopicsResponse, error)
+	// HoldCursor tells, in one message, where a stream of a cursor begins, and stays open as
+	// long as that stream may go on. It ends with CURSOR_MOVED, or when this node ceases to
+	// lead; the caller then asks the next leader, with done.
+	HoldCursor(*HoldCursorRequest, grpc.ServerStreamingServer[HoldCursorResponse]) error
 	// PlanBackup fixes what a backup contains: the topics at one position, behind
 	// everything that was acknowledged before the call. It is refused unless the caller
 	// may consume each of them.
@@ -528,6 +556,9 @@ func (UnimplementedNodeServer) TopicOffsets(context.Context, *OffsetsRequest) (*
 }
 func (UnimplementedNodeServer) EnableTopics(context.Context, *EnableTopicsRequest) (*EnableTopicsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EnableTopics not implemented")
+}
+func (UnimplementedNodeServer) HoldCursor(*HoldCursorRequest, grpc.ServerStreamingServer[HoldCursorResponse]) error {
+	return status.Error(codes.Unimplemented, "method HoldCursor not implemented")
 }
 func (UnimplementedNodeServer) PlanBackup(context.Context, *PlanBackupRequest) (*BackupPlan, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanBackup not implemented")
@@ -716,6 +747,17 @@ func _Node_EnableTopics_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Node_HoldCursor_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(HoldCursorRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(NodeServer).HoldCursor(m, &grpc.GenericServerStream[HoldCursorRequest, HoldCursorResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Node_HoldCursorServer = grpc.ServerStreamingServer[HoldCursorResponse]
 
 func _Node_PlanBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PlanBackupRequest)
@@ -1079,6 +1121,11 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "FetchTopicStream",
 			Handler:       _Node_FetchTopicStream_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "HoldCursor",
+			Handler:       _Node_HoldCursor_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -1,0 +1,90 @@
+package apierr
+
+import (
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// CursorMoved refuses a `done` from before the cursor was rewound, deleted or taken over. The consumer goes
+// on with an empty one.
+type CursorMoved struct{ Topic, Cursor string }
+
+func (e CursorMoved) Error() string {
+	return fmt.Sprintf("cursor %q of topic %q was rewound, deleted or taken over; go on with an empty done", e.Cursor, e.Topic)
+}
+
+// GRPCStatus is the value on the wire.
+func (e CursorMoved) GRPCStatus() *status.Status {
+	return build(codes.FailedPrecondition, ReasonCursorMoved, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Cursor})
+}
+
+// CursorNotFound says that the topic has no such cursor.
+type CursorNotFound struct{ Topic, Cursor string }
+
+func (e CursorNotFound) Error() string {
+	return fmt.Sprintf("topic %q has no cursor %q", e.Topic, e.Cursor)
+}
+
+// GRPCStatus is the value on the wire.
+func (e CursorNotFound) GRPCStatus() *status.Status {
+	return build(codes.NotFound, ReasonCursorNotFound, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Cursor})
+}
+
+// QueueNotFound says that the topic has no such queue, or that a receipt is from an earlier queue of that name.
+type QueueNotFound struct{ Topic, Queue string }
+
+func (e QueueNotFound) Error() string {
+	return fmt.Sprintf("queue %q of topic %q does not exist, or was deleted meanwhile", e.Queue, e.Topic)
+}
+
+// GRPCStatus is the value on the wire.
+func (e QueueNotFound) GRPCStatus() *status.Status {
+	return build(codes.NotFound, ReasonQueueNotFound, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Queue})
+}
+
+// AlreadyDone refuses a produce whose input the cursor or queue Name has finished before. Nothing was appended.
+type AlreadyDone struct{ Topic, Name string }
+
+func (e AlreadyDone) Error() string {
+	return fmt.Sprintf("%q has finished this record of topic %q already; nothing was appended", e.Name, e.Topic)
+}
+
+// GRPCStatus is the value on the wire.
+func (e AlreadyDone) GRPCStatus() *status.Status {
+	return build(codes.AlreadyExists, ReasonAlreadyDone, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Name})
+}
+
+// ConsumerLimit refuses to create or enlarge the cursor or queue Name. Limit is as in TopicLimit, and Why says
+// what to do.
+type ConsumerLimit struct{ Topic, Name, Limit, Why string }
+
+func (e ConsumerLimit) Error() string {
+	return fmt.Sprintf("no room for %q of topic %q: %s", e.Name, e.Topic, e.Why)
+}
+
+// GRPCStatus is the value on the wire.
+func (e ConsumerLimit) GRPCStatus() *status.Status {
+	return build(codes.ResourceExhausted, ReasonConsumerLimit, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Name, KeyLimit: e.Limit})
+}
+
+// consumerErr returns the typed value of an error about a cursor or a queue, or nil for any other.
+func (i Info) consumerErr() error {
+	topic, name := i.Metadata[KeyTopic], i.Metadata[KeyName]
+	switch i.Reason {
+	case ReasonCursorMoved:
+		return CursorMoved{Topic: topic, Cursor: name}
+	case ReasonCursorNotFound:
+		return CursorNotFound{Topic: topic, Cursor: name}
+	case ReasonQueueNotFound:
+		return QueueNotFound{Topic: topic, Queue: name}
+	case ReasonAlreadyDone:
+		return AlreadyDone{Topic: topic, Name: name}
+	case ReasonConsumerLimit:
+		_, why, _ := strings.Cut(i.Message, ": ")
+		return ConsumerLimit{Topic: topic, Name: name, Limit: i.Metadata[KeyLimit], Why: why}
+	}
+	return nil
+}

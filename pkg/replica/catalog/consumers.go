@@ -1,0 +1,127 @@
+package catalog
+
+import (
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// consumerSlot is a cursor or a queue in the catalog.
+type consumerSlot struct {
+	state   *machine.Consumer // immutable
+	changed signal
+	moved   signal // with a new epoch
+}
+
+// ShowConsumers copies the consumers with those names from m. The caller does so after Wake, so that no
+// consumer is ahead of its topic, and no input is finished before its output is readable.
+func (c *Catalog) ShowConsumers(m *machine.Machine, names map[record.Consumer]struct{}) {
+	if len(names) == 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name := range names {
+		c.show(name, m.Consumer(name))
+	}
+}
+
+// loadConsumers replaces all consumers with those of m; mu is held.
+func (c *Catalog) loadConsumers(m *machine.Machine) {
+	for name := range c.consumers {
+		c.show(name, nil)
+	}
+	for state := range m.Consumers() {
+		c.show(state.Consumer, state)
+	}
+}
+
+// show replaces one consumer, or removes it if state is nil; mu is held.
+func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
+	s := c.consumers[name]
+	if s != nil {
+		s.changed.fire()
+		if state == nil || state.Epoch != s.state.Epoch {
+			s.moved.fire()
+		}
+	}
+	switch {
+	case state == nil:
+		delete(c.consumers, name)
+	case s == nil:
+		c.consumers[name] = &consumerSlot{state: state}
+	default:
+		s.state = state
+	}
+}
+
+// dropConsumers removes the consumers of a topic in the step that removes the topic; mu is held.
+func (c *Catalog) dropConsumers(topic string) {
+	for name := range c.consumers {
+		if name.Topic == topic {
+			c.show(name, nil)
+		}
+	}
+}
+
+// Reading is a consumer and its topic at one moment.
+type Reading struct {
+	Topic    Topic
+	Consumer *machine.Consumer // immutable; nil: it does not exist, and the channels are nil
+
+	// Each channel is closed at the next such event, and when the consumer is deleted.
+	Changed <-chan struct{} // any change of the consumer
+	Moved   <-chan struct{} // a new epoch
+	// Grew is closed when the topic gets records.
+	Grew <-chan struct{}
+}
+
+// Consumer returns a cursor or a queue with its topic. Its errors are those of Find.
+func (c *Catalog) Consumer(name record.Consumer) (Reading, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t, err := c.find(name.Topic)
+	s := c.consumers[name]
+	if err != nil || s == nil {
+		return Reading{Topic: t}, err
+	}
+	return Reading{t, s.state, s.changed.next(), s.moved.next(), c.slots[name.Topic].grew.next()}, nil
+}
+
+// Consumers returns all cursors and queues of one moment, sorted. They are immutable.
+func (c *Catalog) Consumers() []*machine.Consumer {
+	c.mu.RLock()
+	list := make([]*machine.Consumer, 0, len(c.consumers))
+	for _, s := range c.consumers {
+		list = append(list, s.state)
+	}
+	c.mu.RUnlock()
+	slices.SortFunc(list, func(a, b *machine.Consumer) int { return a.Compare(b.Consumer) })
+	return list
+}
+
+// Lag is how far a consumer is behind its topic.
+type Lag struct {
+	Records uint64        // that are readable and unfinished
+	Age     time.Duration // since the oldest of them was appended
+}
+
+// Lag returns the lag of a consumer at the time now. It reads the index, but no records.
+func (c *Catalog) Lag(of *machine.Consumer, now time.Time) (Lag, error) {
+	t, err := c.Find(of.Topic)
+	if err != nil || of.FirstOpen() >= t.Next {
+		return Lag{}, err
+	}
+	lowest, err := c.Lowest(t)
+	first, count := of.Unfinished(lowest, t.Next)
+	if err != nil || count == 0 {
+		return Lag{}, err
+	}
+	appended, err := c.timeOf(&t, first)
+	if err != nil {
+		return Lag{Records: count}, err
+	}
+	return Lag{count, max(now.Sub(time.Unix(0, appended)), 0)}, nil
+}

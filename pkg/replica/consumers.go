@@ -1,0 +1,74 @@
+package replica
+
+import (
+	"context"
+	"errors"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Consumers returns what serves cursors and queues while this node leads. It stays the same until Close.
+func (r *Replica) Consumers() *dispatch.Dispatcher { return r.consumers }
+
+// dispatchRaft is a Replica as a dispatch.Raft.
+type dispatchRaft struct{ *Replica }
+
+// Change commits c, also while the disk is below its reserve. It enables topics first.
+func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machine.Verdict, error) {
+	if err := c.Check(); err != nil {
+		return 0, err
+	}
+	if err := r.EnableTopics(ctx); err != nil {
+		return 0, err
+	}
+	e := r.engine.Load()
+	if e == nil || e.detector.doubted() {
+		return 0, r.Refusal()
+	}
+	c.Time = r.cfg.Clock().UnixNano()
+	return e.control(ctx, entry.ChangeConsumer(c), c.String())
+}
+
+func (r dispatchRaft) Mark(marks ...record.Mark) (dispatch.Proposal, error) {
+	p, err := r.Submit(Batch{Marks: marks})
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context) ([]machine.Verdict, error) {
+		res, err := p.Wait(ctx)
+		return res.Marks, err
+	}, nil
+}
+
+func (r dispatchRaft) Append(part record.Part) (dispatch.Proposal, error) {
+	p, err := r.Submit(Batch{Count: part.Count, Parts: []record.Part{part}, Timestamp: r.cfg.Clock().UnixNano()})
+	if err != nil {
+		return nil, err
+	}
+	return func(ctx context.Context) ([]machine.Verdict, error) {
+		res, err := p.Wait(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if refused, ok := errors.AsType[*dispatch.RefusedError](res.Parts[0].Err); ok {
+			return []machine.Verdict{refused.Verdict}, nil
+		}
+		return []machine.Verdict{machine.Accepted}, res.Parts[0].Err
+	}, nil
+}
+
+// Refusal returns ErrDraining as long as Raft has this node lead. A leader that says it is none would make
+// proxies give up on its term.
+func (r dispatchRaft) Refusal() error {
+	switch e := r.engine.Load(); {
+	case e == nil:
+		return &NotLeaderError{}
+	case e.leads(e.raft.CurrentTerm()):
+		return ErrDraining
+	default:
+		return e.notLeader()
+	}
+}

@@ -1,0 +1,188 @@
+package dispatch
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Action is what a worker says about its records.
+type Action uint8
+
+// The actions.
+const (
+	Done Action = iota
+	Retry
+	GiveUp
+	Extend
+)
+
+// Ack is a worker's word on records that it has received.
+type Ack struct {
+	Receipts []string
+	Action   Action
+	Delay    time.Duration // of Retry
+	Reason   string        // of Retry and GiveUp
+}
+
+// The values of record.HeaderDeadCause.
+const (
+	causeGivenUp = "given-up"
+	causeFailed  = "failed"
+	causeLease   = "lease-ended"
+)
+
+// maxReason is how many bytes of a reason a dead letter keeps. With them the largest record still fits a batch.
+const maxReason = 1024
+
+// Ack carries out a, and returns for each receipt machine.Accepted, AlreadyDone or Stale. After an error some
+// receipts may have counted; repeating the call does no harm.
+func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verdicts []machine.Verdict, err error) {
+	if err := checkTime("delay_ms", a.Delay, entry.MaxLease); err != nil {
+		return nil, err
+	}
+	marks, err := d.parse(ctx, name, "receipts", a.Receipts...)
+	switch {
+	case err != nil:
+	case a.Action != Done:
+		verdicts, err = d.ackAttempts(ctx, marks, &a)
+	case d.planted.ConfirmEarly:
+		_, err = d.raft.Mark(marks...)
+		verdicts = make([]machine.Verdict, len(marks))
+	default:
+		verdicts, err = d.mark(ctx, marks...)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range verdicts {
+		if v != machine.Accepted && v != machine.AlreadyDone && v != machine.Stale {
+			return nil, refusal(name, v)
+		}
+	}
+	return verdicts, nil
+}
+
+// ackAttempts carries out the actions that count only for the current attempt.
+func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) ([]machine.Verdict, error) {
+	t, err := d.confirm(ctx, marks[0].Consumer)
+	if err != nil {
+		return nil, err
+	}
+	r, verdicts, err := t.claim(marks, a)
+	if err != nil || a.Action == Extend {
+		return verdicts, err
+	}
+	var current []record.Mark
+	for i, v := range verdicts {
+		if v == machine.Accepted {
+			current = append(current, marks[i])
+		}
+	}
+	cause := causeFailed
+	if a.Action == GiveUp {
+		cause = causeGivenUp
+	}
+	ended, err := t.end(ctx, &r, current, cause, a.Reason)
+	for i, v := range verdicts {
+		if err == nil && v == machine.Accepted {
+			verdicts[i], ended = ended[0], ended[1:]
+		}
+	}
+	return verdicts, err
+}
+
+// claim gives the marks the action of a, and judges them. It renews the lease of each current attempt. A receipt
+// of an earlier leader is current until this one delivers the record.
+func (t *term) claim(marks []record.Mark, a *Ack) (catalog.Reading, []machine.Verdict, error) {
+	q, now := t.queue(marks[0].Consumer), time.Now()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	r, err := q.refresh(t, marks[0].Consumer, marks[0].Epoch)
+	if err != nil {
+		return r, nil, err
+	}
+	verdicts := make([]machine.Verdict, len(marks))
+	for i := range marks {
+		m := &marks[i]
+		if m.Action = record.Retry; a.Action == GiveUp {
+			m.Action = record.GiveUp
+		}
+		if verdicts[i] = r.Consumer.Judge(m, r.Topic.Next); verdicts[i] != machine.Accepted {
+			continue
+		}
+		switch s := q.find(&r, m.Offset); {
+		case m.Term == 0, s.term != 0 && s.term != m.Term, s.ending && a.Action == Extend:
+			verdicts[i] = machine.Stale
+		default:
+			s.term, s.until, s.ending = m.Term, now.Add(r.Consumer.Lease), a.Action != Extend
+			if a.Action == Retry && a.Delay > 0 {
+				s.delayed = now.Add(a.Delay)
+				m.Due = dueOf(s.delayed)
+			}
+		}
+	}
+	return r, verdicts, nil
+}
+
+// end commits marks that end attempts, and returns their verdicts. A record that is given up, or fails its last
+// attempt, becomes a dead letter in the entry of its mark.
+func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark, cause, reason string) ([]machine.Verdict, error) {
+	proposals := make([]Proposal, len(marks))
+	isDead := func(m *record.Mark) bool {
+		return m.Action == record.GiveUp || m.Action == record.Retry && m.Attempt >= r.Consumer.MaxAttempts
+	}
+	var err error
+	for i := 0; i < len(marks) && err == nil; i++ { // these first: a full disk refuses only dead letters
+		if !isDead(&marks[i]) {
+			proposals[i], err = t.raft.Mark(marks[i])
+		}
+	}
+	for i := 0; i < len(marks) && err == nil; i++ {
+		if isDead(&marks[i]) {
+			proposals[i], err = t.bury(r, marks[i], cause, reason)
+		}
+	}
+	verdicts := make([]machine.Verdict, 0, len(marks))
+	for _, applied := range proposals {
+		if applied != nil {
+			v, err := applied(ctx)
+			if err != nil {
+				return nil, err
+			}
+			verdicts = append(verdicts, v...)
+		}
+	}
+	return verdicts, err
+}
+
+// bury proposes the dead letter of m. If retention has taken the record, it proposes to skip it.
+func (t *term) bury(r *catalog.Reading, m record.Mark, cause, reason string) (Proposal, error) {
+	rec, err := t.queue(m.Consumer).read(t.topics, r.Topic, m.Offset)
+	if lowest, gone := overtaken(err); gone {
+		return t.raft.Mark(skipTo(r, lowest))
+	} else if err != nil {
+		return nil, err
+	}
+	rec = record.WithoutHeaders(record.WithoutHeaders(rec, record.HeaderDeadPrefix), record.HeaderOnlyQueue)
+	rec = record.AppendHeader(rec, record.HeaderDeadQueue, m.Name)
+	rec = record.AppendHeader(rec, record.HeaderDeadOffset, strconv.FormatUint(uint64(m.Offset), 10))
+	rec = record.AppendHeader(rec, record.HeaderDeadAttempts, strconv.Itoa(int(m.Attempt)))
+	rec = record.AppendHeader(rec, record.HeaderDeadCause, cause)
+	if reason != "" {
+		rec = record.AppendHeader(rec, record.HeaderDeadReason, strings.ToValidUTF8(reason[:min(len(reason), maxReason)], ""))
+	}
+	m.Action, m.Due = record.GiveUp, 0
+	return t.raft.Append(record.Part{Topic: m.Topic + record.DeadSuffix, Count: 1, Records: record.AppendToBatch(nil, rec), Done: &m})
+}
+
+// skipTo returns the mark that finishes the records of a queue below lowest.
+func skipTo(r *catalog.Reading, lowest record.Offset) record.Mark {
+	return record.Mark{Consumer: r.Consumer.Consumer, Epoch: r.Consumer.Epoch, Offset: lowest, Action: record.Skip}
+}

@@ -1,0 +1,106 @@
+package dispatch
+
+import (
+	"context"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Change is a request to create, set, rewind or delete a consumer.
+type Change struct {
+	Op       entry.ConsumerOp
+	Offset   *record.Offset // where a new or rewound consumer begins; nil: at the lowest
+	Settings entry.Settings
+	Sets     entry.Sets // the Settings that count
+}
+
+// Change commits c, and returns the consumer as it is afterwards; nil after entry.Remove. An offset outside the
+// topic gives a *commitlog.OutOfRangeError. The first consumer of a cluster enables topics.
+func (d *Dispatcher) Change(ctx context.Context, by Caller, name record.Consumer, c Change) (*machine.Consumer, error) {
+	t, err := d.confirm(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	r, err := t.change(ctx, by, name, c)
+	return r.Consumer, err
+}
+
+// ensure returns a consumer, which it creates if need be.
+func (t *term) ensure(ctx context.Context, by Caller, name record.Consumer) (catalog.Reading, error) {
+	if r, err := t.look(name); err != nil || r.Consumer != nil {
+		return r, err
+	}
+	return t.change(ctx, by, name, Change{Op: entry.Ensure})
+}
+
+func (t *term) change(ctx context.Context, by Caller, name record.Consumer, c Change) (catalog.Reading, error) {
+	r, err := t.look(name)
+	if err != nil {
+		return r, err
+	}
+	change := entry.ConsumerChange{Op: c.Op, Progress: entry.Progress{Consumer: name}, TopicID: r.Topic.ID, Creator: by.Creator}
+	if name.Queue {
+		change.Settings, change.Sets = entry.DefaultSettings().With(c.Settings, c.Sets), c.Sets
+	}
+	switch {
+	case c.Op == entry.Ensure && r.Consumer != nil:
+		change.Op = entry.Configure
+	case c.Op == entry.Ensure || c.Op == entry.Rewind:
+		change.Next, err = t.start(r.Topic, c.Offset)
+	case r.Consumer == nil:
+		err = refusal(name, machine.NoConsumer)
+	}
+	if err != nil {
+		return r, err
+	}
+	v, err := t.raft.Change(ctx, change)
+	switch {
+	case err != nil:
+		return r, err
+	case v != machine.Accepted || c.Op == entry.Remove:
+		return catalog.Reading{}, refusal(name, v)
+	}
+	// The change has taken effect, so the end of the term is no reason to say that it has not.
+	if r, _ = t.topics.Consumer(name); r.Consumer == nil {
+		return r, refusal(name, machine.Moved)
+	}
+	return r, nil
+}
+
+// start returns offset if a consumer of the topic can begin there, or for nil the lowest offset.
+func (t *term) start(topic catalog.Topic, offset *record.Offset) (record.Offset, error) {
+	lowest, err := t.topics.Lowest(topic)
+	switch {
+	case err != nil || offset == nil:
+		return lowest, err
+	case *offset < lowest || *offset > topic.Next:
+		return 0, &commitlog.OutOfRangeError{Offset: uint64(*offset), Lowest: uint64(lowest), Next: uint64(topic.Next)}
+	}
+	return *offset, nil
+}
+
+// Activity is what only the leader knows about a consumer.
+type Activity struct {
+	Owned             bool // an exclusive stream owns the cursor
+	InFlight, Waiting int  // records of the queue that are with workers; calls that wait for one
+}
+
+// Activity returns the figures of this moment. They are zero on a node that does not lead.
+func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
+	t := d.current.Load()
+	if t == nil {
+		return a
+	}
+	t.mu.Lock()
+	cur, q := t.cursors.byName[c.Consumer], t.queues.byName[c.Consumer]
+	a.Owned = cur != nil && cur.owner != nil
+	t.mu.Unlock()
+	if q != nil {
+		a.InFlight, a.Waiting = q.activity(c)
+	}
+	return a
+}

@@ -1,0 +1,207 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// gatherCommits is how long the leader gathers the commits that come with Next.
+const gatherCommits = 100 * time.Millisecond
+
+// cursor is the leader's memory of a cursor.
+type cursor struct {
+	reader
+	owner *Hold     // the exclusive stream; nil: none
+	epoch uint64    // of the owner; 0 while it takes over
+	left  time.Time // when the last owner went
+}
+
+// Step is the answer of Next.
+type Step struct {
+	Found    bool
+	Record   []byte      // as stored; its offset is Done.Offset-1
+	Done     record.Mark // for the next call
+	Skipped  uint64      // records that retention took unread
+	Position record.Position
+}
+
+// Next commits up to done within about 100 ms, and returns the first record behind both done and the cursor. It
+// waits at most wait for one. With an empty done it creates the cursor if need be.
+func (d *Dispatcher) Next(ctx context.Context, by Caller, name record.Consumer, done string, wait time.Duration) (Step, error) {
+	if err := checkTime("wait_ms", wait, MaxWait); err != nil {
+		return Step{}, err
+	}
+	until := time.Now().Add(wait)
+	t, err := d.confirm(ctx, name)
+	if err != nil {
+		return Step{}, err
+	}
+	at, err := t.resume(ctx, by, name, done)
+	if err != nil {
+		return Step{}, err
+	}
+	s := Step{Done: at}
+	if done != "" {
+		t.commitSoon(at)
+	}
+	for {
+		r, err := t.lookAt(name, at.Epoch)
+		if err == nil {
+			err = t.step(r, &s)
+		}
+		if err != nil || s.Found || !time.Now().Before(until) {
+			return s, err
+		}
+		leave, err := t.enter(by)
+		if err != nil {
+			return s, err
+		}
+		err = t.await(ctx, until, r.Grew, r.Moved)
+		if leave(); err != nil {
+			return s, err
+		}
+	}
+}
+
+// resume returns the mark of done if it is valid. For an empty done it returns the cursor's own.
+func (t *term) resume(ctx context.Context, by Caller, name record.Consumer, done string) (record.Mark, error) {
+	if done == "" {
+		r, err := t.ensure(ctx, by, name)
+		if err != nil {
+			return record.Mark{}, err
+		}
+		return record.Mark{Consumer: name, Epoch: r.Consumer.Epoch, Offset: r.Consumer.Next}, nil
+	}
+	at, err := name.ParseToken("done", done)
+	if err != nil {
+		return at, err
+	}
+	r, err := t.look(name)
+	if v := r.Consumer.Judge(&at, r.Topic.Next); err == nil && v != machine.AlreadyDone {
+		err = refusal(name, v)
+	}
+	return at, err
+}
+
+// standing returns the memory of the cursor c, and where c stands once the commits on the way are applied.
+func (t *term) standing(c *machine.Consumer) (*cursor, record.Offset) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	next := c.Next
+	if m, ok := t.handled[c.Consumer]; ok && m.Epoch == c.Epoch {
+		next = max(next, m.Offset)
+	}
+	return t.cursors.get(c.Consumer, t.topics), next
+}
+
+// step moves s over the next readable record, if there is one.
+func (t *term) step(r catalog.Reading, s *Step) error {
+	cur, next := t.standing(r.Consumer)
+	s.Done.Offset, s.Position = max(s.Done.Offset, next), r.Topic.Visible
+	for s.Done.Offset < r.Topic.Next {
+		rec, err := cur.read(t.topics, r.Topic, s.Done.Offset)
+		if lowest, gone := overtaken(err); gone {
+			s.Skipped += uint64(lowest - s.Done.Offset)
+			s.Done.Offset = lowest
+			continue
+		}
+		if err == nil {
+			s.Found, s.Record = true, rec
+			if s.Done.Offset++; t.planted.CommitOnDelivery {
+				t.commitSoon(s.Done)
+			}
+		}
+		return err
+	}
+	return nil
+}
+
+// overtaken returns the topic's lowest offset if err says that retention has taken the record to read.
+func overtaken(err error) (lowest record.Offset, gone bool) {
+	if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && e.Offset < e.Lowest {
+		return record.Offset(e.Lowest), true
+	}
+	return 0, false
+}
+
+// commitSoon has the next flush commit at.
+func (t *term) commitSoon(at record.Mark) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if m, ok := t.handled[at.Consumer]; ok && m.Epoch == at.Epoch && m.Offset >= at.Offset || !t.isAhead(at) {
+		return
+	}
+	if len(t.handled) == 0 {
+		time.AfterFunc(gatherCommits, t.flush)
+	}
+	t.handled[at.Consumer] = at
+}
+
+// isAhead reports whether committing at would move its cursor.
+func (t *term) isAhead(at record.Mark) bool {
+	r, err := t.lookAt(at.Consumer, at.Epoch)
+	return err == nil && at.Offset > r.Consumer.Next
+}
+
+// flush proposes the commits on the way. It runs again until all are applied or void, or the term ends.
+func (t *term) flush() {
+	t.mu.Lock()
+	var marks []record.Mark
+	for name, at := range t.handled {
+		if t.isAhead(at) {
+			marks = append(marks, at)
+		} else {
+			delete(t.handled, name)
+		}
+	}
+	t.mu.Unlock()
+	if len(marks) == 0 {
+		return
+	}
+	for chunk := range slices.Chunk(marks, entry.MaxMarks) {
+		_, _ = t.raft.Mark(chunk...) // the next run sees whether it worked
+	}
+	time.AfterFunc(gatherCommits, t.flush)
+}
+
+// Commit moves the cursor up to done, and returns when that is durable.
+func (d *Dispatcher) Commit(ctx context.Context, name record.Consumer, done string) error {
+	marks, err := d.parse(ctx, name, "done", done)
+	if err != nil {
+		return err
+	}
+	verdicts, err := d.mark(ctx, marks...)
+	if err != nil || verdicts[0] == machine.AlreadyDone {
+		return err
+	}
+	return refusal(name, verdicts[0])
+}
+
+// parse returns the marks of a consumer's tokens, ready for an entry.
+func (d *Dispatcher) parse(ctx context.Context, name record.Consumer, field string, tokens ...string) (marks []record.Mark, err error) {
+	if err := name.Check(); err != nil {
+		return nil, err
+	}
+	marks = make([]record.Mark, min(len(tokens), entry.MaxMarks+1))
+	for i := range marks {
+		if marks[i], err = name.ParseToken(field, tokens[i]); err != nil {
+			return nil, err
+		}
+	}
+	if err := entry.CheckMarks(marks...); err != nil || d.topics.IsEnabled() {
+		return marks, err
+	}
+	// A cluster without topics takes no marks, and has given no tokens.
+	if _, err := d.confirm(ctx, name); err != nil || d.topics.IsEnabled() {
+		return marks, err
+	}
+	return nil, refusal(name, machine.Moved)
+}

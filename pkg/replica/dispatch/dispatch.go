@@ -1,0 +1,214 @@
+// Package dispatch hands the records of cursors and queues to consumers, on the leader.
+//
+// The state machine knows what is finished, and alone decides about it. This package adds what needs no Raft
+// entry: which worker holds which record, which stream owns a cursor, and which calls wait. It forgets all of
+// that when the node ceases to lead. DESIGN.md has the rules.
+//
+// Not promised to importers outside this repository.
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/logd-io/logd/internal/planted"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+const (
+	// MaxWait is the longest time that a call waits for a record.
+	MaxWait = 5 * time.Minute
+	// MaxWaiting is how many calls may wait for a record or hold a cursor. One principal gets half.
+	MaxWaiting = 32768
+)
+
+// Raft is what a Dispatcher needs of its replica. The Dispatcher returns its errors unchanged.
+type Raft interface {
+	// ReadIndex returns once this node is confirmed as leader, and shows all that was acknowledged before.
+	ReadIndex(ctx context.Context) (record.Position, error)
+	// Change commits a change of a consumer.
+	Change(ctx context.Context, c entry.ConsumerChange) (machine.Verdict, error)
+	// Mark queues marks for the next entry. It never waits.
+	Mark(marks ...record.Mark) (Proposal, error)
+	// Append queues a part with its mark likewise.
+	Append(part record.Part) (Proposal, error)
+	// Refusal returns the error for a call that this node cannot serve as leader.
+	Refusal() error
+}
+
+// Proposal waits until queued marks are applied, and returns a verdict for each.
+type Proposal func(ctx context.Context) ([]machine.Verdict, error)
+
+// Caller says whose call it is.
+type Caller struct {
+	Principal string // separates the names of workers, and the shares of waiting calls
+	Creator   uint64 // as in entry.Batch
+}
+
+// Dispatcher serves the consumers of one node. All methods may be called concurrently. They refuse a call with a
+// *record.InvalidError, a *RefusedError or a *LimitError, or return an error of Raft or of the catalog.
+type Dispatcher struct {
+	raft    Raft
+	topics  *catalog.Catalog
+	planted planted.Dispatch
+	current atomic.Pointer[term] // nil while the node does not lead
+}
+
+// New returns a Dispatcher that does not lead.
+func New(raft Raft, topics *catalog.Catalog) *Dispatcher {
+	return &Dispatcher{raft: raft, topics: topics}
+}
+
+// Plant switches bugs on, for tests that must catch them. It comes before all other calls.
+func (d *Dispatcher) Plant(p planted.Dispatch) { d.planted = p }
+
+// term is the memory of a leader for one Raft term.
+type term struct {
+	*Dispatcher
+	number uint64
+	began  time.Time
+	ended  chan struct{}
+
+	mu      sync.Mutex // guards all below, and the fields of cursors
+	cursors table[cursor]
+	queues  table[queue]
+	waiting int
+	shares  map[string]int                  // waiting, by principal
+	handled map[record.Consumer]record.Mark // commits on the way; a flush is due while there are any
+}
+
+// Lead says in which term the node serves as leader; 0 means in none. A change ends all waiting calls. One
+// goroutine at a time may call it.
+func (d *Dispatcher) Lead(number uint64) {
+	old := d.current.Load()
+	if old != nil && old.number == number {
+		return
+	}
+	var t *term
+	if number != 0 {
+		t = &term{
+			Dispatcher: d, number: number, began: time.Now(), ended: make(chan struct{}),
+			shares: make(map[string]int), handled: make(map[record.Consumer]record.Mark),
+		}
+	}
+	if d.current.Store(t); old != nil {
+		close(old.ended)
+	}
+}
+
+// confirm returns the current term after a round of ReadIndex.
+func (d *Dispatcher) confirm(ctx context.Context, name record.Consumer) (*term, error) {
+	if err := name.Check(); err != nil {
+		return nil, err
+	}
+	if !d.planted.NoReadIndex {
+		if _, err := d.raft.ReadIndex(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if t := d.current.Load(); t != nil {
+		return t, nil
+	}
+	return nil, d.raft.Refusal()
+}
+
+// look returns a consumer, which need not exist, and its topic.
+func (t *term) look(name record.Consumer) (catalog.Reading, error) {
+	r, err := t.topics.Consumer(name)
+	switch {
+	case t.current.Load() != t: // the catalog may have gone back to a checkpoint since
+		return r, t.raft.Refusal()
+	case errors.Is(err, catalog.ErrNotFound):
+		return r, refusal(name, machine.NotFound)
+	}
+	return r, err
+}
+
+// lookAt is look for a consumer that must have that epoch.
+func (t *term) lookAt(name record.Consumer, epoch uint64) (catalog.Reading, error) {
+	r, err := t.look(name)
+	if err == nil && (r.Consumer == nil || r.Consumer.Epoch != epoch) {
+		err = refusal(name, machine.Moved)
+	}
+	return r, err
+}
+
+// enter counts a call as waiting until it calls leave.
+func (t *term) enter(by Caller) (leave func(), err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.waiting >= MaxWaiting || t.shares[by.Principal] >= MaxWaiting/2 {
+		return nil, errWaiting
+	}
+	t.waiting++
+	t.shares[by.Principal]++
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.waiting--
+		if t.shares[by.Principal]--; t.shares[by.Principal] == 0 {
+			delete(t.shares, by.Principal)
+		}
+	}, nil
+}
+
+// await blocks until a or b is closed, or until the time at unless that is zero. It returns an error if the term
+// or ctx ends first.
+func (t *term) await(ctx context.Context, at time.Time, a, b <-chan struct{}) error {
+	var due <-chan time.Time
+	if !at.IsZero() {
+		timer := time.NewTimer(time.Until(at))
+		defer timer.Stop()
+		due = timer.C
+	}
+	select {
+	case <-a:
+	case <-b:
+	case <-due:
+	case <-t.ended:
+		return t.raft.Refusal()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
+// mark commits marks and returns their verdicts.
+func (d *Dispatcher) mark(ctx context.Context, marks ...record.Mark) ([]machine.Verdict, error) {
+	applied, err := d.raft.Mark(marks...)
+	if err != nil {
+		return nil, err
+	}
+	return applied(ctx)
+}
+
+// table has the leader's memory of each consumer that was used in the term.
+type table[T any] struct {
+	byName  map[record.Consumer]*T
+	sweepAt int // the size at which get drops the deleted ones
+}
+
+// get returns the memory of a consumer, which is zero at first.
+func (tb *table[T]) get(name record.Consumer, topics *catalog.Catalog) *T {
+	if v := tb.byName[name]; v != nil {
+		return v
+	}
+	if len(tb.byName) >= tb.sweepAt {
+		kept := make(map[record.Consumer]*T)
+		for name, v := range tb.byName {
+			if r, _ := topics.Consumer(name); r.Consumer != nil {
+				kept[name] = v
+			}
+		}
+		tb.byName, tb.sweepAt = kept, len(kept)+len(kept)/8+8
+	}
+	v := new(T)
+	tb.byName[name] = v
+	return v
+}

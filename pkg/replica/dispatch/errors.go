@@ -1,0 +1,40 @@
+package dispatch
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// RefusedError is a verdict against a call on a consumer, or against the `done` of a produce. It changed nothing.
+type RefusedError struct {
+	record.Consumer
+	Verdict machine.Verdict
+}
+
+func (e *RefusedError) Error() string { return fmt.Sprintf("%s: %s", e.Consumer, e.Verdict) }
+
+// refusal returns the error of a verdict; nil if it is Accepted.
+func refusal(name record.Consumer, v machine.Verdict) error {
+	if v == machine.Accepted {
+		return nil
+	}
+	return &RefusedError{name, v}
+}
+
+// LimitError refuses a call that may succeed when others have ended.
+type LimitError struct{ Why string }
+
+func (e *LimitError) Error() string { return e.Why }
+
+var errWaiting = &LimitError{fmt.Sprintf("too many calls wait on cursors and queues: at most %d, and half of that for one principal", MaxWaiting)}
+
+// checkTime returns a *record.InvalidError for that field unless d is from 0 to most.
+func checkTime(field string, d, most time.Duration) error {
+	if d < 0 || d > most {
+		return &record.InvalidError{Field: field, Why: fmt.Sprintf("at most %s, not %s", most, d)}
+	}
+	return nil
+}

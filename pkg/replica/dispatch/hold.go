@@ -1,0 +1,155 @@
+package dispatch
+
+import (
+	"context"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// The owner of a cursor has this long to come back before another stream takes over: after its call has ended,
+// and at a new leader. The epoch keeps a late owner out, so these times only save needless takeovers.
+const (
+	ownerGrace = 500 * time.Millisecond
+	termGrace  = 3 * time.Second
+)
+
+// Hold is the right of a stream to deliver the records of a cursor.
+type Hold struct {
+	Topic   catalog.Topic
+	At      record.Mark // its Offset is that of the first record to deliver
+	Skipped uint64      // records before it that retention took unread
+
+	term   *term
+	cursor *cursor       // that it owns or owned; nil unless it is exclusive
+	lost   chan struct{} // closed when it ceases to own the cursor
+	leave  func()
+}
+
+// Hold returns where a stream of the cursor begins: behind both done and the cursor. It commits nothing. The
+// caller has to call Release.
+//
+// An exclusive stream waits until the cursor has no owner, and takes it over in a new epoch. With a done of that
+// epoch it is the owner, which comes back, and takes the place of its earlier Hold at once.
+func (d *Dispatcher) Hold(ctx context.Context, by Caller, name record.Consumer, done string, exclusive bool) (*Hold, error) {
+	t, err := d.confirm(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	h := &Hold{term: t, lost: make(chan struct{})}
+	if h.leave, err = t.enter(by); err != nil {
+		return nil, err
+	}
+	if h.At, err = t.resume(ctx, by, name, done); err == nil && exclusive {
+		err = h.own(ctx, by, done != "")
+	}
+	if err == nil {
+		err = h.begin()
+	}
+	if err != nil {
+		h.Release()
+		return nil, err
+	}
+	return h, nil
+}
+
+// own blocks until h owns its cursor. resumes says that h.At comes from the caller.
+func (h *Hold) own(ctx context.Context, by Caller, resumes bool) error {
+	t, name := h.term, h.At.Consumer
+	for {
+		r, err := t.ensure(ctx, by, name)
+		if err != nil {
+			return err
+		}
+		if resumes && r.Consumer.Epoch != h.At.Epoch {
+			return refusal(name, machine.Moved)
+		}
+		returns := resumes && r.Consumer.Term != 0
+		if free, at := h.claim(r.Consumer, returns); h.cursor == nil {
+			if err := t.await(ctx, at, free, r.Moved); err != nil {
+				return err
+			}
+			continue
+		}
+		if !returns {
+			if r, err = t.change(ctx, by, name, Change{Op: entry.TakeOver}); err != nil {
+				return err
+			}
+			h.At.Epoch, h.At.Offset = r.Consumer.Epoch, 0 // a rewind may have come just before
+		}
+		t.mu.Lock()
+		h.cursor.epoch = h.At.Epoch
+		t.mu.Unlock()
+		return nil
+	}
+}
+
+// claim makes h the owner of c, or returns the event or the time at which to try again.
+func (h *Hold) claim(c *machine.Consumer, returns bool) (free <-chan struct{}, at time.Time) {
+	t := h.term
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	cur := t.cursors.get(c.Consumer, t.topics)
+	if at = cur.left.Add(ownerGrace); cur.left.IsZero() && c.Term < t.number {
+		at = t.began.Add(termGrace)
+	}
+	switch {
+	case cur.owner != nil && returns && cur.epoch == c.Epoch:
+		close(cur.owner.lost)
+	case cur.owner != nil:
+		return cur.owner.lost, time.Time{}
+	case !returns && c.Term != 0 && time.Now().Before(at):
+		return nil, at
+	}
+	cur.owner, cur.epoch, h.cursor = h, 0, cur
+	if returns {
+		cur.epoch = c.Epoch
+	}
+	return nil, time.Time{}
+}
+
+// begin moves h to the first record to deliver.
+func (h *Hold) begin() error {
+	r, err := h.term.lookAt(h.At.Consumer, h.At.Epoch)
+	if err != nil {
+		return err
+	}
+	lowest, err := h.term.topics.Lowest(r.Topic)
+	_, next := h.term.standing(r.Consumer)
+	next = max(next, h.At.Offset)
+	h.Topic, h.At.Offset = r.Topic, max(next, lowest)
+	h.Skipped = uint64(h.At.Offset - next)
+	return err
+}
+
+// Wait blocks as long as the stream may go on, and returns why it may not.
+func (h *Hold) Wait(ctx context.Context) error {
+	for {
+		r, err := h.term.lookAt(h.At.Consumer, h.At.Epoch)
+		if err == nil {
+			err = h.term.await(ctx, time.Time{}, r.Moved, h.lost)
+		}
+		if err != nil {
+			return err
+		}
+		select {
+		case <-h.lost:
+			return refusal(h.At.Consumer, machine.Moved)
+		default:
+		}
+	}
+}
+
+// Release ends the Hold, so that another stream may take the cursor over. The caller calls it once.
+func (h *Hold) Release() {
+	h.leave()
+	h.term.mu.Lock()
+	defer h.term.mu.Unlock()
+	if cur := h.cursor; cur != nil && cur.owner == h {
+		cur.owner, cur.left = nil, time.Now()
+		close(h.lost)
+	}
+}

@@ -1,0 +1,171 @@
+package dispatch
+
+import (
+	"hash/maphash"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+const (
+	// answerBytes is the size from which on an answer gets no more records.
+	answerBytes = 1 << 20
+	// endAgain is the time after which the leader proposes the end of an attempt again.
+	endAgain = time.Second
+)
+
+var keySeed = maphash.MakeSeed()
+
+// pick is one look of a receiver at its queue. Its methods run with the queue's mu held.
+type pick struct {
+	*receiver
+	catalog.Reading
+	now time.Time
+
+	got      []Delivery
+	bytes    int
+	underWay int           // slots passed that are leased or delayed
+	ends     []record.Mark // of attempts that the receiver has to end before it looks again
+	again    time.Time     // when another look may find more without an event; zero: never
+}
+
+// pick leases records to the receiver, or finds attempts to end, or finds what to wait for.
+func (rc *receiver) pick() (p pick, err error) {
+	rc.q.mu.Lock()
+	defer rc.q.mu.Unlock()
+	p = pick{receiver: rc, now: time.Now()}
+	if p.Reading, err = rc.q.refresh(rc.t, rc.name, rc.epoch); err != nil || p.Consumer.Paused || rc.isReplaced() {
+		return p, err
+	}
+	if p.expire(); len(p.ends) == 0 {
+		if err = p.repeat(); err == nil && len(p.got) == 0 {
+			err = p.lease()
+		}
+	}
+	if len(p.got) > 0 {
+		return p, nil // the next look meets the error again
+	}
+	return p, err
+}
+
+// lookAgain asks for another look at that time.
+func (p *pick) lookAgain(at time.Time) {
+	if p.again.IsZero() || at.Before(p.again) {
+		p.again = at
+	}
+}
+
+// expire collects the attempts whose lease is over.
+func (p *pick) expire() {
+	for i := range p.q.slots {
+		s := &p.q.slots[i]
+		if s.term != 0 && !p.now.Before(s.until) && len(p.ends) < entry.MaxMarks {
+			m := p.q.receipt(s)
+			if !s.foreign {
+				m.Action = record.Retry
+			}
+			s.ending, s.until = true, p.now.Add(endAgain)
+			p.ends = append(p.ends, m)
+		}
+	}
+}
+
+func (p *pick) hasRoom() bool { return len(p.got) < p.max && p.bytes < answerBytes }
+
+// repeat delivers the records that the worker holds. Their leases run on, so a record that kills its worker
+// uses up its attempts.
+func (p *pick) repeat() error {
+	for i := 0; p.worker.name != "" && i < len(p.q.slots) && p.hasRoom(); i++ {
+		if s := &p.q.slots[i]; s.worker == p.worker && s.isHeld(p.now) {
+			rec, err := p.read(s)
+			if err != nil {
+				return err
+			}
+			p.deliver(s, rec)
+		}
+	}
+	return nil
+}
+
+// lease delivers the first free records.
+func (p *pick) lease() (err error) {
+	q, c := p.q, p.Consumer
+	var earlier map[uint64]bool // the keys of the slots passed
+	if c.ByKey {
+		if at := p.formerLeasesEnd(); p.now.Before(at) {
+			p.lookAgain(at)
+			return nil
+		}
+		earlier = make(map[uint64]bool)
+	}
+	for i := 0; p.hasRoom() && (i < len(q.slots) || q.grow(&p.Reading)); i++ {
+		s := &q.slots[i]
+		var rec []byte
+		if !s.seen {
+			if rec, err = p.read(s); err != nil {
+				return err
+			}
+		}
+		blocked := earlier[s.key]
+		if c.ByKey && s.key != 0 && !s.foreign {
+			earlier[s.key] = true
+		}
+		if !p.consider(s) || blocked {
+			continue
+		}
+		if rec == nil {
+			if rec, err = p.read(s); err != nil {
+				return err
+			}
+		}
+		s.lease = lease{term: p.t.number, worker: p.worker, until: p.now.Add(c.Lease)}
+		p.deliver(s, rec)
+	}
+	return nil
+}
+
+// formerLeasesEnd returns when all leases of earlier leaders are over.
+func (p *pick) formerLeasesEnd() time.Time {
+	if p.Consumer.Term >= p.t.number {
+		return time.Time{}
+	}
+	return p.t.began.Add(max(p.Consumer.Lease, time.Unix(0, p.Consumer.LeasedUntil).Sub(p.t.began)))
+}
+
+// consider reports whether s is free. For a leased or delayed slot it asks for a look when that ends.
+func (p *pick) consider(s *slot) bool {
+	switch {
+	case s.term != 0:
+		p.lookAgain(s.until)
+	case p.now.Before(s.due):
+		p.lookAgain(s.due)
+	default:
+		return true
+	}
+	p.underWay++
+	return false
+}
+
+// read returns the record of s, and notes its key. A record for another queue gets a lease that is over, so
+// that expire finishes it.
+func (p *pick) read(s *slot) ([]byte, error) {
+	rec, err := p.q.read(p.t.topics, p.Topic, s.offset)
+	if err != nil || s.seen {
+		return rec, err
+	}
+	s.seen = true
+	if key := record.KeyField(rec); len(key) > 0 {
+		s.key = maphash.Bytes(keySeed, key) | 1
+	}
+	if only := record.Header(rec, record.HeaderOnlyQueue); len(only) > 0 && string(only) != p.name.Name {
+		s.foreign, s.lease = true, lease{term: p.t.number, until: p.now, ending: true}
+	}
+	return rec, nil
+}
+
+func (p *pick) deliver(s *slot, rec []byte) {
+	p.got = append(p.got, Delivery{Record: rec, Receipt: p.q.receipt(s), Lease: s.until.Sub(p.now)})
+	p.bytes += len(rec)
+}

@@ -1,0 +1,147 @@
+package dispatch
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// queue is the leader's memory of a queue. It has neither a goroutine nor a timer: its receivers do the work.
+type queue struct {
+	reader
+
+	mu      sync.Mutex        // guards all below; held while records are read, but never across a commit
+	state   *machine.Consumer // that slots describe
+	slots   []slot            // the open records below end, rising
+	end     record.Offset
+	waiting int
+	turn    chan struct{}        // capacity 1; full while a waiting receiver watches the queue for all
+	named   map[worker]*receiver // the newest call of each worker
+}
+
+// worker identifies a receiver that has a name. It is zero for the others.
+type worker struct{ principal, name string }
+
+// slot is an open record that may be handed out.
+type slot struct {
+	offset  record.Offset
+	attempt uint8     // the current or the next one
+	due     time.Time // it is not handed out before then
+	delayed time.Time // the exact due of a retry on its way; entries have whole seconds
+
+	seen    bool   // the record was read, and the next two fields are set
+	key     uint64 // a hash of its key; 0: it has none
+	foreign bool   // it is for another queue only
+
+	lease
+}
+
+// lease says which worker holds a record. It is zero if none does.
+type lease struct {
+	term   uint64 // in the receipt
+	worker worker
+	until  time.Time
+	// ending says that an entry is to end the attempt. until is then the time to propose that again.
+	ending bool
+}
+
+func (l *lease) isHeld(now time.Time) bool { return !l.ending && now.Before(l.until) }
+
+// queue returns the memory of a queue.
+func (t *term) queue(name record.Consumer) *queue {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.queues.get(name, t.topics)
+}
+
+// refresh makes the slots those of the newest state, which must have that epoch, and returns it; mu is held.
+func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Reading, error) {
+	r, err := t.lookAt(name, epoch)
+	if err != nil {
+		return r, err
+	}
+	c := r.Consumer
+	if q.state == nil || q.state.Epoch != c.Epoch {
+		q.slots, q.end = nil, 0
+	}
+	if q.state != c {
+		q.state = c
+		kept := q.slots[:0]
+		for i := range q.slots {
+			if o, open := c.Find(q.slots[i].offset); open {
+				q.slots[i].follow(o)
+				kept = append(kept, q.slots[i])
+			}
+		}
+		if q.slots = kept; len(kept) == 0 {
+			q.slots = nil
+		}
+	}
+	return r, nil
+}
+
+// grow adds a slot for the next open record, and reports whether the window has one; mu is held.
+func (q *queue) grow(r *catalog.Reading) bool {
+	offset, _ := q.state.Unfinished(q.end, r.Topic.Next)
+	if offset >= min(q.state.WindowEnd(), r.Topic.Next) {
+		return false
+	}
+	o, _ := q.state.Find(offset)
+	s := slot{offset: offset}
+	s.follow(o)
+	q.slots, q.end = append(q.slots, s), offset+1
+	return true
+}
+
+// follow frees the slot if the state machine has counted its attempt as failed.
+func (s *slot) follow(o entry.Open) {
+	if s.attempt == o.Failures+1 {
+		return
+	}
+	if s.due = time.Unix(int64(o.Due), 0); dueOf(s.delayed) == o.Due {
+		s.due = s.delayed
+	}
+	s.attempt, s.lease, s.delayed = o.Failures+1, lease{}, time.Time{}
+}
+
+// dueOf returns the first whole second behind at, or 0 for the zero time.
+func dueOf(at time.Time) uint32 {
+	if at.IsZero() {
+		return 0
+	}
+	return uint32(at.Unix() + 1)
+}
+
+// find returns the slot of an open record in the window; mu is held.
+func (q *queue) find(r *catalog.Reading, offset record.Offset) *slot {
+	for more := true; more && q.end <= offset; {
+		more = q.grow(r)
+	}
+	i, _ := slices.BinarySearchFunc(q.slots, offset, func(s slot, offset record.Offset) int { return cmp.Compare(s.offset, offset) })
+	return &q.slots[i]
+}
+
+// receipt returns the receipt for the current attempt of s; mu is held.
+func (q *queue) receipt(s *slot) record.Mark {
+	return record.Mark{Consumer: q.state.Consumer, Epoch: q.state.Epoch, Offset: s.offset, Attempt: s.attempt, Term: s.term}
+}
+
+// activity returns how many records of c are with workers, and how many receivers wait.
+func (q *queue) activity(c *machine.Consumer) (inFlight, waiting int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	now := time.Now()
+	for i := range q.slots {
+		s := &q.slots[i]
+		if _, open := c.Find(s.offset); open && s.isHeld(now) && q.state.Epoch == c.Epoch {
+			inFlight++
+		}
+	}
+	return inFlight, q.waiting
+}

@@ -1,0 +1,184 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// maxWorkerName is the length of the longest name of a worker.
+const maxWorkerName = 128
+
+// Ask is a request for records of a queue.
+type Ask struct {
+	Worker string // optional
+	Max    int    // 0 means 1
+	Wait   time.Duration
+}
+
+// Delivery is a leased record.
+type Delivery struct {
+	Record  []byte // as stored; the receipt has its offset and attempt
+	Receipt record.Mark
+	Lease   time.Duration // that is left
+}
+
+// receiver is a call of Receive.
+type receiver struct {
+	t      *term
+	q      *queue
+	name   record.Consumer
+	epoch  uint64
+	worker worker
+	max    int
+	stop   context.CancelCauseFunc // ends its waiting
+}
+
+// errNothing ends the waiting of a receiver that gets an empty answer.
+var errNothing = errors.New("no record came")
+
+// Receive leases records to the caller, and creates the queue if need be. It returns none if none came in time,
+// or a *LimitError if max_in_flight is the reason. position is how much of the log the leader shows.
+func (d *Dispatcher) Receive(ctx context.Context, by Caller, name record.Consumer, ask Ask) (_ []Delivery, position record.Position, _ error) {
+	if err := ask.check(); err != nil {
+		return nil, 0, err
+	}
+	until := time.Now().Add(ask.Wait)
+	t, err := d.confirm(ctx, name)
+	if err != nil {
+		return nil, 0, err
+	}
+	r, err := t.ensure(ctx, by, name)
+	if err != nil {
+		return nil, 0, err
+	}
+	rc := &receiver{t: t, q: t.queue(name), name: name, epoch: r.Consumer.Epoch, max: max(ask.Max, 1)}
+	if ask.Worker != "" {
+		rc.worker = worker{by.Principal, ask.Worker}
+		ctx, rc.stop = context.WithCancelCause(ctx)
+		defer rc.register()()
+	}
+	p, err := rc.take(ctx)
+	if err == nil && len(p.got) == 0 && time.Now().Before(until) {
+		p, err = rc.wait(ctx, by, until)
+	}
+	switch {
+	case errors.Is(err, errNothing):
+		return nil, r.Topic.Visible, nil
+	case err == nil && len(p.got) == 0:
+		err = p.limit()
+	}
+	return p.got, p.Topic.Visible, err
+}
+
+func (a *Ask) check() error {
+	switch {
+	case len(a.Worker) > maxWorkerName:
+		return &record.InvalidError{Field: "worker", Why: fmt.Sprintf("the name has %d bytes, at most %d", len(a.Worker), maxWorkerName)}
+	case a.Max > entry.MaxMarks:
+		return &record.InvalidError{Field: "max_records", Why: fmt.Sprintf("at most %d, not %d", entry.MaxMarks, a.Max)}
+	}
+	return checkTime("wait_ms", a.Wait, MaxWait)
+}
+
+// register makes rc the call of its worker, until it calls the returned function. An older call ends without
+// records, since its answer may reach no worker.
+func (rc *receiver) register() func() {
+	q := rc.q
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if older := q.named[rc.worker]; older != nil {
+		older.stop(errNothing)
+	} else if q.named == nil {
+		q.named = make(map[worker]*receiver)
+	}
+	q.named[rc.worker] = rc
+	return func() {
+		rc.stop(nil)
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if !rc.isReplaced() {
+			delete(q.named, rc.worker)
+		}
+	}
+}
+
+// isReplaced reports whether the worker has made a newer call; the queue's mu is held.
+func (rc *receiver) isReplaced() bool { return rc.stop != nil && rc.q.named[rc.worker] != rc }
+
+// take looks at the queue until it has records or has to wait. On the way it ends the attempts whose lease is
+// over, and skips the records that retention has taken.
+func (rc *receiver) take(ctx context.Context) (pick, error) {
+	for ctx.Err() == nil {
+		p, err := rc.pick()
+		if err == nil && len(p.ends) > 0 {
+			// A failure does not keep the receiver from other records: expire finds these again.
+			_, _ = rc.t.end(ctx, &p.Reading, p.ends, causeLease, "")
+			continue
+		}
+		if lowest, gone := overtaken(err); gone {
+			if _, err = rc.t.mark(ctx, skipTo(&p.Reading, lowest)); err == nil {
+				continue
+			}
+		}
+		if err != nil || len(p.got) > 0 || p.again.IsZero() || p.again.After(p.now) {
+			return p, err
+		}
+	}
+	return pick{}, context.Cause(ctx)
+}
+
+// wait is take until there are records or the time is over. Waiting receivers stand in line, and only the first
+// watches the queue, so that an event wakes one of them.
+func (rc *receiver) wait(ctx context.Context, by Caller, until time.Time) (pick, error) {
+	leave, err := rc.t.enter(by)
+	if err != nil {
+		return pick{}, err
+	}
+	defer leave()
+	turn := rc.q.count(+1)
+	defer rc.q.count(-1)
+	over := time.NewTimer(time.Until(until))
+	defer over.Stop()
+	select {
+	case turn <- struct{}{}: // also when the term ends, since all before it leave
+		defer func() { <-turn }()
+	case <-over.C:
+	case <-ctx.Done():
+	}
+	for {
+		p, err := rc.take(ctx)
+		if err != nil || len(p.got) > 0 || !p.now.Before(until) {
+			return p, err
+		}
+		p.lookAgain(until)
+		if p.Consumer.Paused || p.Topic.Next >= p.Consumer.WindowEnd() {
+			p.Grew = nil
+		}
+		if err := rc.t.await(ctx, p.again, p.Changed, p.Grew); err != nil {
+			return p, err
+		}
+	}
+}
+
+// count changes the number of waiting receivers, and returns their line.
+func (q *queue) count(delta int) chan struct{} {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.waiting += delta; q.turn == nil {
+		q.turn = make(chan struct{}, 1)
+	}
+	return q.turn
+}
+
+// limit returns a *LimitError if all records of the window are under way, and more wait behind it.
+func (p *pick) limit() error {
+	if c := p.Consumer; p.underWay >= int(c.MaxOpen) && p.Topic.Next > c.WindowEnd() {
+		return &LimitError{fmt.Sprintf("%s has %d records with workers or waiting for a retry, as many as its max_in_flight allows", p.name, c.MaxOpen)}
+	}
+	return nil
+}
