@@ -70,6 +70,7 @@ func (r *AppendRequest) HeadOfParts() []byte {
 
 // ParseAppend decodes an AppendRequest, whose records and Traceparent refer to b. It checks
 // the names of topics, but not the records. The error is a *StructureError or an *InvalidError.
+// A malformed done becomes the zero Mark.
 func ParseAppend(b []byte) (r AppendRequest, err error) {
 	for len(b) > 0 {
 		f := firstField(b)

@@ -16,14 +16,19 @@ const (
 	partExpected
 	partKey
 	partJoined
+	partDone
 )
 
 var partSchema = schema{
 	protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType,
+	protowire.BytesType,
 }
 
-// MaxPartHead is the most that AppendPartHead appends beside the name of the topic.
+// MaxPartHead is the most that AppendPartHead appends beside the name of the topic and a done.
 const MaxPartHead = 56
+
+// MaxDone is the most that a done adds to the head of a part, and the most that AppendDone appends.
+const MaxDone = MaxToken + 16
 
 // AppendPartHead appends p to an encoded AppendRequest, up to the bytes of its records, which p
 // need not have: size is how many bytes the sender writes behind the head.
@@ -46,6 +51,9 @@ func AppendPartHead(b []byte, p *Part, size int) []byte {
 	if p.Joined {
 		h = protowire.AppendTag(h, partJoined, protowire.VarintType)
 		h = protowire.AppendVarint(h, 1)
+	}
+	if p.Done != nil {
+		h = appendTokenField(h, partDone, p.Done)
 	}
 	h = protowire.AppendTag(h, partRecords, protowire.BytesType)
 	h = protowire.AppendVarint(h, uint64(size))
@@ -80,6 +88,8 @@ func (r *AppendRequest) addPart(value []byte) error {
 			p.Key, err = asID(data, "request_key")
 		case partJoined:
 			p.Joined = n != 0
+		case partDone:
+			p.Done, _ = parseDone(data) // a malformed one fails only its group
 		}
 		return err
 	})
@@ -89,6 +99,8 @@ func (r *AppendRequest) addPart(value []byte) error {
 		err = &InvalidError{"joined", "the first part has none before it"}
 	case p.Joined && p.Key != Key{}:
 		err = &InvalidError{"request_key", "only the first part of a group has one"}
+	case p.Joined && p.Done != nil:
+		err = &InvalidError{"done", "only the first part of a group has one"}
 	default:
 		err = p.checkComplete()
 	}

@@ -31,7 +31,7 @@ func requireInvalid(t *testing.T, field string, err error) {
 // Parts are decoded and encoded as protobuf does it.
 func FuzzParts(f *testing.F) {
 	seed := wire(f, &nodev1.AppendRequest{Count: 3, Parts: []*nodev1.Part{
-		{Topic: "a", Count: 1, Records: []byte{0}, ExpectedOffset: proto.Uint64(0), RequestKey: []byte("0123456789abcdef")},
+		{Topic: "a", Count: 1, Records: []byte{0}, ExpectedOffset: proto.Uint64(0), RequestKey: []byte("0123456789abcdef"), Done: "in~c~1~2~c"},
 		{Topic: "b", Count: 2, Records: []byte{0, 0}, Joined: true},
 	}})
 	f.Add(seed)
@@ -43,6 +43,9 @@ func FuzzParts(f *testing.F) {
 		}
 		again := r.HeadOfParts()
 		for _, p := range r.Parts {
+			if p.Done != nil && *p.Done == (record.Mark{}) {
+				return
+			}
 			again = append(record.AppendPartHead(again, &p, len(p.Records)), p.Records...)
 		}
 		var want, got nodev1.AppendRequest

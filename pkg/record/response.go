@@ -3,9 +3,11 @@ package record
 import "google.golang.org/protobuf/encoding/protowire"
 
 const (
-	produceResponseOffset = 1
-	batchResponseOffsets  = 1
-	consumeResponseRecord = 2
+	produceResponseOffset  = 1
+	batchResponseOffsets   = 1
+	consumeResponseRecord  = 2
+	consumeResponseDone    = 3
+	consumeResponseSkipped = 4
 )
 
 // AppendProduceResponse appends a log.v1.ProduceResponse to b. It is empty for offset 0.

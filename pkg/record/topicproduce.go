@@ -14,10 +14,13 @@ const (
 	Overhead = 16
 )
 
-// Field numbers of log.v1.TopicProduceRequest and log.v1.TopicRecords.
+// Field numbers of log.v1.TopicProduceRequest, log.v1.ProduceBatchRequest and log.v1.TopicRecords.
 const (
 	requestTopic    = 2
 	requestExpected = 3
+	requestDone     = 4
+
+	batchRequestDone = 2
 
 	recordsTopic    = 1
 	recordsRecords  = 2
@@ -25,8 +28,8 @@ const (
 )
 
 var (
-	topicRequestSchema = schema{protowire.BytesType, protowire.BytesType, protowire.VarintType}
-	batchRequestSchema = schema{protowire.BytesType}
+	topicRequestSchema = schema{protowire.BytesType, protowire.BytesType, protowire.VarintType, protowire.BytesType}
+	batchRequestSchema = schema{protowire.BytesType, protowire.BytesType}
 	topicRecordsSchema = schema{protowire.BytesType, protowire.BytesType, protowire.VarintType}
 )
 
@@ -36,6 +39,7 @@ type TopicRequest struct {
 	Record      []byte // unchecked, as OfRequest returns it
 	Expected    Offset // the offset that the record must get, if Conditional
 	Conditional bool
+	Done        *Mark // nil: it finishes no input
 }
 
 // ParseTopicProduce decodes a TopicProduceRequest and checks the name of its topic. last is the
@@ -45,15 +49,17 @@ func ParseTopicProduce(req []byte, last string) (r TopicRequest, err error) {
 	if r.Record, err = OfRequest(req); err != nil {
 		return r, err
 	}
-	err = topicRequestSchema.each(req, func(num protowire.Number, data []byte, n uint64) error {
+	err = topicRequestSchema.each(req, func(num protowire.Number, data []byte, n uint64) (err error) {
 		switch num {
 		case requestTopic:
 			r.Topic = last
 			return setTopic(&r.Topic, data)
 		case requestExpected:
 			r.Expected, r.Conditional = Offset(n), true
+		case requestDone:
+			r.Done, err = parseDone(data)
 		}
-		return nil
+		return err
 	})
 	if err == nil && r.Topic == "" {
 		err = CheckTopic("")
@@ -68,7 +74,12 @@ func ParseTopicProduce(req []byte, last string) (r TopicRequest, err error) {
 func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
 	b := batchParser{limit: limit, records: make([]byte, 0, min(len(req), MaxProduceBatch))}
 	var parts []Part
-	err := batchRequestSchema.each(req, func(_ protowire.Number, data []byte, _ uint64) error {
+	var done *Mark
+	err := batchRequestSchema.each(req, func(num protowire.Number, data []byte, _ uint64) (err error) {
+		if num == batchRequestDone {
+			done, err = parseDone(data)
+			return err
+		}
 		if len(parts) == MaxParts {
 			return errTooManyParts
 		}
@@ -86,6 +97,7 @@ func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
 	case len(parts) == 0:
 		return nil, &InvalidError{"parts", "a batch has at least one part"}
 	}
+	parts[0].Done = done
 	return parts, nil
 }
 
