@@ -59,6 +59,26 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 			apierr.TopicLimit{Topic: "a", Limit: "max", Why: "too many"}, codes.ResourceExhausted, "TOPIC_LIMIT",
 			map[string]string{"topic": "a", "limit": "max"}, apierr.RetryNever,
 		},
+		"cursor moved": {
+			apierr.CursorMoved{Topic: "a", Cursor: "b"}, codes.FailedPrecondition, "CURSOR_MOVED",
+			map[string]string{"topic": "a", "name": "b"}, apierr.RetryNever,
+		},
+		"cursor not found": {
+			apierr.CursorNotFound{Topic: "a", Cursor: "b"}, codes.NotFound, "CURSOR_NOT_FOUND",
+			map[string]string{"topic": "a", "name": "b"}, apierr.RetryNever,
+		},
+		"queue not found": {
+			apierr.QueueNotFound{Topic: "a", Queue: "b"}, codes.NotFound, "QUEUE_NOT_FOUND",
+			map[string]string{"topic": "a", "name": "b"}, apierr.RetryNever,
+		},
+		"already done": {
+			apierr.AlreadyDone{Topic: "a", Name: "b"}, codes.AlreadyExists, "ALREADY_DONE",
+			map[string]string{"topic": "a", "name": "b"}, apierr.RetryNever,
+		},
+		"consumer limit": {
+			apierr.ConsumerLimit{Topic: "a", Name: "b", Limit: "share", Why: "full: delete some"}, codes.ResourceExhausted, "CONSUMER_LIMIT",
+			map[string]string{"topic": "a", "name": "b", "limit": "share"}, apierr.RetryNever,
+		},
 		"draining": {apierr.Draining{}, codes.Unavailable, "DRAINING", nil, apierr.RetryElsewhere},
 		"out of range": {
 			apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 3, Next: 9}, codes.OutOfRange, "OFFSET_OUT_OF_RANGE",

@@ -171,7 +171,7 @@ func TestTheFormatOfTopicsStays(t *testing.T) {
 	for _, data := range topicEntries() {
 		d.apply(data)
 	}
-	require.Equal(t, "66e5944dff65902e7e8cd2806e3e7f94ca1a0fbeff0d18107e531951 e381554c4d7fbd01", fmt.Sprintf("%x %x", sha256.Sum224(d.Encode()), d.Fingerprint()))
+	require.Equal(t, "871037cd12bf109f53adbf4b7c6d666a2ca94e734ca27fc2117cc088 fd8afe8636a8b501", fmt.Sprintf("%x %x", sha256.Sum224(d.Encode()), d.Fingerprint()))
 }
 
 func topicEntries() [][]byte {

@@ -1,0 +1,199 @@
+package dispatch_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// next requires that billing delivers the record at offset, and returns its done.
+func (l *leader) next(done string, offset record.Offset) string {
+	l.t.Helper()
+	s, err := l.d.Next(l.ctx, alice, billing, done, time.Minute)
+	require.NoError(l.t, err)
+	require.True(l.t, s.Found)
+	require.Equal(l.t, offset+1, s.Done.Offset)
+	return s.Done.Token()
+}
+
+func (l *leader) nextErr(done string) error {
+	_, err := l.d.Next(l.ctx, alice, billing, done, time.Minute)
+	return err
+}
+
+func (l *leader) own(done string) *dispatch.Hold {
+	h, err := l.d.Hold(l.ctx, alice, billing, done, true)
+	require.NoError(l.t, err)
+	return h
+}
+
+func TestCommitsOnTheWayShareOneEntry(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.fill(9)
+		first := l.next("", 0)
+		l.next("", 0)
+		entries := l.log.Last()
+		done := l.next(l.next(l.next(first, 1), 2), 3)
+		l.next("", 3)
+		l.next(first, 3)
+		pass(time.Hour)
+		require.Equal(t, entries+1, l.log.Last())
+		l.elect()
+		l.next("", 3)
+
+		l.fail(errFull, nil)
+		done = l.next(done, 4)
+		pass(time.Second)
+		require.ErrorIs(t, l.d.Commit(l.ctx, billing, done), errFull)
+		l.fail(nil, nil)
+		pass(time.Second)
+		require.EqualValues(t, 4, l.state(billing).Next, "the flush is repeated")
+
+		require.NoError(t, l.d.Commit(l.ctx, billing, done))
+		require.NoError(t, l.d.Commit(l.ctx, billing, first))
+		lag, err := l.topics.Lag(l.state(billing), time.Now())
+		require.NoError(t, err)
+		require.Equal(t, catalog.Lag{Records: 4, Age: time.Hour + 2*time.Second}, lag)
+	})
+}
+
+func TestACursorWaitsForARecord(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		began := time.Now()
+		s, err := l.d.Next(l.ctx, alice, billing, "", time.Minute)
+		require.NoError(t, err)
+		require.False(t, s.Found)
+		done := start(func() string { return l.next(s.Done.Token(), 0) })
+		l.fill(1)
+		ended := start(func() error { return l.nextErr(<-done) })
+		l.elect()
+		require.ErrorIs(t, <-ended, errDeposed)
+		require.Equal(t, time.Minute, time.Since(began))
+	})
+}
+
+func TestAMoveVoidsTokensAndCommitsOnTheWay(t *testing.T) {
+	for name, move := range map[string]func(*leader){
+		"rewound":    func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Rewind})) },
+		"deleted":    func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Remove})) },
+		"taken over": func(l *leader) { l.own("").Release() },
+		"topic made again": func(l *leader) {
+			l.topic(entry.Delete, "orders")
+			l.topic(entry.Create, "orders")
+			l.fill(2)
+		},
+		"cluster rebuilt": func(l *leader) {
+			l.apply(entry.Succeed("11111111-1111-4111-8111-111111111111", "22222222-2222-4222-8222-222222222222"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			lead(t, func(t *testing.T, l *leader) {
+				l.fill(1)
+				done := l.next("", 0)
+				waiting := start(func() error { return l.nextErr(done) })
+				move(l)
+				require.ErrorAs(t, <-waiting, new(*dispatch.RefusedError))
+				l.next("", 0)
+				l.refused(machine.Moved, l.nextErr(done))
+				l.refused(machine.Moved, l.d.Commit(l.ctx, billing, done))
+				pass(time.Second)
+				l.next("", 0)
+			})
+		})
+	}
+}
+
+func TestACursorNeverPassesTheEndOfItsTopic(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.fill(1)
+		forged, err := record.ParseToken("done", l.next("", 0))
+		require.NoError(t, err)
+		forged.Offset++
+		l.refused(machine.NotDelivered, l.nextErr(forged.Token()))
+		l.refused(machine.NotDelivered, l.d.Commit(l.ctx, billing, forged.Token()))
+		require.ErrorAs(t, l.change(billing, dispatch.Change{Op: entry.Rewind, Offset: &forged.Offset}), new(*commitlog.OutOfRangeError))
+	})
+}
+
+func TestRetentionOvertakesACursor(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.fill(5)
+		l.fill(5)
+		done := l.next("", 0)
+		l.apply(entry.SetLowest(5))
+		h, err := l.d.Hold(l.ctx, alice, billing, "", false)
+		require.NoError(t, err)
+		s, err := l.d.Next(l.ctx, alice, billing, done, 0)
+		require.NoError(t, err)
+		require.Equal(t, []uint64{5, 5, 4, 6}, []uint64{h.Skipped, uint64(h.At.Offset), s.Skipped, uint64(s.Done.Offset)})
+	})
+}
+
+func TestOneExclusiveStreamOwnsACursor(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.fill(5)
+		standby := func() *dispatch.Hold { return l.own("") }
+		first := l.own("")
+		at := first.At
+		at.Offset = 2
+		require.NoError(t, l.d.Commit(l.ctx, billing, at.Token()))
+		at.Offset = 4
+
+		l.elect()
+		require.ErrorIs(t, first.Wait(l.ctx), errDeposed)
+		waiting := start(standby)
+		pass(time.Second)
+		back := l.own(at.Token())
+		require.Equal(t, at, back.At, "the owner comes back to a new leader")
+		again := l.own(at.Token())
+		l.refused(machine.Moved, back.Wait(l.ctx))
+		back.Release()
+		pass(time.Hour)
+		require.Empty(t, waiting)
+		require.True(t, l.d.Activity(l.state(billing)).Owned)
+
+		again.Release()
+		require.EqualValues(t, 2, (<-waiting).At.Offset)
+		l.refused(machine.Moved, l.d.Commit(l.ctx, billing, at.Token()))
+		_, err := l.d.Hold(l.ctx, alice, billing, at.Token(), true)
+		l.refused(machine.Moved, err)
+
+		l.elect()
+		began := time.Now()
+		standby()
+		require.Equal(t, 3*time.Second, time.Since(began), "the owner has gone with the leader")
+	})
+}
+
+func TestWaitingCallsAreBounded(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		var last *dispatch.Hold
+		for _, c := range []struct {
+			principal string
+			want      int
+		}{{"alice", dispatch.MaxWaiting / 2}, {"bob", dispatch.MaxWaiting / 2}, {"carol", 0}} {
+			for n := 0; ; n++ {
+				h, err := l.d.Hold(l.ctx, dispatch.Caller{Principal: c.principal}, billing, "", false)
+				if err != nil || n > c.want {
+					require.Equal(t, c.want, n)
+					break
+				}
+				last = h
+			}
+		}
+		require.ErrorAs(t, l.nextErr(""), new(*dispatch.LimitError))
+		_, _, err := l.d.Receive(l.ctx, dispatch.Caller{}, mail, dispatch.Ask{Wait: time.Second})
+		require.ErrorAs(t, err, new(*dispatch.LimitError))
+		last.Release()
+		_, _, err = l.d.Receive(l.ctx, dispatch.Caller{}, mail, dispatch.Ask{Wait: time.Second})
+		require.NoError(t, err)
+	})
+}

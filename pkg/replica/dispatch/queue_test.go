@@ -1,0 +1,314 @@
+package dispatch_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+const lease = 30 * time.Second
+
+var (
+	all     = dispatch.Ask{Max: 500}
+	patient = dispatch.Ask{Wait: dispatch.MaxWait}
+)
+
+// receive requires that mail delivers want, as "offset/attempt ...", and returns the receipts.
+func (l *leader) receive(ask dispatch.Ask, want string) (receipts []string) {
+	l.t.Helper()
+	deliveries, _, err := l.d.Receive(l.ctx, alice, mail, ask)
+	require.NoError(l.t, err)
+	var got []string
+	for _, d := range deliveries {
+		got, receipts = append(got, fmt.Sprintf("%d/%d", d.Receipt.Offset, d.Receipt.Attempt)), append(receipts, d.Receipt.Token())
+	}
+	require.Equal(l.t, want, strings.Join(got, " "))
+	return receipts
+}
+
+// receiveAfter is receive for one record, which has to come after exactly that time.
+func (l *leader) receiveAfter(d time.Duration, want string) string {
+	l.t.Helper()
+	began := time.Now()
+	receipts := l.receive(patient, want)
+	require.Equal(l.t, d, time.Since(began))
+	return receipts[0]
+}
+
+func (l *leader) ack(action dispatch.Action, receipt string, want machine.Verdict) {
+	l.t.Helper()
+	got, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{receipt}, Reason: "no stamp"})
+	require.NoError(l.t, err)
+	require.Equal(l.t, want.String(), got[0].String())
+}
+
+func (l *leader) set(sets entry.Sets, s entry.Settings) {
+	require.NoError(l.t, l.change(mail, dispatch.Change{Op: entry.Ensure, Settings: s, Sets: sets}))
+}
+
+// letters returns the key and the headers of each dead letter.
+func (l *leader) letters() (list []string) {
+	for done := ""; ; {
+		s, err := l.d.Next(l.ctx, alice, record.Consumer{Topic: "orders.dead", Name: "test"}, done, 0)
+		require.NoError(l.t, err)
+		if !s.Found {
+			return list
+		}
+		require.NoError(l.t, record.Check(s.Record))
+		words := []string{string(record.KeyField(s.Record))}
+		for _, key := range []string{"queue", "offset", "attempts", "cause", "reason"} {
+			words = append(words, string(record.Header(s.Record, "logd-dead-"+key)))
+		}
+		done, list = s.Done.Token(), append(list, strings.Join(words, ","))
+	}
+}
+
+func TestDeliveringAndIdlingCostNoEntry(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.receive(all, "")
+		l.fill(3)
+		entries := l.log.Last()
+		r := l.receive(dispatch.Ask{Max: 2}, "0/1 1/1")
+		l.receive(all, "2/1")
+		l.ack(dispatch.Extend, r[0], machine.Accepted)
+		require.Equal(t, dispatch.Activity{InFlight: 3}, l.d.Activity(l.state(mail)))
+		pass(time.Hour)
+		require.Equal(t, entries, l.log.Last())
+
+		l.ack(dispatch.Done, r[1], machine.Accepted)
+		l.ack(dispatch.Done, r[1], machine.AlreadyDone)
+		l.receive(all, "0/2 2/2")
+		l.elect()
+		l.receive(all, "0/2 2/2")
+	})
+}
+
+func TestOnlyDoneCountsWithAnOldReceipt(t *testing.T) {
+	lead(t, func(_ *testing.T, l *leader) {
+		l.fill(1)
+		first := l.receiveAfter(0, "0/1")
+		pass(lease - time.Second)
+		l.ack(dispatch.Extend, first, machine.Accepted)
+		second := l.receiveAfter(lease, "0/2")
+		l.elect()
+		l.ack(dispatch.Extend, second, machine.Accepted) // the new leader adopts the lease
+		l.receive(all, "")
+		l.elect()
+		current := l.receiveAfter(0, "0/2")
+		for _, action := range []dispatch.Action{dispatch.Retry, dispatch.GiveUp, dispatch.Extend} {
+			l.ack(action, first, machine.Stale)
+			l.ack(action, second, machine.Stale)
+		}
+		l.ack(dispatch.Done, first, machine.Accepted)
+		l.ack(dispatch.GiveUp, current, machine.AlreadyDone)
+		l.receive(patient, "")
+	})
+}
+
+func TestARetryCountsOnceAndKeepsItsDelay(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		retry := func(receipt string) {
+			got, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: []string{receipt, receipt}, Delay: 1200 * time.Millisecond})
+			require.NoError(t, err)
+			require.Equal(t, []machine.Verdict{machine.Accepted, machine.Stale}, got)
+		}
+		l.fill(1)
+		retry(l.receiveAfter(0, "0/1"))
+		retry(l.receiveAfter(1200*time.Millisecond, "0/2"))
+		l.elect()
+		l.receiveAfter(1800*time.Millisecond, "0/3") // at the next whole second
+	})
+}
+
+func TestDeadLettersSayWhy(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.set(entry.SetsMaxAttempts, entry.Settings{MaxAttempts: 2})
+		l.write(keyed("a"), keyed("b"), record.AppendHeader(keyed("c"), record.HeaderDeadReason, "of an earlier death"))
+		r := l.receive(all, "0/1 1/1 2/1")
+		l.ack(dispatch.GiveUp, r[0], machine.Accepted)
+		l.ack(dispatch.GiveUp, r[0], machine.AlreadyDone)
+		l.ack(dispatch.Retry, r[1], machine.Accepted)
+		l.ack(dispatch.Retry, l.receiveAfter(0, "1/2"), machine.Accepted)
+		l.receiveAfter(lease, "2/2")
+		l.receive(patient, "")
+		require.Equal(t, []string{"a,mail,0,1,given-up,no stamp", "b,mail,1,2,failed,no stamp", "c,mail,2,2,lease-ended,"}, l.letters())
+		require.EqualValues(t, 3, l.state(mail).Dead)
+
+		require.Equal(t, machine.InUse, l.topic(entry.Delete, "orders.dead"))
+		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Remove}))
+		require.Equal(t, machine.Accepted, l.topic(entry.Delete, "orders.dead"))
+		l.receive(all, "0/1 1/1 2/1")
+		_, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Receipts: r})
+		l.refused(machine.Moved, err)
+	})
+}
+
+func TestADeadLetterWaitsForRoomAndStopsNoOtherRecord(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.set(entry.SetsMaxAttempts, entry.Settings{MaxAttempts: 1})
+		l.fill(2)
+		l.fail(nil, errFull)
+		_, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(patient, "0/1")})
+		require.ErrorIs(t, err, errFull)
+		pass(lease)
+		l.ack(dispatch.Done, l.receive(all, "1/1")[0], machine.Accepted)
+		l.receive(patient, "")
+		l.fail(nil, nil)
+		l.receive(patient, "")
+		require.Len(t, l.letters(), 1)
+	})
+}
+
+func TestAWorkerGetsItsRecordsAgain(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		w := dispatch.Ask{Worker: "w", Wait: time.Minute}
+		lost := start(func() []string { return l.receive(w, "") })
+		newer := start(func() []string { return l.receive(w, "0/1") })
+		require.Len(t, lost, 1)
+		l.fill(3)
+		pass(lease - time.Second)
+		require.Equal(t, <-newer, l.receive(w, "0/1"))
+		other, _, err := l.d.Receive(l.ctx, dispatch.Caller{Principal: "bob"}, mail, w)
+		require.NoError(t, err)
+		require.EqualValues(t, 1, other[0].Receipt.Offset)
+		pass(time.Second)
+		l.ack(dispatch.Done, l.receive(w, "0/2")[0], machine.Accepted)
+		l.receive(w, "2/1")
+	})
+}
+
+func TestReceiversAreServedInTurn(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.set(entry.SetsPaused, entry.Settings{Paused: true})
+		var calls []<-chan string
+		for range 5 {
+			calls = append(calls, start(func() string {
+				got, _, err := l.d.Receive(l.ctx, alice, mail, patient)
+				if err != nil {
+					return err.Error()
+				}
+				return fmt.Sprint(got[0].Receipt.Offset)
+			}))
+		}
+		l.fill(2)
+		l.receive(dispatch.Ask{Wait: time.Second}, "")
+		require.Equal(t, dispatch.Activity{Waiting: 5}, l.d.Activity(l.state(mail)))
+		l.set(entry.SetsPaused, entry.Settings{})
+		synctest.Wait()
+		l.fill(1)
+		synctest.Wait()
+		l.elect()
+		for i, want := range []string{"0", "1", "2", "deposed", "deposed"} {
+			require.Equal(t, want, <-calls[i])
+		}
+	})
+}
+
+func TestASlowRecordTakesOnePlace(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 2})
+		l.fill(20)
+		receipt := l.receive(all, "0/1 1/1")[1]
+		for i := 2; i < 10; i++ {
+			l.ack(dispatch.Done, receipt, machine.Accepted)
+			receipt = l.receive(all, fmt.Sprintf("%d/1", i))[0]
+		}
+		_, _, err := l.d.Receive(l.ctx, alice, mail, dispatch.Ask{Wait: time.Second})
+		require.ErrorContains(t, err, "max_in_flight")
+
+		forged := record.Mark{Consumer: mail, Epoch: l.state(mail).Epoch, Offset: 10, Attempt: 1, Term: 1}
+		for action := range dispatch.Extend + 1 {
+			_, err = l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{forged.Token()}})
+			l.refused(machine.NotDelivered, err)
+		}
+		l.refused(machine.Shrinks, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 1}}))
+		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 3})
+		l.elect()
+		l.receive(all, "0/1 9/1 10/1")
+	})
+}
+
+func TestRecordsOfOneKeyGoInOrder(t *testing.T) {
+	lead(t, func(_ *testing.T, l *leader) {
+		l.set(entry.SetsByKey, entry.Settings{ByKey: true})
+		l.write(keyed("a"), keyed("a"), keyed("b"), keyed(""), keyed(""), keyed("a"))
+		r := l.receive(all, "0/1 2/1 3/1 4/1")
+		l.ack(dispatch.Retry, r[0], machine.Accepted)
+		l.ack(dispatch.Done, l.receive(all, "0/2")[0], machine.Accepted)
+		l.receive(all, "1/1")
+		l.set(entry.SetsLease, entry.Settings{Lease: time.Second})
+		l.elect()
+		l.receiveAfter(lease, "1/1") // its worker has the lease from before the change
+		l.elect()
+		l.receiveAfter(time.Second, "1/1")
+	})
+}
+
+func TestRetentionOvertakesAQueue(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.fill(4)
+		l.fill(2)
+		l.fill(1)
+		r := l.receive(dispatch.Ask{Max: 2}, "0/1 1/1")
+		l.ack(dispatch.Done, r[1], machine.Accepted)
+		l.apply(entry.SetLowest(4))
+		receipt := l.receiveAfter(0, "4/1")
+		l.apply(entry.SetLowest(6))
+		l.ack(dispatch.GiveUp, receipt, machine.Accepted)
+		l.receive(all, "6/1")
+		require.EqualValues(t, 5, l.state(mail).Skipped)
+	})
+}
+
+func TestARecordForAnotherQueueIsFinishedUndelivered(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 1})
+		only := func(queue string) []byte { return record.AppendHeader(nil, record.HeaderOnlyQueue, queue) }
+		l.write(only("sms"), only("sms"), only("mail"))
+		l.receive(all, "2/1")
+		require.EqualValues(t, 2, l.state(mail).FirstOpen())
+	})
+}
+
+func TestAnAnswerIsBoundedInBytes(t *testing.T) {
+	lead(t, func(_ *testing.T, l *leader) {
+		for range 3 {
+			l.write(keyed(strings.Repeat("k", 600<<10)))
+		}
+		l.receive(all, "0/1 1/1")
+	})
+}
+
+func TestConsumersShareTheStateWithTopics(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.fill(1)
+		l.receive(dispatch.Ask{Worker: "w"}, "0/1")
+		create := func(by dispatch.Caller, queue bool, want machine.Verdict) (n int) {
+			for ; ; n++ {
+				name := record.Consumer{Topic: "orders", Name: fmt.Sprint(by.Principal, n), Queue: queue}
+				if _, err := l.d.Change(l.ctx, by, name, dispatch.Change{Op: entry.Ensure}); err != nil {
+					l.refused(want, err)
+					return n
+				}
+			}
+		}
+		require.Equal(t, 26, create(alice, true, machine.ShareFull))
+		create(alice, false, machine.ShareFull)
+		l.refused(machine.ShareFull, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 600}}))
+		require.Equal(t, 245, create(dispatch.Caller{Principal: "admin"}, true, machine.StateFull))
+		l.elect()
+		l.ack(dispatch.Done, l.receive(all, "0/1")[0], machine.Accepted)
+		l.topic(entry.Delete, "orders")
+		require.Empty(t, l.topics.Consumers())
+		require.Less(t, l.topics.Usage().StateBytes, 200)
+	})
+}
