@@ -55,8 +55,22 @@ func (t *Topic) PartAt(offset uint64, records ...*logv1.Record) *logv1.TopicReco
 // A batch has at most 64 parts and 1 MiB. Repeats and errors are those of ProduceOnce. If requestID
 // is empty, ProduceBatch takes a random one.
 func (c *Client) ProduceBatch(ctx context.Context, requestID string, parts ...*logv1.TopicRecords) ([]uint64, error) {
+	return c.produceBatch(ctx, requestID, "", parts)
+}
+
+// ProduceDone is ProduceBatch that finishes an input in the same step, so that each input has its output
+// exactly once. done is the Done of a cursor's record or the Receipt of a queue's. If another call has
+// finished that input, ProduceDone appends nothing and fails with ALREADY_DONE.
+func (c *Client) ProduceDone(ctx context.Context, requestID, done string, parts ...*logv1.TopicRecords) ([]uint64, error) {
+	if done == "" {
+		return nil, apierr.Invalid{Field: "done", Why: "it is empty"}
+	}
+	return c.produceBatch(ctx, requestID, done, parts)
+}
+
+func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts []*logv1.TopicRecords) ([]uint64, error) {
 	res, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context) (*logv1.ProduceBatchResponse, error) {
-		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts})
+		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts, Done: done})
 	})
 	if err == nil && len(res.GetOffsets()) != len(parts) {
 		return nil, fmt.Errorf("the server sent %d offsets for %d parts", len(res.GetOffsets()), len(parts))
@@ -71,7 +85,7 @@ func once[T any](ctx context.Context, requestID string, produce func(context.Con
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
 		res, err := produce(ctx)
 		info, _ := apierr.From(err)
-		if err == nil || isTaken(info) {
+		if err == nil || isTaken(info) || isInputGone(info) {
 			return res, err
 		}
 		if info.Reason == apierr.ReasonOutcomeUnknown || !apierr.Answered(err) && !RefusedByTLS(err) {
@@ -89,6 +103,11 @@ func isTaken(info apierr.Info) bool {
 	next, _ := info.Uint(apierr.KeyNext)
 	expected, _ := info.Uint(apierr.KeyExpected)
 	return info.Reason == apierr.ReasonConflict && next > expected
+}
+
+// isInputGone returns whether the done of a produce can never count. That settles earlier attempts as in isTaken.
+func isInputGone(info apierr.Info) bool {
+	return info.Reason == apierr.ReasonAlreadyDone || info.Reason == apierr.ReasonCursorMoved || info.Reason == apierr.ReasonQueueNotFound
 }
 
 // repeatable returns whether a produce with a request id may succeed if it is sent again.

@@ -1,0 +1,166 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// Cursor is a bookmark in a topic, which the cluster keeps for a program that handles one record after
+// the other. It needs a proxy or the leader, and is safe for concurrent use.
+type Cursor struct {
+	client      *Client
+	topic, name string
+}
+
+// Cursor returns the cursor with that name. It makes no call: the first read creates the cursor at the
+// topic's lowest offset. The topic must come from [Client.Topic].
+func (t *Topic) Cursor(name string) *Cursor { return &Cursor{t.client, t.name, name} }
+
+// Next makes one call, which commits up to done within about 100 ms and returns the record behind it.
+// done is the Done of the answer before, or empty to begin where the cursor stands. If no record comes
+// within wait, the answer has none.
+func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*logv1.ConsumeResponse, error) {
+	if err := checkNames(c.topic, c.name, false); err != nil {
+		return nil, err
+	}
+	return c.client.topics.Consume(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Done: done, WaitMs: millis(wait)})
+}
+
+// Commit moves the cursor behind the record that came with done, and returns when that is durable. It
+// repeats the call after transient errors until ctx ends. After a rewind or a takeover it fails with
+// CURSOR_MOVED.
+func (c *Cursor) Commit(ctx context.Context, done string) error {
+	_, err := repeat(ctx, isTransient, func(ctx context.Context) (*logv1.CommitResponse, error) {
+		return c.client.topics.Commit(ctx, &logv1.CommitRequest{Topic: c.topic, Cursor: c.name, Done: done})
+	})
+	return err
+}
+
+// Each calls fn with each record from the cursor on, and commits the record if fn returns nil. After a
+// crash the last records may come again; [Client.ProduceDone] prevents that, and fn may return its error.
+//
+// Each waits for the topic to be created, outlives restarts of servers, and follows a rewind. It returns
+// when fn fails, ctx ends, the cursor is deleted or the server refuses the call. Before that, it takes up
+// to 15 seconds to make its last commit durable.
+func (c *Cursor) Each(ctx context.Context, fn func(*logv1.ConsumeResponse) error) error {
+	for {
+		done, err := c.each(ctx, fn)
+		if !isMoved(err) {
+			return c.commitLast(ctx, done, err)
+		}
+		if err := c.checkExists(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// each is Each up to the first error. It also returns the done of the last handled record.
+func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error) (done string, _ error) {
+	var skipped uint64 // since the last record
+	for {
+		res, err := repeat(ctx, isWorthWaiting, func(ctx context.Context) (*logv1.ConsumeResponse, error) {
+			return c.Next(ctx, done, longPoll)
+		})
+		if err = cmp.Or(ctx.Err(), err); err != nil {
+			return done, err
+		}
+		if err := deliver(res, &skipped, fn); err != nil {
+			return done, err
+		}
+		done = res.GetDone()
+	}
+}
+
+// deliver calls fn if res has a record. skipped carries the count of an answer without one to the next.
+func deliver(res *logv1.ConsumeResponse, skipped *uint64, fn func(*logv1.ConsumeResponse) error) error {
+	if *skipped += res.GetSkipped(); res.GetRecord() == nil {
+		return nil
+	}
+	res.Skipped, *skipped = *skipped, 0
+	if err := fn(res); apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
+		return err
+	}
+	return nil
+}
+
+// commitLast commits done for a loop that ends with cause. It returns cause, joined with its own failure.
+func (c *Cursor) commitLast(ctx context.Context, done string, cause error) error {
+	if done == "" {
+		return cause
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCallTime)
+	defer cancel()
+	if err := c.Commit(ctx, done); err != nil && !isMoved(err) {
+		return errors.Join(cause, fmt.Errorf("the last commit failed: %w", err))
+	}
+	return cause
+}
+
+func isMoved(err error) bool { return apierr.ReasonOf(err) == apierr.ReasonCursorMoved }
+
+// checkExists fails if the cursor was deleted. A loop that went on would create it, and repeat the whole topic.
+func (c *Cursor) checkExists(ctx context.Context) error {
+	_, err := repeat(ctx, isTransient, c.Describe)
+	return cmp.Or(ctx.Err(), err)
+}
+
+// FollowOptions are the options of [Cursor.Follow].
+type FollowOptions struct {
+	// Exclusive waits until no other exclusive stream owns the cursor. A stream that loses the cursor
+	// waits again, and its commits fail with CURSOR_MOVED.
+	Exclusive bool
+}
+
+// Follow is like Each, but it reads a stream, which is faster, and commits nothing. The caller passes a
+// Done to Commit from time to time, and fn may return the error of that. After a broken connection,
+// Follow goes on behind the last record that fn has had.
+func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.ConsumeResponse) error) error {
+	if err := checkNames(c.topic, c.name, false); err != nil {
+		return err
+	}
+	var done string
+	var skipped uint64
+	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
+		var own error // fn's
+		err := c.stream(ctx, done, opt, func(res *logv1.ConsumeResponse) error {
+			done, pause = res.GetDone(), pauseLeast
+			own = deliver(res, &skipped, fn)
+			return own
+		})
+		switch {
+		case isMoved(err):
+			if err := c.checkExists(ctx); err != nil {
+				return err
+			}
+			done = ""
+		case own != nil, !isWorthWaiting(err):
+			return cmp.Or(own, ctx.Err(), err)
+		}
+		if info, _ := apierr.From(err); !rest(ctx, max(pause, info.RetryAfter())) {
+			return ctx.Err()
+		}
+	}
+}
+
+// stream calls fn with the answers of one stream, and returns why that ended.
+func (c *Cursor) stream(ctx context.Context, done string, opt FollowOptions, fn func(*logv1.ConsumeResponse) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := c.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Done: done, Exclusive: opt.Exclusive})
+	for err == nil {
+		var res *logv1.ConsumeResponse
+		if res, err = stream.Recv(); errors.Is(err, io.EOF) {
+			return io.ErrUnexpectedEOF
+		} else if err = cmp.Or(err, ctx.Err()); err == nil {
+			err = fn(res)
+		}
+	}
+	return err
+}

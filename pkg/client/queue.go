@@ -1,0 +1,79 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// Queue shares the records of a topic among workers. It needs a proxy or the leader, and is safe for
+// concurrent use. Most programs need only [Queue.Work].
+type Queue struct {
+	client      *Client
+	topic, name string
+}
+
+// Queue returns the queue with that name. It makes no call: the first Receive creates the queue at the
+// topic's lowest offset. The topic must come from [Client.Topic].
+func (t *Topic) Queue(name string) *Queue { return &Queue{t.client, t.name, name} }
+
+// ReceiveOptions are the options of [Queue.Receive].
+type ReceiveOptions struct {
+	// Worker is an optional name for one loop. While the worker holds records it gets those again, so a
+	// lost answer costs no attempt.
+	Worker string
+	// Max is the most records of an answer, up to 500. 0 means 1.
+	Max uint32
+	// Wait is how long to wait for the first record, up to 5 minutes.
+	Wait time.Duration
+}
+
+// Receive makes one call, which leases records to the caller. It returns none if none came in time.
+func (q *Queue) Receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Delivery, error) {
+	res, err := q.client.topics.Receive(ctx, &logv1.ReceiveRequest{
+		Topic: q.topic, Queue: q.name, Worker: opt.Worker, MaxRecords: opt.Max, WaitMs: millis(opt.Wait),
+	})
+	return res.GetDeliveries(), err
+}
+
+// Ack finishes up to 500 records, so that the queue never delivers them again. It returns a result for each
+// receipt. Like Retry, GiveUp and Extend, it repeats the call after transient errors until ctx ends.
+func (q *Queue) Ack(ctx context.Context, receipts ...string) ([]logv1.AckResult, error) {
+	return q.ack(ctx, isTransient, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts})
+}
+
+// Retry ends the current attempts as failed. Each record comes again after delay or, after its last attempt,
+// becomes a dead letter with that reason.
+func (q *Queue) Retry(ctx context.Context, delay time.Duration, reason string, receipts ...string) ([]logv1.AckResult, error) {
+	return q.ack(ctx, isTransient, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_RETRY, Receipts: receipts, DelayMs: millis(delay), Reason: reason})
+}
+
+// GiveUp makes the records dead letters with that reason.
+func (q *Queue) GiveUp(ctx context.Context, reason string, receipts ...string) ([]logv1.AckResult, error) {
+	return q.ack(ctx, isTransient, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_GIVE_UP, Receipts: receipts, Reason: reason})
+}
+
+// Extend begins the leases of the records again.
+func (q *Queue) Extend(ctx context.Context, receipts ...string) ([]logv1.AckResult, error) {
+	return q.ack(ctx, isTransient, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: receipts})
+}
+
+// maxReason is how many bytes of a reason a dead letter keeps.
+const maxReason = 1024
+
+// ack completes req, and sends it while again accepts the error.
+func (q *Queue) ack(ctx context.Context, again func(error) bool, req *logv1.AckRequest) ([]logv1.AckResult, error) {
+	if len(req.Receipts) == 0 {
+		return nil, nil
+	}
+	req.Topic, req.Queue = q.topic, q.name
+	req.Reason = strings.ToValidUTF8(req.Reason[:min(len(req.Reason), maxReason)], "?") // protobuf refuses other strings
+	res, err := repeat(ctx, again, func(ctx context.Context) (*logv1.AckResponse, error) { return q.client.topics.Ack(ctx, req) })
+	if err == nil && len(res.GetResults()) != len(req.Receipts) {
+		return nil, fmt.Errorf("the server sent %d results for %d receipts", len(res.GetResults()), len(req.Receipts))
+	}
+	return res.GetResults(), err
+}

@@ -1,0 +1,74 @@
+package client
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Redrive appends the queue's dead letters to its topic again, oldest first, and returns how many it has sent,
+// also with an error. It sends at most limit, or with 0 all that exist when it begins. The other queues of
+// the topic skip these records; cursors and plain readers see them.
+//
+// The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so each letter goes back exactly
+// once, even if calls are interrupted or overlap. Redrive repeats after transient errors until ctx ends.
+func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error) {
+	if _, err := repeat(ctx, isTransient, q.Describe); err != nil {
+		return 0, err
+	}
+	dead := q.client.Topic(q.topic + record.DeadSuffix)
+	letters, err := repeat(ctx, isTransient, dead.Describe)
+	if err != nil || letters.GetLowest() == letters.GetNext() {
+		return 0, err
+	}
+	cursor, done := dead.Cursor(redriveCursor(q.name)), ""
+	for limit == 0 || sent < limit {
+		res, err := repeat(ctx, isTransient, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return cursor.Next(ctx, done, 0) })
+		if err != nil {
+			return sent, err
+		}
+		letter := res.GetRecord()
+		if letter == nil || letter.GetOffset() >= letters.GetNext() {
+			break
+		}
+		if done = res.GetDone(); !q.hasGivenUp(letter) {
+			continue
+		}
+		if _, err := q.client.ProduceDone(ctx, "", done, q.client.Topic(q.topic).Part(q.revived(letter))); err == nil {
+			sent++
+		} else if apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
+			return sent, fmt.Errorf("cursor %s of topic %s stopped at offset %d: %w", cursor.name, dead.name, letter.GetOffset(), err)
+		}
+	}
+	return sent, nil
+}
+
+// redriveCursor returns the name of Redrive's cursor. Another name would send all dead letters back again.
+func redriveCursor(queue string) string {
+	if name := "redrive." + queue; len(name) <= record.MaxTopicName {
+		return name
+	}
+	return fmt.Sprintf("redrive-%x", sha256.Sum256([]byte(queue)))
+}
+
+// hasGivenUp reports whether the dead letter is from q. All queues of a topic share one topic for them.
+func (q *Queue) hasGivenUp(letter *logv1.Record) bool {
+	return slices.ContainsFunc(letter.GetHeaders(), func(h *logv1.Header) bool {
+		return h.GetKey() == record.HeaderDeadQueue && string(h.GetValue()) == q.name
+	})
+}
+
+// revived returns the original record of a dead letter, addressed to q.
+func (q *Queue) revived(letter *logv1.Record) *logv1.Record {
+	headers := slices.DeleteFunc(slices.Clone(letter.GetHeaders()), func(h *logv1.Header) bool {
+		return strings.HasPrefix(h.GetKey(), record.HeaderDeadPrefix)
+	})
+	headers = append(headers, &logv1.Header{Key: record.HeaderOnlyQueue, Value: []byte(q.name)})
+	return &logv1.Record{Value: letter.GetValue(), Key: letter.GetKey(), Timestamp: letter.GetTimestamp(), Headers: headers}
+}

@@ -1,0 +1,59 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+const (
+	// longPoll is how long the loops of cursors and queues let the server wait for a record.
+	longPoll = 20 * time.Second
+	// attemptTime ends an attempt that a silent server would hold for ever.
+	attemptTime = longPoll + 15*time.Second
+	// lastCallTime is how long a loop that is told to end tries to report finished work.
+	lastCallTime = 15 * time.Second
+)
+
+// isTransient reports whether a call about a cursor or a queue may succeed if it is repeated.
+func isTransient(err error) bool {
+	isLate := status.Code(err) == status.FromContextError(context.DeadlineExceeded).Code()
+	return isLate || passes(err) || repeatable(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
+}
+
+// isWorthWaiting is isTransient for loops, which also wait for their topic to be created.
+func isWorthWaiting(err error) bool {
+	return isTransient(err) || apierr.ReasonOf(err) == apierr.ReasonTopicNotFound
+}
+
+// repeat returns the last result of call, which it repeats while again accepts the error and ctx lasts.
+func repeat[T any](ctx context.Context, again func(error) bool, call func(context.Context) (T, error)) (T, error) {
+	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
+		attempt, cancel := context.WithTimeout(ctx, attemptTime)
+		res, err := call(attempt)
+		cancel()
+		info, _ := apierr.From(err)
+		if err == nil || !again(err) || !rest(ctx, max(pause, info.RetryAfter())) {
+			return res, err
+		}
+	}
+}
+
+// outlast returns a context that ends d after ctx does, or d from now if ctx has ended.
+func outlast(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		rest(longer, d)
+		cancel()
+	})
+	return longer, func() {
+		stop()
+		cancel()
+	}
+}
+
+// millis returns d for a request. A duration that is too long stays too long, so the server refuses it.
+func millis(d time.Duration) uint32 { return uint32(min(max(d.Milliseconds(), 0), 1<<32-1)) }

@@ -1,0 +1,214 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+var (
+	// ErrGiveUp makes a record a dead letter at once, if the function of [Queue.Work] returns or wraps it.
+	ErrGiveUp = errors.New("given up")
+	// ErrLeaseLost is the cause with which [Queue.Work] cancels a record that another worker may have got.
+	ErrLeaseLost = errors.New("the lease is lost, so another worker may have the record")
+)
+
+// WorkOptions are the options of [Queue.Work].
+type WorkOptions struct {
+	// Workers is how many records are handled at a time. 0 means 1.
+	Workers int
+	// Backoff is the delay after a record's first failure. It doubles with each further one, up to
+	// MaxBackoff. 0 means 1 second.
+	Backoff time.Duration
+	// MaxBackoff is the longest delay, at most 12 hours. 0 means 10 minutes, or Backoff if that is longer.
+	MaxBackoff time.Duration
+	// Grace is how long the contexts of running records outlast that of Work. 0 means 30 seconds.
+	Grace time.Duration
+	// OnError, if set, gets the errors after which Work goes on, such as a server that cannot be reached.
+	// Several goroutines may call it at once.
+	OnError func(error)
+}
+
+// delay returns the time from a failed attempt to the next.
+func (o *WorkOptions) delay(attempt uint32) time.Duration {
+	d := cmp.Or(o.Backoff, time.Second)
+	most := min(cmp.Or(o.MaxBackoff, max(d, 10*time.Minute)), 12*time.Hour)
+	for ; attempt > 1 && d < most; attempt-- {
+		d *= 2
+	}
+	return min(d, most)
+}
+
+// Work calls fn for the records of the queue, and extends the lease of each while fn runs. If fn returns
+// nil, the record is done. Otherwise it comes again after a delay, and finally becomes a dead letter with
+// the error as its reason. A record also comes again after a crash or a change of leader;
+// [Client.ProduceDone] appends its output only once.
+//
+// Work waits for the topic to be created, and outlives restarts of servers. It stops receiving when ctx
+// ends, the queue is deleted or the server refuses a call. It then waits for the running calls of fn,
+// takes up to 15 seconds to acknowledge each, and returns the first failure or else ctx.Err().
+func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Context, *logv1.Delivery) error) error {
+	if opt.OnError == nil {
+		opt.OnError = func(error) {}
+	}
+	p := &pool{queue: q, opt: opt, fn: fn, running: make(map[record.Mark]*job)}
+	workers, receiving := errgroup.WithContext(ctx)
+	for range max(opt.Workers, 1) {
+		workers.Go(func() error { return p.work(receiving) })
+	}
+	return cmp.Or(workers.Wait(), ctx.Err())
+}
+
+// pool is the state of one call of Work.
+type pool struct {
+	queue *Queue
+	opt   WorkOptions
+	fn    func(context.Context, *logv1.Delivery) error
+
+	mu      sync.Mutex
+	running map[record.Mark]*job // by job.key; guarded by mu
+}
+
+// job is a record for which fn runs.
+type job struct {
+	key     record.Mark // the same for all receipts of the record
+	offset  uint64
+	lease   time.Duration
+	receipt string // the newest; guarded by pool.mu
+}
+
+// work handles one record after the other. It returns nil when ctx ends.
+func (p *pool) work(ctx context.Context) error {
+	// An answer that is on its way when ctx ends is still handled. Dropping it would cost the record an attempt.
+	calling, cancel := outlast(ctx, 250*time.Millisecond)
+	defer cancel()
+	again := p.reporting(func(err error) bool { return ctx.Err() == nil && isWorthWaiting(err) })
+	for ctx.Err() == nil {
+		opt := ReceiveOptions{Worker: rand.Text(), Wait: longPoll} // only repeats share a name
+		got, err := repeat(calling, again, func(ctx context.Context) ([]*logv1.Delivery, error) { return p.queue.Receive(ctx, opt) })
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+		for _, d := range got {
+			if err := p.handle(ctx, d); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// reporting returns again, which also passes the errors that it accepts to OnError.
+func (p *pool) reporting(again func(error) bool) func(error) bool {
+	return func(err error) bool {
+		ok := again(err)
+		if ok {
+			p.opt.OnError(err)
+		}
+		return ok
+	}
+}
+
+// handle runs fn for d, and acknowledges the outcome.
+func (p *pool) handle(ctx context.Context, d *logv1.Delivery) error {
+	j := p.begin(d)
+	if j == nil {
+		return nil
+	}
+	failure := p.run(ctx, j, d)
+	p.forget(j)
+	req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: []string{p.receipt(j)}}
+	if errors.Is(failure, ErrGiveUp) {
+		req.Action, req.Reason = logv1.AckAction_ACK_ACTION_GIVE_UP, failure.Error()
+	} else if failure != nil {
+		req.Action, req.Reason, req.DelayMs = logv1.AckAction_ACK_ACTION_RETRY, failure.Error(), millis(p.opt.delay(d.GetAttempt()))
+	}
+	ctx, cancel := outlast(ctx, lastCallTime)
+	defer cancel()
+	if _, err := p.queue.ack(ctx, p.reporting(isTransient), req); err != nil {
+		return fmt.Errorf("acknowledging offset %d: %w", j.offset, err)
+	}
+	return nil
+}
+
+// run returns the result of fn, and keeps the lease until then.
+func (p *pool) run(ctx context.Context, j *job, d *logv1.Delivery) error {
+	graceful, cancel := outlast(ctx, cmp.Or(p.opt.Grace, 30*time.Second))
+	defer cancel()
+	leased, lose := context.WithCancelCause(graceful)
+	defer lose(nil)
+	var keeper sync.WaitGroup
+	defer keeper.Wait()
+	keeping, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	keeper.Go(func() {
+		if p.keepLease(keeping, j) {
+			p.forget(j)
+			lose(ErrLeaseLost)
+			p.opt.OnError(fmt.Errorf("offset %d: %w", j.offset, ErrLeaseLost))
+		}
+	})
+	return p.fn(leased, d)
+}
+
+// keepLease extends the lease of j until ctx ends, the record is finished or the lease is lost.
+func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
+	// The upper bound tells a new leader of the lease soon, and covers a queue whose lease is shortened.
+	for rest(ctx, min(max(j.lease/3, 20*time.Millisecond), 10*time.Second)) {
+		receipt := p.receipt(j)
+		switch results, err := p.queue.Extend(ctx, receipt); {
+		case ctx.Err() != nil:
+		case apierr.ReasonOf(err) == apierr.ReasonQueueNotFound:
+			return true
+		case err != nil:
+			p.opt.OnError(err)
+		case results[0] == logv1.AckResult_ACK_RESULT_ALREADY_DONE: // perhaps by fn, with ProduceDone
+			return false
+		case results[0] == logv1.AckResult_ACK_RESULT_STALE && receipt == p.receipt(j):
+			return true
+		}
+	}
+	return false
+}
+
+// begin returns the job for d. A new leader delivers running records again: then the running job gets the
+// new receipt, and begin returns nil.
+func (p *pool) begin(d *logv1.Delivery) *job {
+	j := &job{offset: d.GetRecord().GetOffset(), lease: time.Duration(d.GetLeaseMs()) * time.Millisecond, receipt: d.GetReceipt()}
+	if mark, err := record.ParseToken("receipt", j.receipt); err == nil { // a later version may have another form
+		j.key = record.Mark{Epoch: mark.Epoch, Offset: mark.Offset}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if running := p.running[j.key]; running != nil {
+			running.receipt = j.receipt
+			return nil
+		}
+		p.running[j.key] = j
+	}
+	return j
+}
+
+// forget makes the next delivery of j's record a job of its own.
+func (p *pool) forget(j *job) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.running[j.key] == j {
+		delete(p.running, j.key)
+	}
+}
+
+func (p *pool) receipt(j *job) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return j.receipt
+}
