@@ -74,14 +74,16 @@ var may = deptest.May{
 	{Package: "pkg/discovery/...", Imports: []string{"pkg/discovery"}},
 	{Package: "pkg/balance/...", Imports: []string{"pkg/balance"}},
 	{Package: "pkg/proxy/route", Imports: []string{"pkg/balance", "pkg/discovery"}},
-	{Package: "pkg/proxy/upstream", Imports: []string{"pkg/discovery"}},
+	{Package: "pkg/proxy/upstream", Imports: []string{"pkg/proxy/route", "pkg/discovery"}},
 	{Package: "pkg/proxy/control", Imports: []string{"pkg/proxy/route", "pkg/proxy/upstream", "pkg/discovery", "pkg/balance", "pkg/apierr", "pkg/api/..."}},
 	{Package: "pkg/proxy/relay", Imports: []string{"pkg/proxy/route", "pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/session", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/produce", Imports: []string{"pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
-	{Package: "pkg/proxy/consume", Imports: []string{"pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
-	{Package: "pkg/proxy/manage", Imports: []string{"pkg/proxy/relay", "pkg/proxy/route", "pkg/api/...", "pkg/apierr"}},
-	{Package: "pkg/proxy/forward", Imports: []string{"pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/relay", "pkg/proxy/session", "pkg/api/..."}},
+	{Package: "pkg/proxy/consume", Imports: []string{"pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
+	{Package: "pkg/proxy/leader", Imports: []string{"pkg/proxy/relay", "pkg/proxy/route", "pkg/apierr"}},
+	{Package: "pkg/proxy/consumer", Imports: []string{"pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr"}},
+	{Package: "pkg/proxy/manage", Imports: []string{"pkg/proxy/leader", "pkg/proxy/relay", "pkg/api/...", "pkg/apierr"}},
+	{Package: "pkg/proxy/forward", Imports: []string{"pkg/proxy/consumer", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/relay", "pkg/proxy/session", "pkg/api/..."}},
 	{Package: "pkg/proxy/forward/forwardtest", Imports: []string{"pkg/proxy/forward", "pkg/proxy/relay", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/balance"}},
 	{Package: "pkg/proxy", Imports: []string{
 		"pkg/proxy/...", "config", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/certwatch", "pkg/discovery/...", "pkg/membership", "pkg/record",
@@ -102,7 +104,7 @@ var may = deptest.May{
 var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/textfile", "internal/testutil"}
 
 // dataPath are the packages that a client's calls go through in a proxy.
-var dataPath = []string{"pkg/proxy/forward", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/session", "pkg/proxy/relay"}
+var dataPath = []string{"pkg/proxy/forward", "pkg/proxy/leader", "pkg/proxy/consumer", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/session", "pkg/proxy/relay"}
 
 var never = map[string]deptest.Never{
 	"the proxy links no storage": {

@@ -30,11 +30,14 @@ type tail struct {
 	doubts  bool            // a node has put the cursor beyond the end, so asked binds; until started
 	shown   record.Position // behind the last record that was delivered
 	alone   bool            // the next fetch must be its own; until a record is delivered
+
+	hold    *hold  // nil unless the client names a cursor
+	skipped uint64 // with a hold: records before the next one that retention took unread
 }
 
 // ConsumeStream answers Log.ConsumeStream.
 func (svc *Service) ConsumeStream(req *logv1.ConsumeRequest, down grpc.ServerStream) error {
-	return svc.stream(svc.listenerTopic(), record.Offset(req.GetOffset()), req.GetLinearizable(), down)
+	return svc.stream(svc.listenerTopic(), record.Offset(req.GetOffset()), nil, req.GetLinearizable(), down)
 }
 
 // TopicConsumeStream answers Topics.ConsumeStream.
@@ -43,12 +46,16 @@ func (svc *Service) TopicConsumeStream(req *logv1.TopicConsumeRequest, down grpc
 	if err != nil {
 		return err
 	}
-	return svc.stream(of, record.Offset(req.GetOffset()), req.GetLinearizable(), down)
+	h, err := svc.askedHold(req)
+	if err != nil {
+		return err
+	}
+	return svc.stream(of, record.Offset(req.GetOffset()), h, req.GetLinearizable(), down)
 }
 
 // stream delivers records from the asked offset on for as long as the client listens,
-// whichever nodes they come from.
-func (svc *Service) stream(of topic, offset record.Offset, linear bool, down grpc.ServerStream) error {
+// whichever nodes they come from. If h is not nil, it says where the stream begins.
+func (svc *Service) stream(of topic, offset record.Offset, h *hold, linear bool, down grpc.ServerStream) error {
 	ctx := down.Context()
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
@@ -74,7 +81,7 @@ func (svc *Service) stream(of topic, offset record.Offset, linear bool, down grp
 	if err := down.SendHeader(svc.sessions.Metadata(asked)); err != nil {
 		return err
 	}
-	t := &tail{down: down, session: s, cursor: offset, asked: asked, span: svc.relay.Span(ctx)}
+	t := &tail{down: down, session: s, cursor: offset, asked: asked, hold: h, span: svc.relay.Span(ctx)}
 	err = t.run(ctx, svc, hubKey{principal, routingKey(ctx), of})
 	if named && ok && t.started && t.shown >= sent {
 		s.Learn(sent) // a delivered record proves that the position exists
@@ -90,7 +97,11 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 	defer cancel(nil)
 	stop := context.AfterFunc(svc.relay.Draining(), func() { cancel(apierr.Draining{}) })
 	defer stop()
-	if key.topic.isNamed() && key.topic.id == 0 {
+	if t.hold != nil {
+		if err := t.beginAtHold(ctx, cancel, &key); err != nil {
+			return t.endOf(ctx, err)
+		}
+	} else if key.topic.isNamed() && key.topic.id == 0 {
 		if err := svc.identify(ctx, t, &key); err != nil {
 			return t.endOf(ctx, err)
 		}
@@ -105,19 +116,22 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 		}
 		c, err := t.hub.next(ctx, t)
 		if err != nil {
+			if t.skip(err) {
+				continue
+			}
 			return t.endOf(ctx, err)
 		}
 		if rates.Reads() {
 			rates.HasRead(principal, c.bytesFrom(t.cursor))
 		}
-		if err := t.deliver(c); err != nil {
+		if err := t.deliver(ctx, c); err != nil {
 			return err
 		}
 	}
 }
 
 // deliver sends the records of c from the cursor on, and releases c.
-func (t *tail) deliver(c *chunk) error {
+func (t *tail) deliver(ctx context.Context, c *chunk) error {
 	defer c.release()
 	if c.by != t.by {
 		t.by = c.by
@@ -129,8 +143,14 @@ func (t *tail) deliver(c *chunk) error {
 	t.shown = c.shown
 	var msg relay.Encoded
 	for i := int(t.cursor - c.first); i < len(c.msgs); i++ {
-		c.msgs[i].Ref() // SendMsg releases it
 		msg.Data = c.msgs[i : i+1 : i+1]
+		if t.hold != nil {
+			if err := t.hold.await(ctx); err != nil {
+				return t.endOf(ctx, err)
+			}
+			msg.Data = append(msg.Data, t.takeDone())
+		}
+		c.msgs[i].Ref() // SendMsg releases it
 		if err := t.down.SendMsg(&msg); err != nil {
 			return err
 		}
@@ -165,7 +185,7 @@ func (t *tail) endOf(ctx context.Context, err error) error {
 
 // endOf returns the error that a client gets when cause has ended its stream.
 func endOf(ctx context.Context, cause error) error {
-	if _, ok := apierr.From(cause); ok {
+	if _, ok := status.FromError(cause); ok && cause != nil {
 		return cause
 	}
 	if cause == nil {

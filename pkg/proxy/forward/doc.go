@@ -1,10 +1,11 @@
 // Package forward answers log.v1.Log and log.v1.Topics for a proxy's clients: it puts the data
 // path together as gRPC services.
 //
-//	           ┌─▶ produce ─┐
-//	forward ───┼─▶ manage ──┼─▶ relay ─▶ nodes
-//	           └─▶ consume ─┘
-//	                  produce and consume note in session what a client has seen
+//	           ┌─▶ produce ──────────────┐
+//	forward ───┼─▶ manage ───┬─▶ leader ─┼─▶ relay ─▶ nodes
+//	           ├─▶ consumer ─┤           │
+//	           └─▶ consume ──┴───────────┘
+//	                  produce, consumer and consume note in session what a client has seen
 //
 // The proxy's composition makes one Forwarder, and registers it with a gRPC server made with
 // relay.ServerCodec. Routing comes in as immutable route.Tables. What the data path learns

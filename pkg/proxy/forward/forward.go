@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/proxy/consume"
+	"github.com/logd-io/logd/pkg/proxy/consumer"
 	"github.com/logd-io/logd/pkg/proxy/manage"
 	"github.com/logd-io/logd/pkg/proxy/produce"
 	"github.com/logd-io/logd/pkg/proxy/relay"
@@ -18,10 +19,11 @@ const (
 
 // Config has the settings of each part of the data path.
 type Config struct {
-	Relay    relay.Config
-	Sessions session.Config
-	Produce  produce.Config
-	Consume  consume.Config
+	Relay     relay.Config
+	Sessions  session.Config
+	Produce   produce.Config
+	Consume   consume.Config
+	Consumers consumer.Config
 
 	GetServers string        // ServersProxy or ServersCluster; "": ServersProxy
 	Self       string        // the proxy's id in GetServers
@@ -30,10 +32,11 @@ type Config struct {
 
 // Forwarder answers log.v1.Log and log.v1.Topics for a proxy's clients.
 type Forwarder struct {
-	Sessions *session.Store   // what the clients have seen
-	Produces *produce.Service // answers Produce and ProduceStream
-	Reads    *consume.Service // answers Consume, ConsumeStream and GetOffsets
-	Topics   *manage.Service  // lists, creates, sets and deletes topics
+	Sessions  *session.Store    // what the clients have seen
+	Produces  *produce.Service  // answers Produce and ProduceStream
+	Reads     *consume.Service  // answers Consume, ConsumeStream and GetOffsets
+	Topics    *manage.Service   // lists, creates, sets and deletes topics
+	Consumers *consumer.Service // answers the unary calls on cursors and queues
 
 	cfg   Config
 	relay *relay.Relay
@@ -58,18 +61,19 @@ func New(cfg Config) (*Forwarder, error) {
 	sessions := session.New(cfg.Sessions, func() string { return r.Tables.Load().ClusterID })
 	relay.NewMetrics(r.Registerer).Gauge("sessions", "Named sessions remembered.", func() float64 { return float64(sessions.Len()) })
 	return &Forwarder{
-		Sessions: sessions,
-		Produces: produce.New(r, sessions, cfg.Produce),
-		Reads:    consume.New(r, sessions, cfg.Consume),
-		Topics:   manage.New(r),
-		cfg:      cfg,
-		relay:    r,
+		Sessions:  sessions,
+		Produces:  produce.New(r, sessions, cfg.Produce),
+		Reads:     consume.New(r, sessions, cfg.Consume),
+		Topics:    manage.New(r),
+		Consumers: consumer.New(r, sessions, cfg.Consumers),
+		cfg:       cfg,
+		relay:     r,
 	}, nil
 }
 
 // Drain ends the open streams with DRAINING: consume streams at once, produce streams when
 // each record that was taken from them has its outcome. New streams end the same way. Unary
-// calls go on.
+// calls go on, but wait for records no longer.
 func (f *Forwarder) Drain() { f.relay.Drain() }
 
 // EndStreams does what Drain does. A second later it also ends the calls, unary ones included,

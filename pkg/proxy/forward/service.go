@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/proxy/consumer"
 )
 
 // Register adds log.v1.Log and log.v1.Topics to a server made with relay.ServerCodec. They are the
@@ -37,15 +38,32 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 	desc.Methods = []grpc.MethodDesc{
 		{MethodName: "Produce", Handler: f.Produces.TopicProduce},
 		{MethodName: "ProduceBatch", Handler: f.Produces.ProduceBatch},
-		unary(logv1.Topics_Consume_FullMethodName, f.Reads.TopicConsume),
+		unary(logv1.Topics_Consume_FullMethodName, f.topicConsume),
 		unary(logv1.Topics_GetOffsets_FullMethodName, f.Reads.TopicOffsets),
 		unary(logv1.Topics_ListTopics_FullMethodName, f.Topics.ListTopics),
 		unary(logv1.Topics_CreateTopic_FullMethodName, f.Topics.CreateTopic),
 		unary(logv1.Topics_SetTopic_FullMethodName, f.Topics.SetTopic),
 		unary(logv1.Topics_DeleteTopic_FullMethodName, f.Topics.DeleteTopic),
+		unary(logv1.Topics_Commit_FullMethodName, f.Consumers.Commit),
+		unary(logv1.Topics_Receive_FullMethodName, f.Consumers.Receive),
+		unary(logv1.Topics_Ack_FullMethodName, f.Consumers.Ack),
+		unary(logv1.Topics_RewindCursor_FullMethodName, f.Consumers.RewindCursor),
+		unary(logv1.Topics_ListCursors_FullMethodName, f.Consumers.ListCursors),
+		unary(logv1.Topics_DeleteCursor_FullMethodName, f.Consumers.DeleteCursor),
+		unary(logv1.Topics_SetQueue_FullMethodName, f.Consumers.SetQueue),
+		unary(logv1.Topics_ListQueues_FullMethodName, f.Consumers.ListQueues),
+		unary(logv1.Topics_DeleteQueue_FullMethodName, f.Consumers.DeleteQueue),
 	}
 	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.TopicConsumeStream), produceStream(f.Produces.TopicProduceStream)}
 	return &desc
+}
+
+// topicConsume answers Topics.Consume, which only the leader can do for a cursor.
+func (f *Forwarder) topicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
+	if consumer.HasCursor(req) {
+		return f.Consumers.Consume(ctx, req, by)
+	}
+	return f.Reads.TopicConsume(ctx, req, by)
 }
 
 func consumeStream[Req any](answer func(*Req, grpc.ServerStream) error) grpc.StreamDesc {
@@ -89,3 +107,14 @@ type call[Req any] struct {
 
 // ServedBy makes call a relay.Served.
 func (c *call[Req]) ServedBy() string { return c.by }
+
+func (c *call[Req]) canWait() bool {
+	req, ok := any(&c.req).(interface{ GetWaitMs() uint32 })
+	return ok && req.GetWaitMs() > 0
+}
+
+// CanWait returns whether a unary call may wait for records. req is the request that interceptors see.
+func CanWait(req any) bool {
+	c, ok := req.(interface{ canWait() bool })
+	return ok && c.canWait()
+}

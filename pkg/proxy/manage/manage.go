@@ -11,8 +11,11 @@ package manage
 import (
 	"context"
 
+	"google.golang.org/grpc"
+
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/leader"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
@@ -22,62 +25,61 @@ type Service struct{ relay *relay.Relay }
 // New returns a Service. It has no goroutine between calls.
 func New(r *relay.Relay) *Service { return &Service{relay: r} }
 
+func (svc *Service) call(kind leader.Kind, by *string) leader.Call {
+	return leader.Call{Relay: svc.relay, Kind: kind, By: by}
+}
+
 // ListTopics returns the leader's list.
 func (svc *Service) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest, by *string) (*logv1.ListTopicsResponse, error) {
-	principal, err := svc.relay.Principal(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return svc.ListAs(ctx, principal, req, by)
+	return leader.Invoke[logv1.ListTopicsResponse](ctx, svc.call(leader.Read, by), logv1.Topics_ListTopics_FullMethodName, req)
 }
 
 // ListAs returns the leader's list for principal.
 func (svc *Service) ListAs(ctx context.Context, principal string, req *logv1.ListTopicsRequest, by *string) (*logv1.ListTopicsResponse, error) {
-	c := &call[logv1.ListTopicsResponse]{relay: svc.relay, by: by}
-	resp, err := c.runAs(ctx, principal, func(ctx context.Context, leader logv1.TopicsClient) (*logv1.ListTopicsResponse, error) {
-		return leader.ListTopics(ctx, req)
-	})
-	if apierr.ReasonOf(err) == apierr.ReasonNotSent || apierr.ReasonOf(err) == apierr.ReasonOutcomeUnknown {
-		return nil, apierr.NotRead{Why: "no leader answered in time, and only a leader knows the topics"}
-	}
-	return resp, err
+	return leader.InvokeAs[logv1.ListTopicsResponse](ctx, svc.call(leader.Read, by), principal, logv1.Topics_ListTopics_FullMethodName, req)
 }
 
 // CreateTopic returns the new topic.
 func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest, by *string) (*logv1.Topic, error) {
-	c := &call[logv1.Topic]{relay: svc.relay, by: by}
-	return c.run(ctx, func(ctx context.Context, leader logv1.TopicsClient) (*logv1.Topic, error) {
-		created, refusal := leader.CreateTopic(ctx, req)
-		if !c.unsure || apierr.ReasonOf(refusal) != apierr.ReasonTopicExists {
-			return created, refusal
-		}
-		found, err := find(ctx, leader, req.GetTopic())
-		if err == nil && (found == nil || found.GetNext() != 0 || found.GetRetainSeconds() != req.GetRetainSeconds()) {
-			return nil, refusal
-		}
-		return found, err
+	principal, err := svc.relay.Principal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var topic *logv1.Topic
+	c := svc.call(leader.Repeatable, by)
+	err = c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		topic, err = create(ctx, logv1.NewTopicsClient(conn), req, c.IsUnsure())
+		return err
 	})
+	return topic, err
 }
 
 // SetTopic returns the changed topic.
 func (svc *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest, by *string) (*logv1.Topic, error) {
-	c := &call[logv1.Topic]{relay: svc.relay, by: by, once: true}
-	return c.run(ctx, func(ctx context.Context, leader logv1.TopicsClient) (*logv1.Topic, error) {
-		return leader.SetTopic(ctx, req)
-	})
+	return leader.Invoke[logv1.Topic](ctx, svc.call(leader.Once, by), logv1.Topics_SetTopic_FullMethodName, req)
 }
 
 // DeleteTopic returns the leader's answer to a deletion.
 func (svc *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest, by *string) (*logv1.DeleteTopicResponse, error) {
-	c := &call[logv1.DeleteTopicResponse]{relay: svc.relay, by: by, once: true}
-	return c.run(ctx, func(ctx context.Context, leader logv1.TopicsClient) (*logv1.DeleteTopicResponse, error) {
-		return leader.DeleteTopic(ctx, req)
-	})
+	return leader.Invoke[logv1.DeleteTopicResponse](ctx, svc.call(leader.Once, by), logv1.Topics_DeleteTopic_FullMethodName, req)
+}
+
+// create is one attempt of CreateTopic. unsure says that an earlier one may have created the topic.
+func create(ctx context.Context, node logv1.TopicsClient, req *logv1.CreateTopicRequest, unsure bool) (*logv1.Topic, error) {
+	created, refusal := node.CreateTopic(ctx, req)
+	if !unsure || apierr.ReasonOf(refusal) != apierr.ReasonTopicExists {
+		return created, refusal
+	}
+	found, err := find(ctx, node, req.GetTopic())
+	if err == nil && (found == nil || found.GetNext() != 0 || found.GetRetainSeconds() != req.GetRetainSeconds()) {
+		return nil, refusal
+	}
+	return found, err
 }
 
 // find returns the topic of that name, or nil if the leader does not list it.
-func find(ctx context.Context, leader logv1.TopicsClient, name string) (*logv1.Topic, error) {
-	list, err := leader.ListTopics(ctx, &logv1.ListTopicsRequest{Prefix: name, Limit: 1})
+func find(ctx context.Context, node logv1.TopicsClient, name string) (*logv1.Topic, error) {
+	list, err := node.ListTopics(ctx, &logv1.ListTopicsRequest{Prefix: name, Limit: 1})
 	if topics := list.GetTopics(); len(topics) > 0 && topics[0].GetName() == name {
 		return topics[0], nil
 	}

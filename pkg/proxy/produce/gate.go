@@ -7,7 +7,7 @@ const maxProven = 1 << 14
 
 // gate decides how the records of one ProduceStream travel. The refusal of a part does not stop
 // the parts behind it. So a record that may well be refused is the only one of its stream without
-// an outcome: a conditional record, and the first record for a topic.
+// an outcome: a conditional record, one with a done, and the first record for a topic.
 type gate struct {
 	kind     kind   // changes once, to inParts, while the stream has no other record under way
 	topic    string // of the last record
@@ -28,7 +28,7 @@ func (g *gate) pass(o *op) (waits bool) {
 		g.kind, g.seed, g.proven = inParts, maphash.MakeSeed(), map[uint64]struct{}{}
 	}
 	waits = g.doubtful
-	g.doubtful = !repeats && g.add(o.topic) || o.conditional
+	g.doubtful = !repeats && g.add(o.topic) || o.hasCondition()
 	return waits || g.doubtful
 }
 

@@ -47,7 +47,8 @@ type op struct {
 	topic       string        // of rec
 	expected    record.Offset // the offset that rec must get, if conditional
 	conditional bool
-	group       []record.Part // of a ProduceBatch, in place of rec and the three above
+	input       *record.Mark  // the done that the append of rec finishes; nil: none
+	group       []record.Part // of a ProduceBatch, in place of rec and the four above
 	place       place
 
 	offset    record.Offset
@@ -104,13 +105,16 @@ func (o *op) stopAlarm() {
 // kind returns the kind of appender that o needs.
 func (o *op) kind() kind {
 	switch {
-	case o.group != nil || o.conditional || o.topic != record.DefaultTopic:
+	case o.group != nil || o.hasCondition() || o.topic != record.DefaultTopic:
 		return inParts
 	case o.keyed:
 		return keyed
 	}
 	return plain
 }
+
+// hasCondition returns whether the leader appends rec only at an offset, or only for an open input.
+func (o *op) hasCondition() bool { return o.conditional || o.input != nil }
 
 // topics returns the topics that o writes.
 func (o *op) topics() (topics []string) {

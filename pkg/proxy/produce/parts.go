@@ -34,7 +34,7 @@ type place struct {
 // canShare returns whether o may be in one part with other ops. The node judges a part as a whole,
 // so o must have no reason of its own to be refused. mu is held.
 func (a *appender) canShare(o *op) bool {
-	return !o.keyed && !o.conditional && o.group == nil && a.greeted && !a.isTooLarge(len(o.rec))
+	return !o.keyed && !o.hasCondition() && o.group == nil && a.greeted && !a.isTooLarge(len(o.rec))
 }
 
 // assign gives o its place in b. It returns false if b would have too many parts.
@@ -55,7 +55,7 @@ func (b *batch) assign(o *op, shared bool) bool {
 	}
 	o.place = place{part: len(b.parts)}
 	if o.group == nil {
-		p := record.Part{Topic: o.topic, Count: 1, Expected: o.expected, Conditional: o.conditional}
+		p := record.Part{Topic: o.topic, Count: 1, Expected: o.expected, Conditional: o.conditional, Done: o.input}
 		b.parts = append(b.parts, part{Part: p, size: o.bytes(), shared: shared})
 	}
 	for _, p := range o.group {
@@ -85,6 +85,9 @@ func (b *batch) buildParts() {
 	size := b.bytes
 	for i := range b.parts {
 		size += record.MaxPartHead + len(b.parts[i].Topic)
+		if b.parts[i].Done != nil {
+			size += record.MaxDone
+		}
 	}
 	buf := buffers.Pool.Get(size)
 	out := (*buf)[:0]

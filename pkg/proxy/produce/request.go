@@ -35,7 +35,7 @@ func parseTopicProduce(svc *Service, o *op) error {
 	}
 	o.size = len(o.msg.Bytes()) + opCost
 	o.rec, o.buf = r.Record, o.msg.Take()
-	o.topic, o.expected, o.conditional = r.Topic, r.Expected, r.Conditional
+	o.topic, o.expected, o.conditional, o.input = r.Topic, r.Expected, r.Conditional, r.Done
 	return nil
 }
 

@@ -95,7 +95,7 @@ func (noHints) Failed(string, error)                     {}
 
 // Drain ends the open streams with DRAINING: consume streams at once, produce streams when
 // each record that was taken from them has its outcome. New streams end the same way. Unary
-// calls go on.
+// calls go on, but wait for records no longer.
 func (r *Relay) Drain() { r.drain() }
 
 // EndStreams does what Drain does. A second later it also ends the calls, unary ones

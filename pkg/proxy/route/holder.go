@@ -1,10 +1,17 @@
 package route
 
-import "sync/atomic"
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+)
 
 // Holder holds the newest Table. The zero Holder is ready to use, with an empty
 // table.
-type Holder struct{ p atomic.Pointer[Table] }
+type Holder struct {
+	mu sync.Mutex // held by Publish
+	p  atomic.Pointer[Table]
+}
 
 // Load answers the newest table, never nil.
 //
@@ -22,7 +29,19 @@ func (h *Holder) Load() *Table {
 // Publish puts t in place and then closes Superseded of the one before. The
 // control loop alone calls it. A table is published once.
 func (h *Holder) Publish(t *Table) {
-	if old := h.p.Swap(t); old != nil && old != t {
-		close(old.superseded)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	old := h.Load()
+	if old == t {
+		return
+	}
+	if t.tenure = old.tenure; t.Leader != nil && (old.tenure == nil || old.tenure.leader != t.Leader.ID()) {
+		t.tenure = &tenure{leader: t.Leader.ID()}
+		t.tenure.ctx, t.tenure.end = context.WithCancel(context.Background())
+	}
+	h.p.Store(t)
+	close(old.superseded)
+	if old.tenure != nil && old.tenure != t.tenure {
+		old.tenure.end()
 	}
 }

@@ -1,6 +1,8 @@
 package route
 
 import (
+	"context"
+
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/pkg/balance"
@@ -19,6 +21,9 @@ type Upstream interface {
 	// Answered takes note that it has answered a read, be it with an error of its own.
 	Answered()
 }
+
+// Lasting is the option of a unary call that may take long. Conn keeps room for short calls beside these.
+type Lasting struct{ grpc.EmptyCallOption }
 
 // Spec is what a Table is made of.
 type Spec struct {
@@ -48,6 +53,14 @@ type Table struct {
 	Spec
 	picker     balance.Picker // over Followers
 	superseded chan struct{}  // closed by Holder when a newer Table is in place
+	tenure     *tenure        // of the last node that led; set by Holder; nil: none has
+}
+
+// tenure is the time for which tables have one node as leader, or no leader.
+type tenure struct {
+	leader string
+	ctx    context.Context //nolint:containedctx // an event
+	end    context.CancelFunc
 }
 
 // New makes a Table. It keeps s's slice and map, which must not be changed
@@ -79,3 +92,7 @@ func (t *Table) PickReader(key string, skip func(id string) bool) (u Upstream, o
 // Superseded is closed once a newer table has been published; Load then answers
 // that one, or one newer still.
 func (t *Table) Superseded() <-chan struct{} { return t.superseded }
+
+// Tenure returns a context that ends when a table with another leader is published. t must be
+// published, and have a leader.
+func (t *Table) Tenure() context.Context { return t.tenure.ctx }

@@ -31,6 +31,16 @@ func (s *Store) Sent(ctx context.Context) (position record.Position, sent bool, 
 	return record.Position(number), true, nil
 }
 
+// Told returns the position in the trailer of a node's answer, and whether it has one.
+func Told(trailer metadata.MD) (record.Position, bool) {
+	v := trailer[record.MetadataPosition]
+	if len(v) == 0 {
+		return 0, false
+	}
+	number, err := strconv.ParseUint(v[0][strings.LastIndexByte(v[0], ':')+1:], 10, 64)
+	return record.Position(number), err == nil
+}
+
 // Metadata returns position as replies carry it, or nil while the cluster is not known.
 func (s *Store) Metadata(position record.Position) metadata.MD {
 	id := s.cluster()

@@ -2,11 +2,14 @@ package upstream
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
 // streamsAConn is how many streams a connection carries. A node takes a limited number of
@@ -16,8 +19,8 @@ import (
 const streamsAConn = 500
 
 // conns is a node's connection, and those that are added for streams while it carries as
-// many of them as it may. They stay until the node is closed. Unary calls, which are soon
-// over, are on the first.
+// many of them as it may. They stay until the node is closed. Unary calls are on the
+// first, unless they are route.Lasting: these count as streams.
 type conns struct {
 	*grpc.ClientConn
 	dial func() (*grpc.ClientConn, error)
@@ -39,12 +42,27 @@ func (c *conns) NewStream(ctx context.Context, desc *grpc.StreamDesc, method str
 	if err != nil {
 		return nil, err
 	}
-	context.AfterFunc(ctx, func() {
-		c.mu.Lock()
-		l.n--
-		c.mu.Unlock()
-	})
+	context.AfterFunc(ctx, func() { c.leave(l) })
 	return l.conn.NewStream(ctx, desc, method, opts...)
+}
+
+// Invoke makes a unary call.
+func (c *conns) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+	if !slices.Contains(opts, grpc.CallOption(route.Lasting{})) {
+		return c.ClientConn.Invoke(ctx, method, req, reply, opts...)
+	}
+	l, err := c.place()
+	if err != nil {
+		return err
+	}
+	defer c.leave(l)
+	return l.conn.Invoke(ctx, method, req, reply, opts...)
+}
+
+func (c *conns) leave(l *lane) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	l.n--
 }
 
 func (c *conns) place() (*lane, error) {

@@ -1,0 +1,68 @@
+package consume
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc/mem"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// askedHold returns the hold that the stream of req needs, or nil if req names no cursor.
+func (svc *Service) askedHold(req *logv1.TopicConsumeRequest) (h *hold, err error) {
+	switch named := req.GetCursor() != ""; {
+	case req.GetWaitMs() != 0:
+		err = apierr.Invalid{Field: "wait_ms", Why: "is for a single read, not for a stream"}
+	case !named && (req.GetDone() != "" || req.GetExclusive()):
+		err = apierr.Invalid{Field: "cursor", Why: "done and exclusive need a cursor"}
+	case named && (req.GetOffset() != 0 || req.GetTopicId() != 0):
+		err = apierr.Invalid{Field: "cursor", Why: "offset and topic_id must be 0 with a cursor"}
+	case named:
+		h = &hold{
+			relay: svc.relay, name: record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()},
+			done: req.GetDone(), exclusive: req.GetExclusive(), news: make(chan struct{}, 1),
+		}
+	}
+	return h, err
+}
+
+// beginAtHold waits for t's hold, and moves t to where the leader says that it begins. It sets the
+// topic's id in key. The end of the hold calls end.
+func (t *tail) beginAtHold(ctx context.Context, end context.CancelCauseFunc, key *hubKey) error {
+	h, principal := t.hold, key.principal
+	if !h.relay.Go(func() { end(h.keep(ctx, principal)) }) {
+		return apierr.Draining{}
+	}
+	if err := h.await(ctx); err != nil {
+		return err
+	}
+	t.cursor, t.skipped = record.Offset(h.start.GetOffset()), h.start.GetSkipped()
+	t.asked = max(t.asked, record.Position(h.start.GetPosition()))
+	if key.topic.isNamed() {
+		key.topic.id = h.start.GetTopicId()
+	}
+	return nil
+}
+
+// skip moves a tail with a hold to the topic's lowest offset, if err says that retention has overtaken
+// it. It returns whether it did.
+func (t *tail) skip(err error) bool {
+	outside, ok := errors.AsType[apierr.OutOfRange](err)
+	if t.hold == nil || !ok || outside.Lowest <= uint64(t.cursor) {
+		return false
+	}
+	t.skipped += outside.Lowest - uint64(t.cursor)
+	t.cursor = record.Offset(outside.Lowest)
+	return true
+}
+
+// takeDone returns the fields that follow the next record of a tail with a hold.
+func (t *tail) takeDone() mem.Buffer {
+	done := t.hold.mark(t.cursor + 1)
+	fields := record.AppendDone(make([]byte, 0, 64), &done, t.skipped)
+	t.skipped = 0
+	return mem.SliceBuffer(fields)
+}

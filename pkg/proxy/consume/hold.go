@@ -1,0 +1,97 @@
+package consume
+
+import (
+	"context"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/leader"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// hold is a tail's right to deliver the records of a named cursor. A goroutine keeps it at one leader
+// after another.
+type hold struct {
+	relay     *relay.Relay
+	name      record.Consumer
+	done      string // as the client sent it
+	exclusive bool
+
+	start   *nodev1.HoldCursorResponse // the first answer; set before the first grant
+	granted atomic.Pointer[grant]      // the newest
+	news    chan struct{}              // capacity 1: granted has changed
+}
+
+// grant is an open HoldCursor that a leader has answered.
+type grant struct {
+	node string
+	open context.Context //nolint:containedctx // ends with the call
+}
+
+// keep blocks until ctx ends or a leader refuses the hold, and returns the error for the client.
+func (h *hold) keep(ctx context.Context, principal string) error {
+	call := leader.Call{Relay: h.relay, By: new(string), Patient: true}
+	return call.Repeat(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		err := h.keepAt(ctx, *call.By, conn)
+		busy := h.start != nil && apierr.ReasonOf(err) == apierr.ReasonOverloaded
+		if busy || !isAnswer(err) && status.Code(err) != codes.Unavailable { // a node may close its streams at will
+			return leader.ErrAgain
+		}
+		return err
+	})
+}
+
+// keepAt asks one leader for the hold, and returns why it has ended.
+func (h *hold) keepAt(ctx context.Context, node string, conn grpc.ClientConnInterface) error {
+	req := &nodev1.HoldCursorRequest{Topic: h.name.Topic, Cursor: h.name.Name, Done: h.done, Exclusive: h.exclusive}
+	if h.start != nil {
+		at := h.mark(record.Offset(h.start.GetOffset())) // only its epoch counts: the tail knows where it is
+		req.Done = at.Token()
+	}
+	stream, err := nodev1.NewNodeClient(conn).HoldCursor(ctx, req)
+	if err != nil {
+		return err
+	}
+	for {
+		resp, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if h.start == nil {
+			h.start = resp
+		}
+		h.granted.Store(&grant{node, ctx})
+		select {
+		case h.news <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// mark returns the mark that commits the records below next.
+func (h *hold) mark(next record.Offset) record.Mark {
+	return record.Mark{Consumer: h.name, Epoch: h.start.GetEpoch(), Offset: next}
+}
+
+// await blocks until the tail may deliver. An exclusive tail needs an open grant of the node that the
+// routing table has as leader. For any other tail the first grant is enough.
+func (h *hold) await(ctx context.Context) error {
+	for ctx.Err() == nil {
+		g, table := h.granted.Load(), h.relay.Tables.Load()
+		if g != nil && (!h.exclusive || g.open.Err() == nil && table.Leader != nil && table.Leader.ID() == g.node) {
+			return nil
+		}
+		select {
+		case <-h.news:
+		case <-table.Superseded():
+		case <-ctx.Done():
+		}
+	}
+	return context.Cause(ctx)
+}

@@ -1,0 +1,87 @@
+// Package consumer answers the unary calls on cursors and queues for a proxy's clients. The leader has
+// all their state, so any proxy goes on where another one has stopped. DESIGN.md has the rules.
+package consumer
+
+import (
+	"context"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/proxy/leader"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/proxy/session"
+)
+
+// Config is what a Service needs beside the relay.
+type Config struct {
+	// IsMemoryShort returns whether the proxy is above its limit of memory. Nil: it never is.
+	IsMemoryShort func() bool
+}
+
+// Service answers the calls. Each method sets *by to the id of the node that was asked last.
+type Service struct {
+	cfg      Config
+	relay    *relay.Relay
+	sessions *session.Store
+}
+
+// New returns a Service. It has no goroutine of its own.
+func New(r *relay.Relay, sessions *session.Store, cfg Config) *Service {
+	if cfg.IsMemoryShort == nil {
+		cfg.IsMemoryShort = func() bool { return false }
+	}
+	return &Service{cfg: cfg, relay: r, sessions: sessions}
+}
+
+func (svc *Service) call(kind leader.Kind, by *string) leader.Call {
+	return leader.Call{Relay: svc.relay, Kind: kind, By: by}
+}
+
+// Commit returns when the cursor has moved.
+func (svc *Service) Commit(ctx context.Context, req *logv1.CommitRequest, by *string) (*logv1.CommitResponse, error) {
+	return leader.Invoke[logv1.CommitResponse](ctx, svc.call(leader.Repeatable, by), logv1.Topics_Commit_FullMethodName, req)
+}
+
+// Ack returns the result of each receipt.
+func (svc *Service) Ack(ctx context.Context, req *logv1.AckRequest, by *string) (*logv1.AckResponse, error) {
+	return leader.Invoke[logv1.AckResponse](ctx, svc.call(leader.Repeatable, by), logv1.Topics_Ack_FullMethodName, req)
+}
+
+// RewindCursor returns the moved cursor.
+func (svc *Service) RewindCursor(ctx context.Context, req *logv1.RewindCursorRequest, by *string) (*logv1.Cursor, error) {
+	return leader.Invoke[logv1.Cursor](ctx, svc.call(leader.Once, by), logv1.Topics_RewindCursor_FullMethodName, req)
+}
+
+// ListCursors returns the leader's list.
+func (svc *Service) ListCursors(ctx context.Context, req *logv1.ListConsumersRequest, by *string) (*logv1.ListCursorsResponse, error) {
+	return leader.Invoke[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, by), logv1.Topics_ListCursors_FullMethodName, req)
+}
+
+// ListCursorsAs returns the leader's list for principal.
+func (svc *Service) ListCursorsAs(ctx context.Context, principal string, req *logv1.ListConsumersRequest, by *string) (*logv1.ListCursorsResponse, error) {
+	return leader.InvokeAs[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, by), principal, logv1.Topics_ListCursors_FullMethodName, req)
+}
+
+// DeleteCursor returns when the cursor is gone.
+func (svc *Service) DeleteCursor(ctx context.Context, req *logv1.DeleteCursorRequest, by *string) (*logv1.DeleteCursorResponse, error) {
+	return leader.Invoke[logv1.DeleteCursorResponse](ctx, svc.call(leader.Once, by), logv1.Topics_DeleteCursor_FullMethodName, req)
+}
+
+// SetQueue returns the new or changed queue.
+func (svc *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest, by *string) (*logv1.Queue, error) {
+	return leader.Invoke[logv1.Queue](ctx, svc.call(leader.Repeatable, by), logv1.Topics_SetQueue_FullMethodName, req)
+}
+
+// ListQueues returns the leader's list.
+func (svc *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersRequest, by *string) (*logv1.ListQueuesResponse, error) {
+	return leader.Invoke[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, by), logv1.Topics_ListQueues_FullMethodName, req)
+}
+
+// ListQueuesAs returns the leader's list for principal.
+func (svc *Service) ListQueuesAs(ctx context.Context, principal string, req *logv1.ListConsumersRequest, by *string) (*logv1.ListQueuesResponse, error) {
+	return leader.InvokeAs[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, by), principal, logv1.Topics_ListQueues_FullMethodName, req)
+}
+
+// DeleteQueue returns when the queue is gone.
+func (svc *Service) DeleteQueue(ctx context.Context, req *logv1.DeleteQueueRequest, by *string) (*logv1.DeleteQueueResponse, error) {
+	return leader.Invoke[logv1.DeleteQueueResponse](ctx, svc.call(leader.Once, by), logv1.Topics_DeleteQueue_FullMethodName, req)
+}

@@ -1,0 +1,153 @@
+package consumer
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/leader"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/proxy/route"
+	"github.com/logd-io/logd/pkg/proxy/session"
+)
+
+const (
+	// maxWait is the longest wait that nodes grant. A longer one reaches the leader unchanged, which refuses it.
+	maxWait = 5 * time.Minute
+	// lastLook is the time that the leader gets to answer a call whose wait a drain has ended.
+	lastLook = time.Second
+	// smallAnswer is the size up to which an answer passes while memory is short. The call itself holds as much.
+	smallAnswer = 16 << 10
+)
+
+// errNothing says that the client's deadline is near, and no record has come.
+var errNothing = errors.New("no record came")
+
+// HasCursor returns whether req has any field that belongs to a cursor.
+func HasCursor(req *logv1.TopicConsumeRequest) bool {
+	return req.GetCursor() != "" || req.GetDone() != "" || req.GetWaitMs() != 0 || req.GetExclusive()
+}
+
+// Consume answers Topics.Consume with a cursor. It changes req.
+func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
+	f := fetch{Call: svc.call(leader.Read, by), method: logv1.Topics_Consume_FullMethodName, req: req, waitMs: &req.WaitMs}
+	resp, err := svc.answer(ctx, &f)
+	if errors.Is(err, errNothing) {
+		return &logv1.ConsumeResponse{Done: req.GetDone()}, nil
+	}
+	return resp, err
+}
+
+// Receive answers Topics.Receive. It changes req.
+func (svc *Service) Receive(ctx context.Context, req *logv1.ReceiveRequest, by *string) (any, error) {
+	if req.GetWorker() == "" {
+		req.Worker = rand.Text() // a repeat then gets the records of a lost answer
+	}
+	f := fetch{Call: svc.call(leader.Read, by), method: logv1.Topics_Receive_FullMethodName, req: req, waitMs: &req.WaitMs}
+	resp, err := svc.answer(ctx, &f)
+	if errors.Is(err, errNothing) {
+		return new(logv1.ReceiveResponse), nil
+	}
+	return resp, err
+}
+
+// fetch is a call that asks the leader for records, and may wait for them.
+type fetch struct {
+	leader.Call
+	method string
+	req    any
+	waitMs *uint32   // in req
+	until  time.Time // the end of the wait; zero: req stays as it is
+
+	reply   relay.Received
+	trailer metadata.MD
+}
+
+// answer returns the leader's answer to f as bytes. It counts them as read, and advances the session.
+func (svc *Service) answer(ctx context.Context, f *fetch) (any, error) {
+	principal, err := svc.relay.Principal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := relay.PastRate(svc.relay.Rates.MayRead(principal)); err != nil {
+		return nil, relay.WithPushback(ctx, err)
+	}
+	s, _, err := svc.sessions.Of(ctx, principal)
+	if err != nil {
+		return nil, err
+	}
+	sent, _, err := svc.sessions.Sent(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer svc.sessions.SetHeader(ctx, s, sent)
+	defer f.reply.Free()
+	if wait := time.Duration(*f.waitMs) * time.Millisecond; wait == 0 || wait > maxWait {
+		err = f.Run(ctx, principal, f.attempt)
+	} else {
+		err = relay.WithPushback(ctx, f.await(ctx, principal, wait))
+	}
+	if err != nil {
+		return nil, err
+	}
+	size := len(f.reply.Bytes())
+	if size > smallAnswer && svc.cfg.IsMemoryShort() {
+		return nil, relay.WithPushback(ctx, apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy is above limits.memory"})
+	}
+	svc.relay.Rates.HasRead(principal, size)
+	if position, ok := session.Told(f.trailer); ok {
+		s.Learn(position) // the node has made sure that it leads
+	}
+	return &relay.Encoded{Data: mem.BufferSlice{f.reply.Take()}}, nil
+}
+
+// await repeats f until a leader has answered. All attempts together wait at most wait for a record.
+func (f *fetch) await(client context.Context, principal string, wait time.Duration) error {
+	most, granted := wait+f.Relay.HoldTimeout, wait
+	if deadline, ok := client.Deadline(); ok {
+		most = min(most, relay.Shorten(time.Until(deadline)))
+		granted = min(wait, relay.Shorten(most))
+	}
+	f.until = time.Now().Add(granted)
+	ctx, cancel := context.WithTimeout(client, most)
+	defer cancel()
+	defer context.AfterFunc(f.Relay.Draining(), cancel)()
+	err := f.Repeat(ctx, principal, f.attempt)
+	switch {
+	case err == nil || ctx.Err() == nil || client.Err() != nil:
+		return err
+	case f.Relay.Draining().Err() != nil:
+		return f.collect(client, principal)
+	case granted < wait && *f.By != "":
+		return errNothing
+	}
+	return err
+}
+
+// collect asks once more without a wait, since a drain may have cut off an answer with leased records.
+func (f *fetch) collect(ctx context.Context, principal string) error {
+	ctx, cancel := context.WithTimeout(ctx, lastLook)
+	defer cancel()
+	f.until = time.Now()
+	if f.Relay.Tables.Load().Leader == nil || f.Repeat(ctx, principal, f.attempt) != nil {
+		return apierr.Draining{}
+	}
+	return nil
+}
+
+// attempt asks one leader, with what is left of the wait.
+func (f *fetch) attempt(ctx context.Context, conn grpc.ClientConnInterface) error {
+	opts := append(make([]grpc.CallOption, 0, 4), relay.NodeCodec(), grpc.StaticMethod(), grpc.Trailer(&f.trailer))
+	if !f.until.IsZero() {
+		*f.waitMs = uint32(max(time.Until(f.until)+time.Millisecond-1, 0).Milliseconds())
+		opts = append(opts, route.Lasting{})
+	}
+	return conn.Invoke(ctx, f.method, f.req, &f.reply, opts...)
+}

@@ -1,0 +1,186 @@
+// Package leader takes a call to the leader. It holds the call while there is none, and repeats it at
+// the next one. It starts no goroutine while the leader stays the same.
+package leader
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/proxy/route"
+)
+
+// Kind says what follows an attempt whose outcome is unknown.
+type Kind int
+
+const (
+	// Read is repeated. If no leader answers, it ends with NOT_READ.
+	Read Kind = iota
+	// Repeatable is repeated. If no leader answers, it ends with NOT_SENT or OUTCOME_UNKNOWN.
+	Repeatable
+	// Once ends with OUTCOME_UNKNOWN.
+	Once
+)
+
+// Call is the way of one client's call from leader to leader. One goroutine uses it.
+type Call struct {
+	Relay *relay.Relay
+	Kind  Kind
+	By    *string // gets the id of the node that was asked last
+	// Patient makes the call wait for a leader until its context ends. Otherwise it waits for the
+	// hold timeout, each time that it loses one.
+	Patient bool
+
+	unsure bool
+}
+
+// Attempt asks one leader. Its ctx ends when another node leads, and when it returns.
+type Attempt func(ctx context.Context, conn grpc.ClientConnInterface) error
+
+// ErrAgain from an Attempt asks for another one, and says nothing about the node.
+var ErrAgain = errors.New("ask the leader again")
+
+// IsUnsure returns whether an attempt may have made the change.
+func (c *Call) IsUnsure() bool { return c.unsure }
+
+// Invoke returns the leader's answer to the client's request of a unary method.
+func Invoke[Resp any](ctx context.Context, c Call, method string, req any) (*Resp, error) {
+	principal, err := c.Relay.Principal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return InvokeAs[Resp](ctx, c, principal, method, req)
+}
+
+// InvokeAs is Invoke on behalf of principal.
+func InvokeAs[Resp any](ctx context.Context, c Call, principal, method string, req any) (*Resp, error) {
+	resp := new(Resp)
+	err := c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		return conn.Invoke(ctx, method, req, resp, grpc.StaticMethod())
+	})
+	if err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// Run is Repeat for a short call. It ends within the hold timeout, and when the proxy ends.
+func (c *Call) Run(ctx context.Context, principal string, try Attempt) error {
+	ctx, cancel := c.Relay.Bounded(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.Relay.Ending(), cancel)()
+	return relay.WithPushback(ctx, c.Repeat(ctx, principal, try))
+}
+
+// Repeat runs try until a leader answers or ctx ends. The error is for the client.
+func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error {
+	ctx = relay.ForPrincipal(ctx, principal)
+	since := time.Now() // the call has had no leader
+	for round := 1; ctx.Err() == nil; round++ {
+		table := c.Relay.Tables.Load()
+		if err := relay.OtherCluster(table); err != nil {
+			return err
+		}
+		if table.Leader != nil {
+			began := time.Now()
+			err := c.ask(ctx, table, try)
+			if err == nil {
+				return nil
+			}
+			if err := c.refusal(table.Leader, err); err != nil {
+				return err
+			}
+			if c.unsure = c.unsure || c.Kind != Read && isUnknown(err); c.unsure && c.Kind == Once {
+				break
+			}
+			if time.Since(began) > relay.MaxBackoff {
+				since, round = time.Now(), 1
+			}
+		}
+		if !c.rest(ctx, table, round, since) {
+			break
+		}
+	}
+	return c.unanswered(ctx)
+}
+
+// unanswered returns the error of a call that no leader has answered.
+func (c *Call) unanswered(ctx context.Context) error {
+	switch {
+	case c.unsure:
+		return apierr.OutcomeUnknown{}
+	case c.Relay.Ending().Err() != nil:
+		return apierr.Draining{}
+	case errors.Is(ctx.Err(), context.Canceled):
+		return status.FromContextError(ctx.Err()).Err()
+	case c.Kind == Read:
+		return apierr.NotRead{Why: "no leader answered in time, and this call needs one"}
+	}
+	return apierr.NotSent{}
+}
+
+// ask runs try at the leader of table.
+func (c *Call) ask(ctx context.Context, table *route.Table, try Attempt) error {
+	*c.By = table.Leader.ID()
+	defer table.Leader.Acquire()()
+	ctx, cancel := context.WithCancel(c.Relay.ForCluster(ctx))
+	defer cancel()
+	defer context.AfterFunc(table.Tenure(), cancel)()
+	return try(ctx, table.Leader.Conn())
+}
+
+// isUnknown returns whether err leaves open what the leader has done.
+func isUnknown(err error) bool {
+	info, ours := apierr.From(err)
+	if ours {
+		return info.Reason == apierr.ReasonOutcomeUnknown
+	}
+	return info.Code == codes.Unavailable || info.Code == codes.Canceled || info.Code == codes.DeadlineExceeded
+}
+
+// refusal returns the leader's err as the client gets it, or nil if the call goes on. It tells
+// control what err says about the node.
+func (c *Call) refusal(leader route.Upstream, err error) error {
+	info, ours := apierr.From(err)
+	var moved apierr.NotLeader
+	switch {
+	case errors.Is(err, ErrAgain):
+	case errors.As(info.Err(), &moved):
+		c.Relay.Hints.NotLeader(leader.ID(), moved.Leader, moved.Address, moved.Term)
+	case info.Code == codes.Unimplemented:
+		return relay.NoTopics(leader.ID())
+	case !ours && info.Code == codes.Unavailable:
+		c.Relay.Hints.Failed(leader.ID(), err)
+	case isUnknown(err), info.Reason == apierr.ReasonDraining, info.Reason == apierr.ReasonBehind, info.Reason == apierr.ReasonNotSent:
+	case c.unsure && info.Reason == apierr.ReasonOverloaded: // it would tell the client that nothing has changed
+	default:
+		return info.Err()
+	}
+	return nil
+}
+
+// rest waits for a newer table. If table has a leader, a pause is enough. It returns false if the
+// call, which has had no leader since that time, has waited too long.
+func (c *Call) rest(ctx context.Context, table *route.Table, round int, since time.Time) bool {
+	var pause, over <-chan time.Time
+	if table.Leader != nil {
+		pause = time.After(relay.Backoff(round))
+	}
+	if !c.Patient {
+		over = time.After(c.Relay.HoldTimeout - time.Since(since))
+	}
+	select {
+	case <-pause:
+	case <-table.Superseded():
+	case <-ctx.Done():
+	case <-over:
+		return false
+	}
+	return true
+}
