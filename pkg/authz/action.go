@@ -11,13 +11,33 @@ type Action uint8
 // The actions, as a policy names them.
 const (
 	Produce     Action = iota // append records
-	Consume                   // read records, and learn where the log begins and ends
+	Consume                   // all of its parts, which follow below
 	Admin                     // operate the cluster; on a topic: create, set and delete it
 	Join                      // join the cluster as a node
 	Impersonate               // make calls for others, as a proxy does for its clients
+
+	Read    // read records
+	Commit  // create a cursor, hold it and move it forward
+	Receive // create a queue and lease its records
+	Ack     // finish, retry or give up the records of a queue, and extend their leases
+	Manage  // rewind and delete cursors; set and delete queues
 )
 
-var actionNames = [...]string{Produce: "produce", Consume: "consume", Admin: "admin", Join: "join", Impersonate: "impersonate"}
+// consumeParts are the actions that come with Consume.
+var consumeParts = []Action{Read, Commit, Receive, Ack, Manage}
+
+// whole returns Consume for one of its parts, and a itself otherwise.
+func (a Action) whole() Action {
+	if a >= Read {
+		return Consume
+	}
+	return a
+}
+
+var actionNames = [...]string{
+	Produce: "produce", Consume: "consume", Admin: "admin", Join: "join", Impersonate: "impersonate",
+	Read: "consume.read", Commit: "consume.commit", Receive: "consume.receive", Ack: "consume.ack", Manage: "consume.manage",
+}
 
 func (a Action) String() string {
 	if int(a) < len(actionNames) {
@@ -38,7 +58,7 @@ func isAction(s string) bool {
 func actionList() string { return strings.Join(actionNames[:], ", ") }
 
 // actionSet is a set of actions.
-type actionSet uint8
+type actionSet uint16
 
 func setOf(actions ...Action) (p actionSet) {
 	for _, a := range actions {

@@ -58,7 +58,8 @@ func ByRole() *Authorizer {
 type Grant struct {
 	caller Caller
 	method string
-	topic  string // set by CheckTopic
+	topic  string    // set by CheckTopic
+	needs  actionSet // set by CheckTopic; empty: the method's rule names the actions
 	from   *Authorizer
 	by     *version
 }
@@ -85,16 +86,17 @@ func (a *Authorizer) Check(c Caller, method string) (Grant, error) {
 }
 
 // CheckTopic decides whether the call of g may use a topic, whose name must be valid. It returns
-// a grant that lasts only as long as the right on that topic.
-func (a *Authorizer) CheckTopic(g Grant, topic string) (Grant, error) {
-	g.topic = topic
+// a grant that lasts only as long as the right on that topic. If actions are given, the call needs all
+// of them in place of the method's action.
+func (a *Authorizer) CheckTopic(g Grant, topic string, actions ...Action) (Grant, error) {
+	g.topic, g.needs = topic, setOf(actions...)
 	return a.Renew(g)
 }
 
 // Renew decides again about a call in progress, by the rules that are in force now.
 func (a *Authorizer) Renew(g Grant) (Grant, error) {
 	g.from, g.by = a, a.inForce.Load()
-	if denied := g.by.check(g.caller, g.method, g.topic); denied != nil {
+	if denied := g.by.check(g.caller, g.method, g.topic, g.needs); denied != nil {
 		a.metrics.denied.WithLabelValues(denied.label()).Inc()
 		return Grant{}, denied
 	}
@@ -107,9 +109,15 @@ func (g Grant) Can(topic string, actions ...Action) bool {
 	return g.from != nil && g.from.inForce.Load().canAny(g.caller, topic, actions)
 }
 
+// CanSee returns whether the principal of the call has any right on a topic, as Can does.
+func (g Grant) CanSee(topic string) bool { return g.Can(topic, either...) }
+
 // check returns the refusal of a call, or nil. Without a topic, the method's rule names the object.
-func (v *version) check(c Caller, method, topic string) *DeniedError {
+func (v *version) check(c Caller, method, topic string, needs actionSet) *DeniedError {
 	deny := func(r reason, a Action) *DeniedError {
+		if a == Read {
+			a = Consume // the name under which most policies allow it
+		}
 		return &DeniedError{Caller: c, Method: method, Action: a, Topic: topic, reason: r}
 	}
 	if c.Proxied {
@@ -137,7 +145,12 @@ func (v *version) check(c Caller, method, topic string) *DeniedError {
 	case c.Role == admin && len(actions) == 0:
 		actions = operates
 	}
-	if len(actions) == 0 || v.canAny(c, object, actions) {
+	for a := Action(0); needs>>a != 0; a++ {
+		if needs.has(a) && !v.canAny(c, object, []Action{a}) {
+			return deny(notAllowed, a)
+		}
+	}
+	if needs != 0 || len(actions) == 0 || v.canAny(c, object, actions) {
 		return nil
 	}
 	return deny(notAllowed, actions[0])
@@ -156,10 +169,10 @@ func (v *version) canAny(c Caller, object string, actions []Action) bool {
 // granted. A policy decides otherwise, but only about the actions in possible.
 func (v *version) can(subject, object string, possible, granted actionSet, a Action) bool {
 	switch {
-	case !possible.has(a):
+	case !possible.has(a.whole()):
 		return false
 	case v.policy == nil:
-		return granted.has(a)
+		return granted.has(a.whole())
 	}
 	return v.policy.allows(subject, object, a)
 }

@@ -148,7 +148,7 @@ func (f Files) compile(src sources) (p *policy, err error) {
 		return nil, &FileError{Path: blamed, Err: errors.New(first)}
 	}
 	p = &policy{enforcer: e, known: make(map[question]bool), failed: func(error) {}}
-	p.canDeny, p.anyMatcher = canDeny(m), anyTopicMatcher(m)
+	p.canDeny, p.anyMatcher, p.parts = canDeny(m), anyTopicMatcher(m), namedParts(m)
 	if f.Model == "" {
 		p.index = index(m)
 	}

@@ -34,8 +34,12 @@ var (
 	admins   = []string{admin}
 
 	produces     = []Action{Produce}
-	consumes     = []Action{Consume}
-	either       = []Action{Produce, Consume, Admin}
+	reads        = []Action{Read}
+	commits      = []Action{Commit}
+	receives     = []Action{Receive}
+	acks         = []Action{Ack}
+	manages      = []Action{Manage}
+	either       = append([]Action{Produce, Admin}, consumeParts...)
 	creates      = []Action{Produce, Admin}
 	joins        = []Action{Join}
 	operates     = []Action{Admin}
@@ -46,33 +50,43 @@ var (
 // rules maps full method names to their rules. It is never changed.
 var rules = map[string]rule{
 	"/log.v1.Log/Produce":       {users, produces, true, defaultTopic},
-	"/log.v1.Log/Consume":       {users, consumes, true, defaultTopic},
-	"/log.v1.Log/ConsumeStream": {users, consumes, true, defaultTopic},
+	"/log.v1.Log/Consume":       {users, reads, true, defaultTopic},
+	"/log.v1.Log/ConsumeStream": {users, reads, true, defaultTopic},
 	"/log.v1.Log/ProduceStream": {users, produces, true, defaultTopic},
 	"/log.v1.Log/GetServers":    {users, either, false, anyTopic}, // a caller that may do anything has to find the servers
-	"/log.v1.Log/GetOffsets":    {users, consumes, false, defaultTopic},
+	"/log.v1.Log/GetOffsets":    {users, consumeParts, false, defaultTopic},
 
 	"/log.v1.Topics/Produce":       {users, produces, true, anyTopic},
 	"/log.v1.Topics/ProduceBatch":  {users, produces, true, anyTopic},
 	"/log.v1.Topics/ProduceStream": {users, produces, true, anyTopic},
-	"/log.v1.Topics/Consume":       {users, consumes, true, anyTopic},
-	"/log.v1.Topics/ConsumeStream": {users, consumes, true, anyTopic},
-	"/log.v1.Topics/GetOffsets":    {users, consumes, true, anyTopic},
+	"/log.v1.Topics/Consume":       {users, reads, true, anyTopic},
+	"/log.v1.Topics/ConsumeStream": {users, reads, true, anyTopic},
+	"/log.v1.Topics/GetOffsets":    {users, consumeParts, true, anyTopic},
 	"/log.v1.Topics/ListTopics":    {users, either, true, anyTopic},
 	"/log.v1.Topics/CreateTopic":   {users, creates, true, anyTopic},
 	"/log.v1.Topics/SetTopic":      {admins, operates, true, anyTopic},
 	"/log.v1.Topics/DeleteTopic":   {admins, operates, true, anyTopic},
+	"/log.v1.Topics/Commit":        {users, commits, true, anyTopic},
+	"/log.v1.Topics/RewindCursor":  {users, manages, true, anyTopic},
+	"/log.v1.Topics/ListCursors":   {users, either, true, anyTopic},
+	"/log.v1.Topics/DeleteCursor":  {users, manages, true, anyTopic},
+	"/log.v1.Topics/Receive":       {users, receives, true, anyTopic},
+	"/log.v1.Topics/Ack":           {users, acks, true, anyTopic},
+	"/log.v1.Topics/SetQueue":      {users, manages, true, anyTopic},
+	"/log.v1.Topics/ListQueues":    {users, either, true, anyTopic},
+	"/log.v1.Topics/DeleteQueue":   {users, manages, true, anyTopic},
 
 	"/node.v1.Node/Append":             {insiders, produces, true, anyTopic},
-	"/node.v1.Node/Fetch":              {insiders, consumes, true, defaultTopic},
-	"/node.v1.Node/FetchStream":        {insiders, consumes, true, defaultTopic},
-	"/node.v1.Node/FetchTopic":         {insiders, consumes, true, anyTopic},
-	"/node.v1.Node/FetchTopicStream":   {insiders, consumes, true, anyTopic},
-	"/node.v1.Node/TopicOffsets":       {insiders, consumes, true, anyTopic},
+	"/node.v1.Node/Fetch":              {insiders, reads, true, defaultTopic},
+	"/node.v1.Node/FetchStream":        {insiders, reads, true, defaultTopic},
+	"/node.v1.Node/FetchTopic":         {insiders, reads, true, anyTopic},
+	"/node.v1.Node/FetchTopicStream":   {insiders, reads, true, anyTopic},
+	"/node.v1.Node/TopicOffsets":       {insiders, consumeParts, true, anyTopic},
 	"/node.v1.Node/EnableTopics":       {insiders, produces, true, anyTopic},
-	"/node.v1.Node/Offsets":            {insiders, consumes, false, defaultTopic},
-	"/node.v1.Node/PlanBackup":         {keepers, consumes, false, anyTopic},
-	"/node.v1.Node/FetchBackup":        {keepers, consumes, false, anyTopic},
+	"/node.v1.Node/HoldCursor":         {insiders, reads, true, anyTopic},
+	"/node.v1.Node/Offsets":            {insiders, consumeParts, false, defaultTopic},
+	"/node.v1.Node/PlanBackup":         {keepers, reads, false, anyTopic},
+	"/node.v1.Node/FetchBackup":        {keepers, reads, false, anyTopic},
 	"/node.v1.Node/WatchCluster":       {insiders, byRoleOnly, false, everything},
 	"/node.v1.Node/Stats":              {insiders, byRoleOnly, false, everything},
 	"/node.v1.Node/Join":               {nodes, joins, false, everything},

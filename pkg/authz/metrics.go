@@ -21,8 +21,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		failing: prometheus.NewGauge(prometheus.GaugeOpts(opts("reload_failing", "1 while the acl files do not load and older rules are in force."))),
 		errors:  prometheus.NewCounter(prometheus.CounterOpts(opts("errors_total", "Decisions that the acl failed at, and refused."))),
 	}
-	for _, action := range append(actionNames[:], "role") {
-		m.denied.WithLabelValues(action)
+	m.denied.WithLabelValues("role")
+	for a := range actionNames {
+		m.denied.WithLabelValues(Action(a).whole().String())
 	}
 	for _, result := range []string{"ok", "failed"} {
 		m.reloads.WithLabelValues(result)

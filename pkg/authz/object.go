@@ -26,7 +26,7 @@ type right struct {
 }
 
 func (r right) covers(object string, a Action) bool {
-	return r.action == a && (object == anyTopic || util.KeyMatch(object, r.pattern))
+	return (r.action == a || r.action == a.whole()) && (object == anyTopic || util.KeyMatch(object, r.pattern))
 }
 
 // canDeny returns whether the rules of a model have an effect, which may be deny.

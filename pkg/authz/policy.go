@@ -24,6 +24,7 @@ type policy struct {
 	failed     func(error) // called if casbin fails
 	canDeny    bool        // the model has rules that deny
 	anyMatcher string      // decides about anyTopic
+	parts      actionSet   // the parts of Consume that the files name; Consume decides about the others
 
 	mu    sync.RWMutex
 	known map[question]bool // guarded by mu; at most maxKnown
@@ -38,6 +39,9 @@ type policy struct {
 // allows returns whether the policy allows the action on the object to the subject. If casbin
 // fails, it does not. A right on everything takes one remembered decision for all topics.
 func (p *policy) allows(subject, object string, a Action) bool {
+	if !p.parts.has(a) {
+		a = a.whole()
+	}
 	return !p.canDeny && p.answer(question{subject, everything, a}) || p.answer(question{subject, object, a})
 }
 
@@ -65,8 +69,12 @@ func (p *policy) answer(q question) bool {
 // rules up itself. Casbin would run its matcher for every rule, which takes milliseconds for a
 // thousand rules.
 func (p *policy) decide(q question) (bool, error) {
-	if p.index == nil {
-		return p.enforce(q)
+	switch {
+	case p.index == nil && p.parts.has(q.action):
+		return p.enforcePart(q)
+	case p.index == nil:
+		ok, _, err := p.enforce(q)
+		return ok, err
 	}
 	has := func(name string) bool {
 		return slices.ContainsFunc(p.index[name], func(r right) bool { return r.covers(q.object, q.action) })
@@ -80,17 +88,18 @@ func (p *policy) decide(q question) (bool, error) {
 
 // enforce decides by the operator's model. It asks about the object * as well as about the topic, so
 // that a rule for * covers every topic even if the matcher compares objects with ==. A rule that
-// denies either of them wins.
-func (p *policy) enforce(q question) (bool, error) {
+// denies either of them wins, and sets denied.
+func (p *policy) enforce(q question) (ok, denied bool, err error) {
 	all, rule, err := p.enforcer.EnforceEx(q.subject, everything, q.action.String())
 	switch {
 	case err != nil, q.object == everything, !all && len(rule) > 0, all && q.object == anyTopic:
-		return all, err
+		return all, !all && len(rule) > 0, err
 	case q.object == anyTopic:
-		return p.enforcer.EnforceWithMatcher(p.anyMatcher, q.subject, everything, q.action.String())
+		ok, err = p.enforcer.EnforceWithMatcher(p.anyMatcher, q.subject, everything, q.action.String())
+		return ok, false, err
 	}
 	one, rule, err := p.enforcer.EnforceEx(q.subject, q.object, q.action.String())
-	return one || all && len(rule) == 0, err
+	return one || all && len(rule) == 0, !one && len(rule) > 0, err
 }
 
 func (p *policy) recall(q question) (ok, known bool) {

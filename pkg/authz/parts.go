@@ -1,0 +1,38 @@
+package authz
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/casbin/casbin/v3/model"
+)
+
+// namedParts returns the parts of Consume whose names occur in a model or its rules. Casbin is asked only
+// about these, so files that name none grant reading exactly where they grant Consume, whatever their matcher.
+func namedParts(m model.Model) (named actionSet) {
+	for _, part := range consumeParts {
+		inText := func(s string) bool { return strings.Contains(s, part.String()) }
+		inRule := func(rule []string) bool { return slices.ContainsFunc(rule, inText) }
+		for _, section := range m {
+			for _, kind := range section {
+				if inText(kind.Value) || slices.ContainsFunc(kind.Policy, inRule) {
+					named |= setOf(part)
+				}
+			}
+		}
+	}
+	return named
+}
+
+// enforcePart decides about a part of Consume by the operator's model. A right to the part or to Consume is
+// enough, unless a rule denies either.
+func (p *policy) enforcePart(q question) (allowed bool, _ error) {
+	for _, q := range []question{q, {q.subject, q.object, Consume}} {
+		ok, denied, err := p.enforce(q)
+		if err != nil || denied {
+			return false, err
+		}
+		allowed = allowed || ok
+	}
+	return allowed, nil
+}
