@@ -1,6 +1,10 @@
 package record
 
-import "google.golang.org/protobuf/encoding/protowire"
+import (
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
 
 const (
 	produceResponseOffset  = 1
@@ -8,6 +12,12 @@ const (
 	consumeResponseRecord  = 2
 	consumeResponseDone    = 3
 	consumeResponseSkipped = 4
+
+	receiveResponseDeliveries = 1
+	deliveryRecord            = 1
+	deliveryReceipt           = 2
+	deliveryAttempt           = 3
+	deliveryLease             = 4
 )
 
 // AppendProduceResponse appends a log.v1.ProduceResponse to b. It is empty for offset 0.
@@ -46,7 +56,21 @@ func ConsumeResponseSize(size int, offset Offset) int {
 // Of a field that comes twice protobuf takes the last, so consumers see this offset and not
 // one that the record has. The record is copied, since all consumers share what is stored.
 func AppendConsumeResponse(b, rec []byte, offset Offset) []byte {
-	b = protowire.AppendTag(b, consumeResponseRecord, protowire.BytesType)
+	return appendRecordField(b, consumeResponseRecord, rec, offset)
+}
+
+// AppendDelivery appends a delivery of rec to a log.v1.ReceiveResponse. The receipt has its offset and attempt.
+func AppendDelivery(b, rec []byte, receipt *Mark, lease time.Duration) []byte {
+	rest := appendTokenField(make([]byte, 0, MaxDone), deliveryReceipt, receipt)
+	rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryAttempt, protowire.VarintType), uint64(receipt.Attempt))
+	rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryLease, protowire.VarintType), uint64(lease.Milliseconds()))
+	size := protowire.SizeTag(deliveryRecord) + protowire.SizeBytes(sizeAt(len(rec), receipt.Offset)) + len(rest)
+	b = protowire.AppendVarint(protowire.AppendTag(b, receiveResponseDeliveries, protowire.BytesType), uint64(size))
+	return append(appendRecordField(b, deliveryRecord, rec, receipt.Offset), rest...)
+}
+
+func appendRecordField(b []byte, num protowire.Number, rec []byte, offset Offset) []byte {
+	b = protowire.AppendTag(b, num, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(sizeAt(len(rec), offset)))
 	b = append(b, rec...)
 	b = protowire.AppendTag(b, fieldOffset, protowire.VarintType)

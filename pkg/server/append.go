@@ -81,7 +81,7 @@ func (s *Server) appendDefault(by caller, r *record.AppendRequest) (write, error
 }
 
 // appendParts returns the write of a batch with parts. The proxy has had topics enabled, but the cluster
-// may have been put back to an older copy since. Then any part that may be written enables them again.
+// may have been put back to an older copy since. Then any group that may be written enables them again.
 func (s *Server) appendParts(ctx context.Context, by caller, parts []record.Part) (w write, err error) {
 	w = s.judge(by, parts)
 	if s.topics.IsEnabled() {
@@ -90,12 +90,14 @@ func (s *Server) appendParts(ctx context.Context, by caller, parts []record.Part
 	if err := s.leads(ctx); err != nil || s.topics.IsEnabled() {
 		return w, err
 	}
-	for i, p := range parts {
-		if p.Refused {
-			err = w.refused[i].err
-		} else if err = s.mayCreate(by, p.Topic); err == nil {
-			return w, s.enableFor(ctx, by, p)
+	for at := 0; at < len(parts); {
+		group := parts[at : at+record.GroupLen(parts[at:])]
+		if group[0].Refused {
+			err = w.refused[at].err
+		} else if err = s.mayEnable(by, group); err == nil {
+			return w, s.enableFor(ctx, by, group...)
 		}
+		at += len(group)
 	}
 	return w, apierr.Invalid{Field: "parts", Why: "the cluster has not enabled topics: " + err.Error()}
 }

@@ -6,6 +6,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 const (
@@ -24,6 +27,7 @@ type audit struct {
 	left     prometheus.Counter
 	refusals quota
 	changes  quota
+	users    quota // changes of cursors and queues by other roles than admin
 }
 
 func newAudit(logger hclog.Logger, reg prometheus.Registerer) *audit {
@@ -48,7 +52,20 @@ func (a *audit) denied(by caller, method string, err error) {
 
 // allowed tells of a call that was let through. more are further pairs for the line.
 func (a *audit) allowed(by caller, method string, more ...any) {
-	if out, ok := a.changes.take(time.Now(), by.identity.Name); ok {
+	a.allowedWithin(&a.changes, by, method, more...)
+}
+
+// consumer tells of a call that may change a cursor or a queue. Clients' lines do not crowd out the operators'.
+func (a *audit) consumer(by caller, name record.Consumer, more ...any) {
+	q := &a.users
+	if by.identity.Role == tlsconf.RoleAdmin {
+		q = &a.changes
+	}
+	a.allowedWithin(q, by, by.grant.Method(), append([]any{"topic", name.Topic, name.Kind(), name.Name}, more...)...)
+}
+
+func (a *audit) allowedWithin(q *quota, by caller, method string, more ...any) {
+	if out, ok := q.take(time.Now(), by.identity.Name); ok {
 		a.logger.Info("allowed", about(by, method, out, more...)...)
 		return
 	}

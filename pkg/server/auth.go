@@ -32,6 +32,7 @@ type caller struct {
 	principal string
 	grant     authz.Grant
 	rates     *throttle.Throttle // of principal; nil: it has none
+	connected time.Time          // when its connection was opened
 }
 
 // owner returns a number for the owner of a producer id: the principal together with
@@ -66,7 +67,7 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 		return nil, apierr.Unauthenticated{Why: "no certificate"}
 	}
 	id := info.identity
-	by := caller{identity: id, principal: id.Name}
+	by := caller{identity: id, principal: id.Name, connected: info.opened}
 	ask := authz.Caller{Role: string(id.Role), Name: id.Name}
 	if claimed := metadata.ValueFromIncomingContext(ctx, record.MetadataPrincipal); len(claimed) > 0 {
 		name, err := principalOf(claimed)
@@ -245,3 +246,8 @@ type callerStream struct {
 }
 
 func (s *callerStream) Context() context.Context { return s.ctx }
+
+// on returns the stream with c as its caller, so that it lasts only as long as the grant of c.
+func (c caller) on(stream grpc.ServerStream) grpc.ServerStream {
+	return &callerStream{ServerStream: stream, ctx: context.WithValue(stream.Context(), callerKey{}, c)}
+}

@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
@@ -18,6 +19,8 @@ type frame struct {
 	// borrows asks that a large message be received into pooled, which the receiver gives back.
 	borrows bool
 	pooled  *[]byte
+	// waits says that the request asks to wait for a record.
+	waits bool
 	// out is a message to send, in pieces that do not change any more, unless they
 	// lie in room.
 	out [][]byte
@@ -26,9 +29,23 @@ type frame struct {
 	room mem.Buffer
 }
 
-// decode is the frame as a message.
+// IsLongPoll tells package telemetry that the duration of this request is no latency.
+func (f *frame) IsLongPoll() bool { return f.waits }
+
+// receiveRequest decodes the only request of a stream into m.
+func receiveRequest(stream grpc.ServerStream, m proto.Message) error {
+	var req frame
+	if err := stream.RecvMsg(&req); err != nil {
+		return err
+	}
+	return req.decode(m)
+}
+
+// decode moves the received message into m. A call that waits thus keeps only the fields that it has checked.
 func (f *frame) decode(m proto.Message) error {
-	if err := proto.Unmarshal(f.in, m); err != nil {
+	in := f.in
+	f.in = nil
+	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(in, m); err != nil {
 		return malformed("", err)
 	}
 	return nil

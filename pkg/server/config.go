@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -65,6 +66,8 @@ type Replica interface {
 	CreateTopic(ctx context.Context, name string, age time.Duration, creator uint64) error
 	SetTopicAge(ctx context.Context, name string, age time.Duration) error
 	DeleteTopic(ctx context.Context, name string, id uint64) error
+	// Consumers serves cursors and queues on the leader.
+	Consumers() *dispatch.Dispatcher
 	View() replica.View
 	// Changes is closed at the next change of View.
 	Changes() <-chan struct{}

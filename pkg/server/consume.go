@@ -4,50 +4,59 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 )
 
 // consumeBytes is how much a ConsumeStream reads at a time.
 const consumeBytes = 256 << 10
 
-// consumeParser returns the read that a client's request asks for.
-type consumeParser func(by caller, in []byte) (reading, error)
-
-// logRead parses a ConsumeRequest.
-func (s *Server) logRead(by caller, in []byte) (reading, error) {
-	var req logv1.ConsumeRequest
-	if err := proto.Unmarshal(in, &req); err != nil {
-		return reading{}, malformed("", err)
-	}
+// logRead returns the read that a request asks for.
+func (s *Server) logRead(by caller, req *logv1.ConsumeRequest) reading {
 	q := s.readDefault(by)
 	q.offset, q.linear = record.Offset(req.GetOffset()), req.GetLinearizable()
-	return q, nil
+	return q
 }
 
-// topicRead parses a TopicConsumeRequest.
-func (s *Server) topicRead(by caller, in []byte) (reading, error) {
-	var req logv1.TopicConsumeRequest
-	if err := proto.Unmarshal(in, &req); err != nil {
-		return reading{}, malformed("", err)
+// topicRead returns the read that a request without a cursor asks for.
+func (s *Server) topicRead(by caller, req *logv1.TopicConsumeRequest) (reading, error) {
+	if req.GetDone() != "" || req.GetWaitMs() != 0 || req.GetExclusive() {
+		return reading{}, apierr.Invalid{Field: "cursor", Why: "done, wait_ms and exclusive need one"}
 	}
 	q, err := s.readTopic(by, req.GetTopic(), req.GetTopicId())
 	q.offset, q.linear = record.Offset(req.GetOffset()), req.GetLinearizable()
 	return q, err
 }
 
-// consume returns the handler of Log.Consume or Topics.Consume.
-func (s *Server) consume(parse consumeParser) frameHandler {
-	return func(ctx context.Context, in []byte) (*frame, error) {
-		q, err := parse(callerOf(ctx), in)
-		if err != nil {
-			return nil, err
-		}
-		out, err := s.consumeOne(ctx, &q)
-		return out, q.explain(err)
+// consumeLog answers Log.Consume.
+func (s *Server) consumeLog(ctx context.Context, in *frame) (*frame, error) {
+	var req logv1.ConsumeRequest
+	if err := in.decode(&req); err != nil {
+		return nil, err
 	}
+	q := s.logRead(callerOf(ctx), &req)
+	out, err := s.consumeOne(ctx, &q)
+	return out, q.explain(err)
+}
+
+// consumeTopic answers Topics.Consume.
+func (s *Server) consumeTopic(ctx context.Context, in *frame) (*frame, error) {
+	var req logv1.TopicConsumeRequest
+	if err := in.decode(&req); err != nil {
+		return nil, err
+	}
+	if req.GetCursor() != "" {
+		in.waits = req.GetWaitMs() > 0
+		return s.consumeCursor(ctx, &req)
+	}
+	q, err := s.topicRead(callerOf(ctx), &req)
+	if err != nil {
+		return nil, err
+	}
+	out, err := s.consumeOne(ctx, &q)
+	return out, q.explain(err)
 }
 
 func (s *Server) consumeOne(ctx context.Context, q *reading) (*frame, error) {
@@ -78,31 +87,50 @@ func (s *Server) consumeOne(ctx context.Context, q *reading) (*frame, error) {
 	return consumeResponse(rec, q.offset), nil
 }
 
-// consumeStream returns the handler of Log.ConsumeStream or Topics.ConsumeStream.
-func (s *Server) consumeStream(parse consumeParser) streamHandler {
-	return func(stream grpc.ServerStream) error {
-		in := new(frame)
-		if err := stream.RecvMsg(in); err != nil {
-			return err
-		}
-		q, err := parse(callerOf(stream.Context()), in.in)
-		if err != nil {
-			return err
-		}
-		return s.follow(stream, &q, 0, defaultWait, func(ctx context.Context, snd *sender) error {
-			if err := q.wait(ctx, q.offset); err != nil {
-				return err
-			}
-			if _, err := q.by.rates.WaitRead(ctx, q.by.principal, 0); err != nil {
-				return err
-			}
-			return s.sendSome(ctx, snd, &q)
-		})
+// streamLog answers Log.ConsumeStream.
+func (s *Server) streamLog(stream grpc.ServerStream) error {
+	var req logv1.ConsumeRequest
+	if err := receiveRequest(stream, &req); err != nil {
+		return err
 	}
+	return s.streamFrom(stream, s.logRead(callerOf(stream.Context()), &req))
 }
 
-// sendSome sends some of the records from q.offset on, which exists, and moves q.offset behind them.
-func (s *Server) sendSome(ctx context.Context, snd *sender, q *reading) error {
+// streamTopic answers Topics.ConsumeStream.
+func (s *Server) streamTopic(stream grpc.ServerStream) error {
+	var req logv1.TopicConsumeRequest
+	if err := receiveRequest(stream, &req); err != nil {
+		return err
+	}
+	if req.GetCursor() != "" {
+		return s.streamCursor(stream, &req)
+	}
+	q, err := s.topicRead(callerOf(stream.Context()), &req)
+	if err != nil {
+		return err
+	}
+	return s.streamFrom(stream, q)
+}
+
+// streamFrom sends the records from q.offset on, until the stream ends.
+func (s *Server) streamFrom(stream grpc.ServerStream, q reading) error {
+	return s.follow(stream, &q, 0, defaultWait, func(ctx context.Context, snd *sender) error {
+		return s.sendSome(ctx, snd, &q, consumeResponse)
+	})
+}
+
+// responder returns a ConsumeResponse with a copy of the record.
+type responder func(rec []byte, offset record.Offset) *frame
+
+// sendSome waits for the record at q.offset and for the caller's rate. It sends some of the records from
+// there on, and moves q.offset behind them.
+func (s *Server) sendSome(ctx context.Context, snd *sender, q *reading, respond responder) error {
+	if err := q.wait(ctx, q.offset); err != nil {
+		return err
+	}
+	if _, err := q.by.rates.WaitRead(ctx, q.by.principal, 0); err != nil {
+		return err
+	}
 	var r room
 	defer r.free() // what is sent is a copy
 	batches, err := s.read(q.topic, q.offset, consumeBytes, &r)
@@ -111,7 +139,7 @@ func (s *Server) sendSome(ctx context.Context, snd *sender, q *reading) error {
 	}
 	q.by.rates.HasRead(q.by.principal, size(batches))
 	for _, b := range batches {
-		if err := sendRecords(ctx, snd, b); err != nil {
+		if err := sendRecords(ctx, snd, b, respond); err != nil {
 			return err
 		}
 		q.offset = b.Next()
@@ -119,13 +147,13 @@ func (s *Server) sendSome(ctx context.Context, snd *sender, q *reading) error {
 	return nil
 }
 
-func sendRecords(ctx context.Context, snd *sender, b record.Batch) error {
+func sendRecords(ctx context.Context, snd *sender, b record.Batch, respond responder) error {
 	for off, records := b.First, b.Records; off < b.Next(); off++ {
 		rec, rest, err := record.Cut(records)
 		if err != nil {
 			return err
 		}
-		if err := snd.send(consumeResponse(rec, off)); err != nil {
+		if err := snd.send(respond(rec, off)); err != nil {
 			return err
 		}
 		if ctx.Err() != nil {

@@ -44,6 +44,7 @@ var _ credentials.TransportCredentials = (*door)(nil)
 type peerInfo struct {
 	credentials.TLSInfo
 	identity tlsconf.Identity
+	opened   time.Time
 }
 
 func (d *door) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -111,7 +112,7 @@ func (d *door) handshake(raw net.Conn) (*tls.Conn, peerInfo, error) {
 	if err != nil {
 		return nil, peerInfo{}, err
 	}
-	info := peerInfo{identity: id, TLSInfo: credentials.TLSInfo{State: state}}
+	info := peerInfo{identity: id, opened: time.Now(), TLSInfo: credentials.TLSInfo{State: state}}
 	info.SecurityLevel = credentials.PrivacyAndIntegrity
 	return conn, info, nil
 }

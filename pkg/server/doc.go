@@ -14,6 +14,7 @@
 // The refusal of a part is an outcome of its batch, and ends no Append stream (parts.go). The right on a
 // topic is checked before the topic is looked up, so a refusal does not tell whether it exists (rights.go).
 // Every read by offset goes through the catalog, and log.v1.Log means the topic "default" (reading.go).
+// Only the leader answers for cursors and queues, through package dispatch. longpoll.go says when a wait ends.
 //
 // A node that does not lead any more lets its clients connect anew, by a GOAWAY that is
 // written between gRPC's frames; reconnect.go says why so. Proxies know the leader, and stay.

@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -29,7 +30,7 @@ func (s *Server) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsReque
 }
 
 // enableFor enables topics if there are parts, on whose topics the caller has the right. The switch has
-// no way back, so a request that could not create its topics is refused before it.
+// no way back, so a request that would fail after it is refused before it.
 func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part) error {
 	if len(parts) == 0 || s.topics.IsEnabled() {
 		return nil
@@ -37,10 +38,8 @@ func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part)
 	if err := s.leads(ctx); err != nil || s.topics.IsEnabled() {
 		return err
 	}
-	for _, p := range parts {
-		if err := s.mayCreate(by, p.Topic); err != nil {
-			return err
-		}
+	if err := s.mayEnable(by, parts); err != nil {
+		return err
 	}
 	if err := s.replica.EnableTopics(ctx); err != nil {
 		return err
@@ -49,10 +48,15 @@ func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part)
 	return nil
 }
 
-// mayCreate returns the refusal that the state machine would give for a topic if topics were enabled now.
-func (s *Server) mayCreate(by caller, topic string) error {
-	if topic != record.DefaultTopic && s.replica.TopicLimits().NoCreate && !by.canAdminister(topic) {
-		return &replica.TopicError{Topic: topic, Verdict: machine.NotCreated}
+// mayEnable returns the refusal that the state machine would give for a group if topics were enabled now.
+func (s *Server) mayEnable(by caller, group []record.Part) error {
+	if done := group[0].Done; done != nil { // this cluster has given no tokens
+		return &dispatch.RefusedError{Consumer: done.Consumer, Verdict: machine.Moved}
+	}
+	for _, p := range group {
+		if p.Topic != record.DefaultTopic && s.replica.TopicLimits().NoCreate && !by.canAdminister(p.Topic) {
+			return &replica.TopicError{Topic: p.Topic, Verdict: machine.NotCreated}
+		}
 	}
 	return nil
 }

@@ -49,8 +49,8 @@ func (s *Server) parseFetch(by caller, in []byte, named bool) (f *fetching, err 
 
 // fetch returns the handler of Node.Fetch or, if named, of Node.FetchTopic.
 func (s *Server) fetch(named bool) frameHandler {
-	return func(ctx context.Context, in []byte) (*frame, error) {
-		f, err := s.parseFetch(callerOf(ctx), in, named)
+	return func(ctx context.Context, req *frame) (*frame, error) {
+		f, err := s.parseFetch(callerOf(ctx), req.in, named)
 		if err != nil {
 			return nil, err
 		}
@@ -170,8 +170,7 @@ func (s *Server) follow(stream grpc.ServerStream, q *reading, seen uint64, bound
 	if err := unaryOnly(q.linear); err != nil {
 		return err
 	}
-	stream = &callerStream{ServerStream: stream, ctx: context.WithValue(stream.Context(), callerKey{}, q.by)}
-	return s.tail(stream, func(ctx context.Context, snd *sender) error {
+	return s.tail(q.by.on(stream), func(ctx context.Context, snd *sender) error {
 		left, err := q.open(ctx, seen, bound)
 		if err == nil {
 			err = q.begin(ctx, q.offset, left)

@@ -104,6 +104,10 @@ func (plainLog) ReadChain(commitlog.Chain, uint64, int, func(int) []byte) ([]com
 	return nil, errors.ErrUnsupported
 }
 
+func (plainLog) FindInChain(commitlog.Chain, uint64) (commitlog.Applied, error) {
+	return commitlog.Applied{}, errors.ErrUnsupported
+}
+
 func (plainLog) SeekChain(commitlog.Chain, uint64) (offset, bytes uint64, err error) {
 	return 0, 0, errors.ErrUnsupported
 }

@@ -34,7 +34,7 @@ func (s *Server) judge(by caller, parts []record.Part) write {
 			w.batch.Count += p.Count
 			if err != nil {
 				w.refused[at+i] = refusal{err, slices.Clone(p.Records)}
-				p.Refused, p.Records = true, nil
+				p.Refused, p.Records, p.Done = true, nil, nil
 			}
 		}
 		room -= partBytes(group)
@@ -61,7 +61,7 @@ func (s *Server) storeGroup(by caller, group []record.Part, now int64, room int)
 	if n := partBytes(group); n > room {
 		return apierr.Invalid{Field: "records", Why: fmt.Sprintf("%d bytes, but the batch has room for %d", n, room)}
 	}
-	return nil
+	return s.permitDone(by, group[0].Done)
 }
 
 // partBytes returns the bytes of the parts' records.

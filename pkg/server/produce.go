@@ -54,7 +54,7 @@ func (s *Server) one(rec []byte) (write, error) {
 	return write{batch: replica.Batch{Count: 1, Records: stored, Timestamp: now}}, nil
 }
 
-// topicRecord parses a TopicProduceRequest. A record for "default" without a condition needs no part.
+// topicRecord parses a TopicProduceRequest. A record for "default" without a condition or a done needs no part.
 func (s *Server) topicRecord(by caller, in []byte) (write, error) {
 	r, err := record.ParseTopicProduce(in, "")
 	if err != nil {
@@ -63,15 +63,19 @@ func (s *Server) topicRecord(by caller, in []byte) (write, error) {
 	if _, err := s.permit(by, r.Topic); err != nil {
 		return write{}, err
 	}
+	if err := s.permitDone(by, r.Done); err != nil {
+		return write{}, err
+	}
 	w, err := s.one(r.Record)
-	if err != nil || r.Topic == record.DefaultTopic && !r.Conditional {
+	plain := !r.Conditional && r.Done == nil
+	if err != nil || r.Topic == record.DefaultTopic && plain {
 		return w, err
 	}
 	b := &w.batch
-	b.Parts = []record.Part{{Topic: r.Topic, Count: 1, Records: b.Records, Expected: r.Expected, Conditional: r.Conditional}}
+	b.Parts = []record.Part{{Topic: r.Topic, Count: 1, Records: b.Records, Expected: r.Expected, Conditional: r.Conditional, Done: r.Done}}
 	b.Records, b.Creator = nil, by.creator(b.Parts...)
 	_, missing := s.topics.Find(r.Topic)
-	w.alone = r.Conditional || missing != nil
+	w.alone = !plain || missing != nil
 	return w, nil
 }
 
@@ -99,8 +103,8 @@ func requestKey(ctx context.Context) (record.Key, error) {
 
 // produce returns the handler of Log.Produce or Topics.Produce.
 func (s *Server) produce(parse produceParser) frameHandler {
-	return func(ctx context.Context, in []byte) (*frame, error) {
-		r, err := s.commit(ctx, parse, in)
+	return func(ctx context.Context, req *frame) (*frame, error) {
+		r, err := s.commit(ctx, parse, req.in)
 		if err != nil {
 			return nil, err
 		}
@@ -109,8 +113,8 @@ func (s *Server) produce(parse produceParser) frameHandler {
 }
 
 // produceBatch answers Topics.ProduceBatch.
-func (s *Server) produceBatch(ctx context.Context, in []byte) (*frame, error) {
-	r, err := s.commit(ctx, s.topicBatch, in)
+func (s *Server) produceBatch(ctx context.Context, req *frame) (*frame, error) {
+	r, err := s.commit(ctx, s.topicBatch, req.in)
 	if err != nil {
 		return nil, err
 	}

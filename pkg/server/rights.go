@@ -10,12 +10,12 @@ import (
 )
 
 // permit decides by the rules in force whether a call may use a topic, and audits a refusal. It returns
-// the caller with a grant that lasts as long as the right on that topic.
-func (s *Server) permit(by caller, topic string) (caller, error) {
+// the caller with a grant that lasts as long as the right on that topic. actions are as in CheckTopic.
+func (s *Server) permit(by caller, topic string, actions ...authz.Action) (caller, error) {
 	if err := record.CheckTopic(topic); err != nil {
 		return by, invalid(err)
 	}
-	grant, err := s.authz.CheckTopic(by.grant, topic)
+	grant, err := s.authz.CheckTopic(by.grant, topic, actions...)
 	if err != nil {
 		return by, s.refused(by, by.grant.Method(), err)
 	}
@@ -23,10 +23,22 @@ func (s *Server) permit(by caller, topic string) (caller, error) {
 	return by, nil
 }
 
-// canSee reports whether the caller has any right on a topic, and so may learn that it exists.
-func (c caller) canSee(topic string) bool {
-	return c.grant.Can(topic, authz.Consume, authz.Produce, authz.Admin)
+// permitDone decides whether a produce may finish the input that done names. done may be nil.
+func (s *Server) permitDone(by caller, done *record.Mark) (err error) {
+	switch {
+	case done == nil:
+	case *done == record.Mark{}: // ParseAppend has found it malformed
+		_, err = record.ParseToken("done", "")
+	case done.Queue:
+		_, err = s.permit(by, done.Topic, authz.Ack)
+	default:
+		_, err = s.permit(by, done.Topic, authz.Commit)
+	}
+	return err
 }
+
+// canSee reports whether the caller has any right on a topic, and so may learn that it exists.
+func (c caller) canSee(topic string) bool { return c.grant.CanSee(topic) }
 
 func (c caller) canAdminister(topic string) bool { return c.grant.Can(topic, authz.Admin) }
 

@@ -15,24 +15,26 @@ import (
 
 func (s *Server) logService() *grpc.ServiceDesc {
 	return describe(logv1.Log_ServiceDesc,
-		map[string]frameHandler{"Produce": s.produce(s.logRecord), "Consume": s.consume(s.logRead)},
-		map[string]streamHandler{"ProduceStream": s.produceStream(s.logRecord), "ConsumeStream": s.consumeStream(s.logRead)})
+		map[string]frameHandler{"Produce": s.produce(s.logRecord), "Consume": s.consumeLog},
+		map[string]streamHandler{"ProduceStream": s.produceStream(s.logRecord), "ConsumeStream": s.streamLog})
 }
 
 func (s *Server) topicsService() *grpc.ServiceDesc {
 	return describe(logv1.Topics_ServiceDesc,
-		map[string]frameHandler{"Produce": s.produce(s.topicRecord), "ProduceBatch": s.produceBatch, "Consume": s.consume(s.topicRead)},
-		map[string]streamHandler{"ProduceStream": s.produceStream(s.topicRecord), "ConsumeStream": s.consumeStream(s.topicRead)})
+		map[string]frameHandler{"Produce": s.produce(s.topicRecord), "ProduceBatch": s.produceBatch, "Consume": s.consumeTopic, "Receive": s.receive},
+		map[string]streamHandler{"ProduceStream": s.produceStream(s.topicRecord), "ConsumeStream": s.streamTopic})
 }
 
 func (s *Server) nodeService() *grpc.ServiceDesc {
 	return describe(nodev1.Node_ServiceDesc,
 		map[string]frameHandler{"Fetch": s.fetch(false), "FetchTopic": s.fetch(true)},
-		map[string]streamHandler{"Append": s.appendStream, "FetchStream": s.fetchStream(false), "FetchTopicStream": s.fetchStream(true)})
+		map[string]streamHandler{
+			"Append": s.appendStream, "HoldCursor": s.holdCursor, "FetchStream": s.fetchStream(false), "FetchTopicStream": s.fetchStream(true),
+		})
 }
 
 // frameHandler answers a unary call in wire format.
-type frameHandler func(ctx context.Context, in []byte) (*frame, error)
+type frameHandler func(ctx context.Context, req *frame) (*frame, error)
 
 // streamHandler answers a stream in wire format.
 type streamHandler func(grpc.ServerStream) error
@@ -69,7 +71,7 @@ func frameMethod(full string, h frameHandler) grpc.MethodHandler {
 		}
 		info := &grpc.UnaryServerInfo{Server: srv, FullMethod: full}
 		return chain(ctx, in, info, func(ctx context.Context, req any) (any, error) {
-			out, err := h(ctx, req.(*frame).in)
+			out, err := h(ctx, req.(*frame))
 			if err != nil {
 				return nil, err // not a nil *frame in an interface
 			}

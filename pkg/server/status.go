@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -14,9 +15,13 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
+
+// crowdedRetry is when a caller should ask again that has met a limit of waiting calls or of records in flight.
+const crowdedRetry = 100 * time.Millisecond
 
 // status is err as the caller gets to see it. What the caller cannot act on goes
 // into the log here, and nowhere else.
@@ -63,6 +68,8 @@ func (s *Server) kind(err error) error {
 		topic     *replica.TopicError
 		format    *replica.FormatError
 		past      *throttle.Error
+		consumer  *dispatch.RefusedError
+		crowded   *dispatch.LimitError
 	)
 	switch {
 	case errors.As(err, &notLeader):
@@ -79,6 +86,10 @@ func (s *Server) kind(err error) error {
 		return apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
 	case errors.As(err, &topic):
 		return topicRefusal(topic)
+	case errors.As(err, &consumer):
+		return consumerRefusal(consumer)
+	case errors.As(err, &crowded):
+		return apierr.Overloaded{RetryAfter: crowdedRetry, Why: crowded.Why, Limit: "consumers"}
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
 	case errors.Is(err, replica.ErrTopicsDisabled):
@@ -133,10 +144,52 @@ func topicRefusal(e *replica.TopicError) error {
 		return limit("state")
 	case machine.ShareFull:
 		return limit("share")
+	case machine.InUse:
+		return apierr.Precondition{Why: fmt.Sprintf("topic %q is in use: %s", e.Topic, e.Why())}
 	case machine.KeyReused:
 		return apierr.RequestIDReused{Offset: uint64(e.Next)}
 	}
 	return apierr.NotSent{} // an earlier attempt was refused for a reason that has passed
+}
+
+// consumerRefusal translates a verdict about a cursor or a queue.
+func consumerRefusal(e *dispatch.RefusedError) error {
+	switch v := e.Verdict; {
+	case v == machine.NotFound:
+		return apierr.TopicNotFound{Topic: e.Topic}
+	case e.Queue && (v == machine.Moved || v == machine.NoConsumer):
+		return apierr.QueueNotFound{Topic: e.Topic, Queue: e.Name}
+	case v == machine.Moved:
+		return apierr.CursorMoved{Topic: e.Topic, Cursor: e.Name}
+	case v == machine.NoConsumer:
+		return apierr.CursorNotFound{Topic: e.Topic, Cursor: e.Name}
+	case v == machine.AlreadyDone:
+		return apierr.AlreadyDone{Topic: e.Topic, Name: e.Name}
+	case v == machine.NotDelivered && e.Queue:
+		return apierr.Invalid{Field: "receipt", Why: e.String() + " has not delivered this record"}
+	case v == machine.NotDelivered:
+		return apierr.Invalid{Field: "done", Why: e.String() + " has not delivered this record"}
+	case v == machine.Shrinks:
+		return apierr.Invalid{Field: "max_in_flight", Why: "it cannot be lowered; delete the queue and create it again"}
+	}
+	return consumerLimit(e)
+}
+
+// consumerLimit translates a verdict that there is no room for a cursor or a queue. It returns nil for any other.
+func consumerLimit(e *dispatch.RefusedError) error {
+	const advice = "; delete some, or ask for a lower max_in_flight (a queue sets aside 13 bytes for each)"
+	var limit apierr.TopicLimit
+	if !errors.As(topicRefusal(&replica.TopicError{Verdict: e.Verdict}), &limit) {
+		return nil
+	}
+	why := fmt.Sprintf("its dead letters need the topic %q, but %s", e.Topic+record.DeadSuffix, limit.Why)
+	switch e.Verdict {
+	case machine.StateFull:
+		why = "the cluster's table of topics, cursors and queues is full (1.8 MB)" + advice
+	case machine.ShareFull:
+		why = "the topics, cursors and queues of this principal would take more than its 180 kB" + advice
+	}
+	return apierr.ConsumerLimit{Topic: e.Topic, Name: e.Name, Limit: limit.Limit, Why: why}
 }
 
 // settled is the error a submitted batch ended with. It was proposed, so unless

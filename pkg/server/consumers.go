@@ -1,0 +1,120 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// permitConsumer is permit for the topic of a cursor or a queue. A node that knows another leader refuses the
+// call here, before it has sent headers or written an audit line.
+func (s *Server) permitConsumer(ctx context.Context, name record.Consumer, actions ...authz.Action) (caller, error) {
+	by, err := s.permit(callerOf(ctx), name.Topic, actions...)
+	if err = cmp.Or(err, name.Check()); err != nil {
+		return by, err
+	}
+	if v := s.replica.View(); v.LeaderID != "" && v.LeaderID != s.cfg.NodeID {
+		return by, &replica.NotLeaderError{LeaderID: v.LeaderID, Term: v.Term}
+	}
+	return by, nil
+}
+
+// using returns c as the caller of a call that may create the consumer.
+func (c caller) using(name record.Consumer) dispatch.Caller {
+	return dispatch.Caller{Principal: c.principal, Creator: c.creator(record.Part{Topic: name.Topic})}
+}
+
+// auditFirstUse writes an audit line if creating the consumer enables topics.
+func (s *Server) auditFirstUse(by caller, name record.Consumer) {
+	if name.Topic == record.DefaultTopic && !s.topics.IsEnabled() {
+		s.audit.consumer(by, name, "enables_topics", true)
+	}
+}
+
+// consumerState is a cursor or a queue with the figures of this moment.
+type consumerState struct {
+	*machine.Consumer
+	dispatch.Activity
+	lag catalog.Lag
+}
+
+// stateOf returns the figures of c. With an error, the lag or its age is 0.
+func (s *Server) stateOf(c *machine.Consumer) (consumerState, error) {
+	lag, err := s.topics.Lag(c, s.cfg.Clock())
+	return consumerState{c, s.replica.Consumers().Activity(c), lag}, err
+}
+
+// changeConsumer commits a change, and returns the consumer unless the change deletes it. details are pairs for
+// the audit line.
+func (s *Server) changeConsumer(ctx context.Context, name record.Consumer, change dispatch.Change, details ...any) (state consumerState, _ error) {
+	by, err := s.permitConsumer(ctx, name)
+	if err != nil {
+		return state, err
+	}
+	if change.Offset != nil {
+		details = append(details, "offset", uint64(*change.Offset))
+	}
+	s.audit.consumer(by, name, details...)
+	c, err := s.replica.Consumers().Change(ctx, by.using(name), name, change)
+	if err == nil && c != nil {
+		state, _ = s.stateOf(c) // the change has taken effect, with or without the lag
+	}
+	return state, err
+}
+
+// listConsumers calls add for each of a page of the queues, or else of the cursors, that the caller may see. It
+// returns whether another page follows.
+func (s *Server) listConsumers(ctx context.Context, req *logv1.ListConsumersRequest, queues bool, add func(consumerState)) (more bool, _ error) {
+	by, topic, name := callerOf(ctx), req.GetTopic(), req.GetName()
+	if err := s.openList(ctx, by, topic); err != nil {
+		return false, err
+	}
+	after := record.Consumer{Topic: cmp.Or(req.GetAfterTopic(), topic), Name: req.GetAfterName(), Queue: queues}
+	room := min(cmp.Or(req.GetLimit(), maxListed), maxListed)
+	for _, c := range s.topics.Consumers() {
+		if err := ctx.Err(); err != nil { // a large policy may take its time over each name
+			return false, err
+		}
+		if c.Queue != queues || c.Compare(after) <= 0 || topic != "" && c.Topic != topic || name != "" && c.Name != name || !by.canSee(c.Topic) {
+			continue
+		}
+		if room == 0 {
+			return true, nil
+		}
+		switch state, err := s.stateOf(c); {
+		case err == nil, state.lag.Records > 0: // retention may just have taken the record that tells the age
+			add(state)
+			room--
+		case !errors.Is(err, catalog.ErrNotFound):
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// openList returns nil if this node leads and, unless topic is empty, the caller may see that topic and it exists.
+func (s *Server) openList(ctx context.Context, by caller, topic string) error {
+	if topic == "" {
+		return s.leads(ctx)
+	}
+	if _, err := s.permit(by, topic); err != nil {
+		return err
+	}
+	if err := s.leads(ctx); err != nil {
+		return err
+	}
+	_, err := s.topics.Find(topic)
+	if errors.Is(err, catalog.ErrNotFound) {
+		return apierr.TopicNotFound{Topic: topic}
+	}
+	return err
+}

@@ -1,0 +1,88 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"google.golang.org/grpc"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+)
+
+// holdRequest is a request for a stream of a cursor.
+type holdRequest interface {
+	cursorRequest
+	GetDone() string
+	GetExclusive() bool
+}
+
+// holding runs work as a tail that holds a cursor. The context of work ends with the hold. The cursor is then
+// free at once, even if work is stuck in a send.
+func (s *Server) holding(stream grpc.ServerStream, req holdRequest, work func(context.Context, *sender, *dispatch.Hold) error) error {
+	name := cursorOf(req)
+	by, err := s.permitCursorRead(stream.Context(), name, req.GetDone())
+	if err != nil {
+		return err
+	}
+	return s.tail(by.on(stream), func(ctx context.Context, snd *sender) error {
+		hold, err := s.replica.Consumers().Hold(ctx, by.using(name), name, req.GetDone(), req.GetExclusive())
+		if err != nil {
+			return err
+		}
+		held, cancel := context.WithCancelCause(ctx)
+		defer cancel(errEnded)
+		s.helpers.Go(func() {
+			defer hold.Release()
+			cancel(hold.Wait(held))
+		})
+		err = work(held, snd, hold)
+		return cmp.Or(context.Cause(held), err)
+	})
+}
+
+// holdCursor answers Node.HoldCursor.
+func (s *Server) holdCursor(stream grpc.ServerStream) error {
+	var req nodev1.HoldCursorRequest
+	if err := receiveRequest(stream, &req); err != nil {
+		return err
+	}
+	return s.holding(stream, &req, func(ctx context.Context, snd *sender, h *dispatch.Hold) error {
+		err := snd.send(&nodev1.HoldCursorResponse{
+			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Visible),
+		})
+		if err == nil {
+			<-ctx.Done()
+		}
+		return err
+	})
+}
+
+// streamCursor answers a Topics.ConsumeStream with a cursor. If retention overtakes the stream, it goes on at
+// the lowest offset.
+func (s *Server) streamCursor(stream grpc.ServerStream, req *logv1.TopicConsumeRequest) error {
+	if err := checkCursorRead(req, true); err != nil {
+		return err
+	}
+	return s.holding(stream, req, func(ctx context.Context, snd *sender, h *dispatch.Hold) (err error) {
+		q := reading{reader: s.reader, by: callerOf(ctx), name: h.At.Topic, id: h.Topic.ID, topic: h.Topic, offset: h.At.Offset}
+		done := h.At
+		done.Offset -= record.Offset(h.Skipped)
+		respond := func(rec []byte, offset record.Offset) *frame {
+			skipped := uint64(offset - done.Offset)
+			done.Offset = offset + 1
+			return &frame{out: [][]byte{cursorResponse(rec, &done, skipped)}}
+		}
+		for err == nil && ctx.Err() == nil {
+			err = s.sendSome(ctx, snd, &q, respond)
+			if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && uint64(q.offset) < e.Lowest {
+				q.offset, err = record.Offset(e.Lowest), nil
+			}
+		}
+		return q.explain(err)
+	})
+}

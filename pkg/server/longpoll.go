@@ -1,0 +1,86 @@
+package server
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+)
+
+// A wait ends early enough for its empty answer to arrive: by a tenth of the time that the call has left, within
+// these bounds.
+const (
+	minAnswerTime = 20 * time.Millisecond
+	maxAnswerTime = time.Second
+)
+
+// polled is the answer of a call that reads from a cursor or a queue.
+type polled struct {
+	response []byte
+	read     int // bytes of its records
+	position record.Position
+}
+
+// longPoll runs a unary read that may wait for waitMs, under the caller's read rate. The context of read ends
+// when the server stops or the caller loses its right.
+func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read func(context.Context, time.Duration) (polled, error)) (*frame, error) {
+	if err := by.rates.MayRead(by.principal); err != nil {
+		return nil, err
+	}
+	wait := millis(waitMs)
+	if wait > 0 && wait <= dispatch.MaxWait { // read refuses a longer one
+		wait = min(wait, s.longestWait(ctx, by))
+		watched, cancel := context.WithCancelCause(ctx)
+		defer cancel(errEnded)
+		s.helpers.Go(func() { cancel(s.interruption(watched, by)) })
+		ctx = watched
+	}
+	p, err := read(ctx, wait)
+	if err == nil {
+		err = s.still(by)
+	}
+	if err != nil {
+		return nil, err
+	}
+	by.rates.HasRead(by.principal, p.read)
+	position := s.replica.View().ClusterID + ":" + strconv.FormatUint(uint64(p.position), 10)
+	_ = grpc.SetTrailer(ctx, metadata.MD{record.MetadataPosition: {position}}) // fails only if the caller has gone
+	return &frame{out: [][]byte{p.response}}, nil
+}
+
+// longestWait returns how long a call can wait and still answer before its deadline, and before gRPC closes its
+// connection for its age. The grace begins after nine tenths of that age at the earliest, and has not begun for
+// a connection that brings new calls.
+func (s *Server) longestWait(ctx context.Context, by caller) time.Duration {
+	left := max(0, s.cfg.ConnectionAge/10*9-time.Since(by.connected)) + ageGrace
+	if deadline, ok := ctx.Deadline(); ok {
+		left = min(left, time.Until(deadline))
+	}
+	return max(0, left-min(max(left/10, minAnswerTime), maxAnswerTime))
+}
+
+// interruption blocks until the server stops or the caller loses its right, and returns the refusal. It returns
+// nil if ctx ends first.
+func (s *Server) interruption(ctx context.Context, by caller) error {
+	right := standing{s, by}
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-s.stopping:
+			return apierr.Draining{}
+		case <-right.changed():
+			if err := right.look(); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func millis(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -1,0 +1,156 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// queueRequest is a request that names a queue.
+type queueRequest interface {
+	GetTopic() string
+	GetQueue() string
+}
+
+func queueOf(req queueRequest) record.Consumer {
+	return record.Consumer{Topic: req.GetTopic(), Name: req.GetQueue(), Queue: true}
+}
+
+// receive answers Topics.Receive.
+func (s *Server) receive(ctx context.Context, in *frame) (*frame, error) {
+	var req logv1.ReceiveRequest
+	if err := in.decode(&req); err != nil {
+		return nil, err
+	}
+	in.waits = req.GetWaitMs() > 0
+	name := queueOf(&req)
+	by, err := s.permitConsumer(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	s.auditFirstUse(by, name)
+	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (polled, error) {
+		ask := dispatch.Ask{Worker: req.GetWorker(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
+		got, position, err := s.replica.Consumers().Receive(ctx, by.using(name), name, ask)
+		p := polled{position: position}
+		for i := range got {
+			p.read += len(got[i].Record)
+		}
+		p.response = make([]byte, 0, p.read+len(got)*(len(name.Topic)+len(name.Name)+tokenRoom))
+		for i := range got {
+			p.response = record.AppendDelivery(p.response, got[i].Record, &got[i].Receipt, got[i].Lease)
+		}
+		return p, err
+	})
+}
+
+var (
+	ackActions = map[logv1.AckAction]dispatch.Action{
+		logv1.AckAction_ACK_ACTION_UNSPECIFIED: dispatch.Done,
+		logv1.AckAction_ACK_ACTION_DONE:        dispatch.Done,
+		logv1.AckAction_ACK_ACTION_RETRY:       dispatch.Retry,
+		logv1.AckAction_ACK_ACTION_GIVE_UP:     dispatch.GiveUp,
+		logv1.AckAction_ACK_ACTION_EXTEND:      dispatch.Extend,
+	}
+	ackResults = map[machine.Verdict]logv1.AckResult{
+		machine.Accepted:    logv1.AckResult_ACK_RESULT_OK,
+		machine.AlreadyDone: logv1.AckResult_ACK_RESULT_ALREADY_DONE,
+		machine.Stale:       logv1.AckResult_ACK_RESULT_STALE,
+	}
+)
+
+// Ack carries out a worker's action on received records, and returns a result for each.
+func (t *topicsServer) Ack(ctx context.Context, req *logv1.AckRequest) (*logv1.AckResponse, error) {
+	action, known := ackActions[req.GetAction()]
+	switch {
+	case !known:
+		return nil, apierr.Invalid{Field: "action", Why: fmt.Sprintf("this node knows no action %d", req.GetAction())}
+	case req.GetDelayMs() != 0 && action != dispatch.Retry: // a retry that forgets its action would finish the record
+		return nil, apierr.Invalid{Field: "delay_ms", Why: "only the action retry has a delay"}
+	}
+	name := queueOf(req)
+	if _, err := t.s.permitConsumer(ctx, name); err != nil {
+		return nil, err
+	}
+	verdicts, err := t.s.replica.Consumers().Ack(ctx, name, dispatch.Ack{
+		Receipts: req.GetReceipts(), Action: action, Delay: millis(req.GetDelayMs()), Reason: req.GetReason(),
+	})
+	results := make([]logv1.AckResult, len(verdicts))
+	for i, v := range verdicts {
+		results[i] = ackResults[v]
+	}
+	return &logv1.AckResponse{Results: results}, err
+}
+
+// SetQueue creates a queue or changes its settings.
+func (t *topicsServer) SetQueue(ctx context.Context, req *logv1.SetQueueRequest) (*logv1.Queue, error) {
+	change := dispatch.Change{Op: entry.Configure, Offset: (*record.Offset)(req.Offset)}
+	if req.GetCreate() {
+		change.Op = entry.Ensure
+	}
+	var err error
+	if change.Settings, change.Sets, err = settingsOf(req.GetSettings()); err != nil {
+		return nil, err
+	}
+	c, err := t.s.changeConsumer(ctx, queueOf(req), change, "create", req.GetCreate(), "settings", req.GetSettings().String())
+	if err != nil {
+		return nil, err
+	}
+	return c.asQueue(), nil
+}
+
+// settingsOf returns the settings of a request, and which of them it sets. It refuses only a number that does not
+// fit its type; the replica checks the ranges.
+func settingsOf(req *logv1.QueueSettings) (s entry.Settings, sets entry.Sets, _ error) {
+	if req == nil {
+		return s, 0, nil
+	}
+	if n := req.GetMaxAttempts(); n > math.MaxUint8 {
+		return s, 0, apierr.Invalid{Field: "max_attempts", Why: fmt.Sprintf("a record has 1 to 255 attempts, not %d", n)}
+	}
+	for bit, isSet := range map[entry.Sets]bool{
+		entry.SetsLease: req.LeaseMs != nil, entry.SetsMaxAttempts: req.MaxAttempts != nil, entry.SetsMaxOpen: req.MaxInFlight != nil,
+		entry.SetsByKey: req.ByKey != nil, entry.SetsPaused: req.Paused != nil,
+	} {
+		if isSet {
+			sets |= bit
+		}
+	}
+	return entry.Settings{
+		Lease: millis(req.GetLeaseMs()), MaxAttempts: uint8(req.GetMaxAttempts()), MaxOpen: req.GetMaxInFlight(),
+		ByKey: req.GetByKey(), Paused: req.GetPaused(),
+	}, sets, nil
+}
+
+// DeleteQueue deletes a queue.
+func (t *topicsServer) DeleteQueue(ctx context.Context, req *logv1.DeleteQueueRequest) (*logv1.DeleteQueueResponse, error) {
+	_, err := t.s.changeConsumer(ctx, queueOf(req), dispatch.Change{Op: entry.Remove})
+	return &logv1.DeleteQueueResponse{}, err
+}
+
+// ListQueues returns a page of queues.
+func (t *topicsServer) ListQueues(ctx context.Context, req *logv1.ListConsumersRequest) (*logv1.ListQueuesResponse, error) {
+	var page []*logv1.Queue
+	more, err := t.s.listConsumers(ctx, req, true, func(c consumerState) { page = append(page, c.asQueue()) })
+	return &logv1.ListQueuesResponse{Queues: page, More: more}, err
+}
+
+func (c consumerState) asQueue() *logv1.Queue {
+	return &logv1.Queue{
+		Topic: c.Topic, Name: c.Name,
+		Settings: &logv1.QueueSettings{
+			LeaseMs: new(uint32(c.Lease.Milliseconds())), MaxAttempts: new(uint32(c.MaxAttempts)), MaxInFlight: new(c.MaxOpen),
+			ByKey: new(c.ByKey), Paused: new(c.Paused),
+		},
+		FirstOpen: uint64(c.FirstOpen()), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
+		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped,
+	}
+}
