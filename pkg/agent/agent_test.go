@@ -57,7 +57,7 @@ func (w *world) config(name string, expect int) config.Node {
 	c := config.DefaultNode()
 	c.Name, c.Cluster = name, cluster
 	c.DataDir = filepath.Join(w.dir, name)
-	c.BindAddr, c.Ports = "127.0.0.1", config.Ports{}
+	c.BindAddr, c.Ports = testutil.Loopback(c.DataDir), config.Ports{}
 	c.BootstrapExpect = expect
 	c.RetryJoin = w.join
 	c.GossipKey = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
@@ -307,7 +307,7 @@ func TestOpenSaysWhatIsWrong(t *testing.T) {
 	w := newWorld(t)
 	first := w.start(w.config("n1", 1))
 	first.until("ready", ready)
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	taken, err := net.Listen("tcp", w.config("n2", 1).BindAddr+":0")
 	require.NoError(t, err)
 	defer taken.Close()
 	_, port, err := net.SplitHostPort(taken.Addr().String())

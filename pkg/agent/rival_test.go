@@ -29,7 +29,7 @@ func (w *world) copied(c config.Node) config.Node {
 
 // elsewhere is another machine: the ports are those of before.
 func elsewhere(c config.Node) config.Node {
-	c.BindAddr = "127.0.0.2"
+	c.BindAddr = testutil.Loopback(c.DataDir + " elsewhere")
 	return c
 }
 
@@ -133,7 +133,7 @@ func (w *world) looking(c config.Node) *node {
 func TestLookingForAnotherProcessEnds(t *testing.T) {
 	w := newWorld(t)
 	c := w.alone()
-	require.NoError(t, os.WriteFile(filepath.Join(c.DataDir, "conflict"), []byte("127.0.0.2:8400\n"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(c.DataDir, "conflict"), []byte(elsewhere(c).BindAddr+":8400\n"), 0o600))
 	n := w.looking(c)
 	n.drain()
 	require.FileExists(t, filepath.Join(c.DataDir, "conflict"), "it has looked to the end")

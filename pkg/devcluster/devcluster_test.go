@@ -30,13 +30,25 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 const patience = 90 * time.Second
 
+// apart returns opt with a loopback address for each node, on which its ports stay free while it is down.
+func apart(opt devcluster.Options) devcluster.Options {
+	configure := opt.Configure
+	opt.AnyPort, opt.Heartbeat = true, max(opt.Heartbeat, time.Second)
+	opt.Configure = func(c *config.Node) {
+		c.BindAddr = testutil.Loopback(c.DataDir)
+		if configure != nil {
+			configure(c)
+		}
+	}
+	return opt
+}
+
 func start(t *testing.T, opt devcluster.Options) *devcluster.Cluster {
 	t.Helper()
-	opt.AnyPort, opt.Heartbeat = true, max(opt.Heartbeat, time.Second)
 	if testing.Verbose() {
 		opt.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr})
 	}
-	c, err := devcluster.Start(opt)
+	c, err := devcluster.Start(apart(opt))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, c.Close())
@@ -127,7 +139,7 @@ func TestPartitionedLeaderIsReplaced(t *testing.T) {
 // A folder that held a cluster brings it back, on the ports it had.
 func TestFolderIsKept(t *testing.T) {
 	dir := t.TempDir()
-	c, err := devcluster.Start(devcluster.Options{Dir: dir, AnyPort: true, Heartbeat: time.Second, Nodes: 1})
+	c, err := devcluster.Start(apart(devcluster.Options{Dir: dir, Nodes: 1}))
 	require.NoError(t, err)
 	leader(t, c)
 	addr := c.Nodes()[0].Addr()

@@ -55,12 +55,12 @@ func tamper(t *testing.T, name string) {
 // go on.
 func TestDivergedNodeEndsItsProcess(t *testing.T) {
 	dir := t.TempDir()
-	opt := devcluster.Options{Dir: dir, AnyPort: true, Heartbeat: time.Second, Configure: func(c *config.Node) {
+	opt := devcluster.Options{Dir: dir, Configure: func(c *config.Node) {
 		c.Raft.AnnounceInterval = 200 * time.Millisecond
 		c.Log.SegmentSize = 64 << 10
 		c.Retain.Size = 256 << 10 // what goes makes a checkpoint due
 	}}
-	c, err := devcluster.Start(opt)
+	c, err := devcluster.Start(apart(opt))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	log := naive(t, c)

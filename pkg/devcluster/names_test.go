@@ -2,7 +2,6 @@ package devcluster_test
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 	"time"
 
@@ -17,12 +16,12 @@ import (
 // Nodes that have names elect a leader, and the proxy finds it, while no nameserver answers.
 func TestNobodyNeedsNameserversToGoOn(t *testing.T) {
 	s := dnstest.New(t)
-	for i := range 3 {
-		s.Set(fmt.Sprintf("node%d.test.", i+1), "127.0.0.1")
-	}
 	c := start(t, devcluster.Options{
 		Nameserver: s.Dial,
-		Configure:  func(conf *config.Node) { conf.AdvertiseAddr = conf.Name + ".test" },
+		Configure: func(conf *config.Node) {
+			conf.AdvertiseAddr = conf.Name + ".test"
+			s.Set(conf.AdvertiseAddr+".", conf.BindAddr)
+		},
 	})
 	first := leader(t, c)
 	naive := naive(t, c)
