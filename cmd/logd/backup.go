@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
@@ -24,7 +26,7 @@ func backupCommand() cli.Command {
 		Long: `Writes all records that were acknowledged before the backup began, with their offsets, keys,
 headers and times, to a file. 'logd inspect import' makes a new cluster from it, and 'logd
 inspect verify' checks that it is complete. The file has all topics as of one moment, with
-their ages, or only the one in -topic.
+their ages, cursors and queues, or only the one in -topic.
 
 The command reads from the node at -address, preferably a follower, while the cluster keeps
 working. If that node restarts or is behind, the command waits up to -timeout for the next
@@ -63,7 +65,8 @@ type backup struct {
 
 	source  backupSource
 	plan    *nodev1.BackupPlan
-	topics  []export.Topic // what the file has in the end
+	topics  []export.Topic // the records that the file has in the end
+	header  export.Header
 	records uint64         // how many records that is
 	out     *export.Writer // nil before the first answer of a stream
 	written atomic.Uint64  // records
@@ -83,7 +86,8 @@ func (b *backup) run(ctx context.Context, env cli.Env, file string) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(env.Stderr, "==> Backed up %s of cluster %s in %d batches.\n", contentsText(b.topics), b.plan.GetClusterId(), b.out.Batches())
+	_, err = fmt.Fprintf(env.Stderr, "==> Backed up %s of cluster %s in %d batches.\n%s",
+		contentsText(b.topics), b.plan.GetClusterId(), b.out.Batches(), savedConsumersLine(b.header.Consumers))
 	return err
 }
 
@@ -144,7 +148,7 @@ func (b *backup) try(ctx context.Context, w io.Writer) (transient bool, err erro
 	return b.stream(ctx, w)
 }
 
-// makePlan fixes the topics and offsets of the backup.
+// makePlan fixes the topics, offsets, cursors and queues of the backup.
 func (b *backup) makePlan(ctx context.Context) (transient bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, b.patience)
 	defer cancel()
@@ -158,11 +162,33 @@ func (b *backup) makePlan(ctx context.Context) (transient bool, err error) {
 	}
 	b.topics = nil
 	for _, t := range b.plan.GetTopics() {
-		b.topics = append(b.topics, export.Topic{Name: t.GetName(), First: t.GetFirst(), Next: t.GetNext(), Age: time.Duration(t.GetRetainNanos()), ID: t.GetId()})
+		b.topics = append(b.topics, exportTopic(t))
 	}
-	err = export.Narrow(b.topics, b.from, b.to)
+	if err := export.Narrow(b.topics, b.from, b.to); err != nil {
+		return false, err
+	}
 	b.records = export.Records(b.topics)
+	b.header, err = backupHeader(b.plan, b.topics)
+	b.plan.Consumers = nil // the node does not need them back
 	return false, err
+}
+
+func exportTopic(t *nodev1.BackupTopic) export.Topic {
+	return export.Topic{Name: t.GetName(), First: t.GetFirst(), Next: t.GetNext(), Age: time.Duration(t.GetRetainNanos()), ID: t.GetId()}
+}
+
+// backupHeader returns the header of a file with those topics of the plan.
+func backupHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Header, err error) {
+	consumers := make([]entry.Progress, len(plan.GetConsumers()))
+	for i, b := range plan.GetConsumers() {
+		if consumers[i], err = export.ParseConsumer(b); err != nil {
+			return export.Header{}, fmt.Errorf("%w: use a logd of the nodes' version", err)
+		}
+	}
+	if dead := plan.GetDeadLetters(); dead != nil {
+		topics = append(slices.Clip(topics), exportTopic(dead))
+	}
+	return export.NewHeader(plan.GetClusterId(), topics, consumers...), nil
 }
 
 // remaining cuts the plan down to the records that the file lacks, and returns it.
@@ -222,7 +248,8 @@ func isDeleted(err error) bool {
 
 func (b *backup) take(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {
 	if b.out == nil {
-		if b.out, err = export.NewWriter(w, export.NewHeader(b.plan.GetClusterId(), b.topics)); err != nil {
+		b.header.Cluster = b.plan.GetClusterId() // a logSource learns it only from its stream
+		if b.out, err = export.NewWriter(w, b.header); err != nil {
 			return err
 		}
 	}

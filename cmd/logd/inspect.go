@@ -64,6 +64,7 @@ type (
 		// Topics is absent until the cluster enables them. From then on, the numbers in Start, Offsets and
 		// Checkpoints are positions.
 		Topics      []inspectedTopic `json:"topics,omitempty"`
+		Consumers   []savedConsumer  `json:"consumers,omitempty"`
 		TopicsError string           `json:"topics_error,omitempty"`
 	}
 	inspectedTopic struct {
@@ -177,6 +178,7 @@ func listing(dir string, o *offline.Node, next offline.NextStart) inspected {
 	topics, err := o.Topics(next.Commit)
 	for _, t := range topics {
 		d.Topics = append(d.Topics, inspectedTopic{t.Name, t.ID, uint64(t.Lowest), uint64(t.Next), t.Age.Seconds()})
+		d.Consumers = append(d.Consumers, savedConsumers(t.Consumers)...)
 		if t.ID == record.DefaultTopicID {
 			d.NextStart.Lowest, d.NextStart.Next = uint64(t.Lowest), uint64(t.Next)
 		}

@@ -22,11 +22,12 @@ func isFile(path string) bool {
 
 // verifiedBackup describes a backup.
 type verifiedBackup struct {
-	Cluster string       `json:"cluster_id"`
-	First   uint64       `json:"first_offset"` // First and Next are of the topic "default"
-	Next    uint64       `json:"next_offset"`
-	MadeAt  time.Time    `json:"made_at"`
-	Topics  []savedTopic `json:"topics"`
+	Cluster   string          `json:"cluster_id"`
+	First     uint64          `json:"first_offset"` // First and Next are of the topic "default"
+	Next      uint64          `json:"next_offset"`
+	MadeAt    time.Time       `json:"made_at"`
+	Topics    []savedTopic    `json:"topics"`
+	Consumers []savedConsumer `json:"consumers"`
 }
 
 // savedTopic describes a topic of a backup.
@@ -81,7 +82,7 @@ func verifyBackup(env cli.Env, file string, format cli.Format) (err error) {
 	}
 	topics := h.Contents(next)
 	unnamed := export.Default(topics)
-	out := verifiedBackup{h.Cluster, unnamed.First, unnamed.Next, time.Unix(0, h.MadeAt).UTC(), savedTopics(topics)}
+	out := verifiedBackup{h.Cluster, unnamed.First, unnamed.Next, time.Unix(0, h.MadeAt).UTC(), savedTopics(topics), savedConsumers(h.Consumers)}
 	err = format.Answer(env.Stdout, out, fmt.Sprintf("==> The backup of %s is complete: %s of cluster %s\n",
 		out.MadeAt.Format(time.RFC3339), contentsText(topics), out.Cluster))
 	if err != nil || format == cli.JSON || h.Topics == nil {
@@ -91,5 +92,9 @@ func verifyBackup(env cli.Env, file string, format cli.Format) (err error) {
 	for _, t := range out.Topics {
 		rows.Add(t.Name, t.First, t.Next, ageText(t.Retain))
 	}
-	return rows.Write(env.Stdout)
+	if err := rows.Write(env.Stdout); err != nil || h.Consumers == nil {
+		return err
+	}
+	fmt.Fprintln(env.Stdout)
+	return savedConsumerRows(out.Consumers).Write(env.Stdout)
 }

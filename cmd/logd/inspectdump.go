@@ -30,7 +30,8 @@ func inspectDumpCommand() cli.Command {
 batch and, with -records, for each record. For each batch, the command decides again whether
 it was accepted, as the node did. Entries above the known commit index may never have become
 part of the log. A batch for topics has a line for each part; a joined part was accepted or
-refused together with the one before it.
+refused together with the one before it. Each mark has a line too: it tells a cursor or a
+queue about a record.
 
 With -format json, each entry is an object on its own line. The node must be stopped. The
 command changes nothing.`,
@@ -41,7 +42,7 @@ inspect dump -topic orders -offsets 42-42 -records -format json /var/lib/logd/da
 			format := cli.FormatFlag(fs)
 			entries := fs.String("entries", "", "`first-last` entries to show. Default: all")
 			offsets := fs.String("offsets", "", "`first-last` offsets: show only batches that contain some of them")
-			topic := topicFlag(fs, "show only the batches of this `topic`. Default: all or, with -offsets, \"default\"")
+			topic := topicFlag(fs, "show only the batches and marks of this `topic`. Default: all or, with -offsets, \"default\"")
 			records := fs.Bool("records", false, "also show the records")
 			return func(ctx context.Context, args []string) error {
 				d := dump{format: *format, records: *records, byOffset: *offsets != "", topic: string(*topic)}
@@ -113,6 +114,7 @@ type (
 		Servers []string      `json:"servers,omitempty"`
 		Error   string        `json:"error,omitempty"`
 		Batches []dumpedBatch `json:"batches,omitempty"`
+		Marks   []dumpedMark  `json:"marks,omitempty"`
 	}
 	dumpedBatch struct {
 		Verdict  string           `json:"verdict"`
@@ -161,7 +163,7 @@ func (d *dump) run(ctx context.Context, o *offline.Node) error {
 		if past && d.topic == record.DefaultTopic { // any other name may return, and begin at 0 again
 			return errEnough
 		}
-		if d.topic != "" && len(shown.Batches) == 0 {
+		if d.topic != "" && len(shown.Batches)+len(shown.Marks) == 0 {
 			return nil
 		}
 		return d.write(shown)
@@ -200,6 +202,11 @@ func (d *dump) shape(e *offline.Entry) (_ *dumpedEntry, past bool) {
 			continue
 		}
 		s.Batches = append(s.Batches, d.batch(b))
+	}
+	for _, m := range e.Marks {
+		if !d.byOffset && (d.topic == "" || m.Topic == d.topic) {
+			s.Marks = append(s.Marks, dumpMark(&m.Mark, m.Verdict))
+		}
 	}
 	return s, past && len(s.Batches) == 0
 }
@@ -289,6 +296,9 @@ func (d *dump) write(e *dumpedEntry) error {
 			}
 			fmt.Fprintf(d.out, "        %s\n", line)
 		}
+	}
+	for _, m := range e.Marks {
+		fmt.Fprintf(d.out, "    %s\n", m)
 	}
 	return nil
 }

@@ -26,7 +26,8 @@ func inspectExportCommand() cli.Command {
 		Args:     "<data dir>",
 		Long: `Writes the committed records of a stopped node, with their offsets, keys, headers and times,
 to a file for 'logd inspect import'. 'logd inspect verify' checks that the file is complete.
-It has all topics, or the one in -topic. The command does not change the data directory.
+It has all topics, or the one in -topic, with their cursors and queues. The command does not
+change the data directory.
 
 A node knows only up to some point that entries are committed, and the other nodes may have
 more. The command prints on stderr how far it went. If a record in the range is missing or
@@ -63,8 +64,9 @@ func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file, topi
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(env.Stderr, "==> Exported %s of cluster %s in %d batches.\n"+
-		"    This node knows the log to be committed up to entry %d; others may have more.\n", contentsText(x.Topics), o.Cluster, x.Batches, x.Commit)
+	_, err = fmt.Fprintf(env.Stderr, "==> Exported %s of cluster %s in %d batches.\n%s"+
+		"    This node knows the log to be committed up to entry %d; others may have more.\n",
+		contentsText(x.Topics), o.Cluster, x.Batches, savedConsumersLine(x.Consumers), x.Commit)
 	return err
 }
 
@@ -74,8 +76,8 @@ func inspectImportCommand() cli.Command {
 		Synopsis: "Restore a backup as a new cluster",
 		Args:     "<data dir>",
 		Long: `Makes a data directory for a node that is a new cluster with a new uuid, and restores the
-topics and records of a backup with their old offsets. Other nodes can then join it with empty
-data directories. -name must be the name in the node's certificate.
+topics, records, cursors and queues of a backup with their old offsets. Other nodes can then
+join it with empty data directories. -name must be the name in the node's certificate.
 
 A backup does not contain what the cluster knew about producers. If a producer repeats an old
 batch, the batch is appended again. The command refuses an incomplete or damaged backup. If
@@ -100,12 +102,13 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 }
 
 type importedShown struct {
-	DataDir string       `json:"data_dir"`
-	NodeID  string       `json:"node_id"`
-	Cluster string       `json:"cluster_id"`
-	First   uint64       `json:"first_offset"` // First and Next are of the topic "default"
-	Next    uint64       `json:"next_offset"`
-	Topics  []savedTopic `json:"topics"`
+	DataDir   string          `json:"data_dir"`
+	NodeID    string          `json:"node_id"`
+	Cluster   string          `json:"cluster_id"`
+	First     uint64          `json:"first_offset"` // First and Next are of the topic "default"
+	Next      uint64          `json:"next_offset"`
+	Topics    []savedTopic    `json:"topics"`
+	Consumers []savedConsumer `json:"consumers"`
 }
 
 func inspectImport(ctx context.Context, env cli.Env, file, name, dir string, format cli.Format) error {
@@ -137,14 +140,21 @@ func inspectImport(ctx context.Context, env cli.Env, file, name, dir string, for
 		return err
 	}
 	unnamed := export.Default(made.Topics)
-	s := importedShown{DataDir: dir, NodeID: made.NodeID, Cluster: im.Cluster, First: unnamed.First, Next: unnamed.Next, Topics: savedTopics(made.Topics)}
+	s := importedShown{
+		DataDir: dir, NodeID: made.NodeID, Cluster: im.Cluster, First: unnamed.First, Next: unnamed.Next,
+		Topics: savedTopics(made.Topics), Consumers: savedConsumers(made.Consumers),
+	}
 	if format == cli.JSON {
 		return cli.WriteJSON(env.Stdout, s)
 	}
-	return cli.WriteFacts(env.Stdout, "Imported", []cli.Fact{
+	facts := []cli.Fact{
 		{Name: "Data Dir", Value: s.DataDir},
 		{Name: "Node", Value: s.NodeID},
 		{Name: "Cluster", Value: s.Cluster + " (new)"},
 		{Name: "Records", Value: strings.TrimPrefix(contentsText(made.Topics), "the records ")},
-	})
+	}
+	if n := len(s.Consumers); n > 0 {
+		facts = append(facts, cli.Fact{Name: "Cursors and Queues", Value: fmt.Sprint(n)})
+	}
+	return cli.WriteFacts(env.Stdout, "Imported", facts)
 }

@@ -18,8 +18,8 @@ func inspectListCommand() cli.Command {
 		Synopsis: "Show what is in a stopped node's directory",
 		Args:     "<data dir>",
 		Long: `Shows the node's id, its term and vote, where its log begins and ends, how far its own search
-for damage (the scrub) was, and its segments, offset files, checkpoints and topics. The node
-must be stopped. The command changes nothing.
+for damage (the scrub) was, and its segments, offset files, checkpoints, topics, cursors and
+queues. The node must be stopped. The command changes nothing.
 
 It reads only headers, checkpoints and the newest entries; 'logd inspect verify' reads every
 byte. If it finds damage, it exits with 1.`,
@@ -140,6 +140,9 @@ func writeListing(env cli.Env, d *inspected) error {
 			topics.Add(t.Name, t.ID, t.Lowest, t.Next, ageText(t.Retain))
 		}
 		tables = append(tables, topics)
+	}
+	if d.Consumers != nil {
+		tables = append(tables, savedConsumerRows(d.Consumers))
 	}
 	for _, rows := range tables {
 		fmt.Fprintln(env.Stdout)

@@ -38,6 +38,9 @@ back, and you have to restart the proxies. But the old nodes could then continue
 cluster, and clients that reach them would not notice. Make sure that the old nodes stay down,
 or wipe them.
 
+Cursors and queues go on where this node has them. The new cluster refuses each done and receipt
+of the old one, so consumers get their unfinished records again.
+
 If the command is interrupted, run it again. Until it has finished, the node cannot start.`,
 		Examples: `recover -dry-run /var/lib/logd/data
 recover -compare /mnt/node2/data /var/lib/logd/data

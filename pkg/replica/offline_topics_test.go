@@ -247,7 +247,7 @@ func TestImportRefusesMoreTopicsThanAClusterHolds(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, x.End())
 	_, err = offline.Import{FS: memfs.New(), Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster}.Run(&b)
-	require.ErrorContains(t, err, "more topics than a cluster can hold")
+	require.ErrorContains(t, err, "more topics, cursors and queues than a cluster can hold")
 }
 
 func TestTopicsAreListedWithoutTheIndex(t *testing.T) {

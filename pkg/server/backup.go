@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 const (
@@ -20,7 +22,8 @@ const (
 )
 
 // PlanBackup returns the topics at one position, behind everything acknowledged before the call. The log
-// shows whole entries only, so that position cuts no atomic batch.
+// shows whole entries only, so that position cuts no atomic batch. The cursors and queues are read first, so
+// the backup has the output and the dead letter of every record that they have finished.
 func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
 	by, name := callerOf(ctx), req.GetTopic()
 	if name != "" { // first, so that only a caller with the right learns whether the topic exists
@@ -31,6 +34,11 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 	if err := s.reader.catchUp(ctx, waitOf(req.GetWaitMs())); err != nil {
 		return nil, err
 	}
+	before, err := s.topics.List()
+	if err != nil {
+		return nil, err
+	}
+	consumers := s.topics.Consumers()
 	oldest := s.log.Lowest() // before the topics' lowest offsets, which lie at or above it
 	topics, err := s.topics.List()
 	if err != nil {
@@ -49,7 +57,7 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 		if lowest < t.Next {
 			plan.Begin = min(plan.Begin, max(oldest, uint64(t.Floor)))
 		}
-		plan.Topics = append(plan.Topics, &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(lowest), Next: uint64(t.Next), RetainNanos: int64(t.Age)})
+		plan.Topics = append(plan.Topics, backupTopic(&t, lowest))
 	}
 	if plan.Topics == nil {
 		return nil, apierr.TopicNotFound{Topic: name}
@@ -57,7 +65,40 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 	if _, err := s.permitBackup(by, plan); err != nil {
 		return nil, err
 	}
+	planConsumers(plan, name, before, consumers, topics)
 	return plan, nil
+}
+
+func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
+	return &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), RetainNanos: int64(t.Age)}
+}
+
+// planConsumers adds the consumers of the topic only, or of all topics, to the plan. The caller has read them
+// between the lists before and after. The plan leaves out those whose topic was created or deleted meanwhile:
+// their offsets may be of an earlier topic with that name.
+func planConsumers(plan *nodev1.BackupPlan, only string, before []catalog.Topic, consumers []*machine.Consumer, after []catalog.Topic) {
+	find := func(list []catalog.Topic, name string) *catalog.Topic {
+		if i, ok := slices.BinarySearchFunc(list, name, func(t catalog.Topic, name string) int { return cmp.Compare(t.Name, name) }); ok {
+			return &list[i]
+		}
+		return nil
+	}
+	for _, c := range consumers {
+		was, is := find(before, c.Topic), find(after, c.Topic)
+		if only != "" && c.Topic != only || was == nil || is == nil || was.ID != is.ID {
+			continue
+		}
+		if c.Queue {
+			dead := find(after, c.Topic+record.DeadSuffix)
+			if dead == nil { // so the queue was deleted too
+				continue
+			}
+			if only != "" {
+				plan.DeadLetters = backupTopic(dead, dead.Next)
+			}
+		}
+		plan.Consumers = append(plan.Consumers, c.Append(nil))
+	}
 }
 
 // permitBackup refuses a caller that may not consume every topic of the plan. The channel is closed when
@@ -78,11 +119,11 @@ func (s *Server) permitBackup(by caller, plan *nodev1.BackupPlan) (changed <-cha
 	return changed, nil
 }
 
-// refusePartialBackup refuses the backup of a program without topics if it would leave some out.
+// refusePartialBackup refuses the backup of a program without topics if it would leave out a topic or a cursor.
 func (s *Server) refusePartialBackup() error {
 	topics, err := s.topics.List()
-	if len(topics) > 1 {
-		return apierr.Failed{Why: `the cluster has named topics, and this backup would have only "default": use a logd of the nodes' version`}
+	if len(topics) > 1 || len(s.topics.Consumers()) > 0 {
+		return apierr.Failed{Why: `the cluster has named topics or cursors, and this backup would have only the records of "default": use a logd of the nodes' version`}
 	}
 	return err
 }

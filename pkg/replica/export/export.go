@@ -35,21 +35,26 @@ import (
 //
 //	header  has the number of topics in place of the first offset; they follow, sorted by name
 //	topic   first offset u64 | next offset u64 | age i64, ns | id u64 | name bytes u8
-//	        | crc u32, of the 25 bytes before | name | crc u32, of the name
+//	        | crc u32, of the 33 bytes before | name | crc u32, of the name
 //	batch   has the number of its topic u32, from 0, before its first crc
 //	end     has the number of records in place of the next offset
 //
-// Its batches are in the order in which the cluster accepted them, and fill each topic exactly.
+// Its batches are in the order in which the cluster accepted them, and fill each topic exactly. Cursors and
+// queues stand between the topics and the batches, sorted, each as package entry draws its progress:
+//
+//	consumer  kind u8 = 3 | progress bytes u32 | crc u32, of the 5 bytes before | progress | crc u32, of the progress
 const (
 	magic         = "LOGDEXP1"
 	version       = 1
 	versionTopics = 2
 	topicBytes    = 8 + 8 + 8 + 8 + 1 + 4
+	consumerBytes = 1 + 4 + 4
 	headerBytes   = 8 + 4 + 36 + 8 + 8 + 4
 	batchBytes    = 1 + 8 + 4 + 8 + 4 + 4
 	endBytes      = 1 + 8 + 8 + 4 + 4
 	kindBatch     = 1
 	kindEnd       = 2
+	kindConsumer  = 3
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -66,10 +71,11 @@ func (e *Error) Error() string {
 
 // Header begins an export.
 type Header struct {
-	Cluster string
-	First   uint64  // offset of its first record; 0 in version 2
-	MadeAt  int64   // unix ns
-	Topics  []Topic // nil in version 1
+	Cluster   string
+	First     uint64           // offset of its first record; 0 in version 2
+	MadeAt    int64            // unix ns
+	Topics    []Topic          // nil in version 1
+	Consumers []entry.Progress // sorted; nil in version 1
 }
 
 // Batch is a batch of an export.
@@ -122,6 +128,9 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	b = summed(b, 0)
 	for _, t := range h.Topics {
 		b = appendTopic(b, t)
+	}
+	for i := range h.Consumers {
+		b = appendConsumer(b, &h.Consumers[i])
 	}
 	return x, x.write(b)
 }
@@ -219,6 +228,9 @@ func NewReader(r io.Reader) (*Reader, error) {
 		if h.Topics, err = x.readTopics(h.First); err != nil {
 			return nil, err
 		}
+		if h.Consumers, err = x.readConsumers(); err != nil {
+			return nil, err
+		}
 		h.First = 0
 	}
 	if x.tally, err = newTally(h); err != nil {
@@ -256,18 +268,27 @@ func (x *Reader) bad(reason string, args ...any) error {
 	return &Error{Place: x.place, Reason: fmt.Sprintf(reason, args...)}
 }
 
+// peekKind returns the next byte, and leaves it unread.
+func (x *Reader) peekKind() (byte, error) {
+	kind, err := x.r.Peek(1)
+	switch {
+	case errors.Is(err, io.EOF):
+		return 0, x.bad("it ends here, before its end")
+	case err != nil:
+		return 0, fmt.Errorf("read export at %d: %w", x.place, err)
+	}
+	return kind[0], nil
+}
+
 // Next returns the next batch, whose records are valid until the call after it.
 // io.EOF: there was the end, and everything verified.
 func (x *Reader) Next() (*Batch, error) {
-	kind, err := x.r.Peek(1)
-	switch {
-	case err != nil && !errors.Is(err, io.EOF):
-		return nil, fmt.Errorf("read export at %d: %w", x.place, err)
+	switch kind, err := x.peekKind(); {
 	case err != nil:
-		return nil, x.bad("it ends here, before its end")
-	case kind[0] == kindEnd:
+		return nil, err
+	case kind == kindEnd:
 		return nil, x.end()
-	case kind[0] != kindBatch:
+	case kind != kindBatch:
 		return nil, x.bad("neither a batch nor the end")
 	}
 	size := batchBytes

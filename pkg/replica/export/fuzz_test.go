@@ -34,6 +34,7 @@ func FuzzReader(f *testing.F) {
 	f.Add(export(0))
 	f.Add(export(7, Batch{FirstOffset: 7, Count: 2, Timestamp: 1, Records: []byte{1, 'a', 0}}, Batch{FirstOffset: 9, Count: 1, Records: []byte{0}}))
 	f.Add(withTopics(f))
+	f.Add(withConsumers(f))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		repair(b)
 		var batches []Batch
@@ -105,6 +106,13 @@ func repair(b []byte) {
 			}
 			sum(records, records+n)
 			at = records + n + 4
+		case b[at] == kindConsumer && len(b)-at >= consumerBytes:
+			sum(at, at+consumerBytes-4)
+			body, n := at+consumerBytes, int(binary.LittleEndian.Uint32(b[at+1:]))
+			if at = body + n + 4; at > len(b) {
+				return
+			}
+			sum(body, body+n)
 		case b[at] == kindEnd && len(b)-at >= endBytes:
 			binary.LittleEndian.PutUint32(b[at+17:], crc32.Checksum(b[:at], castagnoli))
 			sum(at, at+endBytes-4)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // maxTopics bounds the memory that a file can make a reader take. No cluster has as many.
@@ -44,11 +45,11 @@ func Narrow(topics []Topic, from, to uint64) error {
 	return nil
 }
 
-// NewHeader returns the header for topics, which are sorted by name. It chooses version 1, which
+// NewHeader returns the header for topics and their consumers, both sorted. It chooses version 1, which
 // every logd reads, if that loses nothing.
-func NewHeader(cluster string, topics []Topic) Header {
-	h := Header{Cluster: cluster, MadeAt: time.Now().UnixNano(), Topics: topics}
-	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Age == 0 {
+func NewHeader(cluster string, topics []Topic, consumers ...entry.Progress) Header {
+	h := Header{Cluster: cluster, MadeAt: time.Now().UnixNano(), Topics: topics, Consumers: fitConsumers(topics, consumers)}
+	if len(topics) == 1 && topics[0].Name == record.DefaultTopic && topics[0].Age == 0 && h.Consumers == nil {
 		h.First, h.Topics = topics[0].First, nil
 	}
 	return h
@@ -138,7 +139,7 @@ func newTally(h Header) (tally, error) {
 		}
 		c.missing, before = append(c.missing, t), t.Name
 	}
-	return c, nil
+	return c, h.checkConsumers()
 }
 
 // add counts a batch for the topic with that number, unless it leaves a gap or passes the topic's end.

@@ -57,7 +57,11 @@ func TestVersionOneIsChosenIfItLosesNothing(t *testing.T) {
 }
 
 func TestEveryChangedOrMissingByteIsNoticed(t *testing.T) {
-	whole := withTopics(t)
+	requireChangesNoticed(t, withTopics(t))
+	requireChangesNoticed(t, withConsumers(t))
+}
+
+func requireChangesNoticed(t *testing.T, whole []byte) {
 	for i := range whole {
 		changed := bytes.Clone(whole)
 		changed[i] ^= 1 << (i % 8)

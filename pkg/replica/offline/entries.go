@@ -21,8 +21,15 @@ type Entry struct {
 	What    string   // "data", "control", "configuration", "no-op", …
 	Control string   // of a control entry: what it says
 	Servers []Server // of a configuration
-	Batches []Batch  // of a data entry
+	Batches []Batch  // of a data entry, except batches of marks
+	Marks   []Mark   // of a data entry: those in batches of marks, and those of parts
 	Err     error    // why it could not be decoded or decided; nil: it was
+}
+
+// Mark is a mark in an entry. One that belongs to a part has the part's verdict.
+type Mark struct {
+	record.Mark
+	Verdict string
 }
 
 // Batch is a batch in an entry. A batch with parts appears once for each part, with the part's count,
@@ -138,9 +145,7 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 		}
 	default:
 		e.What = "data"
-		e.Err = entry.Batches(f.Data, func(h *entry.Batch) {
-			e.Batches = appendBatch(e.Batches, h, f.Data)
-		})
+		e.Err = entry.Batches(f.Data, e.add)
 	}
 	r.decide(e, typ)
 	if e.Err != nil {
@@ -149,19 +154,24 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	return e
 }
 
-// appendBatch appends the batch h of an entry's data, or each of its parts.
-func appendBatch(all []Batch, h *entry.Batch, data []byte) []Batch {
-	b := Batch{Batch: *h, Records: data[h.Pos : h.Pos+h.Len], Verdict: VerdictUnknown, Topic: record.DefaultTopic}
-	if h.Parts == nil {
-		return append(all, b)
+// add appends the batch h of the entry, or each of its parts, and its marks.
+func (e *Entry) add(h *entry.Batch) {
+	for _, m := range h.Marks {
+		e.Marks = append(e.Marks, Mark{m, VerdictUnknown})
+	}
+	b := Batch{Batch: *h, Records: e.Data[h.Pos : h.Pos+h.Len], Verdict: VerdictUnknown, Topic: record.DefaultTopic}
+	if h.Parts == nil && h.Marks == nil {
+		e.Batches = append(e.Batches, b)
 	}
 	b.Parts, b.PartPos = slices.Clone(h.Parts), nil // the decoder may use them again
 	for i, p := range b.Parts {
 		b.Part, b.Topic, b.Count, b.Key, b.Records = &b.Parts[i], p.Topic, p.Count, p.Key, p.Records
-		all = append(all, b)
+		e.Batches = append(e.Batches, b)
 		b.FirstSeq += uint64(p.Count)
+		if p.Done != nil {
+			e.Marks = append(e.Marks, Mark{*p.Done, VerdictUnknown})
+		}
 	}
-	return all
 }
 
 // decide lets the state machine see the entry.
@@ -174,8 +184,14 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	if r.spoiled = e.Err != nil; r.spoiled {
 		return
 	}
-	batches, accepted := e.Batches, made.Accepted
+	batches, marks, accepted := e.Batches, e.Marks, made.Accepted
 	for _, whole := range made.Outcomes {
+		for _, v := range whole.Marks {
+			marks[0].Verdict, marks = v.String(), marks[1:]
+		}
+		if whole.Marks != nil {
+			continue
+		}
 		n := max(1, len(batches[0].Parts))
 		for i := range n {
 			b, out := &batches[i], machine.PartOutcome{Verdict: whole.Verdict, Offset: whole.Offset}
@@ -183,6 +199,9 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 				out = whole.Parts[i]
 			}
 			b.Verdict = out.Verdict.String()
+			if b.Part != nil && b.Part.Done != nil {
+				marks[0].Verdict, marks = b.Verdict, marks[1:]
+			}
 			if out.Verdict == machine.Accepted || out.Verdict == machine.Duplicate {
 				b.FirstOffset = uint64(out.Offset)
 			}

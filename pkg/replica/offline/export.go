@@ -8,19 +8,21 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
 // Exported says what an export holds.
 type Exported struct {
-	Topics  []export.Topic
-	Batches uint64
-	Commit  uint64 // entry up to which this node knows the log to be committed
+	Topics    []export.Topic
+	Consumers []entry.Progress // as the node has them
+	Batches   uint64
+	Commit    uint64 // entry up to which this node knows the log to be committed
 }
 
-// Export writes the committed records of one topic to w, or of all if topic is empty. from and to are as
-// for export.Narrow. The cluster may have newer records than this node knows of. Damage, or a missing
-// record, is an error, and the output then has no end and is no export.
+// Export writes the committed records, cursors and queues of one topic to w, or of all if topic is empty.
+// from and to are as for export.Narrow. The cluster may have newer records than this node knows of.
+// Damage, or a missing record, is an error, and the output then has no end and is no export.
 func (o *Node) Export(w io.Writer, topic string, from, to uint64, progress func(index, last uint64) error) (Exported, error) {
 	commit, err := o.committed()
 	if err != nil {
@@ -39,6 +41,7 @@ type exporter struct {
 	node     *Node
 	progress func(index, last uint64) error // may be nil
 	topics   []Topic                        // in the order of Exported.Topics
+	dead     []export.Topic                 // for the dead letters of a single topic with a queue; without records
 	begin    record.Position                // no record of the export lies below it
 }
 
@@ -59,9 +62,13 @@ func (x *exporter) plan(name string, from, to uint64) error {
 	}
 	for _, t := range x.topics {
 		x.Topics = append(x.Topics, export.Topic{Name: t.Name, First: uint64(t.Lowest), Next: uint64(t.Next), Age: t.Age, ID: t.ID})
+		x.Consumers = append(x.Consumers, t.Consumers...)
 	}
 	if err := export.Narrow(x.Topics, from, to); err != nil {
 		return errors.Join(fmt.Errorf("of the records that this node knows to be committed: %w", err), damage)
+	}
+	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(p entry.Progress) bool { return p.Queue }) {
+		x.dead = []export.Topic{{Name: t.Name, First: uint64(t.Next), Next: uint64(t.Next), Age: t.Age, ID: t.ID}}
 	}
 	return nil
 }
@@ -84,7 +91,7 @@ func (x *exporter) findFirst(from record.Offset) error {
 }
 
 func (x *exporter) write(w io.Writer) error {
-	out, err := export.NewWriter(w, export.NewHeader(x.node.Cluster, x.Topics))
+	out, err := export.NewWriter(w, export.NewHeader(x.node.Cluster, slices.Concat(x.Topics, x.dead), x.Consumers...))
 	if err != nil {
 		return err
 	}

@@ -43,8 +43,9 @@ type Import struct {
 
 // Imported says what was made.
 type Imported struct {
-	NodeID string
-	Topics []export.Topic
+	NodeID    string
+	Topics    []export.Topic
+	Consumers []entry.Progress
 }
 
 // Run makes a data directory of a new cluster's one node, which has the records
@@ -91,7 +92,7 @@ func (im Import) Run(from io.Reader) (out Imported, err error) {
 	if err != nil {
 		return out, err
 	}
-	out.Topics = x.Header.Contents(x.Reached())
+	out.Topics, out.Consumers = x.Header.Contents(x.Reached()), x.Header.Consumers
 	if err := datadir.WriteClusterID(im.FS, dir, im.Cluster); err != nil {
 		return out, err
 	}
@@ -146,7 +147,30 @@ func (i *importer) run(id string) error {
 			return err
 		}
 	}
-	return errors.Join(i.entry(), i.flush(), i.checkpoint())
+	for _, step := range []func() error{i.entry, i.createConsumers, i.flush, i.checkpoint} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// createConsumers creates the cursors and queues of the export. Their topics must have all records by then.
+func (i *importer) createConsumers() error {
+	h := &i.x.Header
+	if h.Consumers == nil {
+		return nil
+	}
+	// Epochs come from the hash of the log. With the uuid in it, two imports of one file share no tokens.
+	if err := i.append(entry.GiveTo(i.im.Cluster)); err != nil {
+		return err
+	}
+	for _, p := range h.Consumers {
+		if err := i.append(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Ensure, Progress: p, Time: h.MadeAt})); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // begin installs the checkpoint that the log starts at, with the configuration
@@ -240,7 +264,7 @@ func (i *importer) flush() error {
 			return err
 		}
 		if i.made.Change != machine.Accepted {
-			return fmt.Errorf("the export has more topics than a cluster can hold: %v", i.made.Change)
+			return fmt.Errorf("the export has more topics, cursors and queues than a cluster can hold: %v", i.made.Change)
 		}
 	}
 	i.logs, i.bytes = nil, 0

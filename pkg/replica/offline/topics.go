@@ -9,13 +9,15 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // Topic is a topic of a stopped node. It has the records [Lowest, Next).
 type Topic struct {
 	machine.Topic
-	Lowest record.Offset
+	Lowest    record.Offset
+	Consumers []entry.Progress // sorted
 }
 
 // Topics returns the topics by name, as of the entry commit or the last one before damage. It returns
@@ -91,13 +93,17 @@ func (o *Node) replayCommitted(r *replayer, commit uint64, each func(*Entry) err
 
 // topicsOf returns the topics of m by name. Lowest is Next where only the batches can tell it.
 func (o *Node) topicsOf(m *machine.Machine) (topics []Topic) {
+	consumers := map[string][]entry.Progress{}
+	for c := range m.Consumers() {
+		consumers[c.Topic] = append(consumers[c.Topic], c.Progress)
+	}
 	for t := range m.Topics() {
 		t.Floor = max(t.Floor, m.Lowest, record.Position(o.Store.Log.Start.Offset))
 		lowest := t.Next
 		if t.ID == record.DefaultTopicID && (!m.HasTopics() || t.Floor < m.Summary().Split) {
 			lowest = record.Offset(t.Floor)
 		}
-		topics = append(topics, Topic{t, lowest})
+		topics = append(topics, Topic{t, lowest, consumers[t.Name]})
 	}
 	slices.SortFunc(topics, func(a, b Topic) int { return cmp.Compare(a.Name, b.Name) })
 	return topics

@@ -955,7 +955,12 @@ type BackupPlan struct {
 	Begin uint64 `protobuf:"varint,2,opt,name=begin,proto3" json:"begin,omitempty"`
 	End   uint64 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
 	// Sorted by name.
-	Topics        []*BackupTopic `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
+	Topics []*BackupTopic `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
+	// The cursors and queues of the topics, sorted, each as an export holds its progress. They
+	// are no newer than end. FetchBackup ignores this field and the next.
+	Consumers [][]byte `protobuf:"bytes,5,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	// In the plan for one topic with a queue: the topic for its dead letters, without records.
+	DeadLetters   *BackupTopic `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1014,6 +1019,20 @@ func (x *BackupPlan) GetEnd() uint64 {
 func (x *BackupPlan) GetTopics() []*BackupTopic {
 	if x != nil {
 		return x.Topics
+	}
+	return nil
+}
+
+func (x *BackupPlan) GetConsumers() [][]byte {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+func (x *BackupPlan) GetDeadLetters() *BackupTopic {
+	if x != nil {
+		return x.DeadLetters
 	}
 	return nil
 }
@@ -3557,14 +3576,16 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\t_position\"B\n" +
 	"\x11PlanBackupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x17\n" +
-	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"\x81\x01\n" +
+	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"\xd8\x01\n" +
 	"\n" +
 	"BackupPlan\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
 	"\x05begin\x18\x02 \x01(\x04R\x05begin\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\x04R\x03end\x12,\n" +
-	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\"~\n" +
+	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
+	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
+	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\"~\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -3856,70 +3877,71 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	2,  // 1: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
 	10, // 2: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
 	13, // 3: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
-	12, // 4: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
-	16, // 5: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
-	21, // 6: node.v1.ClusterView.peers:type_name -> node.v1.Peer
-	21, // 7: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	29, // 8: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	28, // 9: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	30, // 10: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	33, // 11: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	49, // 12: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 13: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	8,  // 14: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	8,  // 15: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	17, // 16: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	8,  // 17: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	8,  // 18: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	17, // 19: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	3,  // 20: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	5,  // 21: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	11, // 22: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	14, // 23: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	19, // 24: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	22, // 25: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	24, // 26: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	26, // 27: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	31, // 28: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	34, // 29: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	36, // 30: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	38, // 31: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	40, // 32: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	42, // 33: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	44, // 34: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	45, // 35: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	46, // 36: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	47, // 37: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	7,  // 38: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	9,  // 39: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	9,  // 40: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	18, // 41: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	9,  // 42: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	9,  // 43: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	18, // 44: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	4,  // 45: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	6,  // 46: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	12, // 47: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	15, // 48: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	20, // 49: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	23, // 50: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	25, // 51: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	27, // 52: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	32, // 53: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	35, // 54: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	37, // 55: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	39, // 56: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	41, // 57: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	43, // 58: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	48, // 59: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	48, // 60: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	48, // 61: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	48, // 62: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	38, // [38:63] is the sub-list for method output_type
-	13, // [13:38] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	13, // 4: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
+	12, // 5: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
+	16, // 6: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
+	21, // 7: node.v1.ClusterView.peers:type_name -> node.v1.Peer
+	21, // 8: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
+	29, // 9: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	28, // 10: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	30, // 11: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	33, // 12: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	49, // 13: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 14: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	8,  // 15: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	8,  // 16: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	17, // 17: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	8,  // 18: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	8,  // 19: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	17, // 20: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	3,  // 21: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	5,  // 22: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	11, // 23: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	14, // 24: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	19, // 25: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	22, // 26: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	24, // 27: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	26, // 28: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	31, // 29: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	34, // 30: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	36, // 31: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	38, // 32: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	40, // 33: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	42, // 34: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	44, // 35: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	45, // 36: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	46, // 37: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	47, // 38: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	7,  // 39: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	9,  // 40: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	9,  // 41: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	18, // 42: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	9,  // 43: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	9,  // 44: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	18, // 45: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	4,  // 46: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	6,  // 47: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	12, // 48: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	15, // 49: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	20, // 50: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	23, // 51: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	25, // 52: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	27, // 53: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	32, // 54: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	35, // 55: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	37, // 56: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	39, // 57: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	41, // 58: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	43, // 59: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	48, // 60: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	48, // 61: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	48, // 62: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	48, // 63: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	39, // [39:64] is the sub-list for method output_type
+	14, // [14:39] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }

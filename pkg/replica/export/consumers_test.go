@@ -1,0 +1,64 @@
+package export
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+var (
+	queueTopics   = []Topic{{"a", 9, 9, 0, 2}, {"a.dead", 1, 1, 0, 3}}
+	someConsumers = []entry.Progress{
+		{Consumer: record.Consumer{Topic: "a", Name: "c"}, Next: 9},
+		{
+			Consumer: record.Consumer{Topic: "a", Name: "q", Queue: true}, Next: 8, Settings: entry.DefaultSettings(),
+			Dead: 1, Skipped: 2, Open: []entry.Open{{Offset: 3, Failures: 2, Due: 77}, {Offset: 6}},
+		},
+	}
+)
+
+func withConsumers(t testing.TB) []byte {
+	var b bytes.Buffer
+	x, err := NewWriter(&b, NewHeader(someCluster, queueTopics, someConsumers...))
+	require.NoError(t, err)
+	require.NoError(t, x.End())
+	return b.Bytes()
+}
+
+func TestConsumersAreReadAsWritten(t *testing.T) {
+	h, _, err := Check(bytes.NewReader(withConsumers(t)))
+	require.NoError(t, err)
+	require.Equal(t, someConsumers, h.Consumers)
+}
+
+func TestNoConsumerIsPastTheEndOfAPartialExport(t *testing.T) {
+	got := NewHeader(someCluster, []Topic{{Name: "a", Next: 6}}, someConsumers...).Consumers
+	require.Equal(t, []record.Offset{6, 6}, []record.Offset{got[0].Next, got[1].Next})
+	require.Equal(t, someConsumers[1].Open[:1], got[1].Open)
+}
+
+func TestConsumersThatNoImportCanCreateAreRefused(t *testing.T) {
+	const (
+		cursor = headerBytes + 2*(topicBytes+4) + len("aa.dead") + consumerBytes
+		queue  = cursor + 13 + 4 + consumerBytes
+	)
+	for says, change := range map[string][2]int{
+		"bytes of cursors and queues":    {cursor - 5, 1},
+		"is malformed":                   {cursor, 1},
+		"lacks its topic":                {cursor + 2, 'b'},
+		"the topic for its dead letters": {cursor - consumerBytes - 5, 'x'},
+		`follows cursor "z"`:             {cursor + 4, 'z'},
+		"10, but the topic ends at 9":    {cursor + 5, 10},
+		"too many or out of order":       {queue + 5, 6},
+	} {
+		b := withConsumers(t)
+		b[change[0]] = byte(change[1])
+		repair(b)
+		_, _, err := Check(bytes.NewReader(b))
+		require.ErrorContains(t, err, says)
+	}
+}
