@@ -25,6 +25,8 @@ type contender struct {
 	// read reads n records in order, the first one being the from-th that was
 	// ever written. nil: it cannot.
 	read func(ctx context.Context, from uint64, n int) error
+	// queue creates a queue for so many workers, which begins at the from-th record. nil: it cannot.
+	queue func(ctx context.Context, from uint64, workers int) (queue, error)
 }
 
 // The columns of CPU time.
@@ -78,4 +80,17 @@ func (b *bench) compare(ctx context.Context, title string, can func(*contender) 
 		})
 	}
 	return b.Compare(ctx, title, columns, cs)
+}
+
+// fill writes n records of size bytes to each cluster that takes streams.
+func (b *bench) fill(ctx context.Context, size, n int) error {
+	for _, c := range b.contenders {
+		if c.stream == nil || c.name == direct { // two ways lead to logd's cluster
+			continue
+		}
+		if _, err := c.stream(ctx, size, func(sent int) bool { return sent < n }); err != nil {
+			return fmt.Errorf("fill the log of %s: %w", c.name, err)
+		}
+	}
+	return nil
 }

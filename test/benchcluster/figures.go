@@ -92,17 +92,12 @@ func (b *bench) consumeStream(ctx context.Context) error {
 	for _, size := range benchkit.Sizes {
 		n := int(float64(readRate[size]) * b.Time.Seconds())
 		from := make(map[string]uint64)
-		filled := make(map[string]bool) // by the cluster's first server: two ways lead to logd's
+		if err := b.fill(ctx, size, n); err != nil {
+			return err
+		}
 		for _, c := range b.contenders {
 			if c.read == nil {
 				continue
-			}
-			cluster := c.servers[0].Name
-			if !filled[cluster] {
-				if _, err := c.stream(ctx, size, func(sent int) bool { return sent < n }); err != nil {
-					return fmt.Errorf("fill the log of %s: %w", c.name, err)
-				}
-				filled[cluster] = true
 			}
 			end, err := c.written(ctx)
 			if err != nil {

@@ -197,6 +197,9 @@ func (s *setup) jetStreamAt(ctx context.Context, url string, servers []*harness.
 			return sent, nil
 		},
 		read: func(ctx context.Context, from uint64, n int) error { return readOrdered(ctx, clients[0], from, n) },
+		queue: func(ctx context.Context, from uint64, workers int) (queue, error) {
+			return newPullQueue(ctx, clients, from, workers)
+		},
 	}, nil
 }
 

@@ -24,17 +24,17 @@ func (s *setup) logd(proxy *harness.Proxy, leader *harness.Node) ([]*contender, 
 		return func() (*grpc.ClientConn, error) { return s.cluster.Dial("client", n) }
 	}
 	naive := func() (*grpc.ClientConn, error) { return harness.Naive(proxy.Addr) }
-	d, err := s.logdBy(direct, servers, straight(leader), straight(follower))
+	d, err := s.logdBy(direct, servers, s.conns, straight(leader), straight(follower))
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.logdBy(proxied, append(servers[:len(servers):len(servers)], proxy.Process), naive, naive)
+	p, err := s.logdBy(proxied, append(servers[:len(servers):len(servers)], proxy.Process), s.conns, naive, naive)
 	// The proxy's followers are not asked how far the log goes: the leader is.
 	p.written = d.written
 	return []*contender{p, d}, err
 }
 
-func (s *setup) logdBy(name string, servers []*harness.Process, dialWriter, dialReader func() (*grpc.ClientConn, error)) (*contender, error) {
+func (s *setup) logdBy(name string, servers []*harness.Process, conns int, dialWriter, dialReader func() (*grpc.ClientConn, error)) (*contender, error) {
 	dial := func(dial func() (*grpc.ClientConn, error)) (*grpc.ClientConn, error) {
 		conn, err := dial()
 		if err == nil {
@@ -42,14 +42,15 @@ func (s *setup) logdBy(name string, servers []*harness.Process, dialWriter, dial
 		}
 		return conn, err
 	}
-	writers := make([]*grpc.ClientConn, s.conns)
-	clients := make([]logv1.LogClient, s.conns)
+	writers := make([]*grpc.ClientConn, conns)
+	clients := make([]logv1.LogClient, conns)
+	topics := make(logdQueue, conns)
 	for i := range writers {
 		var err error
 		if writers[i], err = dial(dialWriter); err != nil {
 			return nil, err
 		}
-		clients[i] = logv1.NewLogClient(writers[i])
+		clients[i], topics[i] = logv1.NewLogClient(writers[i]), logv1.NewTopicsClient(writers[i])
 	}
 	reader, err := dial(dialReader)
 	if err != nil {
@@ -58,6 +59,7 @@ func (s *setup) logdBy(name string, servers []*harness.Process, dialWriter, dial
 	return &contender{
 		name:    name,
 		servers: servers,
+		queue:   topics.create,
 		written: func(ctx context.Context) (uint64, error) {
 			resp, err := clients[0].GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 			return resp.GetNext(), err

@@ -19,6 +19,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/test/benchkit"
@@ -34,15 +35,19 @@ func main() {
 	flag.StringVar(&b.bin, "bin", "bin", "folder with logd and logproxy")
 	flag.StringVar(&b.peers, "peers", "bin/peers", "folder with nats-server and etcd")
 	flag.IntVar(&b.conns, "conns", 8, "connections to each contender")
+	s := &setup{bench: &b}
 	c := benchkit.Command{
 		Name:     "benchcluster",
 		About:    "Measures logd, JetStream and etcd, three durable nodes each, all on this machine.",
 		Settings: &b.Settings,
-		Around:   b.around,
+		Around:   s.around,
 		Figures: []benchkit.Figure{
-			{Name: "unary", Run: b.unary},
-			{Name: "produce-stream", Run: b.produceStream},
-			{Name: "consume-stream", Run: b.consumeStream},
+			{Name: "unary", Run: s.beside(b.unary, jetStream, etcd)},
+			{Name: "produce-stream", Run: s.beside(b.produceStream, jetStream)},
+			{Name: "consume-stream", Run: s.beside(b.consumeStream, jetStream)},
+			{Name: "queue-rate", Run: s.beside(b.queueRate, jetStream)},
+			{Name: "queue-delay", Run: s.beside(b.queueDelay, jetStream)},
+			{Name: "waiting", Run: s.waiting, Extra: true},
 		},
 	}
 	os.Exit(c.Main())
@@ -56,35 +61,45 @@ type bench struct {
 	contenders []*contender
 }
 
-// around starts all clusters, and ends them after the figures.
-func (b *bench) around(ctx context.Context, figures func(context.Context) error) (err error) {
+// around starts logd's cluster, and ends all clusters after the figures.
+func (s *setup) around(ctx context.Context, figures func(context.Context) error) (err error) {
 	dir, err := os.MkdirTemp("", "logd-benchcluster-")
 	if err != nil {
 		return err
 	}
-	var s setup
 	defer func() { err = errors.Join(err, s.close(), os.RemoveAll(dir)) }()
-	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin, Dir: dir, Heartbeat: heartbeat})
+	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: s.bin, Dir: dir, Heartbeat: heartbeat})
 	if c != nil {
 		s.closers = append(s.closers, c.Close)
 	}
 	if err != nil {
 		return err
 	}
-	s.bench, s.dir, s.cluster = b, dir, c
-	if b.contenders, err = s.logd(proxy, leader); err != nil {
+	s.dir, s.cluster, s.proxy, s.leader = dir, c, proxy, leader
+	if s.contenders, err = s.logd(proxy, leader); err != nil {
 		return err
 	}
-	for _, start := range []func(context.Context) (*contender, error){s.jetStream, s.etcd} {
-		starting, cancel := context.WithTimeout(ctx, 30*time.Second)
-		peer, err := start(starting)
-		cancel()
-		if err != nil {
-			return err
-		}
-		b.contenders = append(b.contenders, peer)
-	}
 	return figures(ctx)
+}
+
+// beside returns a figure that first starts those of the peers that do not run yet.
+func (s *setup) beside(figure func(context.Context) error, peers ...string) func(context.Context) error {
+	start := map[string]func(context.Context) (*contender, error){jetStream: s.jetStream, etcd: s.etcd}
+	return func(ctx context.Context) error {
+		for _, name := range peers {
+			if slices.ContainsFunc(s.contenders, func(c *contender) bool { return c.name == name }) {
+				continue
+			}
+			starting, cancel := context.WithTimeout(ctx, 30*time.Second)
+			peer, err := start[name](starting)
+			cancel()
+			if err != nil {
+				return err
+			}
+			s.contenders = append(s.contenders, peer)
+		}
+		return figure(ctx)
+	}
 }
 
 // setup is what the contenders are started with.
@@ -92,7 +107,9 @@ type setup struct {
 	*bench
 	dir     string
 	cluster *harness.Cluster // its network has room for the others
-	closers []func() error   // closed in reverse
+	proxy   *harness.Proxy
+	leader  *harness.Node
+	closers []func() error // closed in reverse
 }
 
 func (s *setup) close() error {

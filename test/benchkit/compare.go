@@ -30,6 +30,9 @@ func PerSecond(r Result) float64 { return r.Load.PerSecond }
 // P50 is the median of the calls, in seconds.
 func P50(r Result) float64 { return r.Load.P50.Seconds() }
 
+// P99 is the 99th percentile of the calls, in seconds.
+func P99(r Result) float64 { return r.Load.P99.Seconds() }
+
 // CPU is the CPU time of a column in microseconds a record, which are seconds a
 // million records.
 func CPU(column int) func(Result) float64 {

@@ -41,7 +41,11 @@ func Run(ctx context.Context, workers int, d time.Duration, call func(ctx contex
 	if ctx.Err() != nil {
 		return Load{}, context.Cause(ctx)
 	}
-	all := slices.Concat(took...)
+	return Timed(slices.Concat(took...), elapsed)
+}
+
+// Timed returns the load of calls that took these times. It sorts them.
+func Timed(all []time.Duration, elapsed time.Duration) (Load, error) {
 	if len(all) == 0 {
 		return Load{}, errors.New("nothing was done in the time")
 	}

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/logd-io/logd/test/harness"
+)
+
+// pullQueue is a durable pull consumer with three replicas on disk. It takes the shortest ways that
+// JetStream has. One server leads the stream and the consumer, and has all clients. A worker keeps its
+// inbox, where the library's Fetch subscribes anew. It sends all acknowledgements of a batch before it
+// waits for their confirmations.
+type pullQueue struct {
+	clients  []jetstream.JetStream
+	name     string
+	consumer jetstream.Consumer
+	inboxes  []*nats.Subscription // by worker
+}
+
+func newPullQueue(ctx context.Context, clients []jetstream.JetStream, from uint64, workers int) (_ queue, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	q := &pullQueue{clients: clients, name: rand.Text()[:8]}
+	q.consumer, err = clients[0].CreateConsumer(ctx, subject, jetstream.ConsumerConfig{
+		Durable: q.name, Replicas: 3, AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: maxOpen,
+		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from + 1,
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i := range workers {
+		inbox, err := q.conn(i).SubscribeSync(nats.NewInbox())
+		if err != nil {
+			return nil, err
+		}
+		q.inboxes = append(q.inboxes, inbox)
+	}
+	return q, harness.Until(ctx, func() error { return q.leadHere(ctx) })
+}
+
+func (q *pullQueue) conn(worker int) *nats.Conn { return q.clients[worker%len(q.clients)].Conn() }
+
+// leadHere returns nil if the clients' server leads the consumer. Otherwise it asks for that.
+func (q *pullQueue) leadHere(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	here := q.conn(0).ConnectedServerName()
+	info, err := q.consumer.Info(ctx)
+	if err != nil || info.Cluster != nil && info.Cluster.Leader == here {
+		return err
+	}
+	_, err = q.conn(0).RequestWithContext(ctx, "$JS.API.CONSUMER.LEADER.STEPDOWN."+subject+"."+q.name,
+		fmt.Appendf(nil, `{"placement":{"preferred":%q}}`, here))
+	return errors.Join(fmt.Errorf("%s does not lead the consumer", here), err)
+}
+
+func (q *pullQueue) work(ctx context.Context, worker, batch int, got func([]byte)) (int, error) {
+	conn, inbox := q.conn(worker), q.inboxes[worker]
+	if err := conn.PublishRequest("$JS.API.CONSUMER.MSG.NEXT."+subject+"."+q.name, inbox.Subject, []byte(strconv.Itoa(batch))); err != nil {
+		return 0, err
+	}
+	for range 2 * batch { // each record, and the confirmation of its acknowledgement
+		msg, err := inbox.NextMsgWithContext(ctx)
+		switch {
+		case err != nil:
+		case msg.Header.Get("Status") != "":
+			err = fmt.Errorf("the pull has ended: %v", msg.Header)
+		case msg.Reply != "":
+			got(msg.Data)
+			err = conn.PublishRequest(msg.Reply, inbox.Subject, nil)
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+	return batch, nil
+}
+
+func (q *pullQueue) state(ctx context.Context) (open uint64, waiting int, err error) {
+	info, err := q.consumer.Info(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	return info.NumPending + uint64(info.NumAckPending), info.NumWaiting, nil
+}
+
+func (q *pullQueue) remove(ctx context.Context) (err error) {
+	for _, inbox := range q.inboxes {
+		err = errors.Join(err, inbox.Unsubscribe())
+	}
+	return errors.Join(err, q.clients[0].DeleteConsumer(ctx, subject, q.name))
+}

@@ -1,0 +1,202 @@
+package main
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/logd-io/logd/test/benchkit"
+	"github.com/logd-io/logd/test/harness"
+)
+
+const (
+	jobSize     = 100                  // bytes of a record
+	backlogRate = 128_000              // records that wait for each second of a measurement
+	maxOpen     = 4096                 // records that a queue hands out at a time
+	jobPause    = 5 * time.Millisecond // between two records while delays are measured
+)
+
+var workerCounts = []int{1, 8, 64}
+
+// queue shares the records of a contender's log among workers.
+type queue interface {
+	// work waits for up to batch records, passes each to got, and acknowledges them. It returns their
+	// number when the cluster has confirmed that. Workers with different numbers work at once.
+	work(ctx context.Context, worker, batch int, got func(value []byte)) (int, error)
+	// state returns how many records are not finished, and how many workers wait.
+	state(ctx context.Context) (open uint64, waiting int, err error)
+	// remove deletes the queue.
+	remove(ctx context.Context) error
+}
+
+func hasQueues(c *contender) bool { return c.queue != nil }
+
+// withQueue runs measure on a new queue with the last backlog records of the log. It makes sure that
+// the cluster has finished as many records as measure has counted.
+func (c *contender) withQueue(ctx context.Context, backlog, workers int, measure func(queue) (benchkit.Load, error)) (load benchkit.Load, err error) {
+	end, err := c.written(ctx)
+	if err != nil {
+		return load, err
+	}
+	from := end - uint64(backlog)
+	q, err := c.queue(ctx, from, workers)
+	if err != nil {
+		return load, err
+	}
+	defer func() { err = errors.Join(err, q.remove(ctx)) }()
+	if load, err = measure(q); err != nil {
+		return load, err
+	}
+	if end, err = c.written(ctx); err != nil {
+		return load, err
+	}
+	open, _, err := q.state(ctx)
+	if finished := end - from - open; err == nil && finished != uint64(load.Count) {
+		err = fmt.Errorf("%d acknowledgements were confirmed, and %d records are finished", load.Count, finished)
+	}
+	return load, err
+}
+
+// queueRate measures workers that have a backlog.
+func (b *bench) queueRate(ctx context.Context) error {
+	fmt.Print("\nworkers that receive a batch of a backlog, and wait until its acknowledgement is confirmed; CPU in µs a record\n")
+	backlog := max(int(backlogRate*b.Time.Seconds()), maxOpen)
+	if err := b.fill(ctx, jobSize, backlog); err != nil {
+		return err
+	}
+	for _, batch := range []int{1, 32} {
+		for _, workers := range workerCounts {
+			title := fmt.Sprintf("batches of %d, %d at once", batch, workers)
+			results, err := b.compare(ctx, title, hasQueues, func(ctx context.Context, c *contender, d time.Duration) (benchkit.Load, error) {
+				return c.withQueue(ctx, backlog, workers, func(q queue) (benchkit.Load, error) {
+					return workOff(ctx, q, backlog, workers, batch, d)
+				})
+			})
+			if err != nil {
+				return err
+			}
+			name := fmt.Sprintf("queue-batch%d-%d-rate", batch, workers)
+			for _, us := range []string{direct, proxied} {
+				results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: us, Them: jetStream, AtLeast: 1})
+			}
+		}
+	}
+	return nil
+}
+
+// workOff lets workers work for d, or until the backlog has no whole batch left.
+func workOff(ctx context.Context, q queue, backlog, workers, batch int, d time.Duration) (benchkit.Load, error) {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var asked, finished atomic.Int64
+	var wg sync.WaitGroup
+	begun := time.Now()
+	for i := range workers {
+		wg.Go(func() {
+			for time.Since(begun) < d && asked.Add(int64(batch)) <= int64(backlog) {
+				n, err := q.work(ctx, i, batch, func([]byte) {})
+				if err != nil {
+					fail(err)
+					return
+				}
+				finished.Add(int64(n))
+			}
+		})
+	}
+	wg.Wait()
+	return benchkit.Done(int(finished.Load()), begun), context.Cause(ctx)
+}
+
+// queueDelay measures how long a record takes to a worker that waits for it.
+func (b *bench) queueDelay(ctx context.Context) error {
+	fmt.Printf("\nfrom the start of a produce until a waiting worker has the record, with pauses of %s; CPU in µs a record\n", jobPause)
+	for _, workers := range workerCounts {
+		results, err := b.compare(ctx, fmt.Sprintf("%d waiting", workers), hasQueues, func(ctx context.Context, c *contender, d time.Duration) (benchkit.Load, error) {
+			return c.withCrew(ctx, workers, func(ctx context.Context, w *crew) (benchkit.Load, error) { return w.delays(ctx, c, d) })
+		})
+		if err != nil {
+			return err
+		}
+		name := fmt.Sprintf("queue-%d-p99", workers)
+		for _, us := range []string{direct, proxied} {
+			results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P99, Us: us, Them: jetStream, AtMost: 1})
+		}
+	}
+	return nil
+}
+
+// crew is workers that wait for single records. Each record begins with the time of its produce.
+type crew struct {
+	begun    time.Time          // those times count from here
+	finished chan time.Duration // the delay of each record whose acknowledgement is confirmed
+}
+
+// withCrew runs measure once all workers wait on an empty queue. The error of a worker ends its ctx.
+func (c *contender) withCrew(ctx context.Context, workers int, measure func(context.Context, *crew) (benchkit.Load, error)) (benchkit.Load, error) {
+	return c.withQueue(ctx, 0, workers, func(q queue) (benchkit.Load, error) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		ctx, end := context.WithCancelCause(ctx)
+		defer end(nil)
+		w := &crew{begun: time.Now(), finished: make(chan time.Duration, 1)}
+		for i := range workers {
+			wg.Go(func() { end(w.work(ctx, q, i)) })
+		}
+		gathering, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		err := harness.Until(gathering, func() error {
+			_, waiting, err := q.state(gathering)
+			if err == nil && waiting < workers {
+				err = fmt.Errorf("%d of %d workers wait", waiting, workers)
+			}
+			return err
+		})
+		if err != nil {
+			return benchkit.Load{}, errors.Join(err, context.Cause(ctx))
+		}
+		return measure(ctx, w)
+	})
+}
+
+// work is one worker. It returns its first error.
+func (w *crew) work(ctx context.Context, q queue, worker int) error {
+	var delay time.Duration
+	got := func(value []byte) { delay = time.Since(w.begun) - time.Duration(binary.LittleEndian.Uint64(value)) }
+	for {
+		n, err := q.work(ctx, worker, 1, got)
+		if err != nil {
+			return err
+		}
+		if n > 0 {
+			select {
+			case w.finished <- delay:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// delays produces records for d, and returns their delays. Each is finished before the next is produced,
+// so that a contender with a lower rate is not charged for a backlog too.
+func (w *crew) delays(ctx context.Context, c *contender, d time.Duration) (benchkit.Load, error) {
+	var took []time.Duration
+	job, begun := benchkit.NewRecord(0, jobSize), time.Now()
+	for time.Since(begun) < d {
+		time.Sleep(jobPause)
+		binary.LittleEndian.PutUint64(job, uint64(time.Since(w.begun)))
+		if err := c.write(ctx, 0, job); err != nil {
+			return benchkit.Load{}, errors.Join(err, context.Cause(ctx))
+		}
+		select {
+		case delay := <-w.finished:
+			took = append(took, delay)
+		case <-ctx.Done():
+			return benchkit.Load{}, context.Cause(ctx)
+		}
+	}
+	return benchkit.Timed(took, time.Since(begun))
+}

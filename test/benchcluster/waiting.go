@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/test/benchkit"
+	"github.com/logd-io/logd/test/harness"
+)
+
+const (
+	receivers      = 10_000
+	receiversAConn = 500
+)
+
+// waiting measures what receivers cost that wait through one proxy with default limits. The memory is
+// theirs alone only if no other figure has run before.
+func (s *setup) waiting(ctx context.Context) error {
+	naive := func() (*grpc.ClientConn, error) { return harness.Naive(s.proxy.Addr) }
+	c, err := s.logdBy(proxied, nil, receivers/receiversAConn, naive, naive)
+	if err != nil {
+		return err
+	}
+	servers := []*harness.Process{s.leader.Process, s.proxy.Process}
+	idle, err := watch(ctx, servers, s.Time)
+	if err != nil {
+		return err
+	}
+	var busy []usage
+	load, err := c.withCrew(ctx, receivers, func(ctx context.Context, w *crew) (_ benchkit.Load, err error) {
+		if busy, err = watch(ctx, servers, time.Duration(s.Rounds)*receiveWait); err != nil {
+			return benchkit.Load{}, err
+		}
+		return w.delays(ctx, c, s.Time)
+	})
+	if err != nil {
+		return err
+	}
+	fmt.Printf("\n%d receivers wait through one proxy, and each asks again every %s; resident memory, and CPU of one core\n", receivers, receiveWait)
+	for i, name := range []string{"leader", "proxy"} {
+		fmt.Printf("  %-6s  %4d MiB (%d without them, %d KiB each)  %.1f %% (%.1f without them)\n", name,
+			busy[i].memory>>20, idle[i].memory>>20, (busy[i].memory-idle[i].memory)/receivers>>10, busy[i].percent, idle[i].percent)
+	}
+	fmt.Printf("  from produce to receive: p50 %s, p99 %s\n", load.P50.Round(10*time.Microsecond), load.P99.Round(10*time.Microsecond))
+	return nil
+}
+
+// usage is a process's share of one core over some time, and its resident bytes at the end.
+type usage struct {
+	percent float64
+	memory  int64
+}
+
+// watch returns what each of the servers uses in the next d.
+func watch(ctx context.Context, servers []*harness.Process, d time.Duration) (used []usage, err error) {
+	before := make([]time.Duration, len(servers))
+	for i, p := range servers {
+		if before[i], err = p.CPU(); err != nil {
+			return nil, err
+		}
+	}
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	for i, p := range servers {
+		cpu, errCPU := p.CPU()
+		memory, errMemory := p.Memory()
+		err = errors.Join(err, errCPU, errMemory)
+		used = append(used, usage{100 * (cpu - before[i]).Seconds() / d.Seconds(), memory})
+	}
+	return used, err
+}
