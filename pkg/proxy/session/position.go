@@ -19,26 +19,31 @@ func (s *Store) Sent(ctx context.Context) (position record.Position, sent bool, 
 	if len(v) == 0 {
 		return 0, false, nil
 	}
-	cluster, off, ok := strings.Cut(v[0], ":")
-	number, perr := strconv.ParseUint(off, 10, 64)
-	if len(v) != 1 || !ok || perr != nil {
+	cluster, position, ok := parse(v)
+	if !ok {
 		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: "<cluster uuid>:<position> is wanted"}
 	}
 	if ours := s.cluster(); ours != "" && cluster != ours {
 		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: fmt.Sprintf(
 			"it is a position in cluster %.40q, and this proxy serves cluster %s; without it the session begins anew", cluster, ours)}
 	}
-	return record.Position(number), true, nil
+	return position, true, nil
 }
 
 // Told returns the position in the trailer of a node's answer, and whether it has one.
 func Told(trailer metadata.MD) (record.Position, bool) {
-	v := trailer[record.MetadataPosition]
-	if len(v) == 0 {
-		return 0, false
+	_, position, ok := parse(trailer[record.MetadataPosition])
+	return position, ok
+}
+
+// parse splits the one value of logd-position.
+func parse(values []string) (cluster string, position record.Position, ok bool) {
+	if len(values) != 1 {
+		return "", 0, false
 	}
-	number, err := strconv.ParseUint(v[0][strings.LastIndexByte(v[0], ':')+1:], 10, 64)
-	return record.Position(number), err == nil
+	cluster, digits, _ := strings.Cut(values[0], ":")
+	number, err := strconv.ParseUint(digits, 10, 64)
+	return cluster, record.Position(number), err == nil
 }
 
 // Metadata returns position as replies carry it, or nil while the cluster is not known.

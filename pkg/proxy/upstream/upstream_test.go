@@ -178,6 +178,30 @@ func TestStreamsLeaveRoomForOtherCalls(t *testing.T) {
 	}
 }
 
+func TestLastingCallsLeaveRoomForOthers(t *testing.T) {
+	srv, addr, _ := serve(t, "127.0.0.1:0", "n")
+	n, err := pool(t, upstream.Config{}).Ensure("n.0000000a", addr)
+	require.NoError(t, err)
+	ctx, errs := within(t, time.Minute), make(chan error, 1100)
+	for range cap(errs) {
+		go func() {
+			_, err := nodev1.NewNodeClient(n.Conn()).Offsets(ctx, &nodev1.OffsetsRequest{}, route.Lasting{})
+			errs <- err
+		}()
+		select {
+		case <-srv.entered:
+		case err := <-errs:
+			t.Fatal(err)
+		}
+	}
+	require.Equal(t, "n", whoIs(t, n))
+	close(srv.let)
+	for range cap(errs) {
+		require.NoError(t, <-errs)
+	}
+	require.Zero(t, n.Streams())
+}
+
 func TestANodeThatLeavesFinishesItsCalls(t *testing.T) {
 	srv, addr, _ := serve(t, "127.0.0.1:0", "n")
 	p := pool(t, upstream.Config{DrainTimeout: time.Minute})

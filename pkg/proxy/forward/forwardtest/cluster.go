@@ -52,6 +52,7 @@ type Cluster struct {
 	deleted           map[string]bool
 	refused           map[string]error      // by topic
 	groups            map[string]keyedGroup // by first topic and request key
+	finished          map[string]bool       // inputs, by their done
 }
 
 // Producer is what the log knows of a producer id.
@@ -64,10 +65,11 @@ type Producer struct {
 // Node is a node of a Cluster. The hooks run on the goroutines of its handlers.
 type Node struct {
 	nodev1.UnimplementedNodeServer
-	c    *Cluster
-	id   string
-	conn *grpc.ClientConn
-	Stop func()
+	c     *Cluster
+	id    string
+	conn  *grpc.ClientConn
+	Stop  func()
+	calls chan *Call // for Next
 
 	inflight atomic.Int64
 	Answers  atomic.Int64 // calls of Answered
@@ -111,12 +113,12 @@ func NewCluster(t testing.TB, ids ...string) *Cluster {
 		t: t, Nodes: map[string]*Node{}, Order: ids, Grew: make(chan struct{}),
 		Producers: map[string]*Producer{}, keys: map[string]uint64{}, seen: map[string][]byte{},
 		topics: map[string]*topic{defaultTopic: {id: defaultTopicID}}, lastID: defaultTopicID,
-		deleted: map[string]bool{}, refused: map[string]error{}, groups: map[string]keyedGroup{},
+		deleted: map[string]bool{}, refused: map[string]error{}, groups: map[string]keyedGroup{}, finished: map[string]bool{},
 	}
 	for _, id := range ids {
-		n := &Node{c: c, id: id, dead: make(chan struct{}), tails: newEnding()}
+		n := &Node{c: c, id: id, dead: make(chan struct{}), tails: newEnding(), calls: make(chan *Call)}
 		lis := bufconn.Listen(1 << 20)
-		s := grpc.NewServer()
+		s := grpc.NewServer(grpc.UnknownServiceHandler(n.otherService))
 		nodev1.RegisterNodeServer(s, n)
 		go func() { _ = s.Serve(lis) }()
 		conn, err := grpc.NewClient("passthrough:///"+id, grpc.WithTransportCredentials(insecure.NewCredentials()),

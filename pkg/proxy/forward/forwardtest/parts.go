@@ -96,6 +96,10 @@ func (c *Cluster) appendGroup(group []*nodev1.Part, largest int) (offsets []uint
 		}
 		return old.offsets, nil
 	}
+	done := group[0].Done
+	if done != "" && c.finished[done] {
+		return nil, apierr.AlreadyDone{}
+	}
 	added := map[string]uint64{}
 	for _, p := range group {
 		next := c.next(p.Topic) + added[p.Topic]
@@ -111,6 +115,7 @@ func (c *Cluster) appendGroup(group []*nodev1.Part, largest int) (offsets []uint
 			c.add(p.Topic, rec)
 		}
 	}
+	c.finished[done] = true
 	if len(group[0].RequestKey) > 0 {
 		c.groups[key] = keyedGroup{records, offsets}
 	}

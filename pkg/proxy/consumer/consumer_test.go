@@ -1,0 +1,261 @@
+package consumer_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/throttle"
+	"github.com/logd-io/logd/pkg/proxy/forward"
+	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+)
+
+// world is the leader a and the follower b behind a proxy, in virtual time.
+type world struct {
+	*forwardtest.Cluster
+	p     *forwardtest.Proxy
+	a, b  *forwardtest.Node
+	ctx   context.Context
+	asked logv1.ReceiveRequest // for Next
+}
+
+func play(t *testing.T, edit func(*forward.Config), test func(*testing.T, *world)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b")
+		c.Lead("a")
+		test(t, &world{Cluster: c, p: forwardtest.NewProxy(t, c, edit), a: c.Nodes["a"], b: c.Nodes["b"], ctx: t.Context()})
+	})
+}
+
+// start starts a client's call, and returns a function that waits for its end.
+func (w *world) start(method string, req, resp proto.Message, opts ...grpc.CallOption) func() error {
+	done := make(chan error, 1)
+	go func() { done <- w.p.Conn.Invoke(w.ctx, "/log.v1.Topics/"+method, req, resp, opts...) }()
+	synctest.Wait()
+	return func() error { return <-done }
+}
+
+func (w *world) receive(waitMs uint32, opts ...grpc.CallOption) (*logv1.ReceiveResponse, func() error) {
+	resp := new(logv1.ReceiveResponse)
+	return resp, w.start("Receive", &logv1.ReceiveRequest{Topic: "t", Queue: "q", WaitMs: waitMs}, resp, opts...)
+}
+
+func delivery(size int) *logv1.ReceiveResponse {
+	return &logv1.ReceiveResponse{Deliveries: []*logv1.Delivery{{Receipt: "r", Record: &logv1.Record{Value: make([]byte, size)}}}}
+}
+
+func TestLostAnswerAndMissingLeader(t *testing.T) {
+	for method, tc := range map[string]struct {
+		repeats    bool
+		leaderless apierr.Reason
+	}{
+		"Consume": {true, apierr.ReasonNotRead}, "Receive": {true, apierr.ReasonNotRead},
+		"ListCursors": {true, apierr.ReasonNotRead}, "ListQueues": {true, apierr.ReasonNotRead},
+		"Commit": {true, apierr.ReasonNotSent}, "Ack": {true, apierr.ReasonNotSent}, "SetQueue": {true, apierr.ReasonNotSent},
+		"RewindCursor": {false, apierr.ReasonNotSent}, "DeleteCursor": {false, apierr.ReasonNotSent}, "DeleteQueue": {false, apierr.ReasonNotSent},
+	} {
+		t.Run(method, func(t *testing.T) {
+			play(t, nil, func(t *testing.T, w *world) {
+				var req proto.Message = new(emptypb.Empty)
+				if method == "Consume" {
+					req = &logv1.TopicConsumeRequest{Topic: "t", Cursor: "c"}
+				}
+				end := w.start(method, req, new(emptypb.Empty))
+				w.a.Next(new(emptypb.Empty)).End(apierr.Draining{})
+				call := w.a.Next(new(emptypb.Empty))
+				called, _ := grpc.Method(call.Context())
+				require.Equal(t, "/log.v1.Topics/"+method, called)
+				call.End(forwardtest.ErrCut)
+				w.Lead("b")
+				if tc.repeats {
+					w.b.Next(new(emptypb.Empty)).Answer(new(emptypb.Empty), 0)
+					require.NoError(t, end())
+				} else {
+					forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, end())
+				}
+				w.Lead("")
+				forwardtest.RequireReason(t, tc.leaderless, w.start(method, req, new(emptypb.Empty))())
+			})
+		})
+	}
+}
+
+func TestWaitGoesOnAtTheNextLeader(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		var header metadata.MD
+		resp, end := w.receive(60_000, grpc.Header(&header))
+		hanging := w.a.Next(&w.asked)
+		require.EqualValues(t, 60_000, w.asked.WaitMs)
+		w.Lead("")
+		w.Lead("a")
+		time.Sleep(30 * time.Second)
+		require.NoError(t, hanging.Context().Err(), "the same node leads")
+
+		w.Lead("b")
+		call := w.b.Next(&w.asked)
+		require.EqualValues(t, 30_000, w.asked.WaitMs)
+		time.Sleep(29 * time.Second)
+		w.Lead("")
+		call.End(apierr.NotLeader{})
+		time.Sleep(5 * time.Second)
+		w.Lead("a")
+		w.a.Next(&w.asked).Answer(delivery(1), 42)
+		require.Zero(t, w.asked.WaitMs)
+
+		require.NoError(t, end())
+		require.True(t, proto.Equal(delivery(1), resp))
+		require.Equal(t, []string{forwardtest.ClusterID + ":42"}, header.Get("logd-position"))
+		require.EqualValues(t, 42, w.p.Forwarder.Sessions.Shared().Position())
+		_, failed := w.p.Hints.All()
+		require.Empty(t, failed)
+	})
+}
+
+func TestWaitWithoutALeaderLastsTheHoldTimeout(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		_, end := w.receive(300_000)
+		time.Sleep(time.Minute)
+		w.Lead("")
+		w.a.Next(&w.asked).End(forwardtest.ErrCut)
+		lost := time.Now()
+		forwardtest.RequireReason(t, apierr.ReasonNotRead, end())
+		require.Equal(t, 10*time.Second, time.Since(lost))
+
+		w.ctx = forwardtest.Context(t, time.Second)
+		_, end = w.receive(300_000)
+		forwardtest.RequireReason(t, apierr.ReasonNotRead, end())
+	})
+}
+
+func TestWaitEndsEmptyBeforeTheDeadline(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		w.ctx = forwardtest.Context(t, 5*time.Second)
+		var asked logv1.TopicConsumeRequest
+		var resp logv1.ConsumeResponse
+		end := w.start("Consume", &logv1.TopicConsumeRequest{Topic: "t", Cursor: "c", Done: "d", WaitMs: 20_000}, &resp)
+		w.a.Next(&asked) // and the leader is late even for the shorter wait
+		require.EqualValues(t, 4500, asked.WaitMs)
+		_, endLong := w.receive(20_000)
+		_, endShort := w.receive(100)
+		require.NoError(t, end())
+		require.Equal(t, "d", resp.Done)
+		require.NoError(t, endLong())
+		forwardtest.RequireReason(t, apierr.ReasonNotRead, endShort())
+		_, failed := w.p.Hints.All()
+		require.Empty(t, failed)
+	})
+}
+
+func TestEachReceiveHasOneWorkerName(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		nameOf := func(worker string) string {
+			end := w.start("Receive", &logv1.ReceiveRequest{Worker: worker}, new(logv1.ReceiveResponse))
+			w.a.Next(&w.asked).End(forwardtest.ErrCut)
+			first := w.asked.Worker
+			w.a.Next(&w.asked).Answer(delivery(1), 1)
+			require.NoError(t, end())
+			require.Equal(t, first, w.asked.Worker)
+			return first
+		}
+		require.Equal(t, "mine", nameOf("mine"))
+		one, another := nameOf(""), nameOf("")
+		require.NotEqual(t, one, another)
+	})
+}
+
+func TestRefusalsReachTheClient(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		w.ctx = forwardtest.Context(t, time.Minute)
+		var trailer metadata.MD
+		_, end := w.receive(1000, grpc.Trailer(&trailer))
+		w.a.Next(&w.asked).End(forwardtest.ErrCut)
+		w.a.Next(&w.asked).End(apierr.Overloaded{RetryAfter: time.Second, Why: "max_in_flight"})
+		require.ErrorContains(t, end(), "max_in_flight")
+		require.Equal(t, []string{"1000"}, trailer.Get("grpc-retry-pushback-ms"))
+
+		_, end = w.receive(300_001)
+		w.a.Next(&w.asked).End(apierr.Invalid{Field: "wait_ms"})
+		require.EqualValues(t, 300_001, w.asked.WaitMs)
+		forwardtest.RequireReason(t, apierr.ReasonInvalid, end())
+
+		_, end = w.receive(1000)
+		w.a.Next(&w.asked).End(status.Error(codes.Unimplemented, ""))
+		require.ErrorIs(t, end(), relay.NoTopics("a"))
+	})
+}
+
+func TestClientThatLeavesEndsItsWait(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		ctx, cancel := context.WithCancel(w.ctx)
+		w.ctx = ctx
+		w.receive(60_000)
+		call := w.a.Next(&w.asked)
+		cancel()
+		synctest.Wait()
+		require.Error(t, call.Context().Err())
+		require.Zero(t, w.a.InFlight())
+	})
+}
+
+func TestDrainEndsAWaitAndLosesNoRecord(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		resp, end := w.receive(60_000)
+		w.a.Next(&w.asked)
+		worker, began := w.asked.Worker, time.Now()
+		w.p.Forwarder.Drain()
+		w.a.Next(&w.asked).Answer(delivery(1), 1)
+		require.Equal(t, worker, w.asked.Worker)
+		require.Zero(t, w.asked.WaitMs)
+		require.NoError(t, end())
+		require.Len(t, resp.Deliveries, 1)
+
+		w.Lead("")
+		_, end = w.receive(60_000)
+		forwardtest.RequireReason(t, apierr.ReasonDraining, end())
+		require.Zero(t, time.Since(began))
+
+		w.Lead("b") // which is silent
+		_, end = w.receive(60_000)
+		forwardtest.RequireReason(t, apierr.ReasonDraining, end())
+		require.Equal(t, time.Second, time.Since(began))
+	})
+}
+
+func TestAnswersCountAsRead(t *testing.T) {
+	rated := func(cfg *forward.Config) {
+		cfg.Relay.Rates, _ = throttle.New(throttle.Config{Rates: throttle.Rates{Consume: 1 << 20}})
+	}
+	play(t, rated, func(t *testing.T, w *world) {
+		for range 3 {
+			_, end := w.receive(0)
+			w.a.Next(&w.asked).Answer(delivery(1800<<10), 1)
+			require.NoError(t, end())
+		}
+		_, end := w.receive(0)
+		require.ErrorContains(t, end(), "consume_rate")
+	})
+}
+
+func TestLargeAnswerIsDroppedWhileMemoryIsShort(t *testing.T) {
+	short := func(cfg *forward.Config) { cfg.Consumers.IsMemoryShort = func() bool { return true } }
+	play(t, short, func(t *testing.T, w *world) {
+		_, end := w.receive(1000)
+		w.a.Next(&w.asked).Answer(delivery(1<<10), 1)
+		require.NoError(t, end())
+		_, end = w.receive(1000)
+		w.a.Next(&w.asked).Answer(delivery(100<<10), 1)
+		forwardtest.RequireReason(t, apierr.ReasonOverloaded, end())
+	})
+}

@@ -1,0 +1,71 @@
+package forwardtest
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+)
+
+// Call is an open call of log.v1.Topics or of HoldCursor, which the test answers by hand.
+type Call struct {
+	grpc.ServerStream
+	request proto.Message
+	end     chan error
+}
+
+// Next waits for the node's next Call, and decodes its request into req.
+func (n *Node) Next(req proto.Message) *Call {
+	n.c.t.Helper()
+	select {
+	case c := <-n.calls:
+		raw, err := proto.Marshal(c.request)
+		require.NoError(n.c.t, err)
+		require.NoError(n.c.t, proto.Unmarshal(raw, req))
+		return c
+	case <-time.After(5 * time.Second):
+		n.c.t.Fatalf("node %s got no call", n.id)
+		return nil
+	}
+}
+
+// End ends the call with err.
+func (c *Call) End(err error) { c.end <- err }
+
+// Answer ends the call with resp, as a node that shows position.
+func (c *Call) Answer(resp proto.Message, position int) {
+	c.SetTrailer(metadata.Pairs("logd-position", fmt.Sprint(ClusterID, ":", position)))
+	c.End(c.SendMsg(resp))
+}
+
+// byHand passes a call to Next, and blocks until the test or the caller ends it.
+func (n *Node) byHand(req proto.Message, s grpc.ServerStream) error {
+	c := &Call{s, req, make(chan error, 1)}
+	for calls := n.calls; ; calls = nil {
+		select {
+		case calls <- c:
+		case err := <-c.end:
+			return err
+		case <-s.Context().Done():
+			return s.Context().Err()
+		}
+	}
+}
+
+func (n *Node) HoldCursor(r *nodev1.HoldCursorRequest, s grpc.ServerStreamingServer[nodev1.HoldCursorResponse]) error {
+	return n.byHand(r, s)
+}
+
+func (n *Node) otherService(_ any, s grpc.ServerStream) error {
+	req := new(emptypb.Empty) // keeps all fields as unknown ones
+	if err := s.RecvMsg(req); err != nil {
+		return err
+	}
+	return n.byHand(req, s)
+}

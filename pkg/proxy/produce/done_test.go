@@ -1,0 +1,100 @@
+package produce_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// receipt returns a receipt with long names for an input.
+func receipt(input int) string {
+	name := strings.Repeat("n", 120)
+	m := record.Mark{Consumer: record.Consumer{Topic: name, Name: name, Queue: true}, Epoch: 1, Offset: record.Offset(input), Attempt: 1, Term: 1}
+	return m.Token()
+}
+
+func output(topic string, input int) *logv1.TopicProduceRequest {
+	req := single(to(topic, fmt.Sprint(input)))
+	req.Done = receipt(input)
+	return req
+}
+
+// Two workers have each input, plain records travel beside them, and the leader loses its answers.
+func TestEachInputHasOneOutputThroughAFailover(t *testing.T) {
+	for _, topic := range []string{"t", "default"} {
+		play(t, nil, func(t *testing.T, s scene) {
+			require.NoError(t, s.call(to("first", "x")).err) // from now on records share parts
+			s.a.Set(func() { s.a.OnAcked = func(*nodev1.AppendRequest) error { s.a.Freeze(); return nil } })
+			const inputs = 50
+			errs := make(chan error)
+			var want []string
+			for i := range inputs {
+				go func() { _, err := s.p.Topics.Produce(t.Context(), output(topic, i)); errs <- err }()
+				go func() {
+					_, err := s.p.Topics.ProduceBatch(t.Context(), &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{to(topic, fmt.Sprint(i))}, Done: receipt(i)})
+					errs <- err
+				}()
+				synctest.Wait()
+				go func() { _, err := send(t.Context(), s.p.Topics, to(topic, "plain")); errs <- err }()
+				want = append(want, fmt.Sprint(i), "plain")
+			}
+			require.NotEmpty(t, s.TopicValues(topic))
+			s.a.Kill()
+			s.Lead("b")
+			refused := 0
+			for range 3 * inputs {
+				if err := <-errs; err != nil {
+					forwardtest.RequireReason(t, apierr.ReasonAlreadyDone, err)
+					refused++
+				}
+			}
+			require.Equal(t, inputs, refused)
+			require.ElementsMatch(t, want, s.TopicValues(topic))
+		})
+	}
+}
+
+func TestStreamStopsAtAFinishedInput(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		s.Lead("")
+		stream, err := s.p.Topics.ProduceStream(t.Context())
+		require.NoError(t, err)
+		for _, input := range []int{0, 1, 1, 2} {
+			require.NoError(t, stream.Send(output("default", input)))
+		}
+		s.Lead("a")
+		for err == nil {
+			_, err = stream.Recv()
+		}
+		forwardtest.RequireReason(t, apierr.ReasonAlreadyDone, err)
+		require.Equal(t, []string{"0", "1"}, s.Values())
+	})
+}
+
+func TestSessionSeesTheOutputOfAQuickerWorker(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		_, err := forwardtest.NewProxy(t, s.Cluster, nil).Topics.Produce(t.Context(), output("t", 0))
+		require.NoError(t, err)
+		_, err = s.p.Topics.Produce(t.Context(), output("t", 0))
+		forwardtest.RequireReason(t, apierr.ReasonAlreadyDone, err)
+		require.EqualValues(t, 1, s.p.Forwarder.Sessions.Shared().Position())
+	})
+}
+
+func TestMalformedDoneIsRefused(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		req := output("t", 0)
+		req.Done += "\n"
+		_, err := s.p.Topics.Produce(t.Context(), req)
+		forwardtest.RequireReason(t, apierr.ReasonInvalid, err)
+	})
+}
