@@ -59,6 +59,18 @@ var plantedBugs = []struct {
 		[]string{"once"}, func(o *simOptions) { o.bugs.machine.RefusalEndsBatch = true }},
 	{"limit from the configuration", "each node limits topics by its own setting",
 		[]string{"once", "state machine safety"}, func(o *simOptions) { o.apart = func(h *simHost) { h.ownLimit = true } }},
+	{"a rewind keeps the epoch", "a commit from before a rewind undoes it",
+		[]string{ruleSkipped}, func(o *simOptions) { o.consumers, o.bugs.machine.RewindKeepsEpoch = true, true }},
+	{"done finishes earlier records", "a queue forgets the open records before a finished one",
+		[]string{ruleSkipped, "once"}, func(o *simOptions) { o.consumers, o.bugs.machine.DoneFinishesEarlier = true, true }},
+	{"output again", "an output is appended although its input is finished",
+		[]string{"once"}, func(o *simOptions) { o.consumers, o.bugs.machine.OutputAgain = true, true }},
+	{"delivery without a read index", "a deposed leader delivers what its successor has finished",
+		[]string{ruleAgain, "consumers"}, func(o *simOptions) { o.consumers, o.dispatch.NoReadIndex = true, true }},
+	{"done confirmed early", "an acknowledgement is confirmed before it is committed",
+		[]string{ruleAgain}, func(o *simOptions) { o.consumers, o.dispatch.ConfirmEarly = true, true }},
+	{"commit on delivery", "a cursor commits a record that its consumer has yet to handle",
+		[]string{ruleSkipped}, func(o *simOptions) { o.consumers, o.dispatch.CommitOnDelivery = true, true }},
 	{"configuration lost", "a checkpoint is restored without the newest member",
 		[]string{"configuration"}, func(o *simOptions) {
 			o.apart = func(h *simHost) { h.oldConfig = true }
@@ -80,7 +92,7 @@ func TestPlantedBugs(t *testing.T) {
 				}
 				t.Logf("%s: caught after %v of seed %d by %q: %s", bug.what, res.found.at.Round(time.Millisecond), seed, res.found.check, res.found.text)
 				require.Contains(t, bug.caught, res.found.check, res.report(seed))
-				clean := simulate(t, simOptions{seed: seed, length: opt.length})
+				clean := simulate(t, simOptions{seed: seed, length: opt.length, consumers: opt.consumers})
 				clean.require(t, seed)
 				return
 			}

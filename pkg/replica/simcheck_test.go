@@ -46,7 +46,8 @@ type oracle struct {
 	unknown map[string]int // anonymous records whose outcome a producer did not learn
 	acked   uint64         // offset behind the highest one acknowledged
 
-	counts counts
+	consumed consumed
+	counts   counts
 }
 
 type appliedAt struct {
@@ -56,11 +57,13 @@ type appliedAt struct {
 }
 
 func newOracle(model *simModel) *oracle {
-	return &oracle{
-		begin: time.Now(), stop: make(chan struct{}), model: model,
+	o := &oracle{
+		begin: time.Now(), stop: make(chan struct{}), model: model, consumed: newConsumed(),
 		entries: map[place]fact{}, chosen: make([]uint64, 1), by: make([]uint64, 1), leaders: map[uint64]string{}, lasts: map[uint64]appliedAt{},
 		configs: map[place]string{}, shadows: map[string]*shadow{}, first: map[string]uint64{}, unknown: map[string]int{},
 	}
+	model.onFinish = o.finishes
+	return o
 }
 
 // digest is over everything a state machine is.
@@ -144,6 +147,9 @@ func (o *oracle) applies(n *simNode, l *raft.Log, m *machine.Machine, outcomes [
 		c, _ := entry.DecodeControl(l.Data) // the machine has applied it
 		o.model.control(c)
 	}
+	if rule, err := o.model.compareConsumers(m); err != nil {
+		o.violated(rule, "%s after entry %d: %v", id, l.Index, err)
+	}
 	if o.found == nil && m.Next != o.model.next {
 		o.violated("offsets", "%s ends at offset %d after entry %d, %d was expected", id, m.Next, l.Index, o.model.next)
 	}
@@ -165,7 +171,7 @@ func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub
 			return
 		}
 		parts := h.Parts
-		if parts == nil {
+		if parts == nil && h.Marks == nil {
 			parts = []record.Part{{Topic: record.DefaultTopic, Count: h.Count, Key: h.Key, Records: l.Data[h.Pos : h.Pos+h.Len]}}
 		}
 		group := entry.Batch{Producer: h.Producer}
@@ -184,6 +190,9 @@ func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub
 			for _, msg := range texts(p.Records) {
 				if group.Keyed() && o.first[msg] < uint64(o.model.topic(p.Topic).records[0].position) {
 					delete(o.first, msg) // a request key does not count for a later topic of the same name
+				}
+				if p.Done != nil && p.Done.Action == record.GiveUp {
+					delete(o.first, msg) // an earlier queue of the same name may have buried the record too
 				}
 				o.born(id, &group, l.Index, msg)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 type place struct{ index, term uint64 }
@@ -185,6 +186,7 @@ func (o *oracle) opened(id string, log *commitlog.Log, get func(string) string) 
 	s.inflight, s.cutting, s.applied = nil, 0, 0
 	s.state = raft.Follower
 	o.recalled(id, s, get)
+	o.consumed.start = max(o.consumed.start, record.Position(start.Offset))
 	o.counts.Restores++
 	o.note(id, "starts over entries .. to .., term ..", start.Index, last, now[len(now)-1].term)
 }

@@ -20,6 +20,10 @@ type simModel struct {
 	lost      map[[16]byte]uint64 // request key → entry at which it was forgotten
 	maxProd   int
 	maxKeys   int
+
+	consumers map[record.Consumer]*simConsumer
+	epochs    map[uint64]*simConsumer                                 // all that ever existed
+	onFinish  func(in simInput, by *record.Mark, output *record.Part) // may be nil
 }
 
 type simProducer struct {
@@ -45,6 +49,7 @@ type simKey struct {
 
 func newSimModel(maxProd, maxKeys int) *simModel {
 	m := &simModel{maxProd: maxProd, maxKeys: maxKeys, gone: map[[16]byte]uint64{}, lost: map[[16]byte]uint64{}}
+	m.consumers, m.epochs = map[record.Consumer]*simConsumer{}, map[uint64]*simConsumer{}
 	m.create(record.DefaultTopic, 0)
 	return m
 }
@@ -87,6 +92,10 @@ func (m *simModel) decide(index uint64, h *entry.Batch, records []byte) machine.
 	o := machine.Outcome{Verdict: machine.Accepted, Count: h.Count}
 	var placed map[int]record.Position
 	switch offset, known := m.recall(h.Key, m.topics[0], 0); {
+	case h.Marks != nil:
+		for i := range h.Marks {
+			o.Marks = append(o.Marks, m.mark(&h.Marks[i], nil))
+		}
 	case h.Parts != nil:
 		o.Parts, placed = m.decideParts(index, h)
 	case known:

@@ -230,7 +230,7 @@ func TestRollbacks(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, length: time.Minute, rollbacks: true})
+			res := simulate(t, simOptions{seed: seed, length: time.Minute, rollbacks: true, consumers: seed < 3})
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			require.Positive(t, res.counts.Rollbacks)
 			res.require(t, seed)

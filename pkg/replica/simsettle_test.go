@@ -42,6 +42,7 @@ func (w *world) settle() {
 		}
 	}
 	w.final()
+	w.drain()
 }
 
 // together says what is still missing.

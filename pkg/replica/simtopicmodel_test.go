@@ -76,6 +76,9 @@ func (m *simModel) control(c entry.Control) {
 			}
 		}
 	}
+	if c.Consumer != nil {
+		m.changeConsumer(c.Consumer)
+	}
 	if c.Topic == nil {
 		return
 	}
@@ -85,7 +88,7 @@ func (m *simModel) control(c entry.Control) {
 	case t != nil && c.Topic.Op == entry.SetAge:
 		t.age = c.Topic.Age
 	case t != nil && c.Topic.Op == entry.Delete:
-		t.deleted = &c.Topic.Time
+		m.deleteTopic(t, c.Topic.Time)
 	}
 }
 
@@ -112,6 +115,11 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		return out
 	} else if len(out) > 0 {
 		return refusal(machine.KeyReused, last, out[len(out)-1].Offset)
+	}
+	if group[0].Done != nil {
+		if v, _ := m.judgeMark(group[0].Done); v != machine.Accepted {
+			return refusal(v, 0, 0)
+		}
 	}
 	next, room := map[string]record.Offset{}, m.room()
 	for i, p := range group {
@@ -140,6 +148,9 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 	placed = map[int]record.Position{}
 	for from := 0; from < len(h.Parts); from = len(out) {
 		out = append(out, m.judge(h, from)...)
+		if p, v := &h.Parts[from], out[from].Verdict; p.Done != nil && (v == machine.Accepted || v == machine.Duplicate) {
+			m.mark(p.Done, p) // the client hears of success in both cases
+		}
 		for i := from; i < len(out) && out[i].Verdict == machine.Accepted; i++ {
 			p := h.Parts[i]
 			if m.topic(p.Topic) == nil {

@@ -25,6 +25,9 @@ func (w *world) topics() {
 	w.begin(w.topicReader)
 	if w.opt.seed%4 != 0 {
 		w.begin(w.administer)
+		if w.opt.consumers {
+			w.consumers()
+		}
 	}
 }
 
@@ -180,7 +183,7 @@ func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, max
 
 // finalTopics checks that a node has exactly the topics of the model, and reads them whole.
 func (w *world) finalTopics(n *simNode) {
-	for _, name := range simNames {
+	for _, name := range append([]string{simJobs, simJobs + record.DeadSuffix}, simNames...) {
 		t, err := n.r.Topics().Find(name)
 		w.o.mu.Lock()
 		if want := w.o.model.topic(name); (want == nil) != (err != nil) || want != nil && want.id != t.ID {

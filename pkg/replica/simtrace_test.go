@@ -12,6 +12,7 @@ type counts struct {
 	Elections, Cuts, Installs, Restores, Crashes, Kills, Ends   int
 	Members, Ghosts, Crafted, Retained, Faults, Rollbacks       int
 	TopicChanges, TopicReads, Parts, PartsRefused, PartsUnknown int
+	Deliveries, Confirmed, Outputs, DeadLetters, Overtaken      int
 }
 
 type event struct {

@@ -28,7 +28,7 @@ func TestSimulation(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, length: time.Minute})
+			res := simulate(t, simOptions{seed: seed, length: time.Minute, consumers: true})
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			res.require(t, seed)
 		})
@@ -119,7 +119,7 @@ func simulateMany(t *testing.T, seed, step uint64, tries int) {
 	for ; tries != 0; seed, tries = seed+step, tries-1 {
 		require.NoError(t, out.Encode(simLine{Seed: seed}))
 		// Every third seed is about nodes that come back on older disks.
-		res := simulate(t, simOptions{seed: seed, length: simLength, rollbacks: seed%3 == 0})
+		res := simulate(t, simOptions{seed: seed, length: simLength, rollbacks: seed%3 == 0, consumers: true})
 		line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
 		if res.found != nil {
 			line.Violation = res.report(seed)

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -29,6 +30,8 @@ type simOptions struct {
 	log    hclog.Logger
 
 	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
+	consumers bool // clients use cursors and queues too
+	dispatch  planted.Dispatch
 }
 
 // world is one simulated cluster. Everything in it runs in one bubble of
@@ -117,6 +120,9 @@ func (w *world) add(id string) *simHost {
 		skew:      time.Duration(rng.IntN(7200)-3600) * time.Second,
 		maxTopics: uint32(3 + len(w.ids)%2),
 	}
+	if w.opt.consumers {
+		h.maxTopics += 2 // simJobs and its dead letters
+	}
 	if w.opt.apart != nil {
 		w.opt.apart(h)
 	}
@@ -187,6 +193,7 @@ func (h *simHost) start() {
 	if w.opt.rules != nil {
 		w.opt.rules(&r.rules)
 	}
+	r.consumers.Plant(w.opt.dispatch)
 	r.trusting = true // no node reports its clock here
 	n.r, r.probe = r, h.probe(n)
 	n.behind = w.o.committed()

@@ -1,0 +1,69 @@
+package replica_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Consumers work off their records while all disks are below their reserve. Only a dead letter has to wait.
+func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := bootDisks(t, replica.NoLast)
+		defer d.close()
+		for i, text := range numbered(0, 3) {
+			d.produce([16]byte{1}, uint64(i), text)
+		}
+		leave := func(bytes int64) {
+			for _, n := range d.up() {
+				d.leave(n, bytes)
+			}
+			time.Sleep(5 * time.Second) // a leader may hand over before it knows that all disks are low
+		}
+		leave(diskReserve / 4)
+		d.refused(d.up()...)
+		ctx, consumers := t.Context(), d.leader().r.Consumers()
+
+		cursor := record.Consumer{Topic: record.DefaultTopic, Name: "billing"}
+		next := func(done string) string {
+			step, err := consumers.Next(ctx, dispatch.Caller{}, cursor, done, 0)
+			require.NoError(t, err)
+			return step.Done.Token()
+		}
+		require.NoError(t, consumers.Commit(ctx, cursor, next("")))
+		next(next(""))
+
+		queue := record.Consumer{Topic: record.DefaultTopic, Name: "mail", Queue: true}
+		ack := func(action dispatch.Action) error {
+			got, _, err := consumers.Receive(ctx, dispatch.Caller{}, queue, dispatch.Ask{Wait: time.Minute})
+			require.NoError(t, err)
+			require.Len(t, got, 1)
+			verdicts, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: []string{got[0].Receipt.Token()}, Action: action})
+			if err == nil {
+				require.Equal(t, []machine.Verdict{machine.Accepted}, verdicts)
+			}
+			return err
+		}
+		for _, action := range []dispatch.Action{dispatch.Done, dispatch.Retry, dispatch.Done} {
+			require.NoError(t, ack(action))
+		}
+		require.ErrorAs(t, ack(dispatch.GiveUp), new(*replica.DiskLowError))
+		for _, n := range d.up() {
+			d.eventually(func() bool {
+				all := n.r.Topics().Consumers()
+				return len(all) == 2 && all[0].FirstOpen() == 2 && all[1].FirstOpen() == 2
+			}, "%s has both consumers at the last record", n.id)
+		}
+
+		leave(diskBytes / 2)
+		consumers = d.leader().r.Consumers()
+		require.NoError(t, ack(dispatch.GiveUp))
+	})
+}

@@ -1,0 +1,147 @@
+package replica
+
+import (
+	"bytes"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// The rules for cursors and queues. The third, that an input has one output, is part of the check "once": the
+// text of an output names its input.
+const (
+	ruleAgain   = "done stays done"    // a call gets no record that was confirmed as done before the call began
+	ruleSkipped = "nothing is skipped" // only a client, a dead letter or retention finishes a record
+)
+
+// consumed is what the clients of cursors and queues have said and heard.
+type consumed struct {
+	handled   map[simInput]bool      // a client has begun to say that it is done
+	givenUp   map[simInput]bool      // a client has begun to give it up
+	confirmed map[simInput]int       // the value of counts.Confirmed before a client first heard that it is done
+	holders   map[record.Mark]string // the worker of each receipt
+	start     record.Position        // the highest at which the log of a node has begun
+}
+
+func newConsumed() consumed {
+	return consumed{handled: map[simInput]bool{}, givenUp: map[simInput]bool{}, confirmed: map[simInput]int{}, holders: map[record.Mark]string{}}
+}
+
+// inputOf returns the record that came with a token; mu is held.
+func (o *oracle) inputOf(token record.Mark) simInput {
+	if !token.Queue {
+		token.Offset--
+	}
+	return simInput{o.model.epochs[token.Epoch], token.Offset}
+}
+
+// isGone reports whether some node has given the record up; mu is held. A crafted checkpoint may lie above the
+// floors of retention.
+func (o *oracle) isGone(in simInput) bool {
+	return int(in.offset) < in.topic.lowest || in.topic.deleted != nil || in.topic.records[in.offset].position < o.consumed.start
+}
+
+// finishes checks that an entry has a reason to finish a record; mu is held.
+func (o *oracle) finishes(in simInput, mark *record.Mark, output *record.Part) {
+	switch {
+	case mark.Action == record.GiveUp:
+		o.counts.DeadLetters++
+		if !in.isBuriedBy(output) || !o.consumed.givenUp[in] && mark.Attempt < in.settings.MaxAttempts {
+			o.violated(ruleSkipped, "%s is given up in attempt %d, with the dead letter %+v", in, mark.Attempt, output)
+		}
+	case o.consumed.handled[in]:
+	case o.isGone(in):
+		o.counts.Overtaken++
+	default:
+		o.violated(ruleSkipped, "%s is finished, and no client has handled it", in)
+	}
+}
+
+// tells adds the record of a token to one of the sets of o.consumed.
+func (o *oracle) tells(set map[simInput]bool, token record.Mark) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	set[o.inputOf(token)] = true
+}
+
+// confirmations returns the time of a call that begins, for delivers.
+func (o *oracle) confirmations() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.counts.Confirmed
+}
+
+// confirms checks and notes that n has told a client that the record of a token is finished.
+func (o *oracle) confirms(n *simNode, token record.Mark) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !n.alive.Load() || o.found != nil {
+		return
+	}
+	in := o.inputOf(token)
+	if !in.isFinished(in.offset) {
+		o.violated(ruleAgain, "%s confirms %s, and no node has finished it", n.id, in)
+	}
+	for more := true; more; in.offset-- { // a cursor confirms the earlier records too
+		if _, known := o.consumed.confirmed[in]; known {
+			break
+		}
+		o.consumed.confirmed[in] = o.counts.Confirmed
+		more = !token.Queue && in.finished[in.offset-1]
+	}
+	o.counts.Confirmed++
+}
+
+// delivers checks a record that a client got from n, in a call that began at since. It reports whether the
+// client may use the record.
+func (o *oracle) delivers(n *simNode, client string, token record.Mark, rec []byte, since int) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !n.alive.Load() || o.found != nil {
+		return false
+	}
+	o.counts.Deliveries++
+	in := o.inputOf(token)
+	switch at, confirmed := o.consumed.confirmed[in]; {
+	case in.simConsumer == nil || int(in.offset) >= len(in.topic.records) || in.text() != string(rec):
+		o.violated("committed only", "%s delivers %q with %s", n.id, rec, token.Token())
+	case confirmed && at < since:
+		o.violated(ruleAgain, "%s delivers %s to a call that began after its confirmation", n.id, in)
+	case token.Queue:
+		o.leases(n, client, token)
+	}
+	return o.found == nil
+}
+
+// leases checks what a queue promises about a delivery; mu is held. The model may be ahead of n, which only
+// makes fewer records open.
+func (o *oracle) leases(n *simNode, worker string, receipt record.Mark) {
+	in := o.inputOf(receipt)
+	if holder, held := o.consumed.holders[receipt]; held && holder != worker {
+		o.violated("one holder", "%s gives attempt %d of %s to %s and to %s", n.id, receipt.Attempt, in, holder, worker)
+	}
+	o.consumed.holders[receipt] = worker
+	earlier := in.openBelow(in.offset)
+	if len(earlier) >= int(in.settings.MaxOpen) || receipt.Attempt > in.settings.MaxAttempts {
+		o.violated("consumers", "%s delivers attempt %d of %s behind %d open records, with %+v", n.id, receipt.Attempt, in, len(earlier), in.settings)
+	}
+	key := record.KeyField([]byte(in.text()))
+	for _, offset := range earlier {
+		if in.settings.ByKey && len(key) > 0 && bytes.Equal(key, record.KeyField([]byte(in.topic.records[offset].text))) {
+			o.violated("order by key", "%s delivers %s while record %d with its key is open", n.id, in, offset)
+		}
+	}
+}
+
+// unfinished returns a record of simJobs that a consumer has yet to finish, if there is one.
+func (o *oracle) unfinished() (_ simInput, found bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for name, c := range o.model.consumers {
+		for _, offset := range c.openBelow(record.Offset(len(c.topic.records))) {
+			if in := (simInput{c, offset}); name.Topic == simJobs && !o.isGone(in) {
+				return in, true
+			}
+		}
+	}
+	return simInput{}, false
+}

@@ -1,0 +1,194 @@
+package replica
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// simConsumer is a cursor or a queue of the model during one epoch: the set of its finished records. The model
+// leaves out the limits on the size of the state.
+type simConsumer struct {
+	name     record.Consumer
+	topic    *simTopic
+	epoch    uint64 // 0 until compareConsumers has learnt it
+	settings entry.Settings
+
+	first, top    record.Offset // all records below first are finished; no mark was about top or a later one
+	finished      map[record.Offset]bool
+	retried       map[record.Offset]record.Mark // the last failed attempt
+	dead, skipped uint64
+}
+
+// simInput is a record as one consumer has it.
+type simInput struct {
+	*simConsumer
+	offset record.Offset
+}
+
+func (in simInput) String() string { return fmt.Sprintf("record %d of %s", in.offset, in.name) }
+
+func (c *simConsumer) isFinished(offset record.Offset) bool {
+	return offset < c.first || c.finished[offset]
+}
+
+// openBelow returns the unfinished records below end.
+func (c *simConsumer) openBelow(end record.Offset) (open []record.Offset) {
+	for offset := c.first; offset < end; offset++ {
+		if !c.finished[offset] {
+			open = append(open, offset)
+		}
+	}
+	return open
+}
+
+// beginEpoch puts a consumer that stands at first in the place of any other of that name.
+func (m *simModel) beginEpoch(name record.Consumer, first record.Offset, settings entry.Settings) {
+	m.consumers[name] = &simConsumer{
+		name: name, topic: m.topic(name.Topic), settings: settings, first: first, top: first,
+		finished: map[record.Offset]bool{}, retried: map[record.Offset]record.Mark{},
+	}
+}
+
+// changeConsumer carries out a change, unless it has to be refused.
+func (m *simModel) changeConsumer(change *entry.ConsumerChange) {
+	t, c := m.topic(change.Topic), m.consumers[change.Consumer]
+	switch {
+	case t == nil, change.TopicID != 0 && change.TopicID != t.id, int(change.Next) > len(t.records):
+	case change.Op == entry.Rewind, change.Op == entry.Ensure && c == nil:
+		if dead := t.name + record.DeadSuffix; change.Queue && m.topic(dead) == nil {
+			if m.room() <= 0 {
+				return
+			}
+			m.create(dead, 0)
+		}
+		m.beginEpoch(change.Consumer, change.Next, change.Settings)
+	case c == nil:
+	case change.Op == entry.TakeOver:
+		m.beginEpoch(c.name, c.first, c.settings)
+	case change.Op == entry.Remove:
+		delete(m.consumers, c.name)
+	case change.Sets&entry.SetsMaxOpen == 0 || change.MaxOpen >= c.settings.MaxOpen:
+		c.settings = c.settings.With(change.Settings, change.Sets)
+	}
+}
+
+// deleteTopic deletes t with its consumers, unless a queue needs it for dead letters.
+func (m *simModel) deleteTopic(t *simTopic, now int64) {
+	for name := range m.consumers {
+		if name.Queue && name.Topic+record.DeadSuffix == t.name {
+			return
+		}
+	}
+	t.deleted = &now
+	maps.DeleteFunc(m.consumers, func(_ record.Consumer, c *simConsumer) bool { return c.topic == t })
+}
+
+// judgeMark returns the verdict on a mark and the records that it is about, and changes nothing.
+func (m *simModel) judgeMark(mark *record.Mark) (machine.Verdict, []record.Offset) {
+	c := m.consumers[mark.Consumer]
+	if c == nil || c.epoch != mark.Epoch {
+		return machine.Moved, nil
+	}
+	earlier := c.openBelow(mark.Offset)
+	if !mark.Queue || mark.Action == record.Skip {
+		switch {
+		case int(mark.Offset) > len(c.topic.records):
+			return machine.NotDelivered, nil
+		case !mark.Queue && earlier == nil:
+			return machine.AlreadyDone, nil
+		}
+		return machine.Accepted, earlier
+	}
+	switch {
+	case c.isFinished(mark.Offset):
+		return machine.AlreadyDone, nil
+	case int(mark.Offset) >= len(c.topic.records), len(earlier) >= int(c.settings.MaxOpen):
+		return machine.NotDelivered, nil
+	case mark.Action != record.Done && mark.Attempt != c.retried[mark.Offset].Attempt+1:
+		return machine.Stale, nil
+	}
+	return machine.Accepted, []record.Offset{mark.Offset}
+}
+
+// mark returns the verdict on a mark, and carries it out. output is what its part appends.
+func (m *simModel) mark(mark *record.Mark, output *record.Part) machine.Verdict {
+	verdict, offsets := m.judgeMark(mark)
+	c := m.consumers[mark.Consumer]
+	for _, offset := range offsets {
+		c.top = max(c.top, offset+1)
+		switch mark.Action {
+		case record.Retry:
+			c.retried[offset] = *mark
+			continue
+		case record.GiveUp:
+			c.dead++
+		case record.Skip:
+			c.skipped++
+		case record.Done:
+		}
+		for c.finished[offset] = true; c.finished[c.first]; {
+			c.first++
+		}
+		if m.onFinish != nil {
+			m.onFinish(simInput{c, offset}, mark, output)
+		}
+	}
+	return verdict
+}
+
+// compareConsumers returns the rule by which the consumers of actual differ from the model's, and how. It learns
+// new epochs from actual: any number will do that no consumer had before.
+func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ error) {
+	count := 0
+	for got := range actual.Consumers() {
+		count++
+		c := m.consumers[got.Consumer]
+		if c == nil {
+			return "consumers", fmt.Errorf("%s exists", got.Consumer)
+		}
+		if c.epoch == 0 {
+			if m.epochs[got.Epoch] != nil {
+				return ruleSkipped, fmt.Errorf("older tokens can move %s", c.name)
+			}
+			c.epoch, m.epochs[got.Epoch] = got.Epoch, c
+		}
+		if rule, err := c.compare(got); err != nil {
+			return rule, err
+		}
+	}
+	if count != len(m.consumers) {
+		return "consumers", fmt.Errorf("%d of %d consumers exist", count, len(m.consumers))
+	}
+	return "", nil
+}
+
+// compare is compareConsumers for one of them.
+func (c *simConsumer) compare(got *machine.Consumer) (rule string, _ error) {
+	for offset := min(c.first, got.FirstOpen()); offset < max(c.top, got.Next); offset++ {
+		in, last := simInput{c, offset}, c.retried[offset]
+		switch o, open := got.Find(offset); {
+		case open && c.isFinished(offset):
+			return ruleAgain, fmt.Errorf("%s is open", in)
+		case !open && !c.isFinished(offset):
+			return ruleSkipped, fmt.Errorf("%s is finished", in)
+		case open && (o.Failures != last.Attempt || o.Due != last.Due):
+			return "consumers", fmt.Errorf("%s is %+v after attempt %d", in, o, last.Attempt)
+		}
+	}
+	if got.Epoch != c.epoch || got.Settings != c.settings || got.Dead != c.dead || got.Skipped != c.skipped {
+		return "consumers", fmt.Errorf("%s is %#v; right is epoch %#x, %+v, %d dead, %d skipped", c.name, got, c.epoch, c.settings, c.dead, c.skipped)
+	}
+	return "", nil
+}
+
+// isBuriedBy reports whether output is the dead letter of the record.
+func (in simInput) isBuriedBy(output *record.Part) bool {
+	return output != nil && output.Topic == in.topic.name+record.DeadSuffix && strings.HasPrefix(texts(output.Records)[0], in.text())
+}
+
+func (in simInput) text() string { return in.topic.records[in.offset].text }

@@ -1,0 +1,284 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// simJobs is a topic that grows slowly, so that its consumers both wait and fall behind.
+const simJobs = "jobs"
+
+// The cursors and queues of a simulation.
+var (
+	simLoop   = record.Consumer{Topic: simJobs, Name: "loop"}
+	simOwned  = record.Consumer{Topic: simJobs, Name: "owned"}
+	simBehind = record.Consumer{Topic: record.DefaultTopic, Name: "behind"} // retention overtakes it all the time
+	simPlain  = record.Consumer{Topic: simJobs, Name: "plain", Queue: true}
+	simKeyed  = record.Consumer{Topic: simJobs, Name: "keyed", Queue: true}
+)
+
+// simClient uses one cursor or queue.
+type simClient struct {
+	*world
+	rng      *rand.Rand
+	id       string
+	consumer record.Consumer
+	done     string // of a cursor
+	isCalm   bool   // it finishes each record at once
+}
+
+// consumers starts the clients of cursors and queues. The first of them may enable topics.
+func (w *world) consumers() {
+	start := func(name record.Consumer, pace time.Duration, step func(*simClient, context.Context, *simNode)) {
+		id := fmt.Sprint("client ", w.streams)
+		w.begin(func(rng *rand.Rand) {
+			c := &simClient{world: w, rng: rng, id: id, consumer: name}
+			for ok := w.pause(3 * time.Second); ok && c.dawdle(pace); {
+				c.atLeader(step)
+			}
+		})
+	}
+	start(record.Consumer{}, time.Second, (*simClient).feed)
+	start(record.Consumer{}, 6*time.Second, (*simClient).operate)
+	start(simBehind, time.Second, (*simClient).next)
+	for range 2 {
+		start(simLoop, 400*time.Millisecond, (*simClient).next)
+		start(simOwned, 2*time.Second, (*simClient).stream)
+		start(simPlain, 400*time.Millisecond, (*simClient).work)
+		start(simKeyed, 400*time.Millisecond, (*simClient).work)
+	}
+}
+
+// dawdle pauses for less than most, and reports whether the client is to go on.
+func (c *simClient) dawdle(most time.Duration) bool {
+	return c.isCalm || c.pause(time.Duration(1+c.rng.Int64N(int64(most))))
+}
+
+// oneIn reports true once in n calls, and never for a calm client.
+func (c *simClient) oneIn(n int) bool { return !c.isCalm && c.rng.IntN(n) == 0 }
+
+// atLeader runs step at one of the nodes that take themselves for the leader, if there is any.
+func (c *simClient) atLeader(step func(*simClient, context.Context, *simNode)) {
+	leaders := slices.DeleteFunc(c.up(), func(n *simNode) bool { return n.r.View().State != StateLeader })
+	if len(leaders) > 0 {
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		step(c, ctx, leaders[c.rng.IntN(len(leaders))])
+	}
+}
+
+// feed appends a few records to simJobs, most of them with a key.
+func (c *simClient) feed(ctx context.Context, n *simNode) {
+	const valueField, keyField = 1, 5
+	if _, err := n.r.Topics().Find(simJobs); err != nil {
+		_ = n.r.CreateTopic(ctx, simJobs, []time.Duration{0, 20 * time.Second}[c.rng.IntN(2)], 0)
+	}
+	part := record.Part{Topic: simJobs, Count: 1 + c.rng.Uint32N(3)}
+	for range part.Count {
+		rec := protowire.AppendString(protowire.AppendTag(nil, valueField, protowire.BytesType), fmt.Sprint("job ", c.rng.Uint64()))
+		rec = protowire.AppendString(protowire.AppendTag(rec, keyField, protowire.BytesType), "kkk"[c.rng.IntN(4):])
+		part.Records = record.AppendToBatch(part.Records, rec)
+	}
+	_, _ = n.r.Submit(Batch{Count: part.Count, Parts: []record.Part{part}, Timestamp: time.Now().UnixNano()})
+}
+
+// operate does what an operator may do at any time. The model judges the entries.
+func (c *simClient) operate(ctx context.Context, n *simNode) {
+	name := []record.Consumer{simLoop, simOwned, simBehind, simPlain, simKeyed}[c.rng.IntN(5)]
+	change := dispatch.Change{Op: entry.Remove}
+	switch {
+	case c.oneIn(15):
+		_ = n.r.DeleteTopic(ctx, simJobs+[]string{"", record.DeadSuffix}[c.rng.IntN(2)], 0)
+		return
+	case c.oneIn(5):
+	case name.Queue:
+		change = dispatch.Change{
+			Op: entry.Configure, Sets: entry.SetsLease | entry.SetsPaused | entry.SetsMaxOpen*entry.Sets(c.rng.IntN(2)),
+			Settings: entry.Settings{Lease: 200 * time.Millisecond << c.rng.IntN(4), MaxOpen: 1 + c.rng.Uint32N(12), Paused: c.oneIn(6)},
+		}
+	default:
+		t, _ := n.r.Topics().Find(name.Topic)
+		change = dispatch.Change{Op: entry.Rewind, Offset: new(t.Next - min(t.Next, record.Offset(c.rng.IntN(8))))}
+	}
+	_, _ = n.r.Consumers().Change(ctx, dispatch.Caller{}, name, change)
+}
+
+// verdictOf returns the verdict of a call, if it has one.
+func verdictOf(err error) (_ machine.Verdict, known bool) {
+	if refused, ok := errors.AsType[*dispatch.RefusedError](err); ok {
+		return refused.Verdict, true
+	}
+	return machine.Accepted, err == nil
+}
+
+// succeeded reports whether err is nil. After a refusal the client forgets its done.
+func (c *simClient) succeeded(n *simNode, err error) bool {
+	if v, _ := verdictOf(err); v == machine.NotDelivered && n.alive.Load() {
+		c.o.violate("consumers", "%s refuses a token that a leader gave: %v", n.id, err)
+	} else if v != machine.Accepted {
+		c.done = ""
+	}
+	return err == nil
+}
+
+// next is one round of a cursor's loop.
+func (c *simClient) next(ctx context.Context, n *simNode) {
+	since := c.o.confirmations()
+	s, err := n.r.Consumers().Next(ctx, dispatch.Caller{}, c.consumer, c.done, time.Duration(c.rng.IntN(2))*time.Second)
+	if c.succeeded(n, err) && s.Found && c.o.delivers(n, c.id, s.Done, s.Record, since) {
+		c.handle(s.Done)
+	}
+}
+
+// stream owns a cursor, and reads the records that there are.
+func (c *simClient) stream(ctx context.Context, n *simNode) {
+	since := c.o.confirmations()
+	h, err := n.r.Consumers().Hold(ctx, dispatch.Caller{}, c.consumer, c.done, true)
+	if !c.succeeded(n, err) {
+		return
+	}
+	defer h.Release()
+	for at := h.At; ctx.Err() == nil; {
+		batches, err := n.r.Topics().Read(h.Topic, at.Offset, 1, nil)
+		if err != nil || len(batches) == 0 {
+			return
+		}
+		text := texts(batches[0].Records)[at.Offset-batches[0].First]
+		if at.Offset++; !c.o.delivers(n, c.id, at, []byte(text), since) || !c.handle(at) {
+			return
+		}
+	}
+}
+
+// handle takes a while over a record of a cursor, and may commit it. It reports false if the client dies first.
+func (c *simClient) handle(done record.Mark) bool {
+	if c.done = ""; !c.dawdle(200*time.Millisecond) || c.oneIn(10) {
+		return false
+	}
+	c.o.tells(c.o.consumed.handled, done)
+	c.done = done.Token()
+	c.atLeader(func(c *simClient, ctx context.Context, n *simNode) {
+		switch {
+		case c.oneIn(2): // a later call commits it
+		case c.oneIn(2):
+			c.output(ctx, n, done)
+		case c.succeeded(n, n.r.Consumers().Commit(ctx, c.consumer, c.done)):
+			c.o.confirms(n, done)
+		}
+	})
+	return true
+}
+
+// output finishes an input with a record for each of two topics. The second topic may refuse it.
+func (c *simClient) output(ctx context.Context, n *simNode, done record.Mark) {
+	text := fmt.Sprintf("output %x/%d", done.Epoch, done.Offset)
+	b := Batch{Count: 2, Timestamp: time.Now().UnixNano(), Parts: []record.Part{
+		{Topic: record.DefaultTopic, Count: 1, Records: simFramed(text), Done: &done},
+		{Topic: simName(c.rng), Count: 1, Records: simFramed(text + "'"), Joined: true},
+	}}
+	p, err := n.r.Submit(b)
+	if err != nil {
+		return
+	}
+	res, err := p.Wait(ctx)
+	if err != nil {
+		return
+	}
+	if res.Parts[0].Err == nil {
+		c.o.acksParts(n, &b, res)
+		c.o.count(func(c *counts) { c.Outputs++ })
+	}
+	if v, known := verdictOf(res.Parts[0].Err); known && (v == machine.Accepted || v == machine.AlreadyDone) {
+		c.o.confirms(n, done)
+	}
+}
+
+// work receives records of a queue, and settles them in any order, some too late and some never.
+func (c *simClient) work(ctx context.Context, n *simNode) {
+	if !c.prepareQueue(ctx, n) {
+		return
+	}
+	ask := dispatch.Ask{Worker: []string{"", c.id}[c.rng.IntN(2)], Max: c.rng.IntN(5), Wait: time.Duration(c.rng.IntN(2)) * time.Second}
+	since := c.o.confirmations()
+	got, _, _ := n.r.Consumers().Receive(ctx, dispatch.Caller{}, c.consumer, ask)
+	for _, d := range got {
+		if !c.o.delivers(n, c.id, d.Receipt, d.Record, since) {
+			return
+		}
+	}
+	for _, i := range c.rng.Perm(len(got)) {
+		if c.oneIn(10) && !c.dawdle(2*time.Second) {
+			return
+		}
+		for again := !c.oneIn(10); again; again = c.oneIn(6) {
+			c.atLeader(func(c *simClient, ctx context.Context, n *simNode) { c.ack(ctx, n, got[i].Receipt) })
+		}
+	}
+}
+
+// prepareQueue creates the queue, or at times ends its pause, and reports whether it exists. ByKey and MaxAttempts
+// stay as they are during an epoch, so the oracle can hold each delivery to them.
+func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
+	r, err := n.r.Topics().Consumer(c.consumer)
+	change := entry.ConsumerChange{Op: entry.Ensure, Sets: entry.SetsPaused, Progress: entry.Progress{
+		Consumer: c.consumer, Settings: entry.Settings{Lease: 500 * time.Millisecond, MaxAttempts: 3, MaxOpen: 4, ByKey: c.consumer == simKeyed},
+	}}
+	if err == nil && (r.Consumer == nil || r.Consumer.Paused && c.rng.IntN(4) == 0) {
+		_, _ = dispatchRaft{n.r}.Change(ctx, change)
+	}
+	return r.Consumer != nil
+}
+
+// ack says one thing about a received record.
+func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
+	a := dispatch.Ack{Receipts: []string{receipt.Token()}}
+	switch {
+	case c.oneIn(5):
+		a.Action, a.Delay = dispatch.Retry, time.Duration(c.rng.IntN(3))*300*time.Millisecond
+	case c.oneIn(10):
+		a.Action = dispatch.Extend
+	case c.oneIn(20):
+		a.Action = dispatch.GiveUp
+		c.o.tells(c.o.consumed.givenUp, receipt)
+	default:
+		if c.o.tells(c.o.consumed.handled, receipt); c.oneIn(2) {
+			c.output(ctx, n, receipt)
+			return
+		}
+	}
+	verdicts, err := n.r.Consumers().Ack(ctx, c.consumer, a)
+	finishes := a.Action == dispatch.Done || a.Action == dispatch.GiveUp
+	if c.succeeded(n, err) && (verdicts[0] == machine.AlreadyDone || verdicts[0] == machine.Accepted && finishes) {
+		c.o.confirms(n, receipt)
+	}
+}
+
+// drain checks that a cluster without trouble delivers every record of simJobs that is still unfinished.
+func (w *world) drain() {
+	for late := time.Now().Add(2 * time.Minute); !w.o.failed(); time.Sleep(10 * time.Millisecond) {
+		in, found := w.o.unfinished()
+		switch c := (&simClient{world: w, rng: w.rng, id: "the last client", isCalm: true}); {
+		case !found:
+			return
+		case time.Now().After(late):
+			w.o.violate(ruleSkipped, "%s is not delivered in two minutes without trouble", in)
+		case in.name.Queue:
+			c.consumer = in.name
+			c.atLeader((*simClient).work)
+		default:
+			c.consumer = in.name
+			c.atLeader((*simClient).next)
+		}
+	}
+}

@@ -1,0 +1,105 @@
+package replica
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/planted"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// The machine decides as the model does, also about marks that no leader has handed out, and over checkpoints.
+func TestConsumersAgainstTheModel(t *testing.T) {
+	seen := map[machine.Verdict]int{}
+	for seed := range uint64(30) {
+		require.NoError(t, playMarks(t, seed, planted.Machine{}, seen), "seed %d", seed)
+	}
+	for _, v := range []machine.Verdict{machine.Accepted, machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale} {
+		require.Greater(t, seen[v], 100, "the verdict %q hardly came up", v)
+	}
+	for _, bug := range []planted.Machine{{RewindKeepsEpoch: true}, {DoneFinishesEarlier: true}, {OutputAgain: true}} {
+		require.Error(t, playMarks(t, 0, bug, seen), "%+v", bug)
+	}
+}
+
+// playMarks gives a machine and the model the same random entries, and returns their first difference. It counts
+// the verdicts on marks in seen.
+func playMarks(t *testing.T, seed uint64, bug planted.Machine, seen map[machine.Verdict]int) error {
+	rng, model, m := rand.New(rand.NewPCG(seed, 0)), newSimModel(1, 1<<16), machine.New()
+	data := entry.SetLimits(entry.Limits{Max: 2 + uint32(seed%2), PerMinute: 1})
+	for index := uint64(1); index < 1000; index, data = index+1, model.randomEntry(rng) {
+		var made machine.Result
+		m.Plant(bug)
+		_, err := m.Apply(index, 1, false, data, &made)
+		require.NoError(t, err)
+		var want []machine.Outcome
+		if entry.IsControl(data) {
+			c, _ := entry.DecodeControl(data) // the machine has applied it
+			model.control(c)
+		} else {
+			require.NoError(t, entry.Batches(data, func(b *entry.Batch) { want = append(want, model.decide(index, b, nil)) }))
+			for _, v := range want[0].Marks {
+				seen[v]++
+			}
+		}
+		if !reflect.DeepEqual(want, made.Outcomes) {
+			return fmt.Errorf("entry %d: the machine decides %+v, the model %+v", index, made.Outcomes, want)
+		}
+		if rng.IntN(50) == 0 {
+			m, err = machine.Decode(m.Encode())
+			require.NoError(t, err)
+		}
+		if _, err := model.compareConsumers(m); err != nil {
+			return fmt.Errorf("entry %d: %w", index, err)
+		}
+	}
+	return nil
+}
+
+// randomMark returns a mark near the first open record of a consumer, which need not exist.
+func (m *simModel) randomMark(rng *rand.Rand) record.Mark {
+	mark := record.Mark{Consumer: record.Consumer{Topic: simNames[rng.IntN(2)], Name: "c", Queue: rng.IntN(3) > 0}}
+	if c := m.consumers[mark.Consumer]; c != nil && rng.IntN(20) > 0 {
+		mark.Epoch, mark.Offset = c.epoch, max(c.first+record.Offset(rng.IntN(8)), 1)-1
+	}
+	if mark.Queue && rng.IntN(2) == 0 {
+		mark.Action = []record.Action{record.Retry, record.Retry, record.Retry, record.GiveUp, record.Skip}[rng.IntN(5)]
+		mark.Attempt, mark.Due = uint8(1+rng.IntN(2)), rng.Uint32()
+	}
+	return mark
+}
+
+func (m *simModel) randomEntry(rng *rand.Rand) []byte {
+	mark := m.randomMark(rng)
+	switch k := rng.IntN(100); {
+	case k < 3:
+		op := []entry.Op{entry.Create, entry.Create, entry.Delete}[k]
+		return entry.ChangeTopic(entry.TopicChange{Op: op, Name: []string{"a", "a.dead", "default.dead"}[rng.IntN(3)]})
+	case k < 15:
+		c := entry.ConsumerChange{Op: entry.Ensure + entry.ConsumerOp(rng.IntN(5)), Progress: entry.Progress{Consumer: mark.Consumer, Next: mark.Offset}}
+		if c.Queue {
+			c.Settings, c.Sets = entry.Settings{Lease: time.Second, MaxAttempts: 3, MaxOpen: 1 + rng.Uint32N(6)}, entry.Sets(rng.IntN(32))
+		}
+		if c.Check() != nil {
+			c.Op = entry.Ensure
+		}
+		return entry.ChangeConsumer(c)
+	case k < 55:
+		return entry.AppendMarks(entry.BeginData(nil, 1), mark, m.randomMark(rng))
+	}
+	parts := []record.Part{
+		{Topic: record.DefaultTopic, Count: 1, Records: simFramed("x"), Key: record.Key{byte(rng.IntN(2) * rng.IntN(100))}},
+		{Topic: simNames[rng.IntN(2)], Count: 1, Records: simFramed("y"), Joined: true, Conditional: rng.IntN(10) == 0},
+	}
+	if rng.IntN(2) == 0 {
+		parts[0].Done = &mark
+	}
+	return entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: 2, Parts: parts})
+}
