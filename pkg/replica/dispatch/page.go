@@ -33,7 +33,7 @@ func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Of
 	defer r.mu.Unlock()
 	p := r.last.Value()
 	if p == nil || p.topic != t.ID || p.floor != t.Floor || offset < p.first || offset-p.first >= record.Offset(len(p.records)) {
-		batches, err := topics.Read(t, offset, pageBytes, nil)
+		batches, err := topics.Read(t, offset, pageBytes, func(n int) []byte { return make([]byte, n) })
 		if err != nil {
 			return nil, err
 		}
