@@ -32,15 +32,15 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 	for from, to := 0, 0; from < len(b.Parts); from = to {
 		to = from + record.GroupLen(b.Parts[from:])
 		m.judge(b, from, to, o.Parts)
+		if done, v := b.Parts[from].Done, o.Parts[from].Verdict; done != nil && (v == Accepted || v == Duplicate) {
+			m.mark(done, made) // a known request key may come with another input, and its client hears of success
+		}
 		for i := from; i < to; i++ {
 			if o.Parts[i].Verdict != Accepted {
 				r.skipped |= 1 << i
 				continue
 			}
 			p := &b.Parts[i]
-			if p.Done != nil {
-				m.mark(p.Done, made)
-			}
 			t := m.topics.byName[p.Topic]
 			if t == nil {
 				t = m.topics.create(p.Topic, b.Creator, b.Timestamp)
