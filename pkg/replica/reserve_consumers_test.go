@@ -27,7 +27,7 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second) // a leader may hand over before it knows that all disks are low
 		}
-		leave(diskReserve / 4)
+		leave(diskReserve / 4) // with the open segment, less than half of the reserve
 		d.refused(d.up()...)
 		ctx, consumers := t.Context(), d.leader().r.Consumers()
 

@@ -66,7 +66,7 @@ var plantedBugs = []struct {
 	{"output again", "an output is appended although its input is finished",
 		[]string{"once"}, func(o *simOptions) { o.consumers, o.bugs.machine.OutputAgain = true, true }},
 	{"delivery without a read index", "a deposed leader delivers what its successor has finished",
-		[]string{ruleAgain, "consumers"}, func(o *simOptions) { o.consumers, o.dispatch.NoReadIndex = true, true }},
+		[]string{ruleAgain}, func(o *simOptions) { o.consumers, o.stalls, o.dispatch.NoReadIndex = true, true, true }},
 	{"done confirmed early", "an acknowledgement is confirmed before it is committed",
 		[]string{ruleAgain}, func(o *simOptions) { o.consumers, o.dispatch.ConfirmEarly = true, true }},
 	{"commit on delivery", "a cursor commits a record that its consumer has yet to handle",
@@ -92,7 +92,7 @@ func TestPlantedBugs(t *testing.T) {
 				}
 				t.Logf("%s: caught after %v of seed %d by %q: %s", bug.what, res.found.at.Round(time.Millisecond), seed, res.found.check, res.found.text)
 				require.Contains(t, bug.caught, res.found.check, res.report(seed))
-				clean := simulate(t, simOptions{seed: seed, length: opt.length, consumers: opt.consumers})
+				clean := simulate(t, simOptions{seed: seed, length: opt.length, consumers: opt.consumers, stalls: opt.stalls})
 				clean.require(t, seed)
 				return
 			}

@@ -124,7 +124,8 @@ func verdictOf(err error) (_ machine.Verdict, known bool) {
 
 // succeeded reports whether err is nil. After a refusal the client forgets its done.
 func (c *simClient) succeeded(n *simNode, err error) bool {
-	if v, _ := verdictOf(err); v == machine.NotDelivered && n.alive.Load() {
+	// The planted bug shows here too, but ruleAgain has to catch it.
+	if v, _ := verdictOf(err); v == machine.NotDelivered && n.alive.Load() && !c.opt.dispatch.NoReadIndex {
 		c.o.violate("consumers", "%s refuses a token that a leader gave: %v", n.id, err)
 	} else if v != machine.Accepted {
 		c.done = ""

@@ -232,11 +232,7 @@ func (w *world) disks(rng *rand.Rand) {
 			}
 			n.disk.thaw()
 		case 3:
-			var links [][2]string
-			for _, x := range w.listeners() {
-				links = append(links, [2]string{n.id, x}, [2]string{x, n.id})
-			}
-			w.net.hold(links...)
+			w.isolate(n)
 			n.disk.freeze()
 			if !w.pause(time.Duration(rng.IntN(4000)) * time.Millisecond) {
 				return
@@ -250,6 +246,35 @@ func (w *world) disks(rng *rand.Rand) {
 		}
 		if rng.IntN(2) == 0 {
 			w.revive(n.host, time.Duration(rng.IntN(5000))*time.Millisecond) // if it stops, or stopped
+		}
+	}
+}
+
+// isolate holds all links of n.
+func (w *world) isolate(n *simNode) {
+	var links [][2]string
+	for _, x := range w.listeners() {
+		links = append(links, [2]string{n.id, x}, [2]string{x, n.id})
+	}
+	w.net.hold(links...)
+}
+
+// playStalls is play with one kind of trouble: a leader hangs in a write and is cut off, so it takes itself for
+// the leader while another one serves.
+func (w *world) playStalls() {
+	w.begin(w.anonymous)
+	w.begin(w.retention)
+	w.topics()
+	for end := time.Now().Add(w.opt.length); time.Now().Before(end) && w.pause(5*time.Second); {
+		if n := w.leader(); n != nil {
+			w.o.say(n.id, "stalls")
+			w.o.count(func(c *counts) { c.Faults++ })
+			n.disk.freeze()
+			w.pause(300 * time.Millisecond)
+			w.isolate(n)
+			w.pause(6 * time.Second)
+			n.disk.thaw()
+			w.net.release()
 		}
 	}
 }

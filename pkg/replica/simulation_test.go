@@ -118,8 +118,8 @@ func simulateMany(t *testing.T, seed, step uint64, tries int) {
 	out := json.NewEncoder(prefixed{os.Stdout})
 	for ; tries != 0; seed, tries = seed+step, tries-1 {
 		require.NoError(t, out.Encode(simLine{Seed: seed}))
-		// Every third seed is about nodes that come back on older disks.
-		res := simulate(t, simOptions{seed: seed, length: simLength, rollbacks: seed%3 == 0, consumers: true})
+		// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders.
+		res := simulate(t, simOptions{seed: seed, length: simLength, rollbacks: seed%3 == 0, stalls: seed%12 == 5, consumers: true})
 		line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
 		if res.found != nil {
 			line.Violation = res.report(seed)

@@ -30,6 +30,7 @@ type simOptions struct {
 	log    hclog.Logger
 
 	rollbacks bool // nodes come back on older disks, and nothing else goes wrong
+	stalls    bool // leaders stall, and nothing else goes wrong
 	consumers bool // clients use cursors and queues too
 	dispatch  planted.Dispatch
 }
@@ -348,9 +349,12 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 			voters = 5
 		}
 		w.boot(voters)
-		if opt.rollbacks {
+		switch {
+		case opt.rollbacks:
 			w.playRollbacks()
-		} else {
+		case opt.stalls:
+			w.playStalls()
+		default:
 			w.play()
 		}
 		close(w.stop)
