@@ -44,7 +44,7 @@ var _ credentials.TransportCredentials = (*door)(nil)
 type peerInfo struct {
 	credentials.TLSInfo
 	identity tlsconf.Identity
-	opened   time.Time
+	opened   time.Time // the end of the handshake
 }
 
 func (d *door) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {

@@ -132,10 +132,16 @@ func (m *Method) BeginUnary() {
 
 // EndUnary counts the end of a unary call and its response.
 func (m *Method) EndUnary(code codes.Code, took time.Duration) {
+	m.EndLongPoll(code)
+	m.seconds.Observe(took.Seconds())
+}
+
+// EndLongPoll is EndUnary for a call that asked to wait for records. Its duration is no latency, and is left out.
+func (m *Method) EndLongPoll(code codes.Code) {
 	if code == codes.OK {
 		m.sent.Inc()
 	}
-	m.End(code, took)
+	m.handledBy(code).Inc()
 }
 
 // CodeOf returns the code that gRPC sends for a handler's error.
@@ -180,7 +186,11 @@ func (c *Calls) UnaryServer(ctx context.Context, req any, info *grpc.UnaryServer
 	m, begin := c.Of(info.FullMethod), time.Now()
 	m.BeginUnary()
 	resp, err := next(ctx, req)
-	m.EndUnary(CodeOf(err), time.Since(begin))
+	if r, ok := req.(interface{ IsLongPoll() bool }); ok && r.IsLongPoll() {
+		m.EndLongPoll(CodeOf(err))
+	} else {
+		m.EndUnary(CodeOf(err), time.Since(begin))
+	}
 	return resp, err
 }
 

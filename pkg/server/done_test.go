@@ -1,0 +1,84 @@
+package server_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+func finishing(topic, value, done string) *logv1.TopicProduceRequest {
+	req := recordTo(topic, value)
+	req.Done = done
+	return req
+}
+
+// groupFinishing returns two joined parts for the topic out.
+func groupFinishing(done string) []*nodev1.Part {
+	first, second := partOf("out", "1"), partOf("out", "2")
+	first.Done, second.Joined = done, true
+	return []*nodev1.Part{first, second}
+}
+
+func TestAnInputHasOneOutput(t *testing.T) {
+	r := startTopics(t, everybody)
+	r.fill("orders", "a", "b", "c")
+	got := call(r.alice.Receive(r.ctx, mail(3, 0))).ok(t).Deliveries
+	already := apierr.AlreadyDone{Topic: "orders", Name: "mail"}
+
+	one := finishing("default", "A", got[0].Receipt)
+	for range 2 {
+		require.Zero(t, call(r.alice.Produce(asRequest(t, "1"), one)).ok(t).Offset)
+	}
+	require.Equal(t, already, call(r.alice.Produce(r.ctx, one)).refusal(t))
+
+	many := batchOf([]string{"out", "B"}, []string{"default", "B"})
+	many.Done = got[1].Receipt
+	call(r.alice.ProduceBatch(r.ctx, many)).ok(t)
+	require.Equal(t, already, call(r.alice.ProduceBatch(r.ctx, many)).refusal(t))
+
+	stream := call(r.alice.ProduceStream(r.ctx)).ok(t)
+	for _, req := range []*logv1.TopicProduceRequest{finishing("default", "C", got[2].Receipt), one, recordTo("default", "behind")} {
+		_ = stream.Send(req) // Recv has the error
+	}
+	call(stream.Recv()).ok(t)
+	require.Equal(t, already, call(stream.Recv()).refusal(t))
+	r.fill("default", "end")
+	require.Equal(t, []string{"A", "B", "C", "end"}, r.all("default"))
+	require.Zero(t, r.queue().Lag)
+}
+
+func TestADoneFailsOnlyItsGroup(t *testing.T) {
+	r := startTopics(t, "p, alice, out, produce\np, alice, orders, consume.commit\n")
+	r.fill("orders", "a")
+	done := call(r.root.Consume(r.ctx, billing(""))).ok(t).Done
+	receipt := call(r.root.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt
+	var parts []*nodev1.Part
+	for _, token := range []string{"malformed", receipt, "orders~gone~1~1~c", done, done} {
+		parts = append(parts, groupFinishing(token)...)
+	}
+	stream := call(r.proxy().Append(r.ctx)).ok(t)
+	require.Equal(t, []any{
+		codes.InvalidArgument, codes.InvalidArgument, codes.PermissionDenied, codes.PermissionDenied,
+		codes.FailedPrecondition, codes.FailedPrecondition, 0, 1, codes.AlreadyExists, codes.AlreadyExists,
+	}, outcomes(t, sendParts(t, stream, 0, parts...).ok(t)))
+	require.Equal(t, []any{0, 1}, outcomes(t, sendParts(t, stream, 0, parts...).ok(t))[6:8], "the batch is repeated")
+	require.Equal(t, []uint64{0, 1}, []uint64{r.cursor().Lag, r.queue().Lag})
+}
+
+func TestAConsumerEnablesTopicsAndADoneDoesNot(t *testing.T) {
+	const done = "orders~billing~1~1~c"
+	r := startTopics(t, everybody)
+	r.fill("default", "a")
+	require.Equal(t, billingMoved, call(r.alice.Produce(r.ctx, finishing("out", "v", done))).refusal(t))
+	require.Equal(t, billingMoved, r.commit(done).refusal(t))
+	requireField(t, "parts", sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, groupFinishing(done)...).err)
+	require.False(t, r.real.Topics().IsEnabled())
+
+	require.Len(t, call(r.alice.Receive(r.ctx, &logv1.ReceiveRequest{Topic: "default", Queue: "q"})).ok(t).Deliveries, 1)
+	require.Len(t, r.log.with("audit: allowed", "Receive", "enables_topics=true"), 1)
+}

@@ -1,0 +1,27 @@
+package server
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAWaitEndsBeforeItsConnectionOrDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Server{cfg: Config{ConnectionAge: time.Hour}}
+		for _, tc := range []struct{ age, deadline, want time.Duration }{
+			{0, time.Minute, 59 * time.Second},
+			{0, time.Second, 900 * time.Millisecond},
+			{0, time.Millisecond, 0},
+			{53 * time.Minute, time.Hour, 119 * time.Second},
+			{65 * time.Minute, time.Hour, 59 * time.Second},
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), tc.deadline)
+			require.Equal(t, tc.want, s.longestWait(ctx, caller{connected: time.Now().Add(-tc.age)}), tc)
+			cancel()
+		}
+	})
+}

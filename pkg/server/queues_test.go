@@ -1,0 +1,108 @@
+package server_test
+
+import (
+	"fmt"
+	"math"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/replica"
+)
+
+// mail returns a request for records of the queue mail of the topic orders.
+func mail(records, waitMs uint32) *logv1.ReceiveRequest {
+	return &logv1.ReceiveRequest{Topic: "orders", Queue: "mail", MaxRecords: records, WaitMs: waitMs}
+}
+
+func (r *topicRig) setMail(s *logv1.QueueSettings) got[*logv1.Queue] {
+	return call(r.alice.SetQueue(r.ctx, &logv1.SetQueueRequest{Topic: "orders", Queue: "mail", Settings: s, Create: true}))
+}
+
+func (r *topicRig) ack(action logv1.AckAction, receipts ...string) got[*logv1.AckResponse] {
+	return call(r.alice.Ack(r.ctx, &logv1.AckRequest{Topic: "orders", Queue: "mail", Action: action, Receipts: receipts}))
+}
+
+func (r *topicRig) queue() *logv1.Queue {
+	return call(r.root.ListQueues(r.ctx, &logv1.ListConsumersRequest{Name: "mail"})).ok(r.t).Queues[0]
+}
+
+func TestTheLifeOfAQueue(t *testing.T) {
+	r := startTopics(t, onlyOrders)
+	values := []string{"a", "b", "c", "d"}
+	r.fill("orders", values...)
+	got := call(r.alice.Receive(r.ctx, mail(9, 0))).ok(t).Deliveries
+	var receipts []string
+	for i, action := range []logv1.AckAction{
+		logv1.AckAction_ACK_ACTION_DONE, logv1.AckAction_ACK_ACTION_RETRY, logv1.AckAction_ACK_ACTION_GIVE_UP, logv1.AckAction_ACK_ACTION_EXTEND,
+	} {
+		d := got[i]
+		require.Equal(t, []any{values[i], i, 1, 30_000}, []any{string(d.Record.Value), int(d.Record.Offset), int(d.Attempt), int(d.LeaseMs)})
+		r.ack(action, d.Receipt).ok(t)
+		receipts = append(receipts, d.Receipt)
+	}
+	require.Equal(t, "[ACK_RESULT_ALREADY_DONE ACK_RESULT_STALE ACK_RESULT_ALREADY_DONE ACK_RESULT_OK]",
+		fmt.Sprint(r.ack(logv1.AckAction_ACK_ACTION_EXTEND, receipts...).ok(t).Results))
+	q := r.queue()
+	require.Equal(t, []uint64{1, 2, 1, 1}, []uint64{q.FirstOpen, q.Lag, uint64(q.InFlight), q.Dead})
+	require.Equal(t, []string{"c"}, r.all("orders.dead"))
+	require.EqualValues(t, 2, call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Attempt)
+
+	require.Equal(t, codes.FailedPrecondition, status.Code(call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders.dead"})).err))
+	call(r.alice.DeleteQueue(r.ctx, &logv1.DeleteQueueRequest{Topic: "orders", Queue: "mail"})).ok(t)
+	require.IsType(t, apierr.QueueNotFound{}, r.ack(0, receipts...).refusal(t))
+	set := &logv1.SetQueueRequest{Topic: "orders", Queue: "mail", Offset: proto.Uint64(3)}
+	require.IsType(t, apierr.QueueNotFound{}, call(r.alice.SetQueue(r.ctx, set)).refusal(t))
+	set.Create = true
+	require.EqualValues(t, 3, call(r.alice.SetQueue(r.ctx, set)).ok(t).FirstOpen)
+}
+
+func TestSettingsAndNumbersOfAQueue(t *testing.T) {
+	r, n := startTopics(t, onlyOrders), proto.Uint32
+	r.fill("orders", "a")
+	want := &logv1.QueueSettings{LeaseMs: n(100), MaxAttempts: n(255), MaxInFlight: n(7), ByKey: new(true), Paused: new(true)}
+	require.True(t, proto.Equal(want, r.setMail(want).ok(t).Settings))
+	require.Len(t, r.log.with("audit: allowed", "SetQueue", "queue=mail", "paused:true"), 1)
+	want.Paused = new(false)
+	require.True(t, proto.Equal(want, r.setMail(&logv1.QueueSettings{Paused: want.Paused}).ok(t).Settings))
+	for s, field := range map[*logv1.QueueSettings]string{
+		{MaxAttempts: n(257)}: "max_attempts", {MaxAttempts: n(0)}: "max_attempts", {LeaseMs: n(math.MaxUint32)}: "lease_ms",
+		{MaxInFlight: n(math.MaxUint32)}: "max_in_flight", {MaxInFlight: n(6)}: "max_in_flight",
+	} {
+		requireField(t, field, r.setMail(s).err)
+	}
+	requireField(t, "max_records", call(r.alice.Receive(r.ctx, mail(math.MaxUint32, 0))).err)
+	requireField(t, "wait_ms", call(r.alice.Receive(r.ctx, mail(1, 300_001))).err)
+	requireField(t, "action", r.ack(257, "x").err)
+	requireField(t, "receipts", r.ack(0).err)
+	requireField(t, "delay_ms", call(r.alice.Ack(r.ctx, &logv1.AckRequest{DelayMs: 1})).err)
+}
+
+func TestLimitsOfQueues(t *testing.T) {
+	r := startTopics(t, onlyOrders)
+	r.real.SetTopicLimits(replica.TopicLimits{Max: 3})
+	r.fill("orders", "a", "b")
+	r.setMail(&logv1.QueueSettings{MaxInFlight: proto.Uint32(1)}).ok(t)
+	call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t)
+	var full apierr.Overloaded
+	require.ErrorAs(t, call(r.alice.Receive(r.ctx, mail(1, 0))).refusal(t), &full)
+	require.Contains(t, full.Why, "max_in_flight")
+	require.NotEmpty(t, full.Limit, "it is the caller's doing")
+
+	second := &logv1.SetQueueRequest{Topic: "orders", Queue: "q", Create: true, Settings: &logv1.QueueSettings{MaxInFlight: proto.Uint32(10_000)}}
+	r.setMail(second.Settings).ok(t)
+	var limit apierr.ConsumerLimit
+	require.ErrorAs(t, call(r.alice.SetQueue(r.ctx, second)).refusal(t), &limit)
+	require.Equal(t, "share", limit.Limit)
+	call(r.root.SetQueue(r.ctx, second)).ok(t)
+
+	r.fill("orders2", "a")
+	require.ErrorAs(t, call(r.alice.Receive(r.ctx, &logv1.ReceiveRequest{Topic: "orders2", Queue: "q"})).refusal(t), &limit)
+	require.Equal(t, "max", limit.Limit)
+	require.Contains(t, limit.Why, `"orders2.dead"`)
+}
