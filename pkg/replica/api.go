@@ -104,7 +104,7 @@ type Batch struct {
 	// Parts take the place of Key and Records, which are for the default topic. Count is the sum of
 	// their counts. Each group of parts is appended or refused by itself.
 	Parts []record.Part
-	// Marks are commits and acknowledgements. A batch with marks has nothing else, and needs no room on the disk.
+	// Marks are commits and acknowledgements. A batch with marks has nothing else, and may use the disk's reserve.
 	Marks []record.Mark
 	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an
 	// administrator, with neither a share nor a rate.

@@ -28,6 +28,9 @@ func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machi
 	if e == nil || e.detector.doubted() {
 		return 0, r.Refusal()
 	}
+	if err := e.room(); err != nil && r.reserve.isSpent() {
+		return 0, err
+	}
 	c.Time = r.cfg.Clock().UnixNano()
 	return e.control(ctx, entry.ChangeConsumer(c), c.String())
 }

@@ -31,7 +31,7 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
-	if err := e.room(); err != nil && b.Marks == nil {
+	if err := e.room(); err != nil && (b.Marks == nil || r.reserve.isSpent()) {
 		return nil, err
 	}
 	if e.detector.doubted() {
@@ -43,7 +43,7 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 		}
 		return nil, ErrTopicsDisabled
 	}
-	r.reserve.note(int64(b.recordBytes()))
+	r.reserve.note(int64(b.recordBytes() + entry.MarksSize(b.Marks...)))
 	return e.batch.submit(b)
 }
 

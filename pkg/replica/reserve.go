@@ -41,6 +41,9 @@ const (
 //	bare: below half      a follower takes entries without records only, and the
 //	                      few records that were on their way (lastRecordBytes)
 //
+// Commits and acknowledgements pass until the leader is down to an eighth of the reserve. The rest
+// is for the retention and the checkpoints that free space.
+//
 // Room is what the filesystem has free and what the log has preallocated: the
 // latter is the log's whatever happens.
 type reserve struct {
@@ -159,6 +162,12 @@ func (d *reserve) note(size int64) {
 
 // low reports that this node is below its reserve.
 func (d *reserve) low() bool { return d.state.Load().low }
+
+// isSpent reports whether this node has no room even for the entries of consumers.
+func (d *reserve) isSpent() bool {
+	s := d.state.Load()
+	return s.room < s.reserve/8
+}
 
 // admit refuses entries with records while this node is bare. Those that it has
 // already cost nothing.

@@ -1,6 +1,8 @@
 package replica_test
 
 import (
+	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,6 +63,17 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 				return len(all) == 2 && all[0].FirstOpen() == 2 && all[1].FirstOpen() == 2
 			}, "%s has both consumers at the last record", n.id)
 		}
+
+		// A consumer that repeats itself for ever leaves the last eighth of the reserve.
+		same := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 500)
+		for {
+			_, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: same})
+			if !errors.As(err, new(*dispatch.RefusedError)) {
+				require.ErrorAs(t, err, new(*replica.DiskLowError))
+				break
+			}
+		}
+		require.Greater(t, d.leader().r.Stats().DiskFree, uint64(diskReserve/32))
 
 		leave(diskBytes / 2)
 		consumers = d.leader().r.Consumers()

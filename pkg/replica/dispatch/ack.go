@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"strings"
@@ -144,9 +145,19 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 			proposals[i], err = t.raft.Mark(marks[i])
 		}
 	}
+	var unread error // a record that cannot be read stops no other
 	for i := 0; i < len(marks) && err == nil; i++ {
-		if isDead(&marks[i]) {
-			proposals[i], err = t.bury(r, marks[i], cause, reason)
+		if !isDead(&marks[i]) {
+			continue
+		}
+		rec, failure := t.queue(marks[i].Consumer).read(t.topics, r.Topic, marks[i].Offset)
+		switch lowest, gone := overtaken(failure); {
+		case gone:
+			proposals[i], err = t.raft.Mark(skipTo(r, lowest))
+		case failure != nil:
+			unread = failure
+		default:
+			proposals[i], err = t.raft.Append(deadLetter(rec, marks[i], cause, reason))
 		}
 	}
 	verdicts := make([]machine.Verdict, 0, len(marks))
@@ -159,17 +170,11 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 			verdicts = append(verdicts, v...)
 		}
 	}
-	return verdicts, err
+	return verdicts, cmp.Or(err, unread)
 }
 
-// bury proposes the dead letter of m. If retention has taken the record, it proposes to skip it.
-func (t *term) bury(r *catalog.Reading, m record.Mark, cause, reason string) (Proposal, error) {
-	rec, err := t.queue(m.Consumer).read(t.topics, r.Topic, m.Offset)
-	if lowest, gone := overtaken(err); gone {
-		return t.raft.Mark(skipTo(r, lowest))
-	} else if err != nil {
-		return nil, err
-	}
+// deadLetter returns the part that appends rec to the dead letters, and gives up the attempt of m.
+func deadLetter(rec []byte, m record.Mark, cause, reason string) record.Part {
 	rec = record.WithoutHeaders(record.WithoutHeaders(rec, record.HeaderDeadPrefix), record.HeaderOnlyQueue)
 	rec = record.AppendHeader(rec, record.HeaderDeadQueue, m.Name)
 	rec = record.AppendHeader(rec, record.HeaderDeadOffset, strconv.FormatUint(uint64(m.Offset), 10))
@@ -179,7 +184,7 @@ func (t *term) bury(r *catalog.Reading, m record.Mark, cause, reason string) (Pr
 		rec = record.AppendHeader(rec, record.HeaderDeadReason, strings.ToValidUTF8(reason[:min(len(reason), maxReason)], ""))
 	}
 	m.Action, m.Due = record.GiveUp, 0
-	return t.raft.Append(record.Part{Topic: m.Topic + record.DeadSuffix, Count: 1, Records: record.AppendToBatch(nil, rec), Done: &m})
+	return record.Part{Topic: m.Topic + record.DeadSuffix, Count: 1, Records: record.AppendToBatch(nil, rec), Done: &m}
 }
 
 // skipTo returns the mark that finishes the records of a queue below lowest.

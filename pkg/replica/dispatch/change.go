@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -29,12 +30,24 @@ func (d *Dispatcher) Change(ctx context.Context, by Caller, name record.Consumer
 	return r.Consumer, err
 }
 
-// ensure returns a consumer, which it creates if need be.
+// ensure returns a consumer, which it creates if need be. Workers that start together wait for one entry.
 func (t *term) ensure(ctx context.Context, by Caller, name record.Consumer) (catalog.Reading, error) {
-	if r, err := t.look(name); err != nil || r.Consumer != nil {
-		return r, err
+	for {
+		if r, err := t.look(name); err != nil || r.Consumer != nil {
+			return r, err
+		}
+		ended := make(chan struct{})
+		other, busy := t.creating.LoadOrStore(name, ended)
+		if !busy {
+			r, err := t.change(ctx, by, name, Change{Op: entry.Ensure})
+			t.creating.Delete(name)
+			close(ended)
+			return r, err
+		}
+		if err := t.await(ctx, time.Time{}, other.(chan struct{}), nil); err != nil {
+			return catalog.Reading{}, err
+		}
 	}
-	return t.change(ctx, by, name, Change{Op: entry.Ensure})
 }
 
 func (t *term) change(ctx context.Context, by Caller, name record.Consumer, c Change) (catalog.Reading, error) {

@@ -75,6 +75,8 @@ type term struct {
 	began  time.Time
 	ended  chan struct{}
 
+	creating sync.Map // for each record.Consumer on its way, a channel that is closed after the attempt
+
 	mu      sync.Mutex // guards all below, and the fields of cursors
 	cursors table[cursor]
 	queues  table[queue]

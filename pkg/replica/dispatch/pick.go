@@ -94,10 +94,6 @@ func (p *pick) lease() (err error) {
 	q, c := p.q, p.Consumer
 	var earlier map[uint64]bool // the keys of the slots passed
 	if c.ByKey {
-		if at := p.formerLeasesEnd(); p.now.Before(at) {
-			p.lookAgain(at)
-			return nil
-		}
 		earlier = make(map[uint64]bool)
 	}
 	for i := 0; p.hasRoom() && (i < len(q.slots) || q.grow(&p.Reading)); i++ {
@@ -111,6 +107,10 @@ func (p *pick) lease() (err error) {
 		blocked := earlier[s.key]
 		if c.ByKey && s.key != 0 && !s.foreign {
 			earlier[s.key] = true
+			if at := p.formerLeasesEnd(); s.offset < q.former && p.now.Before(at) {
+				blocked = true
+				p.lookAgain(at)
+			}
 		}
 		if !p.consider(s) || blocked {
 			continue

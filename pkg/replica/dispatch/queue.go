@@ -20,6 +20,7 @@ type queue struct {
 	state   *machine.Consumer // that slots describe
 	slots   []slot            // the open records below end, rising
 	end     record.Offset
+	former  record.Offset // earlier leaders can have leased only the records below it
 	waiting int
 	turn    chan struct{}        // capacity 1; full while a waiting receiver watches the queue for all
 	named   map[worker]*receiver // the newest call of each worker
@@ -68,7 +69,7 @@ func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Re
 	}
 	c := r.Consumer
 	if q.state == nil || q.state.Epoch != c.Epoch {
-		q.slots, q.end = nil, 0
+		q.slots, q.end, q.former = nil, 0, min(c.WindowEnd(), r.Topic.Next)
 	}
 	if q.state != c {
 		q.state = c

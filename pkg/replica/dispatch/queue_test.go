@@ -247,6 +247,11 @@ func TestRecordsOfOneKeyGoInOrder(t *testing.T) {
 		l.receive(all, "1/1")
 		l.set(entry.SetsLease, entry.Settings{Lease: time.Second})
 		l.elect()
+		r = l.receive(all, "3/1 4/1")
+		l.write(keyed("a"), keyed("c"))
+		for _, receipt := range append(r, l.receive(all, "7/1")...) {
+			l.ack(dispatch.Done, receipt, machine.Accepted)
+		}
 		l.receiveAfter(lease, "1/1") // its worker has the lease from before the change
 		l.elect()
 		l.receiveAfter(time.Second, "1/1")
