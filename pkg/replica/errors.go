@@ -198,9 +198,9 @@ func (e *TopicError) Why() string {
 	case machine.TooFast:
 		return "clients have created as many topics as topics.creations_per_minute allows; try again in a minute"
 	case machine.StateFull:
-		return "the cluster's table of topics is full (1.8 MB); delete some"
+		return "the cluster's table of topics, cursors and queues is full (1.8 MB); delete some"
 	case machine.ShareFull:
-		return "the topics of this principal fill a tenth of the cluster's table; delete some, or have an administrator create it"
+		return "the topics, cursors and queues of this principal fill a tenth of the cluster's table; delete some, or have an administrator create it"
 	}
 	return ""
 }

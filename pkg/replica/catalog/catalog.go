@@ -71,7 +71,7 @@ type Catalog struct {
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
 	written           []*slot // by the staged batches
-	changes           uint64  // summary.Changes, as of the last Wake
+	changes           uint64  // summary.Changes, as of the last ShowConsumers
 	changed           signal  // by a Load, and with changes
 	closed            bool
 }
@@ -235,7 +235,7 @@ func await(ctx context.Context, event <-chan struct{}) error {
 	}
 }
 
-// Changes returns how often a topic was created, changed or deleted. These changes take no position.
+// Changes returns how often a topic or a consumer was created, set, rewound or deleted. These changes take no position.
 func (c *Catalog) Changes() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

@@ -52,6 +52,7 @@ func (n *node) stage(entries ...[]byte) (publish func()) {
 func (n *node) apply(entries ...[]byte) {
 	n.stage(entries...)()
 	n.Wake()
+	n.ShowConsumers(n.m, nil)
 }
 
 func (n *node) find(name string) catalog.Topic {
@@ -87,6 +88,21 @@ func write(time int64, topics ...string) []byte {
 
 func change(op entry.Op, name string) []byte {
 	return entry.ChangeTopic(entry.TopicChange{Op: op, Name: name})
+}
+
+// A follower waits for Changes before a backup, which must not miss a rewind.
+func TestARewindCountsAsAChangeOnceItShows(t *testing.T) {
+	n, name := open(t), record.Consumer{Topic: "a", Name: "c"}
+	n.apply(enable, write(1, "a"))
+	for _, next := range []record.Offset{1, 0} {
+		before := n.Changes()
+		n.stage(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Rewind, Progress: entry.Progress{Consumer: name, Next: next}}))()
+		n.Wake()
+		require.Equal(t, before, n.Changes())
+		n.ShowConsumers(n.m, map[record.Consumer]struct{}{name: {}})
+		require.Equal(t, before+1, n.Changes())
+		require.Equal(t, next, n.Consumers()[0].Next)
+	}
 }
 
 func TestRecordsOfAllTopicsAppearWhenTheLogPublishesThem(t *testing.T) {

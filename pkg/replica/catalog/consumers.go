@@ -15,17 +15,15 @@ type consumerSlot struct {
 	moved   signal // with a new epoch
 }
 
-// ShowConsumers copies the consumers with those names from m. The caller does so after Wake, so that no
+// ShowConsumers copies the consumers with those names from m. The caller does so after every Wake, so that no
 // consumer is ahead of its topic, and no input is finished before its output is readable.
 func (c *Catalog) ShowConsumers(m *machine.Machine, names map[record.Consumer]struct{}) {
-	if len(names) == 0 {
-		return
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name := range names {
 		c.show(name, m.Consumer(name))
 	}
+	c.showChanges()
 }
 
 // loadConsumers replaces all consumers with those of m; mu is held.

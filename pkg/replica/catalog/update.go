@@ -36,6 +36,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	c.holder = nil
 	c.stage(m, Update{Floors: true})
 	c.loadConsumers(m)
+	c.showChanges()
 	c.wake()
 }
 
@@ -130,6 +131,10 @@ func (c *Catalog) wake() {
 		s.grew.fire()
 	}
 	c.written = c.written[:0]
+}
+
+// showChanges raises Changes, once topics and consumers show them all; mu is held.
+func (c *Catalog) showChanges() {
 	if c.changes != c.summary.Changes {
 		c.changes = c.summary.Changes
 		c.changed.fire()

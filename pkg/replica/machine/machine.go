@@ -196,7 +196,11 @@ func (m *Machine) control(data []byte, made *Result) (Verdict, error) {
 	case c.Topic != nil:
 		return m.change(c.Topic, made), nil
 	case c.Consumer != nil:
-		return m.changeConsumer(c.Consumer, made), nil
+		v := m.changeConsumer(c.Consumer, made)
+		if v == Accepted && c.Consumer.Op != entry.TakeOver {
+			m.topics.Changes++
+		}
+		return v, nil
 	case c.Floors != nil:
 		m.raiseFloors(c.Floors...)
 	case c.Cluster == "" && c.Announced == nil:

@@ -45,7 +45,7 @@ type Summary struct {
 	Split      record.Position
 	SplitBytes uint64
 	NextID     uint64
-	Changes    uint64 // how often a topic was created, changed or deleted; enabling counts as one
+	Changes    uint64 // how often a topic or a consumer was created, set, rewound or deleted; enabling counts as one
 	StateBytes int    // what topics, cursors and queues may take in a checkpoint
 }
 
