@@ -16,6 +16,7 @@ func TestCommands(t *testing.T) {
 	clitest.Commands(t, commands(telemetry.ReadBuild("1.2.3")), map[string]string{
 		"agent":          "runs; log_format is how its log is written",
 		"dev":            "runs, for a person",
+		"work":           "its output is that of the command that it runs",
 		"wait":           "answers with its exit code",
 		"monitor":        "shows a log; -log-format is how it is written",
 		"inspect export": "its output is the export",

@@ -10,7 +10,6 @@ import (
 	"io"
 	"math"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 	"unicode"
@@ -19,6 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 func consumeCommand() cli.Command {
@@ -30,9 +30,15 @@ json, an object with all fields.
 
 With -follow, the command waits for new records until you interrupt it. It continues after a
 restart of the server, but not in the log of another cluster. With -linearizable, it prints
-only the record at the offset -from, and finds every record that was acknowledged before.`,
+only the record at the offset -from, and finds every record that was acknowledged before.
+
+With -cursor, it begins where that cursor stands, and commits the records that it has written,
+so the next run goes on behind them. A record in a pipe counts as written even if the reader
+ends before it: use -n, not head. After a crash, the last records come again.`,
 		Examples: `consume
 consume -topic orders -f -from 10m
+consume -topic orders -cursor billing
+consume -topic orders -cursor billing -exclusive -f
 consume -from -5
 consume -from 4711 -n 1 -format json
 consume -linearizable -from 4711`,
@@ -42,11 +48,24 @@ consume -linearizable -from 4711`,
 			topic := topicFlag(fs, "`topic` to read"+unnamedUsage)
 			follow := fs.Bool("follow", false, "wait for new records at the end of the log")
 			fs.BoolVar(follow, "f", false, "the same as -follow")
-			from := fs.String("from", "", "`earliest|latest|offset|time`; -5 are the last five, a time is like 2006-01-02,\n2006-01-02T15:04:05Z or, how long ago, 10m. Default: earliest, with -follow latest")
+			from := fs.String("from", "", startUsage+". Default: earliest, with -follow latest")
 			limit := fs.Uint64("n", 0, "`number` of records after which to end. Default: no limit")
 			linearizable := fs.Bool("linearizable", false, "read only the record at the offset -from, and see everything acknowledged before")
 			offsets := fs.Bool("offsets", false, "begin each line with the offset and a tab")
+			cursor := fs.String("cursor", "", "`name` of the cursor of -topic to read from and to commit. A new one begins at the lowest offset")
+			exclusive := fs.Bool("exclusive", false, "with -cursor: wait until no other exclusive consumer reads the cursor")
 			return func(ctx context.Context, _ []string) error {
+				style := lineStyle{*format, *offsets, env.Interactive}
+				switch hasCursor := isSet(fs, "cursor"); {
+				case hasCursor && (*from != "" || *linearizable):
+					return cli.Usagef("-cursor takes neither -from nor -linearizable; 'logd cursor rewind' moves a cursor")
+				case hasCursor:
+					name := record.Consumer{Topic: topic.String(), Name: *cursor}
+					p := cursorPrinter{env: env, connect: connect, name: name, style: style, follow: *follow, exclusive: *exclusive, limit: *limit}
+					return p.run(ctx)
+				case *exclusive:
+					return cli.Usagef("-exclusive needs -cursor")
+				}
 				start, err := parseFrom(*from, *follow)
 				if err != nil {
 					return err
@@ -60,11 +79,10 @@ consume -linearizable -from 4711`,
 				}
 				defer c.Close()
 				out := newLineWriter(env.Stdout)
-				out.terminal = env.Interactive
 				if *follow && env.Interactive {
 					fmt.Fprintln(env.Stderr, "Waiting for new records at the end of the log. Press Ctrl-C to end.")
 				}
-				show := func(r *logv1.Record) error { return out.record(r, *format, *offsets) }
+				show := func(r *logv1.Record) error { return out.record(r, style) }
 				if *linearizable {
 					err = readOne(ctx, topic.on(c), connect.Timeout, start.offset, show)
 				} else {
@@ -77,40 +95,6 @@ consume -linearizable -from 4711`,
 			}
 		},
 	}
-}
-
-// start is the place where reading begins: an offset, a time, or one end of the log.
-type start struct {
-	offset   uint64
-	exact    bool   // offset was given
-	last     uint64 // this many records before the end
-	time     time.Time
-	earliest bool
-	latest   bool
-}
-
-func parseFrom(text string, follow bool) (start, error) {
-	switch {
-	case text == "earliest", text == "" && !follow:
-		return start{earliest: true}, nil
-	case text == "latest", text == "":
-		return start{latest: true}, nil
-	}
-	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
-		return start{offset: n, exact: true}, nil
-	}
-	if n, err := strconv.ParseUint(strings.TrimPrefix(text, "-"), 10, 64); err == nil && n > 0 {
-		return start{last: n}, nil
-	}
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
-		return start{time: time.Now().Add(-ago)}, nil
-	}
-	for _, layout := range []string{time.RFC3339Nano, time.DateOnly, "2006-01-02T15:04", "2006-01-02T15:04:05", "2006-01-02 15:04", time.DateTime} {
-		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
-			return start{time: t}, nil
-		}
-	}
-	return start{}, cli.Usagef("-from %q: write earliest, latest, an offset, -5 for the last five, a time like 2006-01-02 or 2006-01-02T15:04:05Z, or how long ago, like 10m", text)
 }
 
 // readOne shows the record at offset by a linearizable read.
@@ -135,21 +119,14 @@ func consume(ctx context.Context, topic *client.Topic, timeout time.Duration, at
 	if err != nil {
 		return err
 	}
-	from, to := at.offset, log.Next
-	switch {
-	case at.earliest:
-		from = log.Lowest
-	case at.latest:
-		from = log.Next
-	case at.last > 0:
-		from = max(log.Lowest, log.Next-min(at.last, log.Next))
-	case !at.time.IsZero():
-		if from, err = topic.OffsetAt(asking, at.time); err != nil {
-			return err
-		}
-	case from > log.Next && !follow || from < log.Lowest:
+	from, err := at.in(asking, topic, log)
+	if err != nil {
+		return err
+	}
+	if at.exact && (from > log.Next && !follow || from < log.Lowest) {
 		return &rangeError{from, log}
 	}
+	to := log.Next
 	if follow {
 		to = math.MaxUint64
 	}
@@ -201,8 +178,6 @@ const flushPace = 50 * time.Millisecond
 
 // lineWriter collects lines and writes many of them at once, but at least every flushPace.
 type lineWriter struct {
-	terminal bool // escape control characters, so that the terminal does not obey them
-
 	stop chan struct{} // closed by Close
 	done chan struct{} // closed when the flusher has ended
 
@@ -232,28 +207,39 @@ func (l *lineWriter) flush() {
 	}
 }
 
-func (l *lineWriter) record(r *logv1.Record, format cli.Format, offsets bool) error {
-	var line []byte
-	if format == cli.JSON {
-		encoded, err := json.Marshal(shown(r))
-		if err != nil {
-			return err
-		}
-		line = encoded
-	} else {
-		if offsets {
-			line = append(strconv.AppendUint(line, r.GetOffset(), 10), '\t')
-		}
-		if l.terminal {
-			line = appendVisible(line, r.GetValue())
-		} else {
-			line = append(line, r.GetValue()...)
-		}
+func (l *lineWriter) record(r *logv1.Record, style lineStyle) error {
+	line, err := style.line(r)
+	if err != nil {
+		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, err := l.buf.Write(append(line, '\n'))
+	_, err = l.buf.Write(line)
 	return err
+}
+
+// lineStyle says how a record is printed.
+type lineStyle struct {
+	format   cli.Format
+	offsets  bool
+	terminal bool // escape control characters, so that the terminal does not obey them
+}
+
+// line returns the line for r, with its line break.
+func (s lineStyle) line(r *logv1.Record) (line []byte, err error) {
+	if s.format == cli.JSON {
+		line, err = json.Marshal(shown(r))
+		return append(line, '\n'), err
+	}
+	if s.offsets {
+		line = append(strconv.AppendUint(line, r.GetOffset(), 10), '\t')
+	}
+	if s.terminal {
+		line = appendVisible(line, r.GetValue())
+	} else {
+		line = append(line, r.GetValue()...)
+	}
+	return append(line, '\n'), nil
 }
 
 // appendVisible appends a value for a terminal. It writes control characters, and bytes that are

@@ -100,8 +100,9 @@ func topicDeleteCommand() cli.Command {
 		Name:     "topic delete",
 		Synopsis: "Delete a topic with its records",
 		Args:     "<topic>",
-		Long: `Deletes a topic for good. On a terminal, the command asks first. For an hour, only 'logd topic
-create' brings the name back. It needs the -address of any node, and a certificate of role admin.
+		Long: `Deletes a topic for good, with its cursors and queues. On a terminal, the command asks first. For
+an hour, only 'logd topic create' brings the name back. It needs the -address of any node, and
+a certificate of role admin.
 
 Topics share files, so the space is free only when the other topics have given up their
 older records. The command names the topic that holds the most.`,
@@ -161,8 +162,12 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	if err != nil {
 		return err
 	}
+	consumers, err := listConsumerNames(ctx, c.connect, t.GetName())
+	if err != nil {
+		return err
+	}
 	if ask {
-		fmt.Fprintf(c.env.Stdout, "This deletes topic %s and its %d records for good.", t.GetName(), t.GetNext()-t.GetLowest())
+		fmt.Fprintf(c.env.Stdout, "This deletes topic %s and its %d records for good.%s", t.GetName(), t.GetNext()-t.GetLowest(), consumers.text())
 		if err := confirm(c.env, t.GetName()); err != nil {
 			return err
 		}
@@ -174,7 +179,7 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	if err != nil {
 		return err
 	}
-	out, text := deletedShown{Name: t.GetName(), ID: t.GetId()}, fmt.Sprintf("==> Deleted topic %s\n", t.GetName())
+	out, text := deletedShown{Name: t.GetName(), ID: t.GetId(), consumerNames: consumers}, fmt.Sprintf("==> Deleted topic %s%s\n", t.GetName(), consumers.text())
 	if holder != nil {
 		out.HoldsMost = shownTopic(holder)
 		text += fmt.Sprintf("    Topic %s holds the most disk space: %s\n", holder.GetName(), sizeText(holder.GetHeldBytes()))

@@ -27,6 +27,7 @@ type (
 		Name      string      `json:"name"`
 		ID        uint64      `json:"id"`
 		HoldsMost *topicShown `json:"holds_most"` // null: no topic holds any space
+		consumerNames
 	}
 )
 

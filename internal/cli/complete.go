@@ -21,17 +21,19 @@ func (a *adapter) AutocompleteFlags() complete.Flags {
 	fs, _ := a.flags()
 	flags := complete.Flags{"-h": complete.PredictNothing}
 	fs.VisitAll(func(f *flag.Flag) { flags["-"+f.Name] = predict(f) })
-	if fs.Lookup("topic") != nil {
-		flags["-topic"] = complete.PredictFunc(a.predictTopics)
+	for _, kind := range namedKinds {
+		if fs.Lookup(kind) != nil {
+			flags["-"+kind] = a.predictNames(kind)
+		}
 	}
 	return flags
 }
 
 // AutocompleteArgs returns the possible arguments after the flags.
 func (a *adapter) AutocompleteArgs() complete.Predictor {
-	switch {
-	case a.cmd.Args == "<topic>":
-		return complete.PredictFunc(a.predictTopics)
+	switch kind := strings.Trim(a.cmd.Args, "<>"); {
+	case slices.Contains(namedKinds, kind):
+		return a.predictNames(kind)
 	case strings.Contains(a.cmd.Args, "|"):
 		return complete.PredictSet(strings.Split(strings.Trim(a.cmd.Args, "<>"), "|")...)
 	case strings.Contains(a.cmd.Args, "path"), strings.Contains(a.cmd.Args, "file"), strings.Contains(a.cmd.Args, "dir"):
@@ -40,26 +42,37 @@ func (a *adapter) AutocompleteArgs() complete.Predictor {
 	return complete.PredictNothing
 }
 
-// completionTime is how long a shell may wait for the names of topics.
+// namedKinds are the flags and arguments whose values a server lists.
+var namedKinds = []string{"topic", "cursor", "queue"}
+
+// completionTime is how long a shell may wait for those names.
 const completionTime = 2 * time.Second
 
-// predictTopics returns the names of topics on the server that the line so far, or the environment,
-// names. After an error it returns none, since a shell has no place for a message.
-func (a *adapter) predictTopics(line complete.Args) (names []string) {
-	fs, _ := a.flags()
-	if fs.Lookup("address") == nil || strings.HasPrefix(line.Last, "-") {
-		return nil
-	}
-	_, _ = Parse(fs, line.Completed) // the last flag may lack its value
-	value := func(name string) string { return fs.Lookup(name).Value.String() }
-	c := Connect{Certs{value("ca-cert"), value("cert"), value("key")}, value("address"), completionTime}
-	topics, _ := c.Topics(a.ctx, line.Last)
-	for _, t := range topics {
-		if name := t.GetName(); quote(name) == name { // the shell puts it into the line as it is
-			names = append(names, name)
+// predictNames offers the names of that kind on the server that the line so far, or the environment,
+// names. After an error it offers none, since a shell has no place for a message.
+func (a *adapter) predictNames(kind string) complete.PredictFunc {
+	return func(line complete.Args) (names []string) {
+		fs, _ := a.flags()
+		if fs.Lookup("address") == nil || strings.HasPrefix(line.Last, "-") {
+			return nil
 		}
+		_, _ = Parse(fs, line.Completed) // the last flag may lack its value
+		value := func(name string) string { return fs.Lookup(name).Value.String() }
+		c := Connect{Certs{value("ca-cert"), value("cert"), value("key")}, value("address"), completionTime}
+		switch kind {
+		case "topic":
+			topics, _ := c.Topics(a.ctx, line.Last)
+			names = Names(topics)
+		case "cursor":
+			cursors, _ := c.Cursors(a.ctx, value("topic"))
+			names = Names(cursors)
+		case "queue":
+			queues, _ := c.Queues(a.ctx, value("topic"))
+			names = Names(queues)
+		}
+		// The shell puts a name into the line as it is.
+		return slices.DeleteFunc(names, func(name string) bool { return quote(name) != name })
 	}
-	return names
 }
 
 // predict returns the possible values of a flag, judging by the name of the value in its usage.

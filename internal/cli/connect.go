@@ -71,7 +71,9 @@ func (c *Certs) load(alpn string) (*tls.Config, error) {
 func (c *Connect) Dial() (*client.Client, error) { return c.DialTo(c.Address) }
 
 // DialTo is Dial for another address, with the same certificates.
-func (c *Connect) DialTo(address string) (*client.Client, error) {
+func (c *Connect) DialTo(address string) (*client.Client, error) { return c.dial(address) }
+
+func (c *Connect) dial(address string, opts ...grpc.DialOption) (*client.Client, error) {
 	if _, err := client.Target(address); err != nil {
 		return nil, &UsageError{err}
 	}
@@ -79,7 +81,7 @@ func (c *Connect) DialTo(address string) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return client.Dial(address, conf, grpc.WithStreamInterceptor(answeredIn(c.Timeout)))
+	return client.Dial(address, conf, append(opts, grpc.WithStreamInterceptor(answeredIn(c.Timeout)))...)
 }
 
 // Explain returns err in words that help the user to act, if it is the error of a call.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"io"
 	"os"
-	"os/signal"
-	"syscall"
 	"time"
 
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -17,9 +15,7 @@ const lastLines = 2 * time.Second
 // detach returns env with outputs that never block the command and whose readers may end before
 // it. The returned function writes the remaining lines, for at most lastLines.
 func detach(env Env) (Env, func()) {
-	// By default a write to standard output or error without a reader ends a Go program.
-	// With a channel for the signal, which is never read, such a write only fails.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	SurviveClosedPipes()
 	same := isSameFile(env.Stdout, env.Stderr)
 	if file := freeStderr(env); file != nil {
 		env.Stderr = file

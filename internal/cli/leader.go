@@ -67,10 +67,33 @@ func (c *Connect) ToLeader(ctx context.Context, do func(context.Context, *client
 }
 
 // Topics returns the topics that begin with prefix, through a proxy or any node.
-func (c *Connect) Topics(ctx context.Context, prefix string) (topics []*logv1.Topic, err error) {
+func (c *Connect) Topics(ctx context.Context, prefix string) ([]*logv1.Topic, error) {
+	return list(ctx, c, (*client.Client).Topics, prefix)
+}
+
+// Cursors returns the cursors of a topic, or with "" of all topics, through a proxy or any node.
+func (c *Connect) Cursors(ctx context.Context, topic string) ([]*logv1.Cursor, error) {
+	return list(ctx, c, (*client.Client).Cursors, topic)
+}
+
+// Queues is Cursors for queues.
+func (c *Connect) Queues(ctx context.Context, topic string) ([]*logv1.Queue, error) {
+	return list(ctx, c, (*client.Client).Queues, topic)
+}
+
+func list[T any](ctx context.Context, c *Connect, method func(*client.Client, context.Context, string) ([]T, error), filter string) (all []T, err error) {
 	err = c.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
-		topics, err = leader.Topics(ctx, prefix)
+		all, err = method(leader, ctx, filter)
 		return err
 	})
-	return topics, err
+	return all, err
+}
+
+// Names returns the names of topics, cursors or queues. The result is never nil.
+func Names[T interface{ GetName() string }](all []T) []string {
+	names := make([]string, len(all))
+	for i, one := range all {
+		names[i] = one.GetName()
+	}
+	return names
 }

@@ -20,3 +20,7 @@ func Signals(parent context.Context) (context.Context, context.CancelFunc) {
 // the process at once. A command calls it when it begins to stop for another reason than a
 // signal.
 func Unguard() { signal.Reset(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP) }
+
+// SurviveClosedPipes makes a write to standard output or error fail if the reader has gone. By default
+// such a write ends a Go program. Child processes keep the default.
+func SurviveClosedPipes() { signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) }

@@ -65,7 +65,7 @@ func (c *Cursor) Each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error) (done string, _ error) {
 	var skipped uint64 // since the last record
 	for {
-		res, err := repeat(ctx, isWorthWaiting, func(ctx context.Context) (*logv1.ConsumeResponse, error) {
+		res, err := repeat(ctx, waitsAfter(done), func(ctx context.Context) (*logv1.ConsumeResponse, error) {
 			return c.Next(ctx, done, longPoll)
 		})
 		if err = cmp.Or(ctx.Err(), err); err != nil {
@@ -76,6 +76,14 @@ func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 		}
 		done = res.GetDone()
 	}
+}
+
+// waitsAfter returns the errors that a loop waits out. Once it has a done, a missing topic is a deleted one.
+func waitsAfter(done string) func(error) bool {
+	if done == "" {
+		return isWorthWaiting
+	}
+	return isTransient
 }
 
 // deliver calls fn if res has a record. skipped carries the count of an answer without one to the next.
@@ -140,7 +148,7 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 				return err
 			}
 			done = ""
-		case own != nil, !isWorthWaiting(err):
+		case own != nil, !waitsAfter(done)(err):
 			return cmp.Or(own, ctx.Err(), err)
 		}
 		if info, _ := apierr.From(err); !rest(ctx, max(pause, info.RetryAfter())) {

@@ -1,0 +1,205 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/logd-io/logd/internal/cli"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// commitPace is the time between two commits of consume -cursor.
+const commitPace = 200 * time.Millisecond
+
+// cursorPrinter is consume -cursor. One goroutine writes the records of a stream, each at once and
+// without a buffer, and another commits the last one written.
+type cursorPrinter struct {
+	env               cli.Env
+	connect           *cli.Connect
+	name              record.Consumer
+	style             lineStyle
+	follow, exclusive bool
+	limit             uint64 // of records; 0: none
+
+	cursor    *client.Cursor
+	end       uint64                 // the offset at which to stop
+	written   atomic.Pointer[string] // the done of the last record written
+	committed *string                // the value of written at the last commit
+	syncErr   error
+
+	writing sync.Mutex
+	printed uint64 // guarded by writing
+}
+
+func (p *cursorPrinter) run(ctx context.Context) error {
+	if err := checkConsumer(p.name); err != nil {
+		return err
+	}
+	if hasWork, err := p.findEnd(ctx); err != nil || !hasWork {
+		return err
+	}
+	leader, err := p.connect.DialLeader()
+	if err != nil {
+		return err
+	}
+	defer leader.Close()
+	p.cursor = leader.Topic(p.name.Topic).Cursor(p.name.Name)
+	cli.SurviveClosedPipes()
+	return p.stream(ctx)
+}
+
+// findEnd sets p.end, and returns whether there may be records to print. It creates the cursor.
+func (p *cursorPrinter) findEnd(ctx context.Context) (hasWork bool, err error) {
+	err = p.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
+		topic := leader.Topic(p.name.Topic)
+		first, err := topic.Cursor(p.name.Name).Next(ctx, "", 0)
+		if hasWork, p.end = p.follow || first.GetRecord() != nil, math.MaxUint64; err != nil || p.follow {
+			return err
+		}
+		described, err := topic.Describe(ctx)
+		p.end = described.GetNext()
+		return err
+	})
+	return hasWork, err
+}
+
+// stream prints and commits records. The stream stays open until the last commit is durable, so that the
+// next owner of an exclusive cursor repeats nothing.
+func (p *cursorPrinter) stream(ctx context.Context) error {
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	open, release := context.WithCancel(context.WithoutCancel(ctx))
+	defer release()
+	printing, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	reader.Go(func() {
+		stop(p.cursor.Follow(open, client.FollowOptions{Exclusive: p.exclusive}, func(res *logv1.ConsumeResponse) error {
+			if err := p.print(printing, res); err != nil {
+				stop(err)
+				<-open.Done()
+			}
+			return nil
+		}))
+	})
+	stop(p.keepCommitting(printing))
+	err := p.commitLast(open)
+	if cause := context.Cause(printing); ctx.Err() == nil && !errors.Is(cause, errEnd) && !errors.Is(cause, syscall.EPIPE) {
+		return cmp.Or(err, cause)
+	}
+	return err
+}
+
+// print writes a record unless ctx has ended. It returns errEnd if no record is to follow.
+func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) error {
+	p.writing.Lock()
+	defer p.writing.Unlock()
+	offset := res.GetRecord().GetOffset()
+	if ctx.Err() != nil || offset >= p.end {
+		return errEnd
+	}
+	if res.GetSkipped() > 0 {
+		fmt.Fprintf(p.env.Stderr, "logd: retention has taken %d unread records before offset %d\n", res.GetSkipped(), offset)
+	}
+	line, err := p.style.line(res.GetRecord())
+	if err != nil {
+		return err
+	}
+	if _, err := p.env.Stdout.Write(line); err != nil {
+		return err
+	}
+	p.written.Store(new(res.GetDone()))
+	if p.printed++; p.printed == p.limit || offset+1 == p.end {
+		return errEnd
+	}
+	return nil
+}
+
+// keepCommitting commits at commitPace, and returns why the command ends.
+func (p *cursorPrinter) keepCommitting(ctx context.Context) (err error) {
+	tick := time.NewTicker(commitPace)
+	defer tick.Stop()
+	for err == nil {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-tick.C:
+		}
+		switch {
+		case p.follow:
+			err = p.commit(ctx) // waits for the server as long as the stream does
+		case p.written.Load() != p.committed:
+			err = p.commitInTime(ctx)
+		default:
+			err = p.checkEnd(ctx)
+		}
+	}
+	return err
+}
+
+// checkEnd returns errEnd if another consumer or a rewind has left nothing to print.
+func (p *cursorPrinter) checkEnd(ctx context.Context) error {
+	return p.connect.UntilLed(ctx, func(ctx context.Context) error {
+		c, err := p.cursor.Describe(ctx)
+		if err == nil && (c.GetLag() == 0 || c.GetNext() >= p.end) {
+			return errEnd
+		}
+		return err
+	})
+}
+
+// commitLast waits for the line that is being written, and commits it. It commits the lines before it first,
+// since a full pipe may block that write until the user ends the process.
+func (p *cursorPrinter) commitLast(ctx context.Context) error {
+	if err := p.commitInTime(ctx); err != nil {
+		return err
+	}
+	p.writing.Lock()
+	defer p.writing.Unlock()
+	return p.commitInTime(ctx)
+}
+
+func (p *cursorPrinter) commitInTime(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, p.connect.Timeout)
+	defer cancel()
+	return p.commit(ctx)
+}
+
+// commit moves the cursor behind the records that are written.
+func (p *cursorPrinter) commit(ctx context.Context) error {
+	done := p.written.Load()
+	if done == p.committed {
+		return nil
+	}
+	err := p.sync()
+	if err == nil {
+		err = p.cursor.Commit(ctx, *done)
+	}
+	if apierr.ReasonOf(err) == apierr.ReasonCursorMoved {
+		fmt.Fprintf(p.env.Stderr, "logd: the last records are not committed: %s was rewound, deleted or taken over\n", p.name)
+	} else if err != nil {
+		return fmt.Errorf("the last records may come again, since their commit failed: %w", err)
+	}
+	p.committed = done
+	return nil
+}
+
+// sync makes the output durable if it is a file. A failure is final, since a second fsync may hide it.
+func (p *cursorPrinter) sync() error {
+	if f, ok := p.env.Stdout.(*os.File); ok && p.syncErr == nil {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			p.syncErr = f.Sync()
+		}
+	}
+	return p.syncErr
+}

@@ -1,0 +1,153 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"strings"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// checkConsumer returns a usage error unless the command line has given both names, and they are valid.
+func checkConsumer(c record.Consumer) error {
+	if c.Topic == "" {
+		return cli.Usagef("give the %s's topic with -topic", c.Kind())
+	}
+	if err := c.Check(); err != nil {
+		return &cli.UsageError{Err: err}
+	}
+	return nil
+}
+
+// consumerCall is a command about the one cursor or queue that -topic and the argument name.
+type consumerCall struct {
+	record.Consumer
+	env     cli.Env
+	connect *cli.Connect
+	format  *cli.Format
+}
+
+// The kinds of consumers.
+var (
+	aCursor = record.Consumer{}
+	aQueue  = record.Consumer{Queue: true}
+)
+
+// consumerAction adds the flags of a consumerCall, and returns the action that checks the names and calls do.
+func consumerAction(fs *flag.FlagSet, env cli.Env, kind record.Consumer, do func(context.Context, *consumerCall) error) cli.Action {
+	c := &consumerCall{kind, env, cli.ConnectFlags(fs, env, cli.Sidecar), cli.FormatFlag(fs)}
+	topic := topicFlag(fs, "`topic` of the "+c.Kind())
+	return func(ctx context.Context, args []string) error {
+		if len(args) != 1 {
+			return cli.Usagef("name exactly one %s, and its topic with -topic", c.Kind())
+		}
+		c.Topic, c.Name = topic.String(), args[0]
+		if err := checkConsumer(c.Consumer); err != nil {
+			return err
+		}
+		return do(ctx, c)
+	}
+}
+
+// title returns the consumer's name for the first line of an answer.
+func (c *consumerCall) title() string { return c.Name + " of topic " + c.Topic }
+
+// atLeader calls do with the consumer's topic, at a proxy or the leader.
+func (c *consumerCall) atLeader(ctx context.Context, do func(context.Context, *client.Topic) error) error {
+	return c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error { return do(ctx, leader.Topic(c.Topic)) })
+}
+
+// deleteConsumer returns the Setup of the command that deletes a consumer of that kind.
+func deleteConsumer(kind record.Consumer) func(*flag.FlagSet, cli.Env) cli.Action {
+	return func(fs *flag.FlagSet, env cli.Env) cli.Action {
+		yes := fs.Bool("yes", false, "do not ask")
+		return consumerAction(fs, env, kind, func(ctx context.Context, c *consumerCall) error { return c.delete(ctx, env.Interactive && !*yes) })
+	}
+}
+
+func (c *consumerCall) delete(ctx context.Context, ask bool) error {
+	if ask {
+		if err := c.confirmDelete(ctx); err != nil {
+			return err
+		}
+	}
+	err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
+		if c.Queue {
+			return t.Queue(c.Name).Delete(ctx)
+		}
+		return t.Cursor(c.Name).Delete(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	return c.format.Answer(c.env.Stdout, consumerShown{c.Topic, c.Name}, fmt.Sprintf("==> Deleted %s %s\n", c.Kind(), c.title()))
+}
+
+func (c *consumerCall) confirmDelete(ctx context.Context) error {
+	var found interface{ GetLag() uint64 }
+	err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) (err error) {
+		if c.Queue {
+			found, err = t.Queue(c.Name).Describe(ctx)
+		} else {
+			found, err = t.Cursor(c.Name).Describe(ctx)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(c.env.Stdout, "This deletes %s %s, with a lag of %d. Its next use begins at the lowest offset.", c.Kind(), c.title(), found.GetLag())
+	return confirm(c.env, c.Name)
+}
+
+// consumerShown is the JSON that names a cursor or a queue.
+type consumerShown struct {
+	Topic string `json:"topic"`
+	Name  string `json:"name"`
+}
+
+// lagShown is the JSON for the unfinished records of a cursor or a queue.
+type lagShown struct {
+	Lag     uint64  `json:"lag"`
+	Seconds float64 `json:"lag_seconds"` // the age of the oldest
+}
+
+func shownLag(records, ms uint64) lagShown { return lagShown{records, float64(ms) / 1000} }
+
+// oldest returns the age of the oldest record in whole seconds.
+func (l lagShown) oldest() string {
+	if l.Lag == 0 {
+		return "-"
+	}
+	return cmp.Or(ageText(float64(int64(l.Seconds))), "0s")
+}
+
+// consumerNames are the cursors and queues of a topic.
+type consumerNames struct {
+	Cursors []string `json:"cursors"`
+	Queues  []string `json:"queues"`
+}
+
+func listConsumerNames(ctx context.Context, connect *cli.Connect, topic string) (consumerNames, error) {
+	cursors, err := connect.Cursors(ctx, topic)
+	if err != nil {
+		return consumerNames{}, err
+	}
+	queues, err := connect.Queues(ctx, topic)
+	return consumerNames{cli.Names(cursors), cli.Names(queues)}, err
+}
+
+// text returns a line for each kind that has names. Each line begins with a line break.
+func (n consumerNames) text() (text string) {
+	if len(n.Cursors) > 0 {
+		text += "\n    Cursors that go with it: " + strings.Join(n.Cursors, ", ")
+	}
+	if len(n.Queues) > 0 {
+		text += "\n    Queues that go with it: " + strings.Join(n.Queues, ", ") + " (their dead letters stay)"
+	}
+	return text
+}

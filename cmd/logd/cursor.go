@@ -1,0 +1,128 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io"
+
+	"github.com/logd-io/logd/internal/cli"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+func cursorListCommand() cli.Command {
+	return cli.Command{
+		Name:     "cursor list",
+		Synopsis: "List the cursors with their lag",
+		Long: `Lists the cursors of the topics on which you have any right. -address is a proxy or any node.
+
+NEXT is the offset of the first record that is not committed. LAG counts those records, and
+OLDEST is the age of the first. OWNED says whether an exclusive stream reads.`,
+		Examples: `cursor list
+cursor list -topic orders -format json`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
+			format := cli.FormatFlag(fs)
+			topic := topicFlag(fs, "list only the cursors of this `topic`")
+			return func(ctx context.Context, _ []string) error {
+				cursors, err := connect.Cursors(ctx, topic.String())
+				if err != nil {
+					return err
+				}
+				return writeCursors(env.Stdout, *format, cursors)
+			}
+		},
+	}
+}
+
+func cursorRewindCommand() cli.Command {
+	return cli.Command{
+		Name:     "cursor rewind",
+		Synopsis: "Move a cursor back or forward",
+		Args:     "<cursor>",
+		Long: `Puts a cursor at another offset, and creates it if need be. Running consumers go on from there.
+The command prints the former offset, with which you can undo it. -address is a proxy or any node.`,
+		Examples: `cursor rewind -topic orders -to earliest billing
+cursor rewind -topic orders -to 2h billing
+cursor rewind -topic orders -to 4711 billing`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			to := fs.String("to", "", startUsage)
+			return consumerAction(fs, env, aCursor, func(ctx context.Context, c *consumerCall) error {
+				at, err := parseStart("-to", *to)
+				if err != nil {
+					return err
+				}
+				return c.rewind(ctx, at)
+			})
+		},
+	}
+}
+
+func (c *consumerCall) rewind(ctx context.Context, at start) error {
+	var before, after *logv1.Cursor
+	err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) (err error) {
+		cursor := t.Cursor(c.Name)
+		if before, err = cursor.Describe(ctx); err != nil && apierr.ReasonOf(err) != apierr.ReasonCursorNotFound {
+			return err
+		}
+		offset, err := at.atLeader(ctx, t)
+		if err == nil {
+			after, err = cursor.Rewind(ctx, offset)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	out, text := rewoundShown{cursorShown: shownCursor(after)}, "Created cursor "+c.title()+" at offset"
+	if before != nil {
+		out.Former, text = &before.Next, fmt.Sprintf("Moved cursor %s from offset %d to", c.title(), before.GetNext())
+	}
+	return c.format.Answer(c.env.Stdout, out, fmt.Sprintf("==> %s %d; its lag is %d\n", text, out.Next, out.Lag))
+}
+
+func cursorDeleteCommand() cli.Command {
+	return cli.Command{
+		Name:     "cursor delete",
+		Synopsis: "Delete a cursor",
+		Args:     "<cursor>",
+		Long: `Deletes a cursor; the records stay. On a terminal, the command asks first. Stop its consumers
+before: the next read creates it again at the lowest offset. -address is a proxy or any node.`,
+		Examples: `cursor delete -topic orders billing`,
+		Setup:    deleteConsumer(aCursor),
+	}
+}
+
+// The types for -format json.
+type (
+	cursorShown struct {
+		consumerShown
+		Next uint64 `json:"next_offset"`
+		lagShown
+		Owned bool `json:"owned"`
+	}
+	rewoundShown struct {
+		cursorShown
+		Former *uint64 `json:"former_offset"` // null: the cursor is new
+	}
+)
+
+func shownCursor(c *logv1.Cursor) cursorShown {
+	return cursorShown{consumerShown{c.GetTopic(), c.GetName()}, c.GetNext(), shownLag(c.GetLag(), c.GetLagMs()), c.GetOwned()}
+}
+
+func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error {
+	all := []cursorShown{}
+	rows := cli.NewRows("TOPIC", "CURSOR", "NEXT", "LAG", "OLDEST", "OWNED")
+	for _, c := range cursors {
+		s := shownCursor(c)
+		all = append(all, s)
+		rows.Add(s.Topic, s.Name, s.Next, s.Lag, s.oldest(), s.Owned)
+	}
+	if format == cli.JSON {
+		return cli.WriteJSON(w, all)
+	}
+	return rows.Write(w)
+}

@@ -1,0 +1,238 @@
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/cli"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+func queueListCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue list",
+		Synopsis: "List the queues with their lag",
+		Long: `Lists the queues of the topics on which you have any right. -address is a proxy or any node.
+
+LAG counts the unfinished records, and OLDEST is the age of the first. IN FLIGHT counts those
+with workers, WAITING the idle workers, and DEAD all dead letters so far, also redriven ones.`,
+		Examples: `queue list
+queue list -topic orders -format json`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
+			format := cli.FormatFlag(fs)
+			topic := topicFlag(fs, "list only the queues of this `topic`")
+			return func(ctx context.Context, _ []string) error {
+				queues, err := connect.Queues(ctx, topic.String())
+				if err != nil {
+					return err
+				}
+				return writeQueues(env.Stdout, *format, queues)
+			}
+		},
+	}
+}
+
+func queueDescribeCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue describe",
+		Synopsis: "Show a queue's progress and settings",
+		Args:     "<queue>",
+		Long:     `Shows a queue's settings, and the figures of 'logd queue list'. -address is a proxy or any node.`,
+		Examples: `queue describe -topic orders mail`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error {
+				return c.showQueue(ctx, "Queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
+					return t.Queue(c.Name).Describe(ctx)
+				})
+			})
+		},
+	}
+}
+
+func queueCreateCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue create",
+		Synopsis: "Create a queue",
+		Args:     "<name>",
+		Long: `Creates a queue, and fails if it exists. A worker creates its queue by itself, so you need this
+only for other settings or a later start. -address is a proxy or any node.`,
+		Examples: `queue create -topic orders -from latest mail
+queue create -topic orders -by-key -max-attempts 10 ledger`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			settings := settingsFlags(fs)
+			from := fs.String("from", "earliest", startUsage+". Default: earliest")
+			return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error {
+				at, err := parseStart("-from", *from)
+				if err != nil {
+					return err
+				}
+				return c.createQueue(ctx, at, settings())
+			})
+		},
+	}
+}
+
+func (c *consumerCall) createQueue(ctx context.Context, at start, s *logv1.QueueSettings) error {
+	return c.showQueue(ctx, "Created queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
+		q := t.Queue(c.Name)
+		if _, err := q.Describe(ctx); err == nil {
+			return nil, fmt.Errorf("%s exists already; 'logd queue set' changes it", c.Consumer)
+		} else if apierr.ReasonOf(err) != apierr.ReasonQueueNotFound {
+			return nil, err
+		}
+		offset, err := at.atLeader(ctx, t)
+		if err != nil {
+			return nil, err
+		}
+		return q.EnsureAt(ctx, offset, s)
+	})
+}
+
+func queueSetCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue set",
+		Synopsis: "Change the settings of a queue",
+		Args:     "<queue>",
+		Long:     `Changes the settings that you give, and leaves the others. -address is a proxy or any node.`,
+		Examples: `queue set -topic orders -lease 2m -max-attempts 10 mail
+queue set -topic orders -by-key=false mail`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			settings := settingsFlags(fs)
+			return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error {
+				s := settings()
+				if proto.Size(s) == 0 {
+					return cli.Usagef("give a setting to change: -lease, -max-attempts, -max-in-flight or -by-key")
+				}
+				return c.setQueue(ctx, "Changed queue", s)
+			})
+		},
+	}
+}
+
+// settingsFlags adds the settings of a queue. Its result returns those that the command line has set. The
+// leader checks their ranges.
+func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
+	lease := fs.Duration("lease", 0, "`duration` after which a silent worker loses its record, 100ms to 12h. A new queue has 30s")
+	attempts := fs.Int("max-attempts", 0, "`number` of attempts before a record becomes a dead letter, 1 to 255. A new queue has 5")
+	inFlight := fs.Int("max-in-flight", 0, "`number` of records that may be with workers or wait for a retry, 1 to 10000.\nYou cannot lower it later. A new queue has 500")
+	byKey := fs.Bool("by-key", false, "hand out the records of a key one after the other")
+	given := func(name string, n int64) *uint32 {
+		if !isSet(fs, name) {
+			return nil
+		}
+		return new(uint32(min(n, math.MaxUint32)))
+	}
+	return func() *logv1.QueueSettings {
+		s := &logv1.QueueSettings{
+			LeaseMs:     given("lease", lease.Milliseconds()),
+			MaxAttempts: given("max-attempts", int64(*attempts)),
+			MaxInFlight: given("max-in-flight", int64(*inFlight)),
+		}
+		if isSet(fs, "by-key") {
+			s.ByKey = byKey
+		}
+		return s
+	}
+}
+
+func queuePauseCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue pause",
+		Synopsis: "Stop handing out records",
+		Args:     "<queue>",
+		Long: `Stops deliveries until 'logd queue resume'. Workers finish the records that they have, and wait.
+Producers and retention go on. -address is a proxy or any node.`,
+		Examples: `queue pause -topic orders mail`,
+		Setup:    setPaused("Paused queue", true),
+	}
+}
+
+func queueResumeCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue resume",
+		Synopsis: "Hand out the records of a paused queue",
+		Args:     "<queue>",
+		Long:     `Undoes 'logd queue pause'. -address is a proxy or any node.`,
+		Examples: `queue resume -topic orders mail`,
+		Setup:    setPaused("Resumed queue", false),
+	}
+}
+
+func setPaused(title string, paused bool) func(*flag.FlagSet, cli.Env) cli.Action {
+	return func(fs *flag.FlagSet, env cli.Env) cli.Action {
+		return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error {
+			return c.setQueue(ctx, title, &logv1.QueueSettings{Paused: &paused})
+		})
+	}
+}
+
+func (c *consumerCall) setQueue(ctx context.Context, title string, s *logv1.QueueSettings) error {
+	return c.showQueue(ctx, title, func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) { return t.Queue(c.Name).Set(ctx, s) })
+}
+
+// showQueue prints the queue that call returns.
+func (c *consumerCall) showQueue(ctx context.Context, title string, call func(context.Context, *client.Topic) (*logv1.Queue, error)) error {
+	return c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
+		q, err := call(ctx, t)
+		if err != nil {
+			return err
+		}
+		return writeQueue(c.env.Stdout, *c.format, title+" "+c.title(), q)
+	})
+}
+
+func queueDeleteCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue delete",
+		Synopsis: "Delete a queue",
+		Args:     "<queue>",
+		Long: `Deletes a queue; the records and the dead letters stay. On a terminal, the command asks first.
+Stop its workers before: the next one creates it again at the lowest offset. -address is a proxy
+or any node.`,
+		Examples: `queue delete -topic orders mail`,
+		Setup:    deleteConsumer(aQueue),
+	}
+}
+
+func queueRedriveCommand() cli.Command {
+	return cli.Command{
+		Name:     "queue redrive",
+		Synopsis: "Send dead letters back to their queue",
+		Args:     "<queue>",
+		Long: `Appends the queue's dead letters to its topic again, oldest first. The other queues skip these
+records; cursors and plain readers see them. Each letter goes back exactly once, also if you
+interrupt and repeat the command: the cursor redrive.<queue> of <topic>.dead keeps the progress.
+
+You need the rights to consume <topic>.dead and to produce to the topic. -address is a proxy or
+any node.`,
+		Examples: `queue redrive -topic orders mail
+queue redrive -topic orders -n 1 mail`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			limit := fs.Uint64("n", 0, "`number` of dead letters after which to end. Default: no limit")
+			return consumerAction(fs, env, aQueue, func(ctx context.Context, c *consumerCall) error { return c.redrive(ctx, *limit) })
+		},
+	}
+}
+
+func (c *consumerCall) redrive(ctx context.Context, limit uint64) error {
+	if _, err := c.connect.Queues(ctx, c.Topic); err != nil { // Redrive would wait for a wrong address
+		return err
+	}
+	leader, err := c.connect.DialLeader()
+	if err != nil {
+		return err
+	}
+	defer leader.Close()
+	sent, err := leader.Topic(c.Topic).Queue(c.Name).Redrive(ctx, limit)
+	if err != nil {
+		return fmt.Errorf("%w (dead letters sent back: %d)", err, sent)
+	}
+	return c.format.Answer(c.env.Stdout, redrivenShown{consumerShown{c.Topic, c.Name}, sent}, fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent))
+}

@@ -1,0 +1,143 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// program is the command that logd work runs.
+type program struct {
+	args           []string
+	maxTime        time.Duration // 0: no limit
+	stdout, stderr io.Writer     // shared by all runs
+}
+
+// check returns why the program cannot be started, as far as that shows without starting it.
+func (p *program) check() error {
+	path, err := exec.LookPath(p.args[0])
+	if err == nil {
+		err = checkScript(firstBytes(path))
+	}
+	if lookup, ok := err.(*exec.Error); ok { //nolint:errorlint // only the outermost repeats the name
+		err = lookup.Err
+	}
+	if err != nil {
+		return p.cannotStart(err)
+	}
+	return nil
+}
+
+func (p *program) cannotStart(err error) error {
+	return fmt.Errorf("cannot start %q: %w", p.args[0], err)
+}
+
+// firstBytes returns as much of a file as the kernel looks at, or nil if the file cannot be read.
+func firstBytes(path string) []byte {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	head, _ := io.ReadAll(io.LimitReader(f, 256)) // starting the program reports a damaged file
+	return head
+}
+
+// checkScript fails if head is the beginning of a text that names no usable interpreter.
+func checkScript(head []byte) error {
+	line, _, _ := strings.Cut(string(head), "\n")
+	words := strings.Fields(strings.TrimPrefix(line, "#!"))
+	switch {
+	case strings.HasPrefix(line, "\uFEFF"), strings.HasPrefix(line, "\xff\xfe"), strings.HasPrefix(line, "\xfe\xff"):
+		return errors.New("it begins with a byte order mark (BOM); save it as UTF-8 without one")
+	case head == nil, bytes.IndexByte(head, 0) >= 0:
+		return nil
+	case !strings.HasPrefix(line, "#!") || len(words) == 0:
+		return errors.New("a script needs a first line like #!/bin/sh")
+	case strings.Contains(line, "\r"):
+		return errors.New("its line endings are CRLF or CR; save it with LF")
+	}
+	_, err := exec.LookPath(words[0])
+	if err == nil && filepath.Base(words[0]) == "env" && len(words) == 2 && words[1][0] != '-' {
+		_, err = exec.LookPath(words[1])
+	}
+	if err != nil {
+		return fmt.Errorf("its interpreter: %w", err)
+	}
+	return nil
+}
+
+// runError is the failure of a program that has started. Its text becomes the reason of a dead letter.
+type runError struct {
+	cause  error
+	stderr []byte // the end of it
+}
+
+func (e *runError) Error() string {
+	return strings.TrimSuffix(fmt.Sprintf("%v: %s", e.cause, bytes.TrimSpace(e.stderr)), ": ")
+}
+
+// run runs the program once, and kills it with its children when ctx ends. Any error other than a
+// *runError means that it has not started.
+func (p *program) run(ctx context.Context, environ []string, stdin []byte) error {
+	if p.maxTime > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, p.maxTime, fmt.Errorf("killed after %v (-max-time)", p.maxTime))
+		defer cancel()
+	}
+	stderr := &tailWriter{to: p.stderr}
+	cmd := exec.CommandContext(ctx, p.args[0], p.args[1:]...)
+	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = environ, bytes.NewReader(stdin), p.stdout, stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a group of its own does not get the terminal's Ctrl-C
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = 2 * time.Second // a child in the background may keep the pipes open
+	dieWithThread(cmd.SysProcAttr)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := cmd.Start(); err != nil {
+		return p.cannotStart(err)
+	}
+	if err := cmd.Wait(); cmd.ProcessState == nil || !cmd.ProcessState.Success() {
+		return &runError{cmp.Or(context.Cause(ctx), err), stderr.tail}
+	}
+	return nil
+}
+
+// tailBytes leaves room for the exit status in the 1,024 bytes of a reason.
+const tailBytes = 900
+
+// tailWriter passes bytes on, and keeps the last tailBytes.
+type tailWriter struct {
+	to   io.Writer
+	tail []byte
+}
+
+func (t *tailWriter) Write(b []byte) (int, error) {
+	t.tail = append(t.tail, b...)
+	t.tail = t.tail[max(0, len(t.tail)-tailBytes):]
+	_, _ = t.to.Write(b) // a lost message must not fail the record
+	return len(b), nil
+}
+
+// isClosedPipe reports whether w is a pipe or a socket whose reader has gone.
+func isClosedPipe(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	fds := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
+	_, err := unix.Poll(fds, 0)
+	return err == nil && fds[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
+}

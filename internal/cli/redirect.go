@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+// LeaderClient is a client for commands that outlast elections. Its calls go to the server that it was
+// dialled for until that names a leader, and to that server again when the leader does not answer. It
+// repeats no call: the caller does that after NOT_LEADER.
+type LeaderClient struct {
+	*client.Client
+	connect *Connect
+
+	mu     sync.Mutex
+	leader *client.Client            // nil: none is known; guarded by mu
+	named  map[string]*client.Client // all leaders so far, by address; nil after Close; guarded by mu
+}
+
+// DialLeader is Dial for a LeaderClient.
+func (c *Connect) DialLeader() (_ *LeaderClient, err error) {
+	l := &LeaderClient{connect: c, named: map[string]*client.Client{}}
+	if l.Client, err = c.dial(c.Address, grpc.WithChainUnaryInterceptor(l.call), grpc.WithChainStreamInterceptor(l.open)); err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// Close ends all connections.
+func (l *LeaderClient) Close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.Client.Close()
+	for _, c := range l.named {
+		err = errors.Join(err, c.Close())
+	}
+	l.named = nil
+	return err
+}
+
+// target returns the connection for the next call.
+func (l *LeaderClient) target() *grpc.ClientConn {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.leader != nil {
+		return l.leader.Conn()
+	}
+	return l.Conn()
+}
+
+// learn changes the target as the outcome of a call suggests, and returns err.
+func (l *LeaderClient) learn(err error) error {
+	info, _ := apierr.From(err)
+	if err == nil || apierr.Answered(err) && apierr.RetryOf(info.Reason) != apierr.RetryElsewhere || Code(err) == "Canceled" {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	other, _ := errors.AsType[apierr.NotLeader](info.Err())
+	if l.leader = l.named[other.Address]; l.leader == nil && other.Address != "" && l.named != nil {
+		if c, err := l.connect.DialTo(other.Address); err == nil { // otherwise the caller goes on hearing NOT_LEADER
+			l.leader, l.named[other.Address] = c, c
+		}
+	}
+	return err
+}
+
+func (l *LeaderClient) call(ctx context.Context, method string, req, reply any, _ *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	return l.learn(invoke(ctx, method, req, reply, l.target(), opts...))
+}
+
+func (l *LeaderClient) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	stream, err := open(ctx, desc, l.target(), method, opts...)
+	if err != nil {
+		return nil, l.learn(err)
+	}
+	return leaderStream{stream, l}, nil
+}
+
+// leaderStream lets its client learn from the end of the stream.
+type leaderStream struct {
+	grpc.ClientStream
+	client *LeaderClient
+}
+
+// RecvMsg implements grpc.ClientStream.
+func (s leaderStream) RecvMsg(m any) error { return s.client.learn(s.ClientStream.RecvMsg(m)) }
