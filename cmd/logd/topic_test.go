@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -24,7 +25,6 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
-	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -50,7 +50,9 @@ func (s shell) ok(line string, more ...string) string {
 // administrator's for the node.
 func oneNode(t *testing.T) (c *devcluster.Cluster, user, admin shell) {
 	t.Parallel()
-	c = clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 })
+	c = clustertest.Start(t, func(o *devcluster.Options) {
+		o.Nodes, o.Configure = 1, func(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
+	})
 	return c, shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}, adminShell(t, c, c.Nodes()[0])
 }
 
@@ -81,10 +83,7 @@ func TestTopicCommands(t *testing.T) {
 	admin.ok("topic set audit -retain-age 90m")
 	require.Contains(t, user.ok("topic describe audit"), "Retain: 1h30m\n")
 	require.Regexp(t, `\naudit +0 +0 +0B +0B +1h30m +-\ndefault +0 +1 .*\norders +0 +3 `, user.ok("topic list"))
-	var out testutil.Log
-	asked := cli.Env{Stdin: strings.NewReader("no\n"), Stdout: &out, Stderr: &out, Environ: admin.environ, Interactive: true}
-	require.Equal(t, 1, cli.Main(t.Context(), "logd", "1", commands(telemetry.Build{}), asked, []string{"topic", "delete", "audit"}))
-	require.Contains(t, out.String(), "Type audit to continue")
+	require.Contains(t, admin.typed(1, "topic delete audit", "no\n"), "Type audit to continue")
 	require.Contains(t, admin.ok("topic delete audit"), "Topic orders holds the most")
 
 	user.ok("bench produce -topic b -topics 3 -n 30")
@@ -136,6 +135,14 @@ func (l *lister) ListTopics(context.Context, *logv1.ListTopicsRequest) (*logv1.L
 	return &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: "orders"}, {Name: "or;else"}}}, nil
 }
 
+func (*lister) ListCursors(_ context.Context, req *logv1.ListConsumersRequest) (*logv1.ListCursorsResponse, error) {
+	return &logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Name: "cursor-of-" + req.GetTopic()}}}, nil
+}
+
+func (*lister) ListQueues(_ context.Context, req *logv1.ListConsumersRequest) (*logv1.ListQueuesResponse, error) {
+	return &logv1.ListQueuesResponse{Queues: []*logv1.Queue{{Name: "queue-of-" + req.GetTopic()}}}, nil
+}
+
 func serveLister(t *testing.T, errs ...error) string {
 	return serve(t, func(srv *grpc.Server) { logv1.RegisterTopicsServer(srv, &lister{errs: errs}) })
 }
@@ -162,6 +169,10 @@ func TestTopicNamesAreCompleted(t *testing.T) {
 	}
 	require.Equal(t, "orders\n", offered("logd consume -address "+address+" -topic o", "LOGD_ADDR="+nobody(t)))
 	require.Equal(t, "orders\n", offered("logd topic delete o", "LOGD_ADDR="+address))
+	require.Equal(t, "cursor-of-t\n", offered("logd consume -topic t -cursor c", "LOGD_ADDR="+address))
+	require.Equal(t, "cursor-of-t\n", offered("logd cursor rewind -topic t c", "LOGD_ADDR="+address))
+	require.Equal(t, "queue-of-t\n", offered("logd work -topic t -queue q", "LOGD_ADDR="+address))
+	require.Equal(t, "queue-of-t\n", offered("logd queue pause -topic t q", "LOGD_ADDR="+address))
 	require.Empty(t, offered("logd topic delete o", "LOGD_ADDR="+nobody(t)))
 }
 
