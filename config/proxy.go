@@ -62,7 +62,20 @@ type Listener struct {
 	// The topic that the service log.v1.Log reads and writes here, for clients that cannot name
 	// one. Empty: "default".
 	Topic string `hcl:"topic,optional"`
-	TLS   TLS    `hcl:"tls,block"`
+	// Serve HTTP/1.1 beside gRPC: docs/http.md.
+	HTTP bool `hcl:"http,optional"`
+	// Names by which HTTP clients may call, beside localhost, IP addresses and the names in the
+	// listener's certificate.
+	Hosts []string `hcl:"hosts,optional"`
+	// Origins of the web pages that may read and write, like "https://app.example.net".
+	Origins []string `hcl:"origins,optional"`
+	// A header that HTTP requests must have, like "Logd-Client". It keeps out programs that fetch
+	// URLs for their users. Empty: none.
+	RequireHeader string `hcl:"require_header,optional"`
+	// A file of bearer tokens for HTTP clients without a certificate. Each line has a token's
+	// SHA-256 and its principal. Needs tls. Read again when it changes.
+	TokenFile string `hcl:"token_file,optional"`
+	TLS       TLS    `hcl:"tls,block"`
 }
 
 // Network splits Address for net.Listen: ("unix", path) or ("tcp", host:port).
@@ -184,7 +197,8 @@ type ProxyLimits struct {
 	MaxCalls int `hcl:"max_calls,optional"`
 	// Streams whose client does not read. Beyond it the oldest get OVERLOADED.
 	MaxUnread int `hcl:"max_unread,optional"`
-	// Time for a connection to show a certificate or, in plaintext, that it speaks HTTP/2.
+	// Time for a connection to show a certificate or, in plaintext, which protocol it speaks. An HTTP
+	// request has as long for its headers, and three times as long with its body.
 	HandshakeTimeout time.Duration `hcl:"handshake_timeout,optional"`
 	// The size of the heap above which new calls get OVERLOADED. 0: no limit. Set GOMEMLIMIT too
 	// where the system has a limit.
@@ -202,7 +216,7 @@ type ProxyLimits struct {
 // certificates have no defaults, nor have the gossip key and retry_join for discovery "serf".
 func DefaultProxy() Proxy {
 	return Proxy{
-		Listener: Listener{Address: "127.0.0.1:8410"},
+		Listener: Listener{Address: "127.0.0.1:8410", HTTP: true},
 		Gossip:   Gossip{Address: "0.0.0.0:8411"},
 		Admin:    Admin{Address: "127.0.0.1:8412"},
 		Produce: Produce{

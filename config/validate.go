@@ -105,6 +105,7 @@ func (c *Proxy) Validate() error {
 	v := &verdict{origins: c.origins}
 	v.identity(c.Name, c.Cluster)
 	v.listener(c.Listener)
+	v.http(c.Listener)
 	v.bind("admin.address", c.Admin.Address)
 	v.tls("upstream.tls", c.Upstream.TLS, true)
 	v.discovery(c)

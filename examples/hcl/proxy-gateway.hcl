@@ -8,6 +8,11 @@ cluster = "example"
 listener {
   address = "0.0.0.0:8410"
 
+  # For HTTP clients without a certificate, and for web pages:
+  #
+  #   token_file = "/etc/logproxy/tokens"
+  #   origins    = ["https://app.example.net"]
+
   tls {
     ca_file   = "/etc/logproxy/tls/ca.pem"
     cert_file = "/etc/logproxy/tls/gateway.pem" # with the names that clients dial: -dns gateway.example.net

@@ -8,6 +8,12 @@ listener {
   # Plaintext is served on loopback or a unix socket only (unix:///run/logproxy.sock).
   # Anywhere else the listener needs a tls block, and clients a certificate.
   address = "127.0.0.1:8410"
+
+  # The port takes HTTP too. If the program beside the proxy fetches URLs for its users,
+  # set one of these:
+  #
+  #   require_header = "Logd-Client"
+  #   http           = false
 }
 
 gossip {

@@ -3,6 +3,7 @@ package proxy
 import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/internal/named"
+	"github.com/logd-io/logd/pkg/proxy/tokens"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -10,6 +11,11 @@ import (
 // wrong with them, as a *config.Error. It opens neither data_dir nor a port.
 func Check(cfg config.Proxy) error {
 	_, _, found := certificates(&cfg)
+	if cfg.Listener.TokenFile != "" {
+		if _, err := tokens.Open(cfg.Listener.TokenFile); err != nil {
+			found = append(found, config.Finding{Path: "listener.token_file", Err: err})
+		}
+	}
 	if cfg.UsesGossip() {
 		if _, err := cfg.GossipKeys(); err != nil {
 			found = append(found, config.Finding{Path: "gossip.key_file", Err: err})

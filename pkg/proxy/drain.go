@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -49,7 +50,10 @@ func (p *Proxy) drainServer(deaf <-chan struct{}) {
 	done := make(chan struct{})
 	go func() { // GracefulStop closes the listener, sends GOAWAY and waits for all calls; we wait for it
 		defer close(done)
+		var door sync.WaitGroup
+		door.Go(p.door.Drain)
 		p.server.GracefulStop()
+		door.Wait()
 	}()
 	// Clients that come back at once go elsewhere: this proxy takes no connection.
 	p.forward.Drain()
@@ -72,6 +76,7 @@ func (p *Proxy) drainServer(deaf <-chan struct{}) {
 			break
 		}
 	}
+	p.door.Close()
 	p.server.Stop()
 	<-done
 	p.bounds.unread.wait()

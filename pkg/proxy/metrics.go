@@ -13,6 +13,7 @@ import (
 	reflectionv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -132,6 +133,14 @@ func (m *metrics) watch(reg prometheus.Registerer, b *bounds) error {
 		}
 	}
 	return nil
+}
+
+func (m *metrics) countRefusedConn(full *netlimit.FullError) {
+	if full.Of != "" {
+		m.refusedConns.WithLabelValues("client").Inc()
+	} else {
+		m.refusedConns.WithLabelValues("all").Inc()
+	}
 }
 
 func (m *metrics) label(method string) string {

@@ -34,10 +34,12 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/consume"
 	"github.com/logd-io/logd/pkg/proxy/control"
 	"github.com/logd-io/logd/pkg/proxy/forward"
+	"github.com/logd-io/logd/pkg/proxy/httpdoor"
 	"github.com/logd-io/logd/pkg/proxy/produce"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/session"
+	"github.com/logd-io/logd/pkg/proxy/tokens"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -74,6 +76,8 @@ type Proxy struct {
 	health   *health.Server
 	ends     *endings
 	server   *grpc.Server
+	door     *httpdoor.Door
+	tokens   *tokens.File // nil without listener.token_file
 	bounds   *bounds
 	lis      net.Listener
 	admin    *telemetry.Admin
@@ -134,6 +138,11 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	up, down, err := p.certificates(reg)
 	if err != nil {
 		return nil, err
+	}
+	if cfg.Listener.TokenFile != "" {
+		if p.tokens, err = tokens.Open(cfg.Listener.TokenFile); err != nil {
+			return nil, fmt.Errorf("listener.token_file: %w", err)
+		}
 	}
 	before := readAddrs(cfg.DataDir)
 	cfg.Listener.Address = reuse(cfg.Listener.Address, before.Listener)
@@ -306,6 +315,9 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 	p.observer = &observer{events: p.events, forward: p.forward, holder: p.holder, newest: p.newest, metrics: m, throttle: rated}
 	pass := &passthrough{holder: p.holder, principal: who, hold: p.cfg.Produce.HoldTimeout}
 	if p.bounds, err = newBounds(&p.cfg, who, rated, m, reg); err != nil {
+		return err
+	}
+	if p.door, err = p.newDoor(down, m, reg); err != nil {
 		return err
 	}
 	p.server = p.newServer(down, m, pass)

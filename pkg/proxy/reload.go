@@ -9,7 +9,7 @@ import (
 )
 
 // Reload takes what a running proxy takes from the configuration that load reads, and
-// reads the certificates again: all of it, or nothing and the reason. It answers the
+// reads certificates and tokens again: all of it, or nothing and the reason. It answers the
 // settings that have changed; the log has what came of it too.
 func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err error) {
 	p.reloading.Lock()
@@ -17,6 +17,9 @@ func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err
 	parts := make([]reload.Part, 0, len(p.certs)+1)
 	for _, w := range p.certs {
 		parts = append(parts, w)
+	}
+	if p.tokens != nil {
+		parts = append(parts, p.tokens)
 	}
 	err = p.reloader.All(append(parts, reload.Func(func() (func(), error) {
 		next, err := load()

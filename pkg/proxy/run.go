@@ -31,7 +31,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 	// What serves a call must outlive ctx, whose end is only the wish to stop.
 	base := context.WithoutCancel(ctx)
-	failed := make(chan error, 9+len(p.certs)) // one from each part
+	failed := make(chan error, 11+len(p.certs)) // one from each part
 	start := func(what string, run func(context.Context) error) part {
 		ctx, cancel := context.WithCancel(base)
 		w := part{cancel: cancel, done: make(chan struct{})}
@@ -61,7 +61,13 @@ func (p *Proxy) Run(ctx context.Context) error {
 	for _, w := range p.certs {
 		watching = append(watching, start("certificates", w.Run))
 	}
-	serving := start("listener", func(context.Context) error { return p.server.Serve(accepted{p.lis, p.bounds.fresh, p.bounds.turns}) })
+	if p.tokens != nil {
+		watching = append(watching, start("tokens", func(ctx context.Context) error { return p.tokens.Run(ctx, p.log.Named("http")) }))
+	}
+	door := start("http", func(context.Context) error { return p.door.Run() })
+	serving := start("listener", func(context.Context) error {
+		return p.server.Serve(forking{accepted{p.lis, p.bounds.fresh, p.bounds.turns}})
+	})
 	p.log.Info("logproxy is running", "id", p.id, "listener", p.addrs.Listener, "gossip", p.addrs.Gossip, "admin", p.addrs.Admin)
 
 	var err error
@@ -79,6 +85,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	begin := time.Now()
 	p.drainServer(serving.done)
 	serving.stop()
+	door.stop()
 	reporting.stop()
 	noting.stop()
 	looking.stop()
@@ -164,6 +171,7 @@ func (p *Proxy) release() error {
 		errs = append(errs, p.admin.Close())
 	}
 	if p.server != nil {
+		p.door.Close()
 		p.server.Stop()
 		p.bounds.unread.wait()
 	}

@@ -2,13 +2,13 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	_ "google.golang.org/grpc/encoding/gzip" // of clients that compress; they get it back
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/throttle"
+	"github.com/logd-io/logd/pkg/proxy/httpdoor"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -101,28 +102,24 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 	var failures netlimit.Failures
 	door := netlimit.Door{
 		Gate: b.conns, Turns: b.turns,
-		Refused: func(full *netlimit.FullError) {
-			if full.Of != "" {
-				m.refusedConns.WithLabelValues("client").Inc()
-			} else {
-				m.refusedConns.WithLabelValues("all").Inc()
-			}
-		},
+		Refused: m.countRefusedConn,
 		Failed: func(remote net.Addr, err error) {
+			if _, ok := errors.AsType[*speaksHTTP](err); ok {
+				return
+			}
 			m.handshakes.Inc()
 			failures.Log(p.log, remote, tlsconf.Explain(err))
 		},
 	}
-	creds := spokenTo(insecure.NewCredentials())
 	if tls != nil {
-		creds = credentials.NewTLS(tls.Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleClient, tlsconf.RoleAdmin))
 		door.Who = func(info credentials.AuthInfo) string {
 			name, _ := nameOf(info) // a call without one is refused
 			return name
 		}
 	}
+	unary, stream := p.interceptors(m)
 	s := grpc.NewServer(append(p.tracing.ServerOptions(),
-		grpc.Creds(netlimit.Credentials(creds, door)),
+		grpc.Creds(fork{netlimit.Credentials(p.newGreeting(tls), door), p.takeHTTP, p.ends.watchers}),
 		relay.ServerCodec(),
 		grpc.MaxConcurrentStreams(uint32(limits.MaxConcurrentStreams)),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
@@ -135,14 +132,26 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingTime, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true), // Stop must not return while a handler uses what closes next
-		grpc.ChainUnaryInterceptor(m.unary, b.calls.unary, p.ends.unary),
-		grpc.ChainStreamInterceptor(b.calls.earlyStream, m.stream, b.calls.stream, b.unread.stream, p.ends.stream),
+		grpc.ChainUnaryInterceptor(unary...),
+		grpc.ChainStreamInterceptor(stream...),
 		grpc.UnknownServiceHandler(pass.handler()),
 	)...)
-	p.forward.Register(guarded{s, b.calls})
-	healthv1.RegisterHealthServer(s, p.health)
+	p.register(s)
 	reflection.Register(s) // v1 and v1alpha
 	return s
+}
+
+// interceptors returns what every call passes, over gRPC and HTTP alike, the outermost first.
+func (p *Proxy) interceptors(m *metrics) ([]grpc.UnaryServerInterceptor, []grpc.StreamServerInterceptor) {
+	b := p.bounds
+	return []grpc.UnaryServerInterceptor{m.unary, b.calls.unary, p.ends.unary},
+		[]grpc.StreamServerInterceptor{b.calls.earlyStream, m.stream, b.calls.stream, b.unread.stream, p.ends.stream}
+}
+
+// register adds the services that gRPC and HTTP clients can call.
+func (p *Proxy) register(s grpc.ServiceRegistrar) {
+	p.forward.Register(guarded{s, p.bounds.calls})
+	healthv1.RegisterHealthServer(s, p.health)
 }
 
 // caller answers who a call's client is. Without TLS it is always sidecar, the
@@ -161,6 +170,9 @@ func caller(tls *tlsconf.Source, sidecar string) func(context.Context) (string, 
 }
 
 func nameOf(auth credentials.AuthInfo) (string, error) {
+	if name, ok := auth.(httpdoor.Caller); ok && name != "" {
+		return string(name), nil
+	}
 	if held, ok := auth.(netlimit.Held); ok {
 		auth = held.AuthInfo
 	}

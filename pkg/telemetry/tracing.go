@@ -118,7 +118,15 @@ func (t *Tracing) ServerOptions() []grpc.ServerOption {
 	if t == nil {
 		return nil
 	}
-	return []grpc.ServerOption{grpc.StatsHandler(otelgrpc.NewServerHandler(t.options()...))}
+	return []grpc.ServerOption{grpc.StatsHandler(t.ServerStats())}
+}
+
+// ServerStats returns the handler that gives a server's calls their spans, or nil if t is nil.
+func (t *Tracing) ServerStats() stats.Handler {
+	if t == nil {
+		return nil
+	}
+	return otelgrpc.NewServerHandler(t.options()...)
 }
 
 // DialOptions returns the options for a connection whose calls have spans.

@@ -38,6 +38,34 @@ func (s *Source) Server(alpn []string, allow ...Role) *tls.Config {
 	}
 }
 
+// SharedServer returns the configuration of a listener for gRPC and HTTP/1.1. A peer that offers
+// HTTP/1.1, or no protocol, gets HTTP/1.1. If anonymous is set, such a peer may come without a
+// certificate, and the caller has to find out who it is. All else is as with Server.
+func (s *Source) SharedServer(anonymous bool, allow ...Role) *tls.Config {
+	const http1 = "http/1.1"
+	allow = slices.Clone(allow)
+	shared := s.Server([]string{ALPNgRPC}, allow...)
+	forGRPC := shared.GetConfigForClient
+	shared.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if len(hello.SupportedProtos) > 0 && !slices.Contains(hello.SupportedProtos, http1) {
+			return forGRPC(hello)
+		}
+		conf := s.current.Load().server(nil, allow)
+		conf.NextProtos = []string{http1}
+		if verify := conf.VerifyConnection; anonymous {
+			conf.ClientAuth = tls.VerifyClientCertIfGiven
+			conf.VerifyConnection = func(cs tls.ConnectionState) error {
+				if len(cs.PeerCertificates) == 0 {
+					return nil
+				}
+				return verify(cs)
+			}
+		}
+		return conf, nil
+	}
+	return shared
+}
+
 // Open returns the configuration of a listener that asks for a certificate but also accepts a
 // peer without one. A handshake with a bad certificate fails. No protocol is negotiated. Holds
 // tells what a connection may do.

@@ -68,8 +68,11 @@ func (id Identity) Validate() error {
 	if _, err := ParseRole(string(id.Role)); err != nil {
 		return err
 	}
-	return checkWord("name", id.Name)
+	return CheckName(id.Name)
 }
+
+// CheckName returns an error if name cannot be that of an Identity.
+func CheckName(name string) error { return checkWord("name", name) }
 
 // IdentityError reports a certificate that names no holder, or two.
 type IdentityError struct {

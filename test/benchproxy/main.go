@@ -32,6 +32,7 @@ func main() {
 	b := bench{Settings: benchkit.Settings{Rounds: 5, Time: 2 * time.Second}}
 	flag.StringVar(&b.bin, "bin", "bin", "folder with logd and logproxy")
 	flag.StringVar(&b.peers, "peers", "bin/peers", "folder with nginx and haproxy")
+	flag.StringVar(&b.old, "old", "bin/old", "folder with an older logproxy, for -only old")
 	flag.IntVar(&b.conns, "conns", 8, "connections to each target")
 	targets := flag.String("targets", strings.Join(allTargets, ","), "what to measure; direct is always measured")
 	c := benchkit.Command{
@@ -52,6 +53,9 @@ func main() {
 			{Name: "produce-stream", Run: b.with(b.produceStream)},
 			{Name: "consume-stream", Run: b.with(b.consumeStream)},
 			{Name: "memory", Run: b.with(b.memory)},
+			{Name: "http", Run: b.with(b.httpCalls)},
+			{Name: "http-tails", Run: b.with(b.httpTails)},
+			{Name: "old", Extra: true, Run: b.with(b.besideOld)},
 		},
 	}
 	os.Exit(c.Main())
@@ -59,9 +63,9 @@ func main() {
 
 type bench struct {
 	benchkit.Settings
-	bin, peers string
-	conns      int
-	targets    []string
+	bin, peers, old string
+	conns           int
+	targets         []string
 }
 
 // with makes f run against a fresh cluster.

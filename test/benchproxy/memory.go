@@ -22,7 +22,6 @@ const (
 // memory measures what logproxy has resident: before it has a client, and at
 // most with 64 of them, each with a connection of its own.
 func (b *bench) memory(ctx context.Context, w *world) error {
-	mib := func(bytes int64) float64 { return float64(bytes) / (1 << 20) }
 	idle, err := w.proxy.Memory()
 	if err != nil {
 		return err
@@ -68,3 +67,5 @@ func (b *bench) memory(ctx context.Context, w *world) error {
 	benchkit.Next.AtMost("logproxy-memory-64-consumers", mib(consuming), busyMiB, "MiB")
 	return nil
 }
+
+func mib(bytes int64) float64 { return float64(bytes) / (1 << 20) }

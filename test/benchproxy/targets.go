@@ -52,20 +52,31 @@ func (b *bench) open(ctx context.Context, w *world, node *harness.Node, conns in
 			t.proxy = p
 			dial = func() (*grpc.ClientConn, error) { return harness.Naive(addr) }
 		}
-		for range conns {
-			conn, err := dial()
-			if err != nil {
-				return nil, err
-			}
-			w.closers = append(w.closers, conn.Close)
-			t.conns = append(t.conns, conn)
-		}
-		if err := t.ready(ctx); err != nil {
+		if err := w.connect(ctx, t, conns, dial); err != nil {
 			return nil, err
 		}
 		targets = append(targets, t)
 	}
 	return targets, nil
+}
+
+// through returns a target that leads through the logproxy p.
+func (w *world) through(ctx context.Context, name string, p *harness.Proxy, conns int) (*target, error) {
+	t := &target{name: name, proxy: p.Process}
+	return t, w.connect(ctx, t, conns, func() (*grpc.ClientConn, error) { return harness.Naive(p.Addr) })
+}
+
+// connect gives t its connections, and waits until they are ready.
+func (w *world) connect(ctx context.Context, t *target, conns int, dial func() (*grpc.ClientConn, error)) error {
+	for range conns {
+		conn, err := dial()
+		if err != nil {
+			return err
+		}
+		w.closers = append(w.closers, conn.Close)
+		t.conns = append(t.conns, conn)
+	}
+	return t.ready(ctx)
 }
 
 // ready waits until every connection gets answers.

@@ -33,6 +33,7 @@ var may = deptest.May{
 	{Package: "internal/planted"},
 	{Package: "internal/lookup"},
 	{Package: "internal/owner"},
+	{Package: "internal/startat"},
 	{Package: "internal/testutil"},
 	{Package: "internal/textfile"},
 	{Package: "pkg/commitlog/...", Imports: []string{"pkg/commitlog/...", "pkg/vfs/...", "internal/planted"}},
@@ -85,6 +86,9 @@ var may = deptest.May{
 	{Package: "pkg/proxy/manage", Imports: []string{"pkg/proxy/leader", "pkg/proxy/relay", "pkg/api/...", "pkg/apierr"}},
 	{Package: "pkg/proxy/forward", Imports: []string{"pkg/proxy/consumer", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/relay", "pkg/proxy/session", "pkg/api/..."}},
 	{Package: "pkg/proxy/forward/forwardtest", Imports: []string{"pkg/proxy/forward", "pkg/proxy/relay", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/balance"}},
+	{Package: "pkg/proxy/inproc"},
+	{Package: "pkg/proxy/tokens"},
+	{Package: "pkg/proxy/httpdoor", Imports: []string{"pkg/proxy/inproc", "pkg/proxy/tokens", "pkg/api/...", "pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy", Imports: []string{
 		"pkg/proxy/...", "config", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/certwatch", "pkg/discovery/...", "pkg/membership", "pkg/record",
 	}},
@@ -101,7 +105,7 @@ var may = deptest.May{
 
 // always may be imported by every package: the first two by compositions and
 // transports, which the rules below keep to.
-var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/textfile", "internal/testutil"}
+var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile", "internal/testutil"}
 
 // dataPath are the packages that a client's calls go through in a proxy.
 var dataPath = []string{"pkg/proxy/forward", "pkg/proxy/leader", "pkg/proxy/consumer", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/session", "pkg/proxy/relay"}
@@ -182,6 +186,7 @@ var only = map[string]deptest.Only{
 	"serf":           {Library: "github.com/hashicorp/serf/...", By: []string{"pkg/membership/..."}, Why: "membership answers with values"},
 	"memberlist":     {Library: "github.com/hashicorp/memberlist/...", By: []string{"pkg/membership/..."}, Why: "membership answers with values"},
 	"grpc-proxy":     {Library: "github.com/mwitkow/grpc-proxy/...", By: []string{"pkg/proxy"}, Why: "it passes through what the proxy does not know"},
+	"connect":        {Library: "connectrpc.com/connect/...", By: []string{"pkg/proxy/httpdoor"}, Why: "the services know gRPC only"},
 	"casbin":         {Library: "github.com/casbin/casbin/v3/...", By: []string{"pkg/authz"}, Why: "authz answers who may, and could ask another library"},
 	"otel-sdk":       {Library: "go.opentelemetry.io/otel/sdk/...", By: []string{"pkg/telemetry"}, Why: "the others start spans, and do not know where they go"},
 	"otelgrpc":       {Library: "go.opentelemetry.io/contrib/...", By: []string{"pkg/telemetry"}, Why: "it has one place"},

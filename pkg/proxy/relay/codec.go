@@ -12,6 +12,9 @@ import (
 // ServerCodec is the option that the clients' gRPC server must be made with.
 func ServerCodec() grpc.ServerOption { return grpc.ForceServerCodecV2(newCodec()) }
 
+// Codec returns the codec of ServerCodec.
+func Codec() encoding.CodecV2 { return newCodec() }
+
 // NodeCodec is the option of calls to nodes whose messages pass as bytes.
 func NodeCodec() grpc.CallOption { return nodeCodec }
 

@@ -1,0 +1,67 @@
+// Package startat parses the words with which a user says where reading a topic begins.
+package startat
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Start is where reading begins. The zero value is the earliest record.
+type Start struct {
+	Offset  uint64 // counts if Exact
+	Exact   bool
+	Last    uint64 // how many records before the end; counts if FromEnd
+	FromEnd bool
+	Time    time.Time // counts unless zero
+}
+
+// Parse returns the Start that text names. A duration counts back from now, and a time without a
+// zone is in the zone of now.
+func Parse(text string, now time.Time) (Start, error) {
+	switch text {
+	case "earliest":
+		return Start{}, nil
+	case "latest":
+		return Start{FromEnd: true}, nil
+	}
+	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
+		return Start{Offset: n, Exact: true}, nil
+	}
+	if n, err := strconv.ParseUint(strings.TrimPrefix(text, "-"), 10, 64); err == nil && n > 0 {
+		return Start{Last: n, FromEnd: true}, nil
+	}
+	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
+		return Start{Time: now.Add(-ago)}, nil
+	}
+	for _, layout := range []string{time.RFC3339Nano, time.DateOnly, "2006-01-02T15:04", "2006-01-02T15:04:05", "2006-01-02 15:04", time.DateTime} {
+		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
+			return Start{Time: t}, nil
+		}
+	}
+	return Start{}, errors.New("write earliest, latest, an offset, -5 for the last five, a time like 2006-01-02 or 2006-01-02T15:04:05Z, or how long ago, like 10m")
+}
+
+// UnixNano returns Time in Unix nanoseconds, or nil if it is zero. A time that an int64 cannot
+// hold becomes the nearest one that it can.
+func (s Start) UnixNano() *int64 {
+	if s.Time.IsZero() {
+		return nil
+	}
+	return new(int64(s.Time.Sub(time.Unix(0, 0))))
+}
+
+// In returns the first offset to read in a topic that has [lowest, next), and whose offset for
+// Time is atTime. An exact offset may lie outside the topic.
+func (s Start) In(lowest, next, atTime uint64) uint64 {
+	switch {
+	case s.Exact:
+		return s.Offset
+	case s.FromEnd:
+		return next - min(s.Last, next-lowest)
+	case !s.Time.IsZero():
+		return atTime
+	}
+	return lowest
+}

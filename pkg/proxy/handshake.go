@@ -1,0 +1,165 @@
+package proxy
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// preface is what an HTTP/2 client says first (RFC 9113, 3.4).
+const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+
+// greeting is the handshake that finds out which protocol a client speaks. It succeeds for gRPC,
+// and returns a *speaksHTTP for the HTTP door.
+type greeting struct {
+	credentials.TransportCredentials
+	tls  *tls.Config // nil: plaintext
+	http bool        // the door is open
+}
+
+// newGreeting returns the handshake of the listener. If source is nil, it is plaintext.
+func (p *Proxy) newGreeting(source *tlsconf.Source) greeting {
+	g := greeting{TransportCredentials: insecure.NewCredentials(), http: p.cfg.Listener.HTTP}
+	switch {
+	case source == nil:
+		return g
+	case g.http:
+		g.tls = source.SharedServer(p.tokens != nil, tlsconf.RoleClient, tlsconf.RoleAdmin)
+	default:
+		g.tls = source.Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleClient, tlsconf.RoleAdmin)
+	}
+	g.TransportCredentials = credentials.NewTLS(g.tls)
+	return g
+}
+
+// speaksHTTP takes a connection out of gRPC's handshake.
+type speaksHTTP struct {
+	conn   net.Conn
+	caller string // empty without a certificate
+}
+
+func (*speaksHTTP) Error() string { return "the client speaks HTTP/1" }
+
+// ServerHandshake runs under the deadline that gRPC has set.
+func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if g.tls == nil {
+		conn, err := g.expectPreface(raw, "")
+		if err != nil {
+			return nil, nil, err
+		}
+		return g.TransportCredentials.ServerHandshake(conn)
+	}
+	// gRPC's own handshake would refuse a client without ALPN, as many HTTP clients are.
+	secure := tls.Server(raw, g.tls)
+	if err := secure.Handshake(); err != nil {
+		return nil, nil, err
+	}
+	info := credentials.TLSInfo{State: secure.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
+	id, anonymous := tlsconf.Peer(info.State)
+	var conn net.Conn = secure
+	if info.State.NegotiatedProtocol != tlsconf.ALPNgRPC {
+		// Some gRPC clients offer HTTP/1.1 too, and speak HTTP/2 whatever the server chooses.
+		var err error
+		if conn, err = g.expectPreface(secure, id.Name); err != nil {
+			return nil, nil, err
+		}
+	}
+	if anonymous != nil {
+		return nil, nil, anonymous
+	}
+	return conn, info, nil
+}
+
+// expectPreface reads until conn has said the preface or something else, and returns a connection
+// that says it again. A whole HTTP/1.0 request can be shorter than the preface.
+func (g greeting) expectPreface(conn net.Conn, caller string) (net.Conn, error) {
+	said := make([]byte, 0, len(preface))
+	for len(said) < len(preface) && strings.HasPrefix(preface, string(said)) {
+		n, err := conn.Read(said[len(said):len(preface)])
+		if n == 0 && err != nil {
+			return nil, err
+		}
+		said = said[:len(said)+n]
+	}
+	switch {
+	case string(said) == preface:
+		return &again{conn, said}, nil
+	case g.http && 'A' <= said[0] && said[0] <= 'Z': // a method begins
+		return nil, &speaksHTTP{&again{conn, said}, caller}
+	}
+	return nil, fmt.Errorf("this is not HTTP/2: %q", said)
+}
+
+// again is a connection whose first bytes are read twice.
+type again struct {
+	net.Conn
+	said []byte // not read again yet; the reader's alone
+}
+
+func (a *again) Read(b []byte) (int, error) {
+	if len(a.said) == 0 {
+		return a.Conn.Read(b)
+	}
+	n := copy(b, a.said)
+	if a.said = a.said[n:]; len(a.said) == 0 {
+		a.said = nil
+	}
+	return n, nil
+}
+
+// fork is the outermost handshake of the gRPC server. It gives HTTP connections to take.
+type fork struct {
+	credentials.TransportCredentials
+	take func(*netlimit.Conn, *speaksHTTP)
+	// stopping ends the handshakes, for which gRPC's stop would wait: browsers open connections
+	// ahead and say nothing on them.
+	stopping context.Context //nolint:containedctx // an event, not a request
+}
+
+func (f fork) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	c := raw.(*arrival)
+	defer context.AfterFunc(f.stopping, func() { _ = c.Close() })() // the handshake gets the error
+	conn, info, err := f.TransportCredentials.ServerHandshake(c.Conn)
+	if client, ok := errors.AsType[*speaksHTTP](err); ok {
+		c.dispatched = true
+		f.take(c.Conn, client)
+		return nil, nil, credentials.ErrConnDispatched
+	}
+	return conn, info, err
+}
+
+// forking is the listener of a server whose handshake is a fork.
+type forking struct{ accepted }
+
+func (l forking) Accept() (net.Conn, error) {
+	c, err := l.accepted.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &arrival{Conn: c.(*netlimit.Conn)}, nil
+}
+
+// arrival is a connection as the goroutine of gRPC's handshake sees it.
+type arrival struct {
+	*netlimit.Conn
+	dispatched bool
+}
+
+// SetDeadline leaves a dispatched connection alone. gRPC clears the deadline after every
+// handshake, and would clear the one that the HTTP server has set meanwhile.
+func (a *arrival) SetDeadline(t time.Time) error {
+	if a.dispatched {
+		return nil
+	}
+	return a.Conn.SetDeadline(t)
+}

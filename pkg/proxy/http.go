@@ -1,0 +1,68 @@
+package proxy
+
+import (
+	"errors"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/pkg/proxy/httpdoor"
+	"github.com/logd-io/logd/pkg/proxy/inproc"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// newDoor returns the HTTP door, in front of the services and interceptors of the gRPC server. With
+// listener { http = false } it gets no connection.
+func (p *Proxy) newDoor(tls *tlsconf.Source, m *metrics, reg prometheus.Registerer) (*httpdoor.Door, error) {
+	unary, stream := p.interceptors(m)
+	services := inproc.New(inproc.Config{Codec: relay.Codec(), Unary: unary, Stream: stream, Stats: p.tracing.ServerStats()})
+	p.register(services)
+	l := p.cfg.Listener
+	return httpdoor.New(httpdoor.Config{
+		Services: services, Admit: p.bounds.calls.early, Enter: p.ends.open.enter, Leave: p.ends.open.leave,
+		TLS: tls != nil, Tokens: p.tokens, Origins: l.Origins, RequireHeader: l.RequireHeader,
+		IsOwnHost:      func(name string) bool { return p.isOwnHost(tls, name) },
+		MaxHeaderBytes: maxHeaderBytes, MaxMessageBytes: maxMessageBytes, HeaderTimeout: p.cfg.Limits.HandshakeTimeout,
+		Logger: p.log.Named("http"), Registerer: reg,
+	})
+}
+
+// isOwnHost returns whether the operator has given the listener that name, in the configuration or
+// in its certificate. A unix socket has every name, since no browser reaches it.
+func (p *Proxy) isOwnHost(tls *tlsconf.Source, name string) bool {
+	if tls != nil {
+		if leaf, _ := tls.Certificates(); leaf.VerifyHostname(name) == nil {
+			return true
+		}
+	}
+	network, _ := p.cfg.Listener.Network()
+	return network == "unix" || slices.ContainsFunc(p.cfg.Listener.Hosts, func(host string) bool {
+		return strings.EqualFold(strings.TrimSuffix(host, "."), name)
+	})
+}
+
+// takeHTTP gives a connection to the door. It stays among the unknown ones until a request has
+// passed the guards, so that strangers take no place of a client.
+func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *speaksHTTP) {
+	if tcp, ok := raw.Conn.(*net.TCPConn); ok {
+		// A busy HTTP/1 client can only pause a stream by not reading. The door bounds each write.
+		_ = setUserTimeout(tcp, 0)
+	}
+	p.door.Take(&httpdoor.Conn{
+		Conn: client.conn, Caller: client.caller,
+		Abort: func() { _ = raw.Close() }, // its user gets the error
+		Keep: func(caller string) error {
+			err := raw.KeepFor(p.bounds.conns, caller)
+			if full, ok := errors.AsType[*netlimit.FullError](err); ok {
+				p.bounds.calls.m.countRefusedConn(full)
+				return apierr.Overloaded{RetryAfter: pushback, Why: full.Error()}
+			}
+			return err
+		},
+	})
+}

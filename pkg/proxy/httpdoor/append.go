@@ -1,0 +1,176 @@
+package httpdoor
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+const (
+	linesType = "application/x-ndjson"
+	// atomicLines is how many lines are never split into batches.
+	atomicLines = 64
+	// batchLines is how many lines a batch has at most. A repeated request must be cut at the same
+	// lines, also by a proxy of another version, so this number stays.
+	batchLines = 1000
+)
+
+// appended is the answer to an append.
+type appended struct {
+	Topic  string  `json:"topic"`
+	Offset uint64  `json:"offset"` // of the first record
+	Count  int     `json:"count,omitempty"`
+	Last   *uint64 `json:"last_offset,omitempty"`
+}
+
+func (x *exchange) appendRecords(ctx context.Context) error {
+	x.door.cfg.Enter()
+	defer x.door.cfg.Leave()
+	var expected *uint64
+	if x.query.Has("expected_offset") {
+		n, err := x.number("expected_offset", 0)
+		if err != nil {
+			return err
+		}
+		expected = &n
+	}
+	rec, err := recordOfHeaders(x.r.Header)
+	if err != nil {
+		return err
+	}
+	mediaType, _, _ := strings.Cut(x.r.Header.Get("Content-Type"), ";")
+	switch strings.ToLower(strings.TrimSpace(mediaType)) {
+	case linesType, "application/ndjson", "application/jsonl":
+		if len(rec.GetKey())+len(rec.GetHeaders()) > 0 {
+			return apierr.Invalid{Why: "JSON lines have their own keys and headers: leave out Logd-Key and Logd-Header-*"}
+		}
+		return x.appendLines(ctx, expected)
+	}
+	if rec.Value, err = x.readBody(record.MaxProduceBatch); err != nil {
+		return err
+	}
+	req := &logv1.TopicProduceRequest{Topic: x.topic, Record: rec, ExpectedOffset: expected}
+	var resp logv1.ProduceResponse
+	if err := x.call(ctx, logv1.Topics_Produce_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, appended{Topic: x.topic, Offset: resp.GetOffset()})
+}
+
+// appendLines appends the body's lines, batch after batch. It parses all before it appends any.
+func (x *exchange) appendLines(ctx context.Context, expected *uint64) error {
+	text, err := x.readText(maxLinesBytes)
+	if err != nil {
+		return err
+	}
+	batches, err := cutBatches(text)
+	if err != nil {
+		return err
+	}
+	result := appended{Topic: x.topic}
+	for i, b := range batches {
+		part := &logv1.TopicRecords{Topic: x.topic}
+		part.ProtoReflect().SetUnknown(b.records) // which Marshal writes as they are
+		if expected != nil {
+			part.ExpectedOffset = new(*expected + uint64(result.Count))
+		}
+		first, err := x.appendBatch(ctx, i, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part}})
+		if err != nil {
+			p := problemOf(err)
+			p.Count = &result.Count
+			return p
+		}
+		if i == 0 {
+			result.Offset = first
+		}
+		result.Count += b.count
+		result.Last = new(first + uint64(b.count) - 1)
+	}
+	return x.answer(http.StatusOK, result)
+}
+
+// appendBatch appends batch number i of the body, and returns its first offset. A later batch
+// waits at a limit, as a stream does: otherwise a body beyond a rate's burst could never get in.
+func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBatchRequest) (uint64, error) {
+	if md, _ := metadata.FromIncomingContext(ctx); i > 0 && len(md[record.MetadataRequestID]) == 1 {
+		md.Set(record.MetadataRequestID, fmt.Sprintf("%x/%d", sha256.Sum256([]byte(md[record.MetadataRequestID][0])), i))
+		ctx = metadata.NewIncomingContext(ctx, md)
+	}
+	waiting, cancel := x.lasting(ctx)
+	defer cancel(nil)
+	for giveUp := time.Now().Add(x.door.timeout); ; {
+		if i > 0 && x.door.draining.Err() != nil {
+			return 0, apierr.Draining{}
+		}
+		var resp logv1.ProduceBatchResponse
+		err := x.call(ctx, logv1.Topics_ProduceBatch_FullMethodName, req, &resp)
+		if err == nil {
+			return resp.GetOffsets()[0], nil
+		}
+		info, _ := apierr.From(err)
+		if i == 0 || info.Reason != apierr.ReasonOverloaded || info.RetryAfter() > time.Until(giveUp) {
+			return 0, err
+		}
+		if err := pause(waiting, max(info.RetryAfter(), time.Millisecond)); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// batch has the records of one ProduceBatch. They stay encoded, since small records take ten
+// times the memory when decoded.
+type batch struct {
+	records []byte // a TopicRecords that has only records
+	count   int
+	size    int // towards record.MaxProduceBatch
+}
+
+// cutBatches returns the records of JSON lines in batches. It skips empty lines.
+func cutBatches(text []byte) ([]*batch, error) {
+	const form = `a line looks like {"value":"...","key":"...","headers":{"name":"..."}}`
+	b := new(batch)
+	batches, number, count := []*batch{b}, 0, 0
+	for line := range bytes.Lines(text) {
+		number++
+		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))); len(line) == 0 { // joined files have a mark each
+			continue
+		}
+		if bytes.Count(line, []byte{','}) > record.MaxProduceBatch { // each costs the record a byte, and the parser a hundred
+			return nil, tooLarge(fmt.Sprintf("the record of line %d", number), record.MaxProduceBatch)
+		}
+		rec, err := parseRecord(line)
+		if err != nil {
+			return nil, apierr.Invalid{Field: fmt.Sprintf("line %d", number), Why: fmt.Sprintf("%v; %s", err, form)}
+		}
+		size := proto.Size(rec) + record.Overhead
+		if size > record.MaxProduceBatch {
+			return nil, tooLarge(fmt.Sprintf("the record of line %d", number), record.MaxProduceBatch-record.Overhead)
+		}
+		if b.count == batchLines || b.size+size > record.MaxProduceBatch {
+			b = new(batch)
+			batches = append(batches, b)
+		}
+		if b.records, err = (proto.MarshalOptions{}).MarshalAppend(b.records, &logv1.TopicRecords{Records: []*logv1.Record{rec}}); err != nil {
+			return nil, err
+		}
+		b.count, b.size, count = b.count+1, b.size+size, count+1
+	}
+	switch {
+	case count == 0:
+		return nil, apierr.Invalid{Field: "body", Why: "has no line; " + form}
+	case count <= atomicLines && len(batches) > 1:
+		return nil, tooLarge(fmt.Sprintf("up to %d lines are one atomic batch, and this one", atomicLines), record.MaxProduceBatch)
+	}
+	return batches, nil
+}

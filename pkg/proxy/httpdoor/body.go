@@ -1,0 +1,152 @@
+package httpdoor
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+const (
+	maxJSONBytes   = 2 << 20  // of a body that may hold the largest record in base64
+	maxLinesBytes  = 16 << 20 // of a body of JSON lines
+	maxBodiesBytes = 64 << 20 // of all requests that are under way
+)
+
+// budget bounds the bytes of bodies, in all and for each caller.
+type budget struct {
+	each int
+
+	mu  sync.Mutex
+	all int            // guarded by mu
+	of  map[string]int // without entries for 0; guarded by mu
+}
+
+// take counts n bytes for caller, and returns false if they do not fit.
+func (b *budget) take(caller string, n int) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.all+n > maxBodiesBytes || b.of[caller]+n > b.each {
+		return false
+	}
+	b.all += n
+	b.of[caller] += n
+	return true
+}
+
+// give uncounts n bytes that take has counted.
+func (b *budget) give(caller string, n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.all -= n
+	if b.of[caller] -= n; b.of[caller] == 0 {
+		delete(b.of, caller)
+	}
+}
+
+// counted reads the body of an exchange. Bytes count when they arrive, so that a length that a
+// client only announces takes nothing from others.
+type counted struct{ *exchange }
+
+var errBodies = apierr.Overloaded{RetryAfter: time.Second, Why: "the bodies of HTTP requests take all their memory"}
+
+func (c counted) Read(b []byte) (int, error) {
+	n, err := c.r.Body.Read(b)
+	if !c.door.bodies.take(c.caller, n) {
+		return 0, errBodies
+	}
+	c.held += n
+	return n, err
+}
+
+// readBody returns the whole body, which may have limit bytes.
+func (x *exchange) readBody(limit int) ([]byte, error) {
+	if x.r.ContentLength > int64(limit) {
+		x.discardBody()
+		return nil, tooLarge("the body", limit)
+	}
+	if err := x.door.cfg.Admit(x.r.URL.Path); err != nil {
+		x.discardBody()
+		return nil, err
+	}
+	body, err := io.ReadAll(io.LimitReader(counted{x}, int64(limit)+1))
+	switch {
+	case errors.Is(err, errBodies):
+		return nil, x.refuse("bodies", err)
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return nil, invalidAs(http.StatusRequestTimeout, "the request did not arrive within %v", x.door.timeout)
+	case err != nil:
+		return nil, apierr.Invalid{Field: "body", Why: err.Error()}
+	case len(body) > limit:
+		return nil, tooLarge("the body", limit)
+	}
+	return body, nil
+}
+
+// discardBody reads a refused body of moderate size. Many clients write all before they read, and
+// would see a broken connection in place of the answer.
+func (x *exchange) discardBody() {
+	if x.r.Header.Get("Expect") == "" && x.r.ContentLength <= 2*maxLinesBytes {
+		_, _ = io.CopyN(io.Discard, x.r.Body, x.r.ContentLength) // the refusal stands anyway
+	}
+}
+
+// readText returns the body in UTF-8, whichever editor wrote it.
+func (x *exchange) readText(limit int) ([]byte, error) {
+	body, err := x.readBody(limit)
+	if err != nil {
+		return nil, err
+	}
+	if body, err = textfile.UTF8(body); err != nil {
+		return nil, apierr.Invalid{Field: "body", Why: err.Error()}
+	}
+	return body, nil
+}
+
+// readJSON decodes the body into v, whatever its Content-Type: curl -d calls everything a form.
+// An empty body leaves v as it is.
+func (x *exchange) readJSON(v any) error {
+	body, err := x.readText(maxJSONBytes)
+	if err != nil || len(bytes.TrimSpace(body)) == 0 {
+		return err
+	}
+	if err := decodeJSON(body, v); err != nil {
+		return apierr.Invalid{Field: "body", Why: err.Error()}
+	}
+	return nil
+}
+
+// decodeJSON decodes text, which must be one value without unknown fields, into v.
+func decodeJSON(text []byte, v any) error {
+	if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
+		return errors.New("the text is not UTF-8")
+	}
+	dec := json.NewDecoder(bytes.NewReader(text))
+	dec.DisallowUnknownFields()
+	err := dec.Decode(v)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if wrong.Field == "" {
+			return fmt.Errorf("write an object, not a JSON %.40s", wrong.Value)
+		}
+		return fmt.Errorf("%s cannot be a JSON %.40s", wrong.Field, wrong.Value)
+	}
+	switch {
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return errors.New("the JSON value is incomplete")
+	case err != nil:
+		return fmt.Errorf("%.200s", strings.TrimPrefix(err.Error(), "json: "))
+	case len(bytes.TrimSpace(text[dec.InputOffset():])) > 0:
+		return errors.New("text follows the JSON value (curl -d joins the lines of a file; --data-binary keeps them)")
+	}
+	return nil
+}

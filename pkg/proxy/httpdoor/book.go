@@ -1,0 +1,59 @@
+package httpdoor
+
+import (
+	"context"
+	"net/http"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// The messages of the JSON service in the book "Distributed Services with Go".
+type (
+	bookRecord struct {
+		Value  []byte `json:"value"`
+		Offset uint64 `json:"offset"`
+	}
+	bookEnvelope struct {
+		Record *bookRecord `json:"record"`
+	}
+	bookOffset struct {
+		Offset uint64 `json:"offset"`
+	}
+)
+
+func (x *exchange) bookProduce(ctx context.Context) error {
+	var req bookEnvelope
+	err := x.readJSON(&req)
+	if err == nil && req.Record == nil {
+		err = apierr.Invalid{Field: "record", Why: "is missing"}
+	}
+	if err != nil {
+		p := problemOf(err)
+		if p.status == http.StatusBadRequest {
+			p.Message += `; this path takes {"record":{"value":"<base64>"}}, and /v1/topics/{topic}/records takes any body`
+		}
+		return p
+	}
+	var resp logv1.ProduceResponse
+	if err := x.call(ctx, logv1.Log_Produce_FullMethodName, &logv1.ProduceRequest{Record: &logv1.Record{Value: req.Record.Value}}, &resp); err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, bookOffset{resp.GetOffset()})
+}
+
+func (x *exchange) bookConsume(ctx context.Context) error {
+	var req bookOffset
+	if err := x.readJSON(&req); err != nil {
+		return err
+	}
+	var resp logv1.ConsumeResponse
+	err := x.call(ctx, logv1.Log_Consume_FullMethodName, &logv1.ConsumeRequest{Offset: req.Offset}, &resp)
+	if apierr.ReasonOf(err) == apierr.ReasonOutOfRange {
+		return withStatus(http.StatusNotFound, err) // as the book's clients expect
+	} else if err != nil {
+		return err
+	}
+	value := append([]byte{}, resp.GetRecord().GetValue()...) // nil would be null
+	return x.answer(http.StatusOK, bookEnvelope{&bookRecord{value, resp.GetRecord().GetOffset()}})
+}

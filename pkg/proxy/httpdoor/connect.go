@@ -1,0 +1,192 @@
+package httpdoor
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"path"
+	"strings"
+
+	"connectrpc.com/connect"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/dynamicpb"
+
+	"github.com/logd-io/logd/pkg/proxy/inproc"
+)
+
+// compressFrom is the size of the smallest answer that is worth gzip's time.
+const compressFrom = 4 << 10
+
+type exchangeKey struct{}
+
+// addRPCs serves every method of the services to Connect and gRPC-Web clients.
+func (d *Door) addRPCs(mux *http.ServeMux) {
+	errs := connect.NewErrorWriter()
+	fail := func(x *exchange, err error) {
+		if x.r.Method != http.MethodPost || !isRPCType(x.r) {
+			x.fail(err)
+			return
+		}
+		_ = errs.Write(x.w, x.r, connectError(err)) // fails only when the client has gone
+	}
+	byService := map[string][]string{}
+	for _, name := range d.cfg.Services.Methods() {
+		found, _ := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(name[1:], "/", ".")))
+		if method, ok := found.(protoreflect.MethodDescriptor); ok {
+			mux.Handle(name, d.guarded(d.rpc(name, method), fail))
+			byService[path.Dir(name)] = append(byService[path.Dir(name)], path.Base(name))
+		}
+	}
+	for service, methods := range byService {
+		mux.Handle(service+"/{method}", d.guarded(func(x *exchange, _ context.Context) error {
+			return withStatus(http.StatusNotFound, status.Errorf(codes.Unimplemented, "unknown method %.100q; the service has %s", x.r.URL.Path, strings.Join(methods, ", ")))
+		}, fail))
+	}
+}
+
+// isRPCType returns whether r has a Content-Type of a protocol that connect-go speaks.
+func isRPCType(r *http.Request) bool {
+	mediaType, _, _ := strings.Cut(strings.ToLower(r.Header.Get("Content-Type")), ";")
+	switch protocol, _, _ := strings.Cut(strings.TrimSpace(mediaType), "+"); protocol {
+	case "application/json", "application/proto", "application/connect", "application/grpc-web", "application/grpc":
+		return true
+	}
+	return false
+}
+
+// rpc returns the handler of the method with that full name.
+func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
+	limit := d.cfg.MaxMessageBytes
+	options := connect.WithHandlerOptions(
+		connect.WithCodec(codec{"proto", method, limit}), connect.WithCodec(codec{"json", method, limit}), connect.WithCodec(codec{"json; charset=utf-8", method, limit}),
+		connect.WithReadMaxBytes(maxJSONBytes), connect.WithCompressMinBytes(compressFrom),
+	)
+	var h http.Handler
+	if method.IsStreamingServer() {
+		h = connect.NewServerStreamHandler(name, streamRPC, options)
+	} else {
+		h = connect.NewUnaryHandler(name, d.unaryRPC, options)
+	}
+	return func(x *exchange, ctx context.Context) error {
+		switch {
+		case x.r.Method != http.MethodPost:
+			return x.wrongMethod(http.MethodPost)
+		case method.IsStreamingClient():
+			x.w.Header().Set("Connection", "close") // or the server would wait for the end of the stream
+			return status.Errorf(codes.Unimplemented, "%s is a client stream, which HTTP/1.1 does not carry: use ProduceBatch, or gRPC over HTTP/2 (with TLS, offer only h2)", method.Name())
+		case !isRPCType(x.r):
+			return invalidAs(http.StatusUnsupportedMediaType, "send Content-Type application/json or application/proto, for a stream application/connect+json, or use gRPC-Web in its binary form")
+		}
+		body, err := x.readBody(maxJSONBytes)
+		if err != nil {
+			return err
+		}
+		r := x.r.WithContext(context.WithValue(ctx, exchangeKey{}, x))
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		h.ServeHTTP(x.w, r)
+		return nil
+	}
+}
+
+func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[encoded]) (*connect.Response[encoded], error) {
+	reply, err := d.cfg.Services.Unary(ctx, req.Spec().Procedure, *req.Msg)
+	if err != nil {
+		failed := connectError(err)
+		addMetadata(failed.Meta(), metadata.Join(reply.Header, reply.Trailer))
+		return nil, failed
+	}
+	resp := connect.NewResponse(new(encoded(reply.Message)))
+	addMetadata(resp.Header(), reply.Header)
+	addMetadata(resp.Trailer(), reply.Trailer)
+	return resp, nil
+}
+
+func streamRPC(ctx context.Context, req *connect.Request[encoded], out *connect.ServerStream[encoded]) error {
+	x := ctx.Value(exchangeKey{}).(*exchange)
+	ctx, cancel := x.lasting(ctx)
+	defer cancel(nil)
+	trailer, err := x.stream(ctx, req.Spec().Procedure, *req.Msg, inproc.Sink{
+		Header: func(md metadata.MD) error {
+			addMetadata(out.ResponseHeader(), md)
+			return out.Send(nil)
+		},
+		Message: func(message []byte) error { return out.Send(new(encoded(message))) },
+	})
+	addMetadata(out.ResponseTrailer(), trailer)
+	if err != nil {
+		return connectError(err)
+	}
+	return nil
+}
+
+func addMetadata(h http.Header, md metadata.MD) {
+	for key, values := range md {
+		for _, value := range values {
+			h.Add(key, value)
+		}
+	}
+}
+
+// connectError returns the status err with its details.
+func connectError(err error) *connect.Error {
+	st := status.Convert(err)
+	out := connect.NewError(connect.Code(st.Code()), errors.New(st.Message()))
+	for _, packed := range st.Proto().GetDetails() {
+		if detail, err := connect.NewErrorDetail(packed); err == nil {
+			out.AddDetail(detail)
+		}
+	}
+	return out
+}
+
+// encoded is a message in protobuf's encoding, as the services take and give it.
+type encoded []byte
+
+// codec converts the messages of one method between encoded and the client's encoding.
+type codec struct {
+	name   string // "proto", or a name of JSON
+	method protoreflect.MethodDescriptor
+	limit  int // bytes of an encoded request
+}
+
+func (c codec) Name() string { return c.name }
+
+func (c codec) Marshal(v any) ([]byte, error) {
+	message, ok := v.(*encoded)
+	switch {
+	case !ok:
+		return proto.Marshal(v.(proto.Message)) // the status in gRPC-Web's trailer
+	case c.name == "proto":
+		return *message, nil
+	}
+	m := dynamicpb.NewMessage(c.method.Output())
+	if err := proto.Unmarshal(*message, m); err != nil {
+		return nil, err
+	}
+	return protojson.Marshal(m)
+}
+
+// Unmarshal refuses an unknown field in JSON, which may be a misspelt condition.
+func (c codec) Unmarshal(data []byte, v any) (err error) {
+	message := v.(*encoded)
+	if c.name == "proto" {
+		*message = bytes.Clone(data) // connect-go uses data again
+	} else {
+		m := dynamicpb.NewMessage(c.method.Input())
+		if err = protojson.Unmarshal(data, m); err == nil {
+			*message, err = proto.MarshalOptions{Deterministic: true}.Marshal(m)
+		}
+	}
+	if len(*message) > c.limit {
+		return tooLarge("the request", c.limit)
+	}
+	return err
+}

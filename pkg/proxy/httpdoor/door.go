@@ -1,0 +1,179 @@
+// Package httpdoor serves HTTP/1.1 to the clients of a proxy: plain routes for curl and browsers,
+// and the Connect and gRPC-Web protocols.
+//
+// Every request becomes calls of the proxy's gRPC services, so the package decides nothing about
+// records, rights or rates. DESIGN.md has the invariants, and docs/http.md the routes.
+package httpdoor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/proxy/inproc"
+	"github.com/logd-io/logd/pkg/proxy/tokens"
+)
+
+// Config is what a Door is made of.
+type Config struct {
+	Services *inproc.Server
+	// Admit returns the refusal of a new call of that path while the proxy is full. The door asks
+	// before it reads a body.
+	Admit func(path string) error
+	// Enter and Leave enclose an append, so that a drain waits for it before and between its calls too.
+	Enter, Leave func()
+
+	TLS           bool                   // callers need a certificate or a token
+	Tokens        *tokens.File           // nil: there are none
+	IsOwnHost     func(name string) bool // for names other than localhost and IP addresses
+	Origins       []string               // of the pages that may call
+	RequireHeader string                 // the header that every request needs; empty: none
+
+	MaxHeaderBytes  int
+	MaxMessageBytes int
+	// HeaderTimeout is the time for the headers of a request. A whole request and each write have
+	// three times as long, and an idle connection six times.
+	HeaderTimeout time.Duration
+
+	Logger     hclog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Door is an HTTP server for the connections that it is given.
+type Door struct {
+	cfg      Config
+	timeout  time.Duration // of a whole request, and of a write
+	server   *http.Server
+	arrivals *arrivals
+	conns    sync.WaitGroup
+	mux      func() *http.ServeMux // made for the first request: many proxies never get one
+	origins  http.CrossOriginProtection
+	bodies   budget
+	refused  *prometheus.CounterVec // by guard
+
+	draining context.Context //nolint:containedctx // over once Drain was called
+	drain    context.CancelFunc
+	closed   context.Context //nolint:containedctx // over once Close was called
+	close    context.CancelFunc
+}
+
+// New returns a Door. It starts no goroutine.
+func New(cfg Config) (*Door, error) {
+	d := &Door{cfg: cfg, timeout: 3 * cfg.HeaderTimeout, bodies: budget{each: maxBodiesBytes, of: map[string]int{}}}
+	if cfg.TLS {
+		d.bodies.each /= 2
+	}
+	d.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Namespace: "logproxy", Name: "http_refused_total",
+		Help: "HTTP requests refused before they became a call: for their host, origin or token, a missing header, or the memory of all bodies.",
+	}, []string{"reason"})
+	for _, guard := range []string{"host", "origin", "token", "header", "bodies"} {
+		d.refused.WithLabelValues(guard)
+	}
+	if err := cfg.Registerer.Register(d.refused); err != nil {
+		return nil, fmt.Errorf("register metrics: %w", err)
+	}
+	d.closed, d.close = context.WithCancel(context.Background())
+	d.draining, d.drain = context.WithCancel(d.closed)
+	d.arrivals = &arrivals{conns: make(chan net.Conn), closed: d.draining.Done(), close: d.drain}
+	d.mux = sync.OnceValue(d.newMux)
+	d.server = &http.Server{
+		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { d.mux().ServeHTTP(w, r) }),
+		MaxHeaderBytes:    cfg.MaxHeaderBytes,
+		ReadHeaderTimeout: cfg.HeaderTimeout, ReadTimeout: d.timeout, IdleTimeout: 2 * d.timeout,
+		ErrorLog:    cfg.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Error}),
+		BaseContext: func(net.Listener) context.Context { return d.closed },
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+		ConnState: func(_ net.Conn, state http.ConnState) {
+			switch state {
+			case http.StateNew:
+				d.conns.Add(1)
+			case http.StateClosed:
+				d.conns.Done()
+			}
+		},
+	}
+	return d, nil
+}
+
+// Run serves until Drain or Close is called.
+func (d *Door) Run() error {
+	if err := d.server.Serve(d.arrivals); !errors.Is(err, http.ErrServerClosed) && d.draining.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// Take serves c and closes it in the end. It blocks until Run has c.
+func (d *Door) Take(c *Conn) {
+	c.timeout = d.timeout
+	select {
+	case d.arrivals.conns <- c:
+	case <-d.draining.Done():
+		c.Abort()
+	}
+}
+
+// Drain closes idle connections and ends live tails. It blocks until the other requests have their
+// answers, or until Close.
+func (d *Door) Drain() {
+	d.drain()
+	_ = d.server.Shutdown(d.closed) // fails only after Close
+}
+
+// Close ends all connections and waits for their handlers.
+func (d *Door) Close() {
+	_ = d.server.Close() // the error would be that of arrivals
+	d.close()
+	d.conns.Wait()
+}
+
+// Conn is a connection on which a client speaks HTTP/1, after any TLS handshake.
+type Conn struct {
+	net.Conn
+	Caller string // the name in the client's certificate; empty: it showed none
+	// Keep counts the connection as one of that caller, or returns the refusal. The door calls it
+	// for the first request that passes the guards.
+	Keep func(caller string) error
+	// Abort closes the connection without a last word.
+	Abort func()
+
+	timeout time.Duration // of a write
+	kept    bool
+}
+
+type connKey struct{}
+
+// Write fails if the client does not take b in time. A deadline for a whole answer would end tails.
+func (c *Conn) Write(b []byte) (int, error) {
+	if err := c.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(b)
+}
+
+// arrivals is the listener from which the server gets the connections of Take.
+type arrivals struct {
+	conns  chan net.Conn
+	closed <-chan struct{}
+	close  func()
+}
+
+func (a *arrivals) Accept() (net.Conn, error) {
+	select {
+	case c := <-a.conns:
+		return c, nil
+	case <-a.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (a *arrivals) Close() error   { a.close(); return nil }
+func (a *arrivals) Addr() net.Addr { return new(net.TCPAddr) }

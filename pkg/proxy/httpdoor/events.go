@@ -1,0 +1,106 @@
+package httpdoor
+
+import (
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+)
+
+const (
+	eventsType = "text/event-stream"
+
+	// The events beside records, each with a problem as its data. A browser uses "error" itself.
+	eventReset   = "reset"   // records are gone, and the tail goes on at the earliest one
+	eventFailure = "failure" // the tail ends
+
+	openWithin = time.Second      // a tail says 200 after that, even if no node has answered
+	beatEvery  = 15 * time.Second // keeps the proxies on the way from closing a quiet tail
+)
+
+// events writes server-sent events. The first write answers 200.
+type events struct {
+	mu    sync.Mutex
+	w     http.ResponseWriter // guarded by mu
+	open  bool                // guarded by mu
+	beat  *time.Timer         // nil: stopped; guarded by mu
+	cause string              // of the wait that the client was told last; guarded by mu
+}
+
+// startEvents returns events that write a comment now and then, until stop.
+func startEvents(w http.ResponseWriter) *events {
+	e := &events{w: w}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.beat = time.AfterFunc(openWithin, func() {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if e.beat != nil && e.write(":\n", nil) == nil {
+			e.beat.Reset(beatEvery)
+		}
+	})
+	return e
+}
+
+// stop ends the comments. No other goroutine writes after it.
+func (e *events) stop() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.beat.Stop()
+	e.beat = nil
+}
+
+func (e *events) isOpen() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.open
+}
+
+// send writes an event, of which each part is optional. An id without data only moves the point
+// at which a browser resumes.
+func (e *events) send(name, id string, data any) error {
+	var head string
+	if name != "" {
+		head = "event: " + name + "\n"
+	}
+	if id != "" {
+		head += "id: " + id + "\n"
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.cause = ""
+	return e.write(head, data)
+}
+
+// waiting writes a comment that says why no records come, unless the last one said the same.
+func (e *events) waiting(cause string) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if cause == e.cause {
+		return nil
+	}
+	e.cause = cause
+	return e.write(": waiting: "+cause+"\n", nil)
+}
+
+// write sends one block. mu is held.
+func (e *events) write(head string, data any) error {
+	if !e.open {
+		e.open = true
+		e.w.Header().Set("Content-Type", eventsType)
+		e.w.Header().Set("X-Accel-Buffering", "no") // for nginx
+		head = "retry: 1000\n" + head
+		if e.beat != nil {
+			e.beat.Reset(beatEvery)
+		}
+	}
+	fmt.Fprint(e.w, head) // Flush reports a failed write
+	if data != nil {
+		fmt.Fprint(e.w, "data: ")
+		if err := writeJSON(e.w, data); err != nil {
+			return err
+		}
+	}
+	fmt.Fprint(e.w, "\n")
+	return http.NewResponseController(e.w).Flush()
+}

@@ -1,0 +1,170 @@
+package httpdoor
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/tokens"
+)
+
+// Caller is the credentials.AuthInfo of a call that came through the door. It is the name from a
+// certificate or a token, and empty on a plaintext listener.
+type Caller string
+
+// AuthType returns "http".
+func (Caller) AuthType() string { return "http" }
+
+// A handler answers a request that has passed the guards, or returns the error to answer with.
+type handler func(*exchange, context.Context) error
+
+var errRevoked = apierr.Unauthenticated{Why: "the token was revoked"}
+
+// guarded returns h behind the guards. fail writes the errors of both.
+func (d *Door) guarded(h handler, fail func(*exchange, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		x := &exchange{door: d, w: w, r: r, conn: r.Context().Value(connKey{}).(*Conn)}
+		defer func() { d.bodies.give(x.caller, x.held) }()
+		header := w.Header()
+		header.Set("Cache-Control", "no-store")
+		header.Set("X-Content-Type-Options", "nosniff")
+		header.Set("Content-Security-Policy", "sandbox; default-src 'none'; frame-ancestors 'none'")
+		header.Set("Cross-Origin-Resource-Policy", "same-origin")
+		if err := x.guard(r.Context(), h); err != nil {
+			fail(x, err)
+		}
+	}
+}
+
+// guard runs h if the request passes every guard.
+func (x *exchange) guard(ctx context.Context, h handler) error {
+	if err := x.checkHost(); err != nil {
+		return x.refuse("host", err)
+	}
+	if origin := x.r.Header.Get("Origin"); slices.Contains(x.door.cfg.Origins, origin) {
+		x.shareWith(origin)
+		if x.r.Method == http.MethodOptions {
+			x.answerPreflight()
+			return nil
+		}
+	} else if err := x.checkOrigin(); err != nil {
+		return x.refuse("origin", err)
+	}
+	if err := x.checkHeader(); err != nil {
+		return x.refuse("header", err)
+	}
+	grant, err := x.findGrant()
+	if err != nil {
+		return x.refuse("token", err)
+	}
+	x.caller = x.conn.Caller
+	if grant != nil {
+		x.caller, x.grant = grant.Principal, grant
+	}
+	if !x.conn.kept {
+		if err := x.conn.Keep(x.caller); err != nil {
+			x.w.Header().Set("Connection", "close")
+			return err
+		}
+		x.conn.kept = true
+	}
+	return h(x, x.callContext(ctx))
+}
+
+// refuse counts the refusal of a guard, and returns err. The connection ends after the answer.
+func (x *exchange) refuse(guard string, err error) error {
+	x.door.refused.WithLabelValues(guard).Inc()
+	x.door.cfg.Logger.Debug("request refused", "remote", x.r.RemoteAddr, "err", err)
+	x.w.Header().Set("Connection", "close")
+	return err
+}
+
+// checkHost refuses a name that a stranger could have pointed at this machine. It never resolves one.
+func (x *exchange) checkHost() error {
+	name := strings.TrimSuffix(strings.ToLower((&url.URL{Host: x.r.Host}).Hostname()), ".")
+	if x.r.Host == "" || name == "localhost" { // HTTP/1.0 needs no host, and every browser sends one
+		return nil
+	}
+	if _, err := netip.ParseAddr(name); err == nil || x.door.cfg.IsOwnHost(name) {
+		return nil
+	}
+	return apierr.PermissionDenied{Why: fmt.Sprintf("this proxy does not answer to the name %.100q: use localhost or an IP address, or add the name to listener { hosts }", name)}
+}
+
+// checkOrigin refuses every request that a page of another origin causes, except a link to our
+// page. Reads count as writes here: their timing alone tells something, and a tail takes a call.
+func (x *exchange) checkOrigin() error {
+	asWrite := http.Request{Method: http.MethodPost, Host: x.r.Host, URL: x.r.URL, Header: x.r.Header}
+	if x.isForIndex() || x.door.origins.Check(&asWrite) == nil {
+		return nil
+	}
+	return apierr.PermissionDenied{Why: "a page of another origin may not call this proxy: add its origin to listener { origins }"}
+}
+
+// checkHeader refuses a request without the required header, unless our own page sends it.
+func (x *exchange) checkHeader() error {
+	name := x.door.cfg.RequireHeader
+	if name == "" || x.r.Header.Get(name) != "" || x.isForIndex() || x.r.Header.Get("Sec-Fetch-Site") == "same-origin" {
+		return nil
+	}
+	return apierr.PermissionDenied{Why: fmt.Sprintf("this proxy requires the header %s, with any value", name)}
+}
+
+// shareWith lets a page of origin read the answer.
+func (x *exchange) shareWith(origin string) {
+	h := x.w.Header()
+	h.Set("Access-Control-Allow-Origin", origin)
+	h.Set("Access-Control-Allow-Credentials", "true") // a browser shows a certificate only then
+	// With credentials, * does not count.
+	h.Set(exposeHeaders, "*, Logd-Position, Logd-Offset, Logd-Time, Logd-Key, Logd-Omitted, Logd-Next, Logd-Topic-Id, Retry-After, Grpc-Status, Grpc-Message, Grpc-Status-Details-Bin")
+	h.Set("Vary", "Origin")
+}
+
+const exposeHeaders = "Access-Control-Expose-Headers"
+
+func (x *exchange) answerPreflight() {
+	h := x.w.Header()
+	h.Set("Access-Control-Allow-Methods", "GET, POST, PUT, DELETE")
+	h["Access-Control-Allow-Headers"] = x.r.Header["Access-Control-Request-Headers"]
+	h.Set("Access-Control-Max-Age", "600")
+	x.w.WriteHeader(http.StatusNoContent)
+}
+
+// findGrant returns the grant of the request's token, or nil if the caller needs no token.
+func (x *exchange) findGrant() (*tokens.Grant, error) {
+	scheme, token, _ := strings.Cut(x.r.Header.Get("Authorization"), " ")
+	isBearer := strings.EqualFold(scheme, "Bearer")
+	switch cfg := &x.door.cfg; {
+	case !cfg.TLS && isBearer:
+		return nil, apierr.Unauthenticated{Why: "a token counts only on a listener with TLS: leave it out here"}
+	case !cfg.TLS, x.conn.Caller != "":
+		return nil, nil
+	case !isBearer || cfg.Tokens == nil:
+		return nil, apierr.Unauthenticated{Why: "show a certificate, or send Authorization: Bearer and a token"}
+	}
+	if grant := x.door.cfg.Tokens.Find(strings.TrimSpace(token)); grant != nil {
+		return grant, nil
+	}
+	return nil, apierr.Unauthenticated{Why: "this proxy does not know the token"}
+}
+
+// lasting returns the context for an answer without an end of its own. It ends, with the error for
+// the client as its cause, when the proxy drains or the caller's token is revoked.
+func (x *exchange) lasting(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stops := []func() bool{context.AfterFunc(x.door.draining, func() { cancel(apierr.Draining{}) })}
+	if x.grant != nil {
+		stops = append(stops, context.AfterFunc(x.grant.Valid, func() { cancel(errRevoked) }))
+	}
+	return ctx, func(cause error) {
+		for _, stop := range stops {
+			stop()
+		}
+		cancel(cause)
+	}
+}

@@ -1,0 +1,181 @@
+package httpdoor_test
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/proxy"
+	"github.com/logd-io/logd/pkg/telemetry"
+)
+
+func strangersAreRefused(w world) {
+	const at, friend = "/v1/topics/guarded/records", "https://app.example"
+	s := w.start(func(c *config.Proxy) {
+		c.Listener.Hosts, c.Listener.Origins = []string{"Logd.example"}, []string{friend}
+	})
+	for _, header := range []string{"Host: localhost:1", "Host: [::1]:1", "Host: logd.EXAMPLE.", "Origin: " + s.url, "Sec-Fetch-Site: same-origin"} {
+		require.Empty(w, s.post(at, "a", header).has(200).header.Get("Access-Control-Allow-Origin"))
+	}
+	for _, header := range []string{
+		"Host: rebound.example", "Host: localhost.example", "Host: 127.0.0.1.example",
+		"Origin: https://other.example", "Origin: null", "Origin: " + friend + ".example", "Sec-Fetch-Site: same-site", "Sec-Fetch-Site: cross-site",
+	} {
+		for _, got := range []answer{
+			s.post(at, "x", header), s.get(at, header), s.get(at, header, asEvents), s.do("OPTIONS", at, "", header),
+			s.do("GET", "/", "{}", header), s.post("/log.v1.Topics/Produce", `{"topic":"guarded"}`, asJSON, header),
+		} {
+			require.Empty(w, got.has(403, "listener {").header.Get("Access-Control-Allow-Origin"))
+		}
+	}
+	s.shows("/metrics", `logproxy_http_refused_total{reason="host"} 18`)
+	s.get("/", "Sec-Fetch-Site: cross-site").has(200)
+	asked := s.do("OPTIONS", at, "", "Origin: "+friend, "Access-Control-Request-Headers: logd-key").has(204)
+	require.Equal(w, "logd-key", asked.header.Get("Access-Control-Allow-Headers"))
+	require.Equal(w, friend, s.post(at, "b", "Origin: "+friend, "Sec-Fetch-Site: cross-site").has(200).header.Get("Access-Control-Allow-Origin"))
+	s.post(at, "x", "Authorization: Bearer secret").has(401, "TLS")
+
+	s = w.start(func(c *config.Proxy) { c.Listener.RequireHeader = "Logd-Client" })
+	s.get(at).has(403, "Logd-Client")
+	s.post(at, "x").has(403)
+	require.Equal(w, "aaaaab", s.get(at, "Logd-Client: 1").values())
+}
+
+func slowAndHugeRequestsEnd(w world) {
+	const at = "/v1/topics/slow/records"
+	const head = "POST " + at + " HTTP/1.1\r\nHost: localhost\r\n"
+	s, hasty := w.start(), w.start(func(c *config.Proxy) { c.Limits.HandshakeTimeout = 100 * time.Millisecond })
+	var live answer
+	testutil.Eventually(w, bound, func() (err error) { live, err = hasty.send("GET", at, "", asEvents); return err })
+	for _, conn := range []net.Conn{hasty.say("P"), hasty.say(head), hasty.say(head + "Content-Length: 2\r\n\r\nx"), hasty.say("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")} {
+		_, err := io.Copy(io.Discard, conn)
+		require.NotErrorIs(w, err, os.ErrDeadlineExceeded)
+	}
+	for request, want := range map[string]string{
+		"Large: " + strings.Repeat("x", 30<<10) + "\r\n\r\n":                                            " 431 ",
+		"Content-Length: 99999999999\r\n\r\n":                                                           " 413 ",
+		"Transfer-Encoding: chunked\r\n\r\n100001\r\n" + strings.Repeat("x", 1<<20+1) + "\r\n0\r\n\r\n": " 413 ",
+	} {
+		line, _ := bufio.NewReader(s.say(head + request)).ReadString('\n')
+		require.Contains(w, line, want)
+	}
+	cut := s.say(head + "Content-Length: 2\r\n\r\nx")
+	require.NoError(w, cut.(*net.TCPConn).CloseWrite())
+	require.Contains(w, readAll(w.T, cut), " 400 ")
+
+	s.post(at, "a").has(200, `"offset":0`)
+	live.next("id: -1 ")
+	live.next("id: -1@")
+	live.next(`id: 0@.*"a"`) // a tail outlasts the time of a request
+}
+
+func limitsHold(w world) {
+	const at = "/v1/topics/limits/records"
+	w.start().post(at, "a").has(200)
+	for gauge, limit := range map[string]func(*config.Proxy){
+		"logproxy_calls":       func(c *config.Proxy) { c.Limits.MaxCalls = 1 },
+		"logproxy_connections": func(c *config.Proxy) { c.Limits.MaxConnections = 1 },
+	} {
+		s := w.start(limit)
+		only := s.tail(at + "?from=0")
+		only.next("id: -1@")
+		only.next("id: 0@")
+		require.Equal(w, "1", s.post(at, "x").has(429, "OVERLOADED").header.Get("Retry-After"))
+		s.post("/log.v1.Topics/ListTopics", "{}", asJSON).has(429)
+		s.tail(at).next("event: failure .*OVERLOADED")
+		s.shows("/metrics", gauge+`_refused_total{limit="all"} 3`)
+		only.close()
+		s.shows("/metrics", gauge+" 0")
+		require.Equal(w, "a", s.get(at).values())
+	}
+	s := w.start()
+	_, err := s.Reload(func() (config.Proxy, error) { s.conf.Limits.RequestRate = 1; return s.conf, nil })
+	require.NoError(w, err)
+	got := s.get(at + "/0")
+	for i := 0; got.status == 200 && i < 100; i++ {
+		got = s.get(at + "/0")
+	}
+	got.has(429, `"limit":"request_rate"`)
+}
+
+func unreadTailsEnd(w world) {
+	const at = "/v1/topics/unread/records"
+	s := w.start(func(c *config.Proxy) { c.Limits.MaxUnread = 1 })
+	for range 3 { // six times as much in JSON, which fills the buffers of a connection
+		s.post(at, string(make([]byte, 900_000))).has(200)
+	}
+	var lists []answer
+	for range 2 {
+		list, err := s.send("GET", at, "")
+		require.NoError(w, err)
+		lists = append(lists, list)
+	}
+	s.shows("/metrics", "logproxy_unread_streams_ended_total 1")
+	s.shows("/metrics", "logproxy_connections 1")
+	_, first := io.Copy(io.Discard, lists[0].rest)
+	_, second := io.Copy(io.Discard, lists[1].rest)
+	require.NotEqual(w, first == nil, second == nil, "one list is whole, and the other ends with an error")
+}
+
+func callsAreTraced(w world) {
+	const id = "sixteen letters."
+	exported := new(testutil.Log)
+	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(exported, r.Body) }))
+	defer collector.Close()
+	tracing, err := telemetry.OpenTracing(telemetry.TraceOptions{Program: "logproxy", Collector: telemetry.Collector{URL: collector.URL, HTTP: true}})
+	require.NoError(w, err)
+	s := w.run(proxy.Deps{Tracing: tracing})
+	s.post("/v1/topics/traced/records", "a", fmt.Sprintf("Traceparent: 00-%x-0102030405060708-01", id)).has(200)
+	require.NoError(w, s.Close())
+	require.Contains(w, exported.String(), id)
+	require.Contains(w, exported.String(), "log.v1.Topics/Produce")
+}
+
+func drainAnswersAndEnds(w world) {
+	const at = "/v1/topics/drain/records"
+	s := w.start(func(c *config.Proxy) { c.Limits.HandshakeTimeout = time.Hour })
+	s.post(at, "a").has(200)
+	s.say("") // as a browser that connects ahead
+	live := s.tail(at)
+	live.next("id: 0@")
+	body := linesOf(strings.Repeat("b", 1001))
+	upload := s.say(fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\n%s\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n", at, asLines, len(body)))
+	_, err := upload.Read(make([]byte, 1))
+	require.NoError(w, err)
+
+	drained, ctx := make(chan error, 1), testutil.Context(w, bound)
+	go func() { drained <- s.Drain(ctx) }()
+	live.next("event: failure .*DRAINING")
+	fmt.Fprint(upload, body)
+	require.Regexp(w, `(?s) 503 .*DRAINING.*"count":1000`, readAll(w.T, upload))
+	require.NoError(w, <-drained)
+}
+
+func protocolsShareThePort(w world) {
+	s := w.start()
+	require.Contains(w, readAll(w.T, s.say("GET / HTTP/1.0\n\n")), "200 OK")
+
+	h2 := &http.Transport{Protocols: new(http.Protocols)}
+	h2.Protocols.SetUnencryptedHTTP2(true)
+	require.Contains(w, s.at(s.url, h2).get("/v1/topics").has(415).header.Get("Grpc-Message"), "gRPC")
+
+	_, err := w.start(func(c *config.Proxy) { c.Listener.HTTP = false }).send("GET", "/", "")
+	require.Error(w, err)
+
+	socket := filepath.Join(w.TempDir(), "s")
+	w.start(func(c *config.Proxy) { c.Listener.Address = socket }).
+		at("http://any.example", &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}).
+		post("/v1/topics/unix/records", "a").has(200)
+}

@@ -1,0 +1,120 @@
+package httpdoor
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/net/http/httpguts"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/startat"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+func TestOpenAPIHasTheRoutesAndTheirParameters(t *testing.T) {
+	type parameter struct {
+		Ref      string `json:"$ref"`
+		Name, In string
+	}
+	var doc struct {
+		Paths map[string]map[string]struct {
+			Summary    string
+			Parameters []parameter
+		}
+		Components struct{ Parameters map[string]parameter }
+	}
+	require.NoError(t, json.Unmarshal(openAPI, &doc))
+	described, served := map[string][]string{}, map[string][]string{}
+	for at, operations := range doc.Paths {
+		for method, op := range operations {
+			var query []string
+			for _, p := range op.Parameters {
+				if p.Ref != "" {
+					p = doc.Components.Parameters[path.Base(p.Ref)]
+				}
+				if p.In == "query" {
+					query = append(query, p.Name)
+				}
+			}
+			slices.Sort(query)
+			described[strings.ToUpper(method)+at+op.Summary] = query
+		}
+	}
+	for _, r := range routes() {
+		served[r.method+r.path+r.about] = slices.Sorted(strings.FieldsSeq(r.params))
+	}
+	require.Equal(t, served, described)
+}
+
+func TestStatusOfErrorsThatNeedABrokenCluster(t *testing.T) {
+	for err, want := range map[error]int{
+		apierr.OutcomeUnknown{}: 504, apierr.NotRead{}: 503, apierr.Draining{}: 503, apierr.OtherCluster{}: 503,
+		apierr.PositionUnknown{}: 409, apierr.Corrupt{}: 500, errors.New("a bug"): 500,
+	} {
+		require.Equal(t, want, problemOf(err).status, "%T", err)
+	}
+}
+
+func TestTailSaysThatRetentionOvertookIt(t *testing.T) {
+	w := httptest.NewRecorder()
+	tail := &liveTail{out: &events{w: w}, sel: selection{from: startat.Start{Offset: 3, Exact: true}, topicID: 7}}
+	gone := apierr.OutOfRange{Offset: 3, Lowest: 10, Next: 20}
+	require.Error(t, tail.prepareRetry(gone), "the client named that offset itself")
+	tail.placed = true
+	require.NoError(t, tail.prepareRetry(gone))
+	require.Equal(t, selection{topicID: 7}, tail.sel)
+	require.Regexp(t, "event: reset\ndata: .*\"lowest\":\"10\"", w.Body.String())
+}
+
+func TestBodiesShareABudget(t *testing.T) {
+	const half = maxBodiesBytes / 2
+	d := &Door{bodies: budget{each: half, of: map[string]int{}}}
+	read := func(caller string) error {
+		_, err := counted{&exchange{door: d, caller: caller, r: httptest.NewRequest("POST", "/", strings.NewReader("x"))}}.Read(make([]byte, 1))
+		return err
+	}
+	require.True(t, d.bodies.take("a", half))
+	require.ErrorIs(t, read("a"), errBodies)
+	require.True(t, d.bodies.take("b", half))
+	require.ErrorIs(t, read("c"), errBodies)
+	d.bodies.give("a", half)
+	require.NoError(t, read("c"))
+	require.Equal(t, map[string]int{"b": half, "c": 1}, d.bodies.of)
+}
+
+// Any bytes come back from both forms of a record, and stay inside their header or line.
+func FuzzRecordForms(f *testing.F) {
+	for _, seed := range []string{"a", " a,b ", "%41+", "x\r\nSet-Cookie: y", "\xff\x00", "é\ufffd\u2028", `\ufffd`} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		b = b[:min(len(b), 200)]
+		name := strings.ToLower(string(b))
+		want := &logv1.Record{Key: b, Headers: []*logv1.Header{{Key: name, Value: b}, {Key: name}}}
+		h := http.Header{}
+		setRecordHeaders(h, want)
+		for field, values := range h {
+			require.True(t, httpguts.ValidHeaderFieldName(field) && httpguts.ValidHeaderFieldValue(values[0]))
+			require.Equal(t, strings.TrimSpace(values[0]), values[0])
+		}
+		got, err := recordOfHeaders(h)
+		require.NoError(t, err)
+		require.True(t, proto.Equal(want, got), "%v", got)
+
+		want.Value, want.Timestamp = b, 17
+		var line strings.Builder
+		require.NoError(t, writeJSON(&line, showRecord(want)))
+		require.Equal(t, line.Len()-1, strings.IndexAny(line.String(), "\r\n"))
+		got, err = parseRecord([]byte(line.String()))
+		require.NoError(t, err)
+		require.True(t, proto.Equal(want, got), "%v", got)
+	})
+}

@@ -1,0 +1,166 @@
+package httpdoor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"strconv"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/startat"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/inproc"
+)
+
+// listed is how many records a list has unless the client asks for another number.
+const listed = 100
+
+func (x *exchange) readRecord(ctx context.Context) error {
+	offset, errOffset := parseNumber("offset", x.r.PathValue("offset"))
+	id, errID := x.number("topic_id", 0)
+	linear, errLinear := x.flag("linearizable")
+	if err := cmp.Or(errOffset, errID, errLinear); err != nil {
+		return err
+	}
+	req := &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: id, Offset: offset, Linearizable: linear}
+	var resp logv1.ConsumeResponse
+	if err := x.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	setRecordHeaders(x.w.Header(), resp.GetRecord())
+	return x.send("application/octet-stream", resp.GetRecord().GetValue())
+}
+
+// selection is the records that a list or a tail asks for.
+type selection struct {
+	from    startat.Start
+	topicID uint64 // 0: any
+	n       uint64
+}
+
+// selection returns what the query selects, with these defaults.
+func (x *exchange) selection(from string, n uint64) (selection, error) {
+	start, errFrom := parseStart("from", cmp.Or(x.query.Get("from"), from))
+	id, errID := x.number("topic_id", 0)
+	n, errN := x.number("n", n)
+	if errN == nil && n == 0 {
+		errN = apierr.Invalid{Field: "n", Why: "must be at least 1"}
+	}
+	return selection{start, id, n}, cmp.Or(errFrom, errID, errN)
+}
+
+func parseStart(field, text string) (startat.Start, error) {
+	start, err := startat.Parse(text, time.Now().UTC())
+	if err != nil {
+		return start, apierr.Invalid{Field: field, Why: fmt.Sprintf("%.40q: %v", text, err)}
+	}
+	return start, nil
+}
+
+// span is the offsets [first, next) of the topic with that id.
+type span struct{ topicID, first, next uint64 }
+
+// locate returns the span from the start of sel to the end of the topic.
+func (x *exchange) locate(ctx context.Context, sel selection) (span, error) {
+	var got logv1.TopicOffsetsResponse
+	if err := x.call(ctx, logv1.Topics_GetOffsets_FullMethodName, &logv1.TopicOffsetsRequest{Topic: x.topic, Time: sel.from.UnixNano()}, &got); err != nil {
+		return span{}, err
+	}
+	s := span{cmp.Or(sel.topicID, got.GetTopicId()), sel.from.In(got.GetLowest(), got.GetNext(), got.GetAtTime()), got.GetNext()}
+	if s.topicID == got.GetTopicId() && got.GetLowest() <= s.first && s.first <= s.next {
+		return s, nil
+	}
+	// A follower that lags may have told the offsets. Only the leader refuses a read.
+	err := x.call(ctx, logv1.Topics_Consume_FullMethodName, &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: s.first}, new(logv1.ConsumeResponse))
+	if outside, ok := asOutOfRange(err); ok && outside.Next == s.first {
+		return span{s.topicID, s.first, s.first}, nil
+	}
+	return span{s.topicID, s.first, s.first + 1}, err
+}
+
+func asOutOfRange(err error) (apierr.OutOfRange, bool) {
+	info, _ := apierr.From(err)
+	outside, ok := info.Err().(apierr.OutOfRange) //nolint:errorlint // Err wraps nothing
+	return outside, ok
+}
+
+// follow gives each the n records from the first of s on, and waits for those that do not exist yet.
+func (x *exchange) follow(ctx context.Context, s span, n uint64, each func(*logv1.Record) error) error {
+	req, err := proto.Marshal(&logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: s.first})
+	if err != nil {
+		return err
+	}
+	_, err = x.stream(ctx, logv1.Topics_ConsumeStream_FullMethodName, req, inproc.Sink{Message: func(message []byte) error {
+		var resp logv1.ConsumeResponse
+		if err := proto.Unmarshal(message, &resp); err != nil {
+			return apierr.Corrupt{}
+		}
+		if err := each(resp.GetRecord()); err != nil {
+			return err
+		}
+		if n--; n == 0 {
+			return inproc.ErrEnough
+		}
+		return nil
+	}})
+	return err
+}
+
+func (x *exchange) listRecords(ctx context.Context) error {
+	if x.isTail() {
+		sel, err := x.selection("latest", math.MaxUint64)
+		if err != nil {
+			return err
+		}
+		return x.tail(ctx, sel)
+	}
+	sel, err := x.selection("earliest", listed)
+	if err != nil {
+		return err
+	}
+	err = x.list(ctx, sel)
+	if _, ok := asOutOfRange(err); ok && !sel.from.Exact { // retention came between the two calls
+		err = x.list(ctx, sel)
+	}
+	return err
+}
+
+// list answers with the selected records that exist, as JSON lines.
+func (x *exchange) list(ctx context.Context, sel selection) error {
+	s, err := x.locate(ctx, sel)
+	if err != nil {
+		return err
+	}
+	n, begun := min(sel.n, s.next-s.first), false
+	begin := func() {
+		begun = true
+		x.w.Header().Set("Logd-Next", strconv.FormatUint(s.first+n, 10))
+		x.w.Header().Set("Logd-Topic-Id", strconv.FormatUint(s.topicID, 10))
+		x.begin(http.StatusOK, linesType)
+	}
+	if n == 0 || x.r.Method == http.MethodHead {
+		begin()
+		return nil
+	}
+	ctx, cancel := x.lasting(ctx)
+	defer cancel(nil)
+	stalled := time.AfterFunc(x.door.timeout, func() { cancel(apierr.NotRead{Why: "no node sent the records in time"}) })
+	defer stalled.Stop()
+	err = x.follow(ctx, s, n, func(r *logv1.Record) error {
+		if !begun {
+			begin()
+		}
+		stalled.Reset(x.door.timeout)
+		return writeJSON(x.w, showRecord(r))
+	})
+	if err != nil && begun {
+		x.conn.Abort() // so that the client cannot take a part of the list for all of it
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,103 @@
+package httpdoor
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"golang.org/x/net/http/httpguts"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+const (
+	keyHeader    = "Logd-Key"
+	headerPrefix = "Logd-Header-"
+
+	// An answer carries at most so much of a record's key and headers. Node refuses an answer with
+	// 16 KiB of headers, and Python one with 100.
+	maxShownBytes   = 8 << 10
+	maxShownHeaders = 64
+)
+
+// recordOfHeaders returns a record with the key and the headers that h gives it. Names become lower
+// case, since HTTP does not keep their case.
+func recordOfHeaders(h http.Header) (*logv1.Record, error) {
+	const why = "is not percent-encoded: write %25 for %"
+	if len(h[keyHeader]) > 1 {
+		return nil, apierr.Invalid{Field: keyHeader, Why: "a record has one key"}
+	}
+	key, err := url.PathUnescape(h.Get(keyHeader))
+	if err != nil {
+		return nil, apierr.Invalid{Field: keyHeader, Why: why}
+	}
+	r := &logv1.Record{Key: []byte(key)}
+	for field, values := range h {
+		name, ok := strings.CutPrefix(field, headerPrefix)
+		if !ok {
+			continue
+		}
+		if name, err = url.PathUnescape(strings.ToLower(name)); err != nil || !utf8.ValidString(name) {
+			return nil, apierr.Invalid{Field: field, Why: "the name is not percent-encoded UTF-8"}
+		}
+		for _, value := range values {
+			if value, err = url.PathUnescape(value); err != nil {
+				return nil, apierr.Invalid{Field: field, Why: why}
+			}
+			r.Headers = append(r.Headers, &logv1.Header{Key: name, Value: []byte(value)})
+		}
+	}
+	slices.SortStableFunc(r.Headers, func(a, b *logv1.Header) int { return strings.Compare(a.GetKey(), b.GetKey()) })
+	return r, nil
+}
+
+// setRecordHeaders describes r in h.
+func setRecordHeaders(h http.Header, r *logv1.Record) {
+	h.Set("Logd-Offset", strconv.FormatUint(r.GetOffset(), 10))
+	h.Set("Logd-Time", showTime(r.GetTimestamp()).Format(time.RFC3339Nano))
+	if key := escapeValue(r.GetKey()); len(key) > maxShownBytes {
+		h.Add("Logd-Omitted", "key")
+	} else if key != "" {
+		h.Set(keyHeader, key)
+	}
+	stored, size := http.Header{}, len(h.Get(keyHeader))
+	for i, header := range r.GetHeaders() {
+		name := headerPrefix + escape([]byte(header.GetKey()), func(_ int, c byte) bool { return httpguts.IsTokenRune(rune(c)) })
+		value := escapeValue(header.GetValue())
+		if size += len(name) + len(value); size > maxShownBytes || i == maxShownHeaders {
+			h.Add("Logd-Omitted", "headers")
+			return
+		}
+		stored[name] = append(stored[name], value)
+	}
+	maps.Copy(h, stored)
+	if len(stored) > 0 && h.Get(exposeHeaders) != "" {
+		h.Add(exposeHeaders, strings.Join(slices.Sorted(maps.Keys(stored)), ", "))
+	}
+}
+
+// escapeValue returns b as the value of a header. Clients trim outer spaces and join the values of
+// a name with commas, so those are encoded too.
+func escapeValue(b []byte) string {
+	return escape(b, func(i int, c byte) bool { return '!' <= c && c <= '~' && c != ',' || c == ' ' && 0 < i && i < len(b)-1 })
+}
+
+// escape percent-encodes % and each byte of b that is not plain.
+func escape(b []byte, isPlain func(i int, c byte) bool) string {
+	var out strings.Builder
+	for i, c := range b {
+		if c != '%' && isPlain(i, c) {
+			out.WriteByte(c)
+		} else {
+			fmt.Fprintf(&out, "%%%02X", c)
+		}
+	}
+	return out.String()
+}

@@ -1,0 +1,125 @@
+package httpdoor
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// shownRecord is a record in JSON. parseRecord reads the same form.
+type shownRecord struct {
+	Offset  uint64         `json:"offset"`
+	Time    time.Time      `json:"time,omitzero"`
+	Key     any            `json:"key,omitempty"`
+	Headers map[string]any `json:"headers,omitempty"` // a name that comes several times has a list
+	Value   any            `json:"value"`
+}
+
+// inBase64 is the form of bytes that are not UTF-8.
+type inBase64 struct {
+	Base64 []byte `json:"base64"`
+}
+
+func showRecord(r *logv1.Record) *shownRecord {
+	shown := &shownRecord{Offset: r.GetOffset(), Time: showTime(r.GetTimestamp()), Value: showBytes(r.GetValue()), Headers: map[string]any{}}
+	if len(r.GetKey()) > 0 {
+		shown.Key = showBytes(r.GetKey())
+	}
+	for _, h := range r.GetHeaders() {
+		value := showBytes(h.GetValue())
+		switch before := shown.Headers[h.GetKey()].(type) {
+		case nil:
+		case []any:
+			value = append(before, value)
+		default:
+			value = []any{before, value}
+		}
+		shown.Headers[h.GetKey()] = value
+	}
+	return shown
+}
+
+func showBytes(b []byte) any {
+	if utf8.Valid(b) {
+		return string(b)
+	}
+	return inBase64{b}
+}
+
+// showTime returns the time of Unix nanoseconds, and the zero time for 0.
+func showTime(ns int64) time.Time {
+	if ns == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, ns).UTC()
+}
+
+// parseRecord returns the record of a JSON line. It ignores an offset, so that a list can be
+// appended to another topic.
+func parseRecord(line []byte) (*logv1.Record, error) {
+	var given struct {
+		Offset  uint64               `json:"offset"`
+		Time    time.Time            `json:"time"`
+		Key     givenBytes           `json:"key"`
+		Headers map[string]givenList `json:"headers"`
+		Value   *givenBytes          `json:"value"`
+	}
+	if err := decodeJSON(line, &given); err != nil {
+		return nil, err
+	}
+	if given.Value == nil {
+		return nil, errors.New("the value is missing")
+	}
+	r := &logv1.Record{Value: *given.Value, Key: given.Key}
+	if !given.Time.IsZero() {
+		if r.Timestamp = given.Time.UnixNano(); !time.Unix(0, r.Timestamp).Equal(given.Time) {
+			return nil, fmt.Errorf("a record cannot have a time in the year %d", given.Time.Year())
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(given.Headers)) {
+		for _, value := range given.Headers[name] {
+			r.Headers = append(r.Headers, &logv1.Header{Key: name, Value: value})
+		}
+	}
+	return r, nil
+}
+
+// givenBytes decodes what showBytes returns.
+type givenBytes []byte
+
+func (g *givenBytes) UnmarshalJSON(raw []byte) error {
+	var text string
+	if json.Unmarshal(raw, &text) == nil {
+		// The decoder puts U+FFFD in the place of half a surrogate pair.
+		if n := strings.Count(text, "\ufffd"); n > 0 && n > bytes.Count(raw, []byte("\ufffd"))+bytes.Count(bytes.ToLower(raw), []byte(`\ufffd`)) {
+			return errors.New("a string has half of a surrogate pair")
+		}
+		*g = []byte(text)
+		return nil
+	}
+	var binary inBase64
+	if decodeJSON(raw, &binary) != nil || binary.Base64 == nil {
+		return fmt.Errorf(`%.40s is neither a string nor {"base64":"..."} with valid base64`, raw)
+	}
+	*g = binary.Base64
+	return nil
+}
+
+// givenList decodes the values of a header: one, or a list.
+type givenList []givenBytes
+
+func (g *givenList) UnmarshalJSON(raw []byte) error {
+	if raw[0] == '[' {
+		return json.Unmarshal(raw, (*[]givenBytes)(g))
+	}
+	*g = make(givenList, 1)
+	return (*g)[0].UnmarshalJSON(raw)
+}

@@ -1,0 +1,118 @@
+package httpdoor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// route is a plain route. openapi.json describes each, and a test compares the two.
+type route struct {
+	method, path string
+	params       string // that its query may have, between spaces
+	about        string
+	handle       handler
+}
+
+func routes() []route {
+	const topic = "/v1/topics/{topic}"
+	return []route{
+		{"POST", topic + "/records", "expected_offset", "Append a record, or JSON lines", (*exchange).appendRecords},
+		{"GET", topic + "/records/{offset}", "topic_id linearizable", "Read one value", (*exchange).readRecord},
+		{"GET", topic + "/records", "from n topic_id", "List records, or follow them live", (*exchange).listRecords},
+		{"GET", "/v1/topics", "prefix after n", "List the topics", (*exchange).listTopics},
+		{"GET", topic, "", "Tell where a topic begins and ends", (*exchange).getOffsets},
+		{"PUT", topic, "", "Create a topic", (*exchange).createTopic},
+		{"POST", "/", "", "Append a record in base64", (*exchange).bookProduce},
+		{"GET", "/", "", "Show the routes; with a body, read a record in base64", (*exchange).getRoot},
+		{"GET", "/openapi.json", "", "Describe the routes in OpenAPI", (*exchange).getOpenAPI},
+	}
+}
+
+func (d *Door) newMux() *http.ServeMux {
+	mux := http.NewServeMux()
+	byPath := map[string][]route{}
+	for _, r := range routes() {
+		byPath[r.path] = append(byPath[r.path], r)
+	}
+	for path, same := range byPath {
+		if path == "/" {
+			path = "/{$}"
+		}
+		mux.Handle(path, d.guarded(func(x *exchange, ctx context.Context) error { return x.dispatch(ctx, same) }, (*exchange).fail))
+	}
+	d.addRPCs(mux)
+	mux.Handle("/", d.guarded((*exchange).noRoute, (*exchange).fail))
+	return mux
+}
+
+// dispatch runs the route that has the request's method, out of those that have its path.
+func (x *exchange) dispatch(ctx context.Context, same []route) error {
+	var allowed []string
+	for _, r := range same {
+		if r.method == x.r.Method || r.method == http.MethodGet && x.r.Method == http.MethodHead {
+			if err := x.parse(r); err != nil {
+				return err
+			}
+			return r.handle(x, ctx)
+		}
+		if allowed = append(allowed, r.method); r.method == http.MethodGet {
+			allowed = append(allowed, http.MethodHead)
+		}
+	}
+	return x.wrongMethod(allowed...)
+}
+
+// parse sets the topic and the query. It refuses an unknown parameter, which may be a misspelt condition.
+func (x *exchange) parse(r route) (err error) {
+	if coding := x.r.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
+		return invalidAs(http.StatusUnsupportedMediaType, "Content-Encoding %.40q: send the body without one", coding)
+	}
+	if x.topic = x.r.PathValue("topic"); x.topic != "" {
+		if invalid, ok := errors.AsType[*record.InvalidError](record.CheckTopic(x.topic)); ok {
+			return apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
+		}
+	}
+	if x.r.URL.RawQuery == "" {
+		return nil
+	}
+	if x.query, err = url.ParseQuery(x.r.URL.RawQuery); err != nil {
+		return apierr.Invalid{Field: "query", Why: err.Error()}
+	}
+	known := strings.Fields(r.params)
+	for name, values := range x.query {
+		if !slices.Contains(known, name) {
+			return apierr.Invalid{Field: "query", Why: fmt.Sprintf("unknown parameter %.40q; this route has %s", name, cmp.Or(strings.Join(known, ", "), "none"))}
+		}
+		if len(values) > 1 {
+			return apierr.Invalid{Field: name, Why: "is in the query more than once"}
+		}
+	}
+	return nil
+}
+
+func (x *exchange) wrongMethod(allowed ...string) error {
+	slices.Sort(allowed)
+	list := strings.Join(allowed, ", ")
+	x.w.Header().Set("Allow", list)
+	return invalidAs(http.StatusMethodNotAllowed, "this path takes %s, not %.20s", list, x.r.Method)
+}
+
+func (x *exchange) noRoute(context.Context) error {
+	p := problemOf(status.Errorf(codes.NotFound, "no route has the path %.200q", x.r.URL.Path))
+	for _, r := range routes() {
+		p.Routes = append(p.Routes, r.method+" "+r.path)
+	}
+	return p
+}

@@ -1,0 +1,150 @@
+package httpdoor
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/internal/startat"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// A tail that waits for its topic or for a node asks again after a pause, which doubles.
+const (
+	shortestPause = 50 * time.Millisecond
+	longestPause  = time.Second
+)
+
+// earliestID is the event id that resumes at the earliest record of whichever topic has the name.
+const earliestID = "-1"
+
+// eventID returns the id that resumes at the offset next: the offset before it, @, and the topic's id.
+func eventID(next, topicID uint64) string { return fmt.Sprintf("%d@%d", int64(next)-1, topicID) }
+
+// resume makes sel begin behind the event with that id. An offset alone is an id too.
+func (sel *selection) resume(id string) error {
+	if id == earliestID {
+		sel.from = startat.Start{}
+		return nil
+	}
+	offset, topic, hasTopic := strings.Cut(id, "@")
+	last, err := strconv.ParseInt(offset, 10, 64)
+	if err == nil && hasTopic {
+		sel.topicID, err = strconv.ParseUint(topic, 10, 64)
+	}
+	if err != nil || last < -1 || last == math.MaxInt64 {
+		return apierr.Invalid{Field: "Last-Event-ID", Why: fmt.Sprintf("%.40q is neither the id of an event nor an offset", id)}
+	}
+	sel.from = startat.Start{Offset: uint64(last + 1), Exact: true}
+	return nil
+}
+
+// isTail returns whether the client asks for events. A generated client accepts both forms, and wants the list.
+func (x *exchange) isTail() bool {
+	return x.r.Method == http.MethodGet && x.accepts(eventsType) && !x.accepts(linesType)
+}
+
+// liveTail is the state of a live tail.
+type liveTail struct {
+	*exchange
+	out    *events
+	sel    selection // what the client has still to get
+	began  time.Time
+	pinned bool // the query names a topic's id, so the tail ends with that topic
+	placed bool // sel comes from an event's id, not from the query
+}
+
+// tail answers with the selected records as events, for as long as the client listens.
+func (x *exchange) tail(ctx context.Context, sel selection) error {
+	t := &liveTail{exchange: x, sel: sel, began: time.Now(), pinned: sel.topicID != 0}
+	if id := x.r.Header.Get("Last-Event-ID"); id != "" {
+		if err := t.sel.resume(id); err != nil {
+			return err
+		}
+		t.placed = true
+	}
+	ctx, cancel := x.lasting(ctx)
+	defer cancel(nil)
+	t.out = startEvents(x.w)
+	err := t.run(ctx)
+	t.out.stop()
+	if err != nil && t.out.isOpen() {
+		_ = t.out.send(eventFailure, "", problemOf(err)) // fails only when the client has gone
+		return nil
+	}
+	return err
+}
+
+// run delivers the selection, and returns the error that no waiting cures.
+func (t *liveTail) run(ctx context.Context) error {
+	for wait := shortestPause; ; wait = min(2*wait, longestPause) {
+		err := t.deliver(ctx)
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		}
+		if err := t.prepareRetry(err); err != nil {
+			return err
+		}
+		if err := pause(ctx, wait); err != nil {
+			return err
+		}
+	}
+}
+
+// deliver sends the records of one stream.
+func (t *liveTail) deliver(ctx context.Context) error {
+	s, err := t.locate(ctx, t.sel)
+	if err == nil && t.sel.from == (startat.Start{FromEnd: true}) && t.out.isOpen() {
+		// The client has been listening while no node told the end, and expects what came meanwhile.
+		t.sel.from = startat.Start{Time: t.began}
+		s, err = t.locate(ctx, t.sel)
+	}
+	if err != nil {
+		return err
+	}
+	// A browser that connects again before its first record must not begin at a later "latest".
+	t.sel.from, t.sel.topicID, t.placed = startat.Start{Offset: s.first, Exact: true}, s.topicID, true
+	if err := t.out.send("", eventID(s.first, s.topicID), nil); err != nil {
+		return err
+	}
+	return t.follow(ctx, s, t.sel.n, func(r *logv1.Record) error {
+		t.sel.from.Offset, t.sel.n = r.GetOffset()+1, t.sel.n-1
+		return t.out.send("", eventID(r.GetOffset()+1, s.topicID), showRecord(r))
+	})
+}
+
+// prepareRetry sets where the tail goes on after err, and tells the client. It returns an error if
+// the tail cannot go on.
+func (t *liveTail) prepareRetry(err error) error {
+	p := problemOf(err)
+	outside, isOutside := asOutOfRange(err)
+	switch reason := apierr.Reason(p.Reason); {
+	case isOutside && outside.Offset < outside.Lowest && t.placed:
+		t.sel.from = startat.Start{}
+		return t.out.send(eventReset, "", p)
+	case reason == apierr.ReasonTopicNotFound && !t.pinned:
+		if t.sel.topicID != 0 {
+			t.sel.from, t.sel.topicID = startat.Start{}, 0
+			return t.out.send(eventReset, earliestID, p)
+		}
+		if t.sel.from.FromEnd { // every record of the topic will be new
+			t.sel.from = startat.Start{}
+			if err := t.out.send("", earliestID, nil); err != nil {
+				return err
+			}
+		}
+	case reason == apierr.ReasonOverloaded && p.Metadata[apierr.KeyLimit] == "":
+		return err // a full proxy sheds its tails; a principal's own rate only delays them
+	case !p.isTransient():
+		return err
+	}
+	return t.out.waiting(p.Reason)
+}

@@ -1,0 +1,116 @@
+package httpdoor_test
+
+import (
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/config"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/proxy"
+	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+)
+
+func secure(c *config.Proxy) { c.Listener.TLS = c.Upstream.TLS }
+
+// tls returns the configuration of a client with a certificate of that role, or without one.
+func (w world) tls(role tlsconf.Role, protocols ...string) *tls.Config {
+	ca, err := os.ReadFile(w.cluster.Files(tlsconf.RoleClient).CA)
+	require.NoError(w, err)
+	conf := &tls.Config{RootCAs: x509.NewCertPool(), NextProtos: protocols}
+	conf.RootCAs.AppendCertsFromPEM(ca)
+	if role != "" {
+		conf.Certificates = []tls.Certificate{tlstest.KeyPair(w, w.cluster.Files(role))}
+	}
+	return conf
+}
+
+func (w world) topics(addr string, conf *tls.Config) logv1.TopicsClient {
+	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(credentials.NewTLS(conf)), grpc.WithNoProxy())
+	require.NoError(w, err)
+	w.Cleanup(func() { _ = conn.Close() })
+	return logv1.NewTopicsClient(conn)
+}
+
+func (s site) with(conf *tls.Config) site {
+	return s.at("https://"+s.Addr(), &http.Transport{TLSClientConfig: conf})
+}
+
+func certificatesNameTheCaller(w world) {
+	const at = "/v1/topics/certified/records"
+	s := w.start(secure)
+	for _, protocols := range [][]string{nil, {"http/1.1"}, {"h2", "http/1.1"}} {
+		// A request id belongs to its principal, so each of the two appends once.
+		s.with(w.tls(tlsconf.RoleClient, protocols...)).post(at, "c", "Idempotency-Key: 1").has(200, `"offset":0`)
+		s.with(w.tls(tlsconf.RoleAdmin, protocols...)).post(at, "a", "Idempotency-Key: 1").has(200, `"offset":1`)
+		_, err := s.with(w.tls("", protocols...)).send("GET", "/", "")
+		require.Error(w, err)
+		_, err = w.topics(s.Addr(), w.tls(tlsconf.RoleClient, protocols...)).ListTopics(w.Context(), new(logv1.ListTopicsRequest))
+		require.NoError(w, err, "gRPC, which adds h2 to %v", protocols)
+	}
+	s.shows("/metrics", "logproxy_forward_sessions 2") // one for each principal, not for each connection
+}
+
+func tokensNameTheCaller(w world) {
+	const at, good, weak = "/v1/topics/tokens/records", "Authorization: Bearer good", "Authorization: bearer weak"
+	file := filepath.Join(w.TempDir(), "tokens")
+	line := func(token, principal string) string {
+		return fmt.Sprintf("%x %s\n", sha256.Sum256([]byte(token)), principal)
+	}
+	write := func(text string) {
+		require.NoError(w, os.WriteFile(file+".new", []byte(text), 0o600))
+		require.NoError(w, os.Rename(file+".new", file))
+	}
+	write(line("good", "client") + line("weak", "stranger"))
+	s := w.start(secure, func(c *config.Proxy) { c.Listener.TokenFile = file }).with(w.tls(""))
+
+	for _, header := range []string{"Accept: text/html", "Authorization: Bearer", "Authorization: Bearer " + line("good", "")[:64], "Authorization: Basic good"} {
+		require.Contains(w, s.get("/", header).has(401).header.Get("WWW-Authenticate"), "Bearer")
+		s.post(at, "x", header).has(401)
+		s.post("/grpc.health.v1.Health/Check", "{}", asJSON, header).has(401)
+	}
+	for _, protocols := range [][]string{nil, {"http/1.1"}} {
+		_, err := w.topics(s.Addr(), w.tls("", protocols...)).ListTopics(w.Context(), new(logv1.ListTopicsRequest))
+		require.Equal(w, codes.Unavailable, status.Code(err), "gRPC gets no connection without a certificate")
+	}
+	wrongRole := w.tls("")
+	wrongRole.Certificates = []tls.Certificate{tlstest.KeyPair(w, tlsconf.Files{Cert: s.conf.Upstream.TLS.CertFile, Key: s.conf.Upstream.TLS.KeyFile})}
+	_, err := s.with(wrongRole).send("GET", "/", "")
+	require.Error(w, err)
+
+	s.post(at, "a", good, "Idempotency-Key: 1").has(200, `"offset":0`)
+	s.with(w.tls(tlsconf.RoleClient)).post(at, "a", "Idempotency-Key: 1").has(200, `"offset":0`)
+	s.post(at, "x", weak, "Logd-Original-Principal: client").has(403, "PERMISSION_DENIED")
+	s.get(at, weak).has(403)
+	pooled := s.with(w.tls(""))
+	pooled.client.Transport.(*http.Transport).DisableKeepAlives = false
+	pooled.get(at, good).has(200)
+	pooled.get(at).has(401) // a token counts for its request, not for the connection
+
+	live := s.tail(at, good)
+	live.next("id: 0@")
+	reload := func() error {
+		_, err := s.Reload(func() (config.Proxy, error) { return s.conf, nil })
+		return err
+	}
+	write("good client")
+	require.ErrorContains(w, reload(), "line 1")
+	require.ErrorContains(w, proxy.Check(s.conf), "listener.token_file")
+	s.get(at, good).has(200)
+	write(line("weak", "client"))
+	require.NoError(w, reload())
+	live.next("event: failure .*revoked")
+	s.get(at, good).has(401)
+	s.get(at, weak).has(200)
+}

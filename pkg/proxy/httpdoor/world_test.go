@@ -1,0 +1,239 @@
+package httpdoor_test
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/proxy"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+const bound = time.Minute // a machine that hangs, not a claim
+
+func TestMain(m *testing.M) { testutil.VerifyMain(m) }
+
+// The tests share one real node. Each has topics of its own, and starts the proxies that it needs.
+func TestDoor(t *testing.T) {
+	c := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Heartbeat, o.Logger = 1, 0, nil })
+	for name, test := range map[string]func(world){
+		"values come back":          valuesComeBack,
+		"lines":                     linesAreAppended,
+		"many lines":                manyLinesAreRepeatable,
+		"lists":                     listsSelect,
+		"the book":                  theBookWorks,
+		"errors":                    errorsSayWhy,
+		"tails resume":              tailsResume,
+		"tails outlive their topic": tailsOutliveTheirTopic,
+		"no node":                   withoutANode,
+		"connect":                   connectClientsWork,
+		"strangers":                 strangersAreRefused,
+		"slow and huge":             slowAndHugeRequestsEnd,
+		"limits":                    limitsHold,
+		"unread tails":              unreadTailsEnd,
+		"traces":                    callsAreTraced,
+		"drain":                     drainAnswersAndEnds,
+		"protocols":                 protocolsShareThePort,
+		"certificates":              certificatesNameTheCaller,
+		"tokens":                    tokensNameTheCaller,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(world{t, c})
+		})
+	}
+}
+
+type world struct {
+	*testing.T
+	cluster *devcluster.Cluster
+}
+
+// site is a proxy and a client of it. Like curl, the client makes a connection for each request.
+type site struct {
+	*proxy.Proxy
+	t      *testing.T
+	conf   config.Proxy
+	url    string
+	client *http.Client
+}
+
+// start returns a proxy that is ready.
+func (w world) start(changes ...func(*config.Proxy)) site {
+	s := w.run(proxy.Deps{}, changes...)
+	s.shows("/readyz", "ready")
+	return s
+}
+
+func (w world) run(deps proxy.Deps, changes ...func(*config.Proxy)) site {
+	c := config.DefaultProxy()
+	ca := w.cluster.Files(tlsconf.RoleClient).CA
+	own := filepath.Join(filepath.Dir(ca), "proxy1")
+	c.Upstream.TLS = config.TLS{CAFile: ca, CertFile: own + ".pem", KeyFile: own + "-key.pem"}
+	c.Listener.Address, c.Admin.Address, c.Produce.HoldTimeout = "127.0.0.1:0", "127.0.0.1:0", bound
+	c.Discovery = []config.Discovery{{Kind: "static", Nodes: []string{w.cluster.Nodes()[0].Addr()}}}
+	for _, change := range changes {
+		change(&c)
+	}
+	p, err := proxy.Open(c, deps)
+	require.NoError(w, err)
+	done := make(chan error, 1)
+	go func() { done <- p.Run(context.Background()) }()
+	w.Cleanup(func() {
+		require.NoError(w, p.Close())
+		require.NoError(w, <-done)
+	})
+	return site{Proxy: p, t: w.T, conf: c}.at("http://"+p.Addr(), new(http.Transport))
+}
+
+// at returns s with another client.
+func (s site) at(url string, transport *http.Transport) site {
+	transport.DisableKeepAlives = true
+	s.url, s.client = url, &http.Client{Timeout: bound, Transport: transport}
+	return s
+}
+
+// shows waits until a page of the admin port has a line that matches pattern.
+func (s site) shows(path, pattern string) {
+	s.t.Helper()
+	admin := s.at("http://"+s.AdminAddr(), new(http.Transport))
+	testutil.Eventually(s.t, bound, func() error {
+		if !regexp.MustCompile("(?m)^" + pattern + "$").MatchString(admin.get(path).body) {
+			return fmt.Errorf("%s lacks %s", path, pattern)
+		}
+		return nil
+	})
+}
+
+// answer is a response. Its body is read, except for one of send.
+type answer struct {
+	t      *testing.T
+	status int
+	header http.Header
+	body   string
+	rest   *bufio.Reader
+	close  func()
+}
+
+// send makes a request with headers of the form "Name: value".
+func (s site) send(method, path, body string, headers ...string) (answer, error) {
+	req, err := http.NewRequest(method, s.url+path, strings.NewReader(body))
+	require.NoError(s.t, err)
+	for _, h := range headers {
+		name, value, _ := strings.Cut(h, ": ")
+		if req.Header.Add(name, value); name == "Host" {
+			req.Host = value
+		}
+	}
+	resp, err := s.client.Do(req)
+	if err != nil {
+		return answer{}, err
+	}
+	s.t.Cleanup(func() { _ = resp.Body.Close() })
+	return answer{s.t, resp.StatusCode, resp.Header, "", bufio.NewReader(resp.Body), func() { _ = resp.Body.Close() }}, nil
+}
+
+func (s site) do(method, path, body string, headers ...string) answer {
+	s.t.Helper()
+	a, err := s.send(method, path, body, headers...)
+	require.NoError(s.t, err)
+	a.body = readAll(s.t, a.rest)
+	return a
+}
+
+func (s site) get(path string, headers ...string) answer { return s.do("GET", path, "", headers...) }
+
+func (s site) post(path, body string, headers ...string) answer {
+	return s.do("POST", path, body, headers...)
+}
+
+func readAll(t *testing.T, r io.Reader) string {
+	t.Helper()
+	all, err := io.ReadAll(r)
+	require.NoError(t, err)
+	return string(all)
+}
+
+// has requires the status, and each part in the body.
+func (a answer) has(status int, parts ...string) answer {
+	a.t.Helper()
+	require.Equal(a.t, status, a.status, "%.300s", a.body)
+	for _, part := range parts {
+		require.Contains(a.t, a.body, part)
+	}
+	return a
+}
+
+// values returns the values of a list, joined.
+func (a answer) values() (all string) {
+	a.t.Helper()
+	for line := range strings.Lines(a.has(200).body) {
+		var r struct{ Value string }
+		require.NoError(a.t, json.Unmarshal([]byte(line), &r))
+		all += r.Value
+	}
+	return all
+}
+
+const (
+	asLines  = "Content-Type: application/x-ndjson"
+	asJSON   = "Content-Type: application/json"
+	asEvents = "Accept: text/event-stream"
+)
+
+func (s site) tail(path string, headers ...string) answer {
+	s.t.Helper()
+	a, err := s.send("GET", path, "", append(headers, asEvents)...)
+	require.NoError(s.t, err)
+	require.Equal(s.t, "text/event-stream", a.has(200).header.Get("Content-Type"))
+	return a
+}
+
+// next requires that the next event, with a space behind each line, matches pattern. It returns the event's id.
+func (a answer) next(pattern string) (id string) {
+	a.t.Helper()
+	for event := ""; ; {
+		line, err := a.rest.ReadString('\n')
+		require.NoError(a.t, err)
+		switch field, value, _ := strings.Cut(strings.TrimSpace(line), ":"); {
+		case line == "\n" && event != "":
+			require.Regexp(a.t, "^"+pattern, event)
+			return id
+		case field == "id":
+			id = strings.TrimSpace(value)
+			fallthrough
+		case field != "" && field != "retry":
+			event += strings.TrimSpace(line) + " "
+		}
+	}
+}
+
+// say opens a connection and writes text.
+func (s site) say(text string) net.Conn {
+	conn, err := net.Dial("tcp", s.Addr())
+	require.NoError(s.t, err)
+	s.t.Cleanup(func() { _ = conn.Close() })
+	require.NoError(s.t, conn.SetDeadline(time.Now().Add(bound)))
+	fmt.Fprint(conn, text)
+	return conn
+}
+
+// linesOf returns a JSON line for each letter.
+func linesOf(letters string) string {
+	return regexp.MustCompile(".").ReplaceAllString(letters, `{"value":"$0"}`+"\n")
+}

@@ -1,0 +1,135 @@
+package inproc
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+// ErrEnough is the error with which a Sink ends its stream as a success.
+var ErrEnough = errors.New("the caller has all the messages that it wants")
+
+// Sink takes the answers of a stream. Header and Message may run on another goroutine, but one at
+// a time, and never after Stream has returned.
+type Sink struct {
+	Header  func(metadata.MD) error // called once, before the first message; may be nil
+	Message func([]byte) error
+	// Abort makes a blocked Header or Message return. Stream calls it if an interceptor has ended
+	// the stream under its handler.
+	Abort func()
+}
+
+// Stream calls the method with that full name, which takes one request and answers with a stream.
+// It blocks until the stream ends, and returns the trailer. The error is a status.
+func (s *Server) Stream(ctx context.Context, name string, request []byte, sink Sink) (metadata.MD, error) {
+	m := s.methods[name]
+	if m.stream == nil {
+		return nil, unknown(name)
+	}
+	handler := func(service any, ss grpc.ServerStream) error {
+		if err := m.stream(service, ss); !errors.Is(err, ErrEnough) {
+			return err
+		}
+		return nil
+	}
+	info := &grpc.StreamServerInfo{FullMethod: name, IsServerStream: true}
+	for _, outer := range slices.Backward(s.cfg.Stream) {
+		inner := handler
+		handler = func(service any, ss grpc.ServerStream) error { return outer(service, ss, info, inner) }
+	}
+	c := &call{name: name}
+	err := s.observe(grpc.NewContextWithServerTransportStream(ctx, c), name, func(ctx context.Context) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		ss := &stream{server: s, ctx: ctx, call: c, request: request, sink: sink}
+		defer ss.end()
+		return handler(m.service, ss)
+	})
+	_, trailer := c.metadata()
+	return trailer, err
+}
+
+// stream is the grpc.ServerStream of a call of Stream.
+type stream struct {
+	server   *Server
+	ctx      context.Context //nolint:containedctx // what Context returns
+	call     *call
+	request  []byte
+	received bool // the handler has the request
+
+	mu    sync.Mutex // held while the sink runs
+	sink  Sink
+	begun bool // the sink has the header; guarded by mu
+	ended bool // guarded by mu
+}
+
+func (s *stream) Context() context.Context       { return s.ctx }
+func (s *stream) SetHeader(md metadata.MD) error { return s.call.SetHeader(md) }
+func (s *stream) SetTrailer(md metadata.MD)      { _ = s.call.SetTrailer(md) } // never fails
+
+func (s *stream) RecvMsg(into any) error {
+	if s.received {
+		return io.EOF
+	}
+	s.received = true
+	return s.server.decode(s.request, into)
+}
+
+func (s *stream) SendHeader(md metadata.MD) error {
+	_ = s.call.SetHeader(md) // never fails
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return asStatus(s.begin())
+}
+
+func (s *stream) SendMsg(m any) error {
+	message, err := s.server.encode(m)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err = s.begin(); err == nil {
+		err = s.sink.Message(message)
+	}
+	return asStatus(err)
+}
+
+// begin gives the sink the header if it lacks it, and fails after the stream's end. mu is held.
+func (s *stream) begin() error {
+	if s.ended {
+		return context.Canceled
+	}
+	if s.begun || s.sink.Header == nil {
+		return nil
+	}
+	s.begun = true
+	header, _ := s.call.metadata()
+	return s.sink.Header(header)
+}
+
+// end returns when the sink runs no more.
+func (s *stream) end() {
+	if !s.mu.TryLock() {
+		s.sink.Abort()
+		s.mu.Lock()
+	}
+	s.ended = true
+	s.mu.Unlock()
+}
+
+// asStatus returns the error that a handler gets for err of a sink. An error that is no status
+// means that the client has gone.
+func asStatus(err error) error {
+	if _, ok := status.FromError(err); ok || errors.Is(err, ErrEnough) {
+		return err
+	}
+	return status.Error(codes.Canceled, err.Error())
+}

@@ -1,0 +1,169 @@
+// Package tokens maps bearer tokens to principals. Its file has a line for each token:
+//
+//	<SHA-256 of the token, in hex> <principal>   # a comment
+//
+// A token is a long random string and no password, so a fast hash without salt protects it.
+package tokens
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/subtle"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+const checkEvery = time.Second
+
+type hash = [sha256.Size]byte
+
+// Grant is one line of the file.
+type Grant struct {
+	Principal string
+	// Valid ends when the file no longer has the line.
+	Valid context.Context //nolint:containedctx // an event, not a request
+
+	hash   hash
+	revoke context.CancelFunc
+}
+
+// File has the tokens of a file. It is safe for concurrent use.
+type File struct {
+	path   string
+	grants atomic.Pointer[[]*Grant] // immutable; replaced under mu
+	mu     sync.Mutex
+}
+
+// Open reads the file at path.
+func Open(path string) (*File, error) {
+	f := &File{path: path}
+	f.grants.Store(new([]*Grant))
+	use, err := f.Prepare()
+	if err != nil {
+		return nil, err
+	}
+	use()
+	return f, nil
+}
+
+// Find returns the grant of token, or nil. It compares with every line, each in constant time.
+func (f *File) Find(token string) (found *Grant) {
+	sum := sha256.Sum256([]byte(token))
+	for _, g := range *f.grants.Load() {
+		if subtle.ConstantTimeCompare(sum[:], g.hash[:]) == 1 {
+			found = g
+		}
+	}
+	return found
+}
+
+// Prepare reads the file again. To call use puts its tokens in use.
+func (f *File) Prepare() (use func(), err error) {
+	lines, err := read(f.path)
+	if err != nil {
+		return nil, err
+	}
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.use(lines)
+	}, nil
+}
+
+// Run follows changes of the file until ctx ends. It takes what two checks in a row have read, so
+// that a half-written file revokes nothing. While the file has a mistake, the old tokens stay.
+func (f *File) Run(ctx context.Context, log hclog.Logger) error {
+	tick := time.NewTicker(checkEvery)
+	defer tick.Stop()
+	var before map[hash]string // nil: the last check failed
+	var reported string
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+		f.mu.Lock() // or these lines could replace newer ones of a reload
+		lines, err := read(f.path)
+		changed := err == nil && before != nil && maps.Equal(lines, before) && f.use(lines)
+		f.mu.Unlock()
+		before = lines
+		if changed {
+			log.Info("tokens reloaded", "file", f.path, "tokens", len(lines))
+		}
+		if err == nil {
+			reported = ""
+		} else if err.Error() != reported {
+			reported = err.Error()
+			log.Error("tokens kept as they were", "err", err)
+		}
+	}
+}
+
+// use makes lines the grants, and returns whether that changed any. mu is held.
+func (f *File) use(lines map[hash]string) (changed bool) {
+	added := maps.Clone(lines)
+	var grants []*Grant
+	for _, g := range *f.grants.Load() {
+		if lines[g.hash] == g.Principal {
+			grants = append(grants, g)
+			delete(added, g.hash)
+		} else {
+			changed = true
+			defer g.revoke() // after Find has stopped returning it
+		}
+	}
+	for sum, principal := range added {
+		g := &Grant{Principal: principal, hash: sum}
+		g.Valid, g.revoke = context.WithCancel(context.Background())
+		grants = append(grants, g)
+	}
+	f.grants.Store(&grants)
+	return changed || len(added) > 0
+}
+
+// read returns the principals in a file by hash. Its errors quote no line, which could hold a token.
+func read(path string) (map[hash]string, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if text, err = textfile.UTF8(text); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	lines := map[hash]string{}
+	for i, line := range strings.Split(string(text), "\n") {
+		line, _, _ = strings.Cut(line, "#")
+		words := strings.Fields(line)
+		if len(words) == 0 {
+			continue
+		}
+		var mistake string
+		switch sum, err := hex.DecodeString(words[0]); {
+		case len(words) != 2 || err != nil || len(sum) != sha256.Size:
+			mistake = "write the token's SHA-256 as 64 hex digits, a space, and the principal"
+		case hash(sum) == sha256.Sum256(nil):
+			mistake = "this is the hash of an empty token"
+		case tlsconf.CheckName(words[1]) != nil:
+			mistake = "a principal has up to 100 letters, digits and, after the first one, . _ -"
+		case lines[hash(sum)] != "" && lines[hash(sum)] != words[1]:
+			mistake = "an earlier line gives this token to another principal"
+		default:
+			lines[hash(sum)] = words[1]
+			continue
+		}
+		return nil, fmt.Errorf("%s, line %d: %s", path, i+1, mistake)
+	}
+	return lines, nil
+}

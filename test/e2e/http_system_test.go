@@ -1,0 +1,118 @@
+//go:build system
+
+package e2e_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// httpUser runs other people's programs against a proxy.
+type httpUser struct {
+	*testing.T
+	w   *world
+	dir string
+}
+
+// needs skips the test unless the command succeeds.
+func (u httpUser) needs(argv ...string) {
+	if err := exec.Command(argv[0], argv[1:]...).Run(); err != nil {
+		u.Skipf("SKIPPED: %q: %v", argv, err)
+	}
+}
+
+func (u httpUser) command(argv ...string) *exec.Cmd {
+	cmd := exec.CommandContext(u.w.ctx, argv[0], argv[1:]...)
+	cmd.Dir, cmd.Env = u.dir, append(os.Environ(), "GOWORK=off", "no_proxy=*", "http_proxy=", "https_proxy=")
+	return cmd
+}
+
+// run returns the output of a program, which must succeed.
+func (u httpUser) run(argv ...string) string {
+	u.Helper()
+	cmd := u.command(argv...)
+	var errs bytes.Buffer
+	cmd.Stderr = &errs
+	out, err := cmd.Output()
+	require.NoError(u, err, "%q\n%s%s", argv, out, &errs)
+	return strings.TrimSpace(string(out))
+}
+
+// here returns a text of the docs with the address of the test's proxy.
+func (u httpUser) here(text string) string {
+	return strings.ReplaceAll(text, "localhost:8410", u.w.proxy.Addr)
+}
+
+func TestSystemHTTP(t *testing.T) {
+	const python = "/usr/bin/python3" // Debian's, for which there is a package of gRPC
+	w := prepare(t, nil, patient)
+	user := func(name, testdata string, test func(httpUser)) {
+		t.Run(name, func(t *testing.T) {
+			u := httpUser{t, w, t.TempDir()}
+			require.NoError(t, os.CopyFS(u.dir, os.DirFS(filepath.Join("testdata", testdata))))
+			test(u)
+		})
+	}
+	operator := httpUser{t, w, t.TempDir()}
+	operator.needs("curl", "--version")
+	var token string
+	for _, b := range docBlocks(t, "docs/ops/security.md") {
+		if b.info == "sh token" {
+			token = operator.run("sh", "-ec", strings.Join(b.body, "\n")+"\necho $token")
+		}
+	}
+	gateway, err := w.AddProxy("")
+	require.NoError(t, err)
+	own, client, conf := w.Cert(gateway.Name), w.Cert("client"), filepath.Join(operator.dir, "tls.hcl")
+	require.NoError(t, os.WriteFile(conf, fmt.Appendf(nil, "listener {\n token_file = %q\n tls {\n ca_file = %q\n cert_file = %q\n key_file = %q\n }\n}\n",
+		filepath.Join(operator.dir, "tokens"), own.CA, own.Cert, own.Key), 0o600))
+	gateway.Args = append(gateway.Args, "-config", conf)
+	require.NoError(t, w.Start())
+	require.NoError(t, w.Ready(w.ctx))
+	home := "http://" + w.proxy.Addr
+
+	user("the commands of the docs", "http", func(u httpUser) {
+		for _, b := range append(docBlocks(u.T, "docs/clients.md"), docBlocks(u.T, "docs/http.md")...) {
+			if b.info == "sh dev" {
+				u.run("sh", "-exc", `curl() { command curl -sS --fail-with-body "$@"; }`+"\n"+u.here(strings.Join(b.body, "\n")))
+			}
+		}
+	})
+	user("curl reads its writes over TLS", "http", func(u httpUser) {
+		url := "https://" + gateway.Addr + "/v1/topics/curl/records"
+		for i := range 6 {
+			curl := func(args ...string) string {
+				who := [][]string{{"--cert", client.Cert, "--key", client.Key}, {"--oauth2-bearer", token}}[i%2]
+				return u.run(append(append([]string{"curl", "-sS", "--cacert", client.CA}, who...), args...)...)
+			}
+			require.Contains(u, curl("-d", fmt.Sprint("v", i), url), fmt.Sprint(`"offset":`, i))
+			require.Equal(u, fmt.Sprint("v", i), curl(fmt.Sprint(url, "/", i)))
+		}
+		require.Contains(u, u.run("curl", "-sS", "--cacert", client.CA, url), "UNAUTHENTICATED")
+		require.Contains(u, u.run("curl", "-sS", "--http2", home+"/v1/topics"), `"curl"`)
+	})
+	for file, program := range map[string]string{"plain.py": python, "plain.mjs": "node", "Plain.java": "java"} {
+		user(file, "http", func(u httpUser) {
+			u.needs(program, "--version")
+			require.Equal(u, "413 INVALID", u.run(program, file, home+"/v1/topics/"+file+"/records"))
+		})
+	}
+	user("gRPC over TLS", "http", func(u httpUser) {
+		u.needs(python, "-c", "import grpc")
+		require.Equal(u, "2", u.run(python, "grpc_tls.py", gateway.Addr, client.CA, client.Key, client.Cert))
+		u.needs("node", "--version")
+		require.Equal(u, "0", u.run("node", "grpc_tls.mjs", gateway.Addr, client.CA, client.Key, client.Cert))
+	})
+	user("a generated client", "openapi", func(u httpUser) {
+		u.run("curl", "-sSfO", home+"/openapi.json")
+		u.run("go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "main", "-o", "client.go", "openapi.json")
+		u.run("go", "run", "-buildvcs=false", ".", home)
+	})
+}

@@ -1,0 +1,98 @@
+// Command openapi calls every operation of a proxy with a client that a test has generated into
+// this package, and checks each request and answer against the description.
+package main
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"strings"
+
+	"github.com/getkin/kin-openapi/openapi3"
+	"github.com/getkin/kin-openapi/openapi3filter"
+	"github.com/getkin/kin-openapi/routers"
+	"github.com/getkin/kin-openapi/routers/legacy"
+	_ "github.com/oapi-codegen/runtime" // keeps the generated code's library in go.mod
+)
+
+var ctx = context.Background()
+
+func main() {
+	log.SetFlags(log.Lshortfile)
+	doc := must(openapi3.NewLoader().LoadFromFile("openapi.json"))
+	doc.Servers = nil
+	for _, schema := range doc.Components.Schemas { // an answer may have no field that the description lacks
+		if len(schema.Value.Properties) > 0 {
+			schema.Value.AdditionalProperties.Has = new(false)
+		}
+	}
+	openapi3filter.RegisterBodyDecoder("application/x-ndjson", openapi3filter.FileBodyDecoder)
+	checked := checker{must(legacy.NewRouter(doc)), map[string]bool{}}
+	call(must(NewClientWithResponses(os.Args[1], WithHTTPClient(checked))))
+	for _, path := range doc.Paths.Map() {
+		for _, op := range path.Operations() {
+			if !checked.succeeded[op.OperationID] {
+				log.Fatalf("no call of %s has succeeded", op.OperationID)
+			}
+		}
+	}
+}
+
+func call(c *ClientWithResponses) {
+	const topic, raw = "generated", "application/octet-stream"
+	id := must(c.CreateTopicWithResponse(ctx, topic)).JSON201.Id
+	first := &AppendRecordsParams{ExpectedOffset: new(int64), IdempotencyKey: new("1"), LogdKey: new("k")}
+	equal(must(c.AppendRecordsWithBodyWithResponse(ctx, topic, first, raw, strings.NewReader("\xff"))).JSON200.Offset, 0)
+	equal(must(c.AppendRecordsWithBodyWithResponse(ctx, topic, first, raw, strings.NewReader("other"))).JSONDefault.Reason, "REQUEST_ID_REUSED")
+	equal(*must(c.AppendRecordsWithBodyWithResponse(ctx, topic, nil, "application/x-ndjson", strings.NewReader(`{"value":"b","headers":{"h":["1","2"]}}`))).JSON200.Count, 1)
+	equal(string(must(c.ReadRecordWithResponse(ctx, topic, 0, &ReadRecordParams{TopicId: &id, Linearizable: new(true)})).Body), "\xff")
+	equal(bytes.Count(must(c.ListRecordsWithResponse(ctx, topic, &ListRecordsParams{From: new("-1")})).Body, []byte("\n")), 1)
+	equal(must(c.GetOffsetsWithResponse(ctx, topic, nil)).JSON200.NextOffset, 2)
+	equal(must(c.ListTopicsWithResponse(ctx, &ListTopicsParams{Prefix: new(topic)})).JSON200.Topics[0].Id, id)
+	must(c.BookProduceWithResponse(ctx, nil, BookEnvelope{Record: BookRecord{Value: []byte("hi")}}))
+	must(c.GetRootWithResponse(ctx))
+	must(c.GetOpenAPIWithResponse(ctx))
+}
+
+// checker is an HTTP client that fails if a request or its answer differs from the description.
+type checker struct {
+	router    routers.Router
+	succeeded map[string]bool // by operation
+}
+
+func (c checker) Do(req *http.Request) (*http.Response, error) {
+	route, params, err := c.router.FindRoute(req)
+	if err != nil {
+		return nil, err
+	}
+	asked := &openapi3filter.RequestValidationInput{Request: req, Route: route, PathParams: params,
+		Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc}}
+	if err := openapi3filter.ValidateRequest(ctx, asked); err != nil {
+		return nil, err
+	}
+	resp := must(http.DefaultClient.Do(req))
+	body := must(io.ReadAll(resp.Body))
+	resp.Body = io.NopCloser(bytes.NewReader(body))
+	log.Printf("%s %s: %d %.200q", req.Method, req.URL, resp.StatusCode, body)
+	if resp.StatusCode < 300 {
+		c.succeeded[route.Operation.OperationID] = true
+	}
+	answered := &openapi3filter.ResponseValidationInput{RequestValidationInput: asked, Status: resp.StatusCode, Header: resp.Header}
+	return resp, openapi3filter.ValidateResponse(ctx, answered.SetBodyBytes(body))
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		log.Panic(err)
+	}
+	return v
+}
+
+func equal[T comparable](got, want T) {
+	if got != want {
+		log.Panicf("got %v, want %v", got, want)
+	}
+}
