@@ -191,8 +191,8 @@ func (i *importer) createTopics() error {
 	if topics == nil {
 		return nil
 	}
-	// The first leader replaces these limits with its own.
-	if err := i.append(entry.SetLimits(entry.Limits{Max: uint32(len(topics))})); err != nil {
+	// The first leader replaces these limits with its own. Until then the node must not warn that they are near.
+	if err := i.append(entry.SetLimits(entry.Limits{Max: uint32(2 * len(topics))})); err != nil {
 		return err
 	}
 	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b export.Topic) int { return cmp.Compare(a.ID, b.ID) }) {
