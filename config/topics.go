@@ -14,7 +14,7 @@ const maxTopicMetrics = 50
 // Topics bounds the topics of the cluster. The leader's limits apply: use the same on all nodes.
 // A lower limit deletes nothing.
 type Topics struct {
-	// How many topics may exist. Long names fill the 1.8 MB for their state sooner.
+	// How many topics may exist. They share 1.8 MB of state with cursors and queues, which may be full sooner.
 	Max int `hcl:"max,optional" reload:"yes"`
 	// Whether clients may create topics, by writing or with CreateTopic. Administrators always may.
 	Create bool `hcl:"create,optional" reload:"yes"`

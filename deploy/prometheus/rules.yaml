@@ -208,8 +208,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The topics of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.
-          description: At the limit of their number or of their state, the cluster creates no more topics. Existing topics keep working.
+          summary: The topics, cursors and queues of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.
+          description: At topics.max the cluster creates no more topics, and with a full state no cursors or queues either. Existing ones keep working.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicsnearlimit
       - alert: LogdTopicBlockFails
         expr: logd_topics_blocks_failing == 1
@@ -220,6 +220,23 @@ groups:
           summary: The leader at {{ $labels.instance }} cannot apply a topic block.
           description: A declared topic is missing or has another age. The leader's log and page say why.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicblockfails
+      - alert: LogdConsumerBehind
+        expr: min by (cluster, namespace, job, topic, kind, consumer) (logd_consumer_lag_seconds) > 900 and on (cluster, namespace, job) min by (cluster, namespace, job) (logd_consumers_max_lag_seconds) > 900
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The {{ $labels.kind }} {{ $labels.consumer }} of topic {{ $labels.topic }} is {{ $value | humanizeDuration }} behind.
+          description: That is the age of its oldest unfinished record. Retention does not wait for it.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconsumerbehind
+      - alert: LogdDeadLettersGrow
+        expr: time() - max by (cluster, namespace, job, topic, consumer) (logd_consumer_last_dead_letter_timestamp_seconds > 0) < 1800
+        labels:
+          severity: warning
+        annotations:
+          summary: The queue {{ $labels.consumer }} of topic {{ $labels.topic }} has new dead letters.
+          description: It has given up records in the last half hour. They are in the topic {{ $labels.topic }}.dead, and their headers say why.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddeadlettersgrow
       - alert: LogdGossipMembersMissing
         expr: logd_replica_voters > on (cluster, namespace, job, instance) logd_gossip_members{role="storage",state="alive"}
         for: 10m

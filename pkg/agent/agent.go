@@ -80,6 +80,7 @@ type Agent struct {
 	admin     *telemetry.Admin
 	page      *adminpage.Page
 	topics    *adminpage.Topics
+	consumers *surveyor
 	events    *events.Log
 	began     time.Time
 	pilot     *autopilot.Pilot

@@ -11,15 +11,33 @@ import (
 )
 
 // openMetrics registers the metrics that belong to no single part: calls to other nodes, how far
-// behind autopilot has found them, and topics.
+// behind autopilot has found them, topics, cursors and queues.
 func (a *Agent) openMetrics() (err error) {
 	if a.calls, err = telemetry.ClientCalls(a.deps.Registry, nodev1.Node_ServiceDesc); err != nil {
 		return err
 	}
-	if err := errors.Join(a.deps.Registry.Register(newPeerGauges(a)), a.deps.Registry.Register(newTopicMetrics(a))); err != nil {
+	a.consumers = &surveyor{catalog: a.replica.Topics(), activity: a.replica.Consumers().Activity, clock: a.deps.Clock}
+	register := a.deps.Registry.Register
+	if err := errors.Join(register(newPeerGauges(a)), register(newTopicMetrics(a)), register(newConsumerMetrics(a))); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}
 	return nil
+}
+
+// descs are the metrics of a collector.
+type descs []*prometheus.Desc
+
+func (all *descs) add(name, help string, labels ...string) *prometheus.Desc {
+	d := prometheus.NewDesc(name, help, labels, nil)
+	*all = append(*all, d)
+	return d
+}
+
+// Describe implements prometheus.Collector.
+func (all *descs) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range *all {
+		ch <- d
+	}
 }
 
 // peerGauges reads its values at each scrape, so that a removed node leaves none behind. The

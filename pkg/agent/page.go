@@ -14,6 +14,7 @@ import (
 
 func (a *Agent) newPage() (*adminpage.Page, error) {
 	a.topics = a.newTopicsTable()
+	a.topics.ShowConsumers(a.consumersForPage)
 	return adminpage.New(adminpage.Config{
 		View: a.pageView, Status: func() any { return a.status() }, Events: a.events, Logger: a.logger.Named("page"),
 		NoTail: "A node does not show records. A proxy does, and logd consume.",
@@ -28,7 +29,7 @@ func (a *Agent) pageView() *adminpage.View {
 		Program: "logd", Name: identity.NameOf(a.id), At: now.UTC().Format("15:04:05") + " UTC",
 		Answers: []adminpage.Answer{writeAnswer(v, rs), readAnswer(st), leaderAnswer(v)},
 		Self:    adminpage.Place{Key: a.id, Name: identity.NameOf(a.id), Role: st.State, State: "ready", Tone: adminpage.Good, Leader: v.IsLeader},
-		Places:  []adminpage.Place{}, Tables: []adminpage.Table{a.membersTable(st, v), a.topics.Table()},
+		Places:  []adminpage.Place{}, Tables: append([]adminpage.Table{a.membersTable(st, v)}, a.topics.Tables()...),
 		Facts: []adminpage.Fact{
 			{Name: "Id", Value: a.id},
 			{Name: "Version", Value: dash(a.deps.Version)},

@@ -86,8 +86,8 @@ func (a *Agent) lookAtTopics(u *topicUsage) {
 		fmt.Sprintf("%d of at most %d topics exist: delete some, or raise topics.max", u.Topics, u.MaxTopics),
 		"the number of topics is well below topics.max again")
 	check("topics_state", uint64(u.StateBytes), uint64(u.MaxStateBytes),
-		fmt.Sprintf("the topics take %d of at most %d bytes of state: delete some, or use shorter names", u.StateBytes, u.MaxStateBytes),
-		"the state of the topics is well below its limit again")
+		fmt.Sprintf("topics, cursors and queues take %d of at most %d bytes of state: delete some, or use shorter names", u.StateBytes, u.MaxStateBytes),
+		"the state of topics, cursors and queues is well below its limit again")
 	check("topic_pins", u.pinned, u.room,
 		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: shorten the topic's age, or give the log more space",
 			u.pinner, adminpage.Bytes(u.pinned), u.roomBy, adminpage.Bytes(u.room)),

@@ -7,8 +7,8 @@ import (
 // topicMetrics has the totals of all topics, and series for the names in topics.metrics. It reads
 // those at each scrape, so that a deleted topic leaves none behind.
 type topicMetrics struct {
-	a   *Agent
-	all []*prometheus.Desc
+	descs
+	a *Agent
 
 	enabled, count, limit, state, stateLimit, pinned, room, failing *prometheus.Desc
 	records, written, lowest, size, held, lastWrite                 *prometheus.Desc
@@ -16,33 +16,21 @@ type topicMetrics struct {
 
 func newTopicMetrics(a *Agent) *topicMetrics {
 	m := &topicMetrics{a: a}
-	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		d := prometheus.NewDesc(name, help, labels, nil)
-		m.all = append(m.all, d)
-		return d
-	}
-	m.enabled = desc("logd_topics_enabled", "1 once the cluster has used topics, and versions without them cannot read its data.")
-	m.count = desc("logd_topics", "Topics besides default.")
-	m.limit = desc("logd_topics_limit", "How many topics may exist: topics.max of the leader.")
-	m.state = desc("logd_topics_state_bytes", "Size of the topics in the replicated state.")
-	m.stateLimit = desc("logd_topics_state_limit_bytes", "Size of that state at which the cluster creates no more topics.")
-	m.pinned = desc("logd_topics_pinned_bytes", "Disk space that retain cannot free because of topics with an age of their own.")
-	m.room = desc("logd_topics_room_bytes", "Disk space that the log may take: all above the reserve, or retain.size if that is less.")
-	m.failing = desc("logd_topics_blocks_failing", "1 while this node leads and cannot apply a topic block of its configuration.")
-	m.records = desc("logd_topic_records_total", "Records that the topic ever got: its next offset.", "topic")
-	m.written = desc("logd_topic_written_bytes_total", "Size of the records that the topic ever got.", "topic")
-	m.lowest = desc("logd_topic_lowest_offset", "Lowest readable offset of the topic.", "topic")
-	m.size = desc("logd_topic_bytes", "Size of the topic's readable records.", "topic")
-	m.held = desc("logd_topic_held_bytes", "Disk space from the topic's oldest record on, with the later records of other topics.", "topic")
-	m.lastWrite = desc("logd_topic_last_write_timestamp_seconds", "When the topic got its newest record, in seconds since 1970; 0: none since topics were enabled.", "topic")
+	m.enabled = m.add("logd_topics_enabled", "1 once the cluster has used topics, and versions without them cannot read its data.")
+	m.count = m.add("logd_topics", "Topics besides default.")
+	m.limit = m.add("logd_topics_limit", "How many topics may exist: topics.max of the leader.")
+	m.state = m.add("logd_topics_state_bytes", "Size of the topics, cursors and queues in the replicated state.")
+	m.stateLimit = m.add("logd_topics_state_limit_bytes", "Size of that state at which the cluster creates no more topics, cursors or queues.")
+	m.pinned = m.add("logd_topics_pinned_bytes", "Disk space that retain cannot free because of topics with an age of their own.")
+	m.room = m.add("logd_topics_room_bytes", "Disk space that the log may take: all above the reserve, or retain.size if that is less.")
+	m.failing = m.add("logd_topics_blocks_failing", "1 while this node leads and cannot apply a topic block of its configuration.")
+	m.records = m.add("logd_topic_records_total", "Records that the topic ever got: its next offset.", "topic")
+	m.written = m.add("logd_topic_written_bytes_total", "Size of the records that the topic ever got.", "topic")
+	m.lowest = m.add("logd_topic_lowest_offset", "Lowest readable offset of the topic.", "topic")
+	m.size = m.add("logd_topic_bytes", "Size of the topic's readable records.", "topic")
+	m.held = m.add("logd_topic_held_bytes", "Disk space from the topic's oldest record on, with the later records of other topics.", "topic")
+	m.lastWrite = m.add("logd_topic_last_write_timestamp_seconds", "When the topic got its newest record, in seconds since 1970; 0: none since topics were enabled.", "topic")
 	return m
-}
-
-// Describe implements prometheus.Collector.
-func (m *topicMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range m.all {
-		ch <- d
-	}
 }
 
 // Collect implements prometheus.Collector.

@@ -15,6 +15,7 @@ import (
 )
 
 func (p *Proxy) newPage() (*adminpage.Page, error) {
+	p.topics.ShowConsumers(p.consumersForPage)
 	conf := adminpage.Config{
 		View: p.view, Status: func() any { return p.Status() }, Events: p.events, Logger: p.log.Named("page"),
 		NoTail: "Records are not shown: whoever may see this page need not be allowed to consume. The setting tail of the block admin shows them.",
@@ -69,7 +70,7 @@ func (p *Proxy) view() *adminpage.View {
 			{Name: "Running for", Value: now.Sub(p.began).Round(time.Second).String()},
 		},
 		Places: []adminpage.Place{},
-		Tables: []adminpage.Table{p.nodesTable(st, now), p.loadTable(st, seen), p.topics.Table()},
+		Tables: append([]adminpage.Table{p.nodesTable(st, now), p.loadTable(st, seen)}, p.topics.Tables()...),
 	}
 	if !st.Ready {
 		v.Self.State, v.Self.Tone = strings.Join(st.Reasons, "; "), adminpage.Bad
@@ -144,7 +145,7 @@ func stateOf(n NodeStatus) (string, adminpage.Tone) {
 func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 	t := adminpage.Table{
 		ID: "nodes", Caption: "Nodes", Empty: "No node has been found.",
-		Note: "Calls, errors and durations are of clients' unary calls over the last ten seconds; streams count as open. Lag is in records.",
+		Note: "Calls, errors and durations are of clients' unary calls over the last ten seconds, with their wait for a record; streams count as open. Lag is in records.",
 		Columns: []adminpage.Column{
 			{Name: "Node"}, {Name: "Role"}, {Name: "State"}, {Name: "Calls/s", Numeric: true}, {Name: "Errors/s", Numeric: true},
 			{Name: "p50", Numeric: true}, {Name: "p99", Numeric: true}, {Name: "Lag", Numeric: true},

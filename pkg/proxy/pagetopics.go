@@ -18,9 +18,9 @@ const extentWait = time.Second
 
 // extent is the range of the listener's topic, as a node told it last. Viewers of the page share it.
 type extent struct {
-	mu           sync.Mutex
-	at           uint64 // the newest position before the node was asked; guarded by mu, as is the range
-	lowest, next uint64
+	mu               sync.Mutex
+	at               uint64 // the newest position before the node was asked; guarded by mu, as is the rest
+	id, lowest, next uint64
 }
 
 // newest returns the highest position that any node speaks of.
@@ -31,31 +31,31 @@ func (p *Proxy) newest() (position uint64) {
 	return position
 }
 
-// boundsForPage returns the offsets [lowest, next) of the listener's topic. In a cluster with topics
+// boundsForPage returns the id and the offsets [lowest, next) of the listener's topic. In a cluster with topics
 // it asks a node, if the position has moved since it last did.
-func (p *Proxy) boundsForPage() (lowest, next uint64) {
+func (p *Proxy) boundsForPage() (id, lowest, next uint64) {
 	position := p.newest()
 	if !p.control.Status().Topics {
 		if p.topic() != record.DefaultTopic {
-			return 0, 0
+			return 0, 0, 0
 		}
-		return 0, position // all records belong to "default"
+		return record.DefaultTopicID, 0, position // all records belong to "default"
 	}
 	e := &p.extent
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.at == position {
-		return e.lowest, e.next
+		return e.id, e.lowest, e.next
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), extentWait)
 	defer cancel()
 	switch got, err := p.forward.Reads.Extent(ctx, p.principal(), record.Position(position)); {
 	case err == nil:
-		e.at, e.lowest, e.next = position, got.GetLowest(), got.GetNext()
+		e.at, e.id, e.lowest, e.next = position, got.GetTopicId(), got.GetLowest(), got.GetNext()
 	case errors.As(err, new(apierr.PermissionDenied)):
 		e.at, e.next = position, max(e.next, 1) // the page then tries a read, and shows the refusal
 	}
-	return e.lowest, e.next
+	return e.id, e.lowest, e.next
 }
 
 // topic returns the topic that log.v1.Log means on the listener.
@@ -67,8 +67,7 @@ func (p *Proxy) topicsForPage(ctx context.Context) (all []adminpage.Topic, _ err
 	for {
 		page, err := p.forward.Topics.ListAs(ctx, p.principal(), req, new(string))
 		if err != nil {
-			info, _ := apierr.From(err)
-			return nil, errors.New(info.Message)
+			return nil, errorForPage(err)
 		}
 		for _, t := range page.GetTopics() {
 			all = append(all, adminpage.Topic{

@@ -155,12 +155,24 @@ func nodeAlerts() []Rule {
 			"That is more than 80 % of retain.size or of the disk, and retain cannot free it. When the disk is full, the cluster refuses the records of all topics."),
 		alert(warning, "LogdTopicsNearLimit", "10m",
 			`max by (`+by+`) (logd_topics / logd_topics_limit) >= 0.8 or max by (`+by+`) (logd_topics_state_bytes / logd_topics_state_limit_bytes) >= 0.8`,
-			"The topics of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.",
-			"At the limit of their number or of their state, the cluster creates no more topics. Existing topics keep working."),
+			"The topics, cursors and queues of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.",
+			"At topics.max the cluster creates no more topics, and with a full state no cursors or queues either. Existing ones keep working."),
 		alert(warning, "LogdTopicBlockFails", "10m",
 			`logd_topics_blocks_failing == 1`,
 			"The leader at {{ $labels.instance }} cannot apply a topic block.",
 			"A declared topic is missing or has another age. The leader's log and page say why."),
+		// A node that is behind overstates the lag, so the lowest figure counts. It may also be the only one
+		// to name the consumer, so the other nodes must see some lag too.
+		alert(warning, "LogdConsumerBehind", "10m",
+			`min by (`+by+`, topic, kind, consumer) (logd_consumer_lag_seconds) > 900`+
+				` and on (`+by+`) min by (`+by+`) (logd_consumers_max_lag_seconds) > 900`,
+			"The {{ $labels.kind }} {{ $labels.consumer }} of topic {{ $labels.topic }} is {{ $value | humanizeDuration }} behind.",
+			"That is the age of its oldest unfinished record. Retention does not wait for it."),
+		// The series of a queue may begin with its first dead letter, and then its counter shows no increase.
+		alert(warning, "LogdDeadLettersGrow", "",
+			`time() - max by (`+by+`, topic, consumer) (logd_consumer_last_dead_letter_timestamp_seconds > 0) < 1800`,
+			"The queue {{ $labels.consumer }} of topic {{ $labels.topic }} has new dead letters.",
+			"It has given up records in the last half hour. They are in the topic {{ $labels.topic }}.dead, and their headers say why."),
 		alert(warning, "LogdGossipMembersMissing", "10m",
 			`logd_replica_voters > on (`+by+`, instance) logd_gossip_members{role="storage",state="alive"}`,
 			"Gossip at {{ $labels.instance }} misses nodes.",

@@ -1,8 +1,10 @@
 package monitoring
 
 const (
-	perNode = "{{instance}}"
-	listed  = "Only the topics in `topics { metrics }`."
+	perNode     = "{{instance}}"
+	listed      = "Only the topics in `topics { metrics }`."
+	named       = " At most 50 consumers are named, among them those in trouble."
+	perConsumer = "{{topic}}: {{kind}} {{consumer}}"
 )
 
 // Node is the dashboard of logd.
@@ -97,7 +99,7 @@ func Node() Dashboard {
 				query{`max(logd_topics_limit{@})`, "limit"},
 				query{`max(logd_topics_enabled{@})`, "enabled"},
 				query{`max(logd_topics_blocks_failing{@})`, "a topic block fails"}),
-			graph("State of topics", "bytes", "At the limit the cluster creates no more topics.",
+			graph("State of topics, cursors and queues", "bytes", "At the limit the cluster creates no more of them.",
 				query{`max(logd_topics_state_bytes{@})`, "state"},
 				query{`max(logd_topics_state_limit_bytes{@})`, "limit"}),
 			graph("Disk pinned by topics", "bytes", "The space that `retain` cannot free because of topics with an age of their own, and the space that the log may take.",
@@ -114,6 +116,30 @@ func Node() Dashboard {
 				query{`max by (topic) (logd_topic_lowest_offset{@})`, "{{topic}}"}),
 			graph("Since the last write", "s", listed,
 				query{`time() - max by (topic) (logd_topic_last_write_timestamp_seconds{@} > 0)`, "{{topic}}"}),
+		}},
+		{"Cursors and queues", []Panel{
+			graph("Lag in time", "s", "The age of the oldest unfinished record."+named,
+				query{`min(logd_consumers_max_lag_seconds{@})`, "worst"},
+				query{`min by (topic, kind, consumer) (logd_consumer_lag_seconds{@})`, perConsumer}),
+			graph("Lag in records", "none", "Readable records that are not finished."+named,
+				query{`min(logd_consumers_lag_records{@})`, "all"},
+				query{`min(logd_consumers_max_lag_records{@})`, "worst"},
+				query{`min by (topic, kind, consumer) (logd_consumer_lag_records{@})`, perConsumer}),
+			graph("New dead letters", "none", "Records that a queue gave up, in each interval."+named,
+				query{`max by (topic, kind, consumer) (increase(logd_consumer_dead_letters_total{@}[$__rate_interval]))`, perConsumer}),
+			graph("All dead letters", "none", "Records that the existing queues ever gave up.",
+				query{`max(logd_consumers_dead_letters{@})`, "all"}),
+			graph("In flight", "none", "Records that are with workers."+named,
+				query{`max(logd_consumers_in_flight_records{@})`, "all"},
+				query{`max by (topic, kind, consumer) (logd_consumer_in_flight_records{@})`, perConsumer}),
+			graph("Waiting workers", "none", "Calls of Receive that wait for a record."+named,
+				query{`max(logd_consumers_waiting_receivers{@})`, "all"},
+				query{`max by (topic, kind, consumer) (logd_consumer_waiting_receivers{@})`, perConsumer}),
+			graph("Skipped records", "none", "Retention took them unfinished."+named,
+				query{`max(logd_consumers_skipped_records{@})`, "all"},
+				query{`max by (topic, kind, consumer) (logd_consumer_skipped_records{@})`, perConsumer}),
+			graph("Cursors and queues", "none", "They stay until they, or their topics, are deleted.",
+				query{`max by (kind) (logd_consumers{@})`, "{{kind}}"}),
 		}},
 		{"Disk", []Panel{
 			graph("fdatasync", "s", "Every produce waits for one on a majority. A p99 above a third of the heartbeat timeout is too slow.",

@@ -27,6 +27,7 @@ var notShown = map[string]string{
 	`(logd|logproxy)_gossip_(probe|round|sync)_duration_seconds`:                                   "health and what is late are shown",
 	`(logd|logproxy)_serf_((events|queries|joins|leaves|left|updates)_total|.*_message(s|_bytes))`: "members and their changes are shown",
 	`logproxy_forward_dropped_records_total`:                                                       "their clients had left",
+	`logd_consumer_last_dead_letter_timestamp_seconds`:                                             "for an alert; the dead letters are shown",
 	`logproxy_route_tables_total`:                                                                  "what a table changes is shown",
 }
 

@@ -256,7 +256,7 @@ func work(ctx context.Context, t *testing.T, proxy *harness.Proxy) {
 	require.NoError(t, err)
 	client := logv1.NewLogClient(conn)
 	load := &harness.Load{Producers: 2}
-	ended := make(chan struct{}, 3)
+	ended := make(chan struct{}, 4)
 	run := func(f func()) {
 		go func() { // joined by the cleanup
 			defer func() { ended <- struct{}{} }()
@@ -266,6 +266,15 @@ func work(ctx context.Context, t *testing.T, proxy *harness.Proxy) {
 	run(func() { load.Run(ctx, conn) })
 	run(func() { _ = harness.Tail(ctx, conn, 0, func(*logv1.Record) bool { return true }) })
 	run(func() { mixed(ctx, client) })
+	run(func() { // a worker that waits in vain
+		for ctx.Err() == nil {
+			call, cancel := context.WithTimeout(ctx, 10*time.Second)
+			if _, err := logv1.NewTopicsClient(conn).Receive(call, &logv1.ReceiveRequest{Topic: "orders", Queue: "mail", WaitMs: 2000}); err != nil {
+				<-call.Done()
+			}
+			cancel()
+		}
+	})
 	t.Cleanup(func() {
 		stop()
 		for range cap(ended) {

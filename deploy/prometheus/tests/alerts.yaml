@@ -428,6 +428,65 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdTopicBlockFails"}', value: 1}
 
+  - name: LogdConsumerBehind
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_consumer_lag_seconds{cluster="c",job="logd",instance="n1",topic="orders",kind="cursor",consumer="billing"}', values: '0+60x20 stale'}
+      - {series: 'logd_consumer_lag_seconds{cluster="c",job="logd",instance="n2",topic="orders",kind="cursor",consumer="billing"}', values: '0+60x60'}
+      - {series: 'logd_consumers_max_lag_seconds{cluster="c",job="logd",instance="n1"}', values: '0+60x30 1x30'}
+      - {series: 'logd_consumers_max_lag_seconds{cluster="c",job="logd",instance="n2"}', values: '0+60x60'}
+      # Only a node that is behind sees this one lag.
+      - {series: 'logd_consumer_lag_seconds{cluster="c",job="logd",instance="n1",topic="orders",kind="queue",consumer="mail"}', values: '1x60'}
+      - {series: 'logd_consumer_lag_seconds{cluster="c",job="logd",instance="n2",topic="orders",kind="queue",consumer="mail"}', values: '0+60x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 24m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 27m
+        exp_samples:
+          - {labels: '{alertname="LogdConsumerBehind"}', value: 1}
+      - expr: 'count by (topic, consumer) (ALERTS{alertstate="firing"})'
+        eval_time: 27m
+        exp_samples:
+          - {labels: '{topic="orders",consumer="billing"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 32m, exp_samples: []}
+
+  - name: LogdDeadLettersGrow
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_consumer_last_dead_letter_timestamp_seconds{cluster="c",job="logd",instance="n1",topic="orders",kind="queue",consumer="sound"}', values: '0x60'}
+      - {series: 'logd_consumer_last_dead_letter_timestamp_seconds{cluster="c",job="logd",instance="n1",topic="orders",kind="queue",consumer="mail"}', values: '_x10 600x50'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 9m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="LogdDeadLettersGrow"}', value: 1}
+      - expr: 'count by (topic, consumer) (ALERTS{alertstate="firing"})'
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{topic="orders",consumer="mail"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 41m, exp_samples: []}
+
+  - name: the refusals that consumers expect use no error budget
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x60'}
+      - {series: 'logproxy_requests_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="Receive",code="OK"}', values: '0+600x60'}
+      - {series: 'logproxy_requests_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="Receive",code="Canceled"}', values: '0+600x60'}
+      - {series: 'logproxy_requests_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="Receive",code="ResourceExhausted"}', values: '0+600x60'}
+      - {series: 'logproxy_requests_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="Ack",code="NotFound"}', values: '0+600x60'}
+      - {series: 'logproxy_requests_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="Produce",code="AlreadyExists"}', values: '0+600x60'}
+      - {series: 'logproxy_requests_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="Consume",code="FailedPrecondition"}', values: '0+600x60'}
+      - {series: 'logproxy_requests_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="ConsumeStream",code="FailedPrecondition"}', values: '0+600x60'}
+      - {series: 'logproxy_requests_past_rate_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="Receive"}', values: '0+600x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 40m, exp_samples: []}
+
   - name: LogdGossipMembersMissing
     interval: 1m
     input_series:

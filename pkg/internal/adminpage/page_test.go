@@ -226,7 +226,7 @@ func TestEventsCarryTheStatusAndResume(t *testing.T) {
 }
 
 func TestListenersAreBounded(t *testing.T) {
-	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{Bounds: func() (uint64, uint64) { return 0, 0 }}})
+	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{Bounds: func() (_, _, _ uint64) { return 1, 0, 0 }}})
 	for range 16 {
 		next(t, listen(t, s.URL+"/api/events"), "status")
 	}
@@ -276,7 +276,7 @@ func TestStreamsOutliveTheServersLimits(t *testing.T) {
 }
 
 func TestCloseEndsStreams(t *testing.T) {
-	p, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{Bounds: func() (uint64, uint64) { return 0, 0 }}})
+	p, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{Bounds: func() (_, _, _ uint64) { return 1, 0, 0 }}})
 	ms, tail := listen(t, s.URL+"/api/events"), listen(t, s.URL+"/api/tail")
 	next(t, ms, "status")
 	require.NoError(t, p.Close())

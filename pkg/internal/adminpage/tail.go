@@ -25,9 +25,8 @@ var ErrGone = errors.New("the record is gone")
 
 // Tail reads the newest records.
 type Tail struct {
-	// Bounds returns the range of the log, [lowest, next), as far as it is known without a
-	// request.
-	Bounds func() (lowest, next uint64)
+	// Bounds returns the id of the topic, or 0 if that is unknown, and its range [lowest, next).
+	Bounds func() (id, lowest, next uint64)
 	// Read reads one record. An error other than ErrGone is shown to the viewer.
 	Read func(ctx context.Context, offset uint64) (Record, error)
 }
@@ -146,6 +145,7 @@ func (p *Page) tail(w http.ResponseWriter, r *http.Request) {
 type tailer struct {
 	*Tail
 	begun  bool
+	id     uint64    // of the topic that cursor belongs to
 	cursor uint64    // the next offset to show
 	tokens float64   // records that may be sent now
 	filled time.Time // when tokens was last increased
@@ -157,12 +157,15 @@ func (t *tailer) next(ctx context.Context) (b []byte, err error) {
 	now := time.Now()
 	t.tokens = min(tailRate, t.tokens+now.Sub(t.filled).Seconds()*tailRate)
 	t.filled = now
-	lowest, next := t.Bounds()
+	id, lowest, next := t.Bounds()
 	if now.Before(t.rests) || next == 0 {
 		return nil, nil
 	}
-	if !t.begun {
-		t.begun, t.cursor = true, max(lowest, next-min(next, tailFirst))
+	if !t.begun || id != 0 && id != t.id {
+		if t.id != 0 {
+			b = append(b, "event: recreated\ndata: {}\n\n"...)
+		}
+		t.begun, t.id, t.cursor = true, id, max(lowest, next-min(next, tailFirst))
 	}
 	from := max(t.cursor, lowest)
 	if n := uint64(t.tokens); next > from && next-from > n {

@@ -45,7 +45,7 @@ func TestTailBeginsWithTheNewestAndFollows(t *testing.T) {
 	end.Store(15)
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
-		Bounds: func() (uint64, uint64) { return 0, end.Load() },
+		Bounds: func() (_, _, _ uint64) { return 1, 0, end.Load() },
 		Read: func(_ context.Context, o uint64) (adminpage.Record, error) {
 			return adminpage.Record{Offset: o, Time: at, Key: []byte("k"), Value: []byte(nasty), Headers: 2}, nil
 		},
@@ -71,7 +71,7 @@ func TestValuesAreTextOrBase64AndCut(t *testing.T) {
 	people := "10\u00a0km　日本 می\u200cخواهم 👨\u200d👩\u200d👧"
 	values = append(values, people)
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
-		Bounds: func() (uint64, uint64) { return 0, uint64(len(values)) },
+		Bounds: func() (_, _, _ uint64) { return 1, 0, uint64(len(values)) },
 		Read: func(_ context.Context, o uint64) (adminpage.Record, error) {
 			return adminpage.Record{Offset: o, Value: []byte(values[o])}, nil
 		},
@@ -99,7 +99,7 @@ func TestTailIsPaced(t *testing.T) {
 		begin := time.Now()
 		var reads atomic.Int64
 		p, err := adminpage.New(adminpage.Config{Tail: &adminpage.Tail{
-			Bounds: func() (uint64, uint64) { return 0, 1000 + uint64(time.Since(begin).Milliseconds()) },
+			Bounds: func() (_, _, _ uint64) { return 1, 0, 1000 + uint64(time.Since(begin).Milliseconds()) },
 			Read: func(_ context.Context, o uint64) (adminpage.Record, error) {
 				reads.Add(1)
 				return adminpage.Record{Offset: o, Value: []byte("v")}, nil
@@ -153,7 +153,7 @@ func TestWhatCannotBeReadIsSaid(t *testing.T) {
 	var refused atomic.Bool
 	refused.Store(true)
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
-		Bounds: func() (uint64, uint64) { return 0, 3 },
+		Bounds: func() (_, _, _ uint64) { return 1, 0, 3 },
 		Read: func(_ context.Context, o uint64) (adminpage.Record, error) {
 			switch {
 			case o == 0:
@@ -178,4 +178,24 @@ func TestNoTail(t *testing.T) {
 	_, page := get(t, s.URL)
 	require.Contains(t, page, "not here")
 	require.NotContains(t, page, `id="tail"`)
+}
+
+func TestTailBeginsAgainWithANewTopicOfTheName(t *testing.T) {
+	var topic atomic.Uint64
+	topic.Store(1)
+	ends := []uint64{1: 100, 2: 2, 3: 5}
+	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
+		Bounds: func() (id, _, _ uint64) { id = topic.Load(); return id, 0, ends[id] },
+		Read:   func(_ context.Context, o uint64) (adminpage.Record, error) { return adminpage.Record{Offset: o}, nil },
+	}})
+	ms := listen(t, s.URL+"/api/tail")
+	for i, end := range ends[1:] {
+		if i > 0 {
+			topic.Add(1)
+			next(t, ms, "recreated")
+		}
+		for o := end - min(end, 10); o < end; o++ {
+			require.Equal(t, o, decode(t, next(t, ms, "record")).Offset)
+		}
+	}
 }

@@ -32,23 +32,32 @@ type Topic struct {
 	Age          time.Duration // 0: the cluster's retention applies
 }
 
-// Topics makes the table of the topics that were written last. It lists topics only while the page
-// has a viewer.
+// Topics makes the tables of the topics that were written last, and of the consumers that are furthest
+// behind. It lists them only while the page has a viewer.
 type Topics struct {
-	list    func(context.Context) ([]Topic, error)
-	measure func(*Topic) error
-	wanted  chan struct{} // one token: a viewer has asked since the last listing began
-	last    atomic.Pointer[listing]
+	list      func(context.Context) ([]Topic, error)
+	measure   func(*Topic) error
+	consumers func(context.Context) ([]Consumer, error) // may be nil
+	wanted    chan struct{}                             // one token: a viewer has asked since the last listing began
+	last      atomic.Pointer[listing]
 }
 
 // listing is the topics at one moment. It is immutable.
 type listing struct {
-	at       time.Time
-	next     map[uint64]uint64 // by topic id
-	rows     []Row
-	empty    string        // why there are no rows
-	replaced chan struct{} // closed when there is a newer listing
+	at        time.Time
+	next      map[uint64]uint64 // by topic id
+	topics    rows
+	consumers rows
+	replaced  chan struct{} // closed when there is a newer listing
 }
+
+// rows is the content of a table.
+type rows struct {
+	rows  []Row
+	empty string // why there are none
+}
+
+func noRows(why string) rows { return rows{[]Row{}, why} }
 
 // NewTopics returns a table of what list returns. If measure is not nil, it sets Lowest, Bytes and
 // Held of the topics that are shown. Both functions may block.
@@ -80,9 +89,10 @@ func (t *Topics) look(ctx context.Context, was *listing) *listing {
 	ctx, cancel := context.WithTimeout(ctx, topicsTimeout)
 	defer cancel()
 	all, err := t.list(ctx)
-	l := &listing{at: time.Now(), rows: []Row{}, empty: "This process may see no topic.", replaced: make(chan struct{})}
+	l := &listing{at: time.Now(), topics: noRows("This process may see no topic."), replaced: make(chan struct{})}
+	l.consumers = t.lookAtConsumers(ctx)
 	if err != nil {
-		l.empty = "The topics cannot be listed: " + err.Error()
+		l.topics.empty = "The topics cannot be listed: " + err.Error()
 		return l
 	}
 	l.next = make(map[uint64]uint64, len(all))
@@ -93,7 +103,7 @@ func (t *Topics) look(ctx context.Context, was *listing) *listing {
 		return cmp.Or(cmp.Compare(b.LastWrite, a.LastWrite), cmp.Compare(a.Name, b.Name))
 	})
 	for _, topic := range all[:min(len(all), topicsShown)] {
-		l.rows = append(l.rows, t.row(topic, l.at, was))
+		l.topics.rows = append(l.topics.rows, t.row(topic, l.at, was))
 	}
 	return l
 }
@@ -118,9 +128,9 @@ func (t *Topics) row(topic Topic, now time.Time, was *listing) Row {
 	}}
 }
 
-// Table returns the newest listing and asks for the next. If there is no recent one, it waits for
-// up to half a second.
-func (t *Topics) Table() Table {
+// Tables returns the topics and the consumers of the newest listing, and asks for the next. If there is
+// no recent one, it waits for up to half a second.
+func (t *Topics) Tables() []Table {
 	l := t.last.Load()
 	select {
 	case t.wanted <- struct{}{}:
@@ -133,11 +143,16 @@ func (t *Topics) Table() Table {
 		case <-l.replaced:
 			l = t.last.Load()
 		case <-timer.C:
-			l = &listing{rows: []Row{}, empty: "The list of topics has not arrived yet."}
+			none := noRows("The list has not arrived yet.")
+			l = &listing{topics: none, consumers: none}
 		}
 	}
+	return []Table{topicsTable(l.topics), consumersTable(l.consumers)}
+}
+
+func topicsTable(r rows) Table {
 	return Table{
-		ID: "topics", Caption: "Topics", Rows: l.rows, Empty: l.empty,
+		ID: "topics", Caption: "Topics", Rows: r.rows, Empty: r.empty,
 		Note: fmt.Sprintf("The %d topics that were written last; logd topic list shows all. "+
 			"A topic holds the disk space from its oldest record on, with the later records of other topics.", topicsShown),
 		Columns: []Column{

@@ -215,6 +215,7 @@ function start() {
     open('api/tail', {
       record,
       skipped: (s) => skipped(s.count),
+      recreated: () => $('tail').replaceChildren(aside('The topic was deleted and created again')),
       trouble: (t) => first($('tail'), aside('A record cannot be read: ' + t.text), recordsMost),
     }, () => {});
   }

@@ -1,0 +1,210 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/logd-io/logd/pkg/internal/adminpage"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+const (
+	// At most maxNamed consumers have series of their own: maxOldest with the oldest lag, maxFailing with the
+	// newest dead letters, and then the first by name.
+	maxNamed   = 50
+	maxOldest  = adminpage.ConsumersShown
+	maxFailing = 20
+	// namedFrom is the lag from which a consumer displaces another. So the series of a healthy cluster stay the same.
+	namedFrom = time.Minute
+	// A survey serves surveyRest times as long as it took, and at most surveyLife.
+	surveyRest = 50
+	surveyLife = time.Minute
+)
+
+// consumerCatalog is what a survey needs of a *catalog.Catalog. Lowest and Lag read the index.
+type consumerCatalog interface {
+	Consumers() []*machine.Consumer
+	Find(topic string) (catalog.Topic, error)
+	Lowest(catalog.Topic) (record.Offset, error)
+	Lag(*machine.Consumer, time.Time) (catalog.Lag, error)
+}
+
+// figures describe one consumer, or all together.
+type figures struct {
+	catalog.Lag // of all: the sum of the records, and the highest age
+	dispatch.Activity
+	dead, skipped uint64
+}
+
+// surveyed is a consumer with its figures. Its age is measured only if it may be shown.
+type surveyed struct {
+	*machine.Consumer
+	figures
+	first    record.Offset // of its readable, unfinished records
+	lastDead time.Time     // when a survey last found more dead letters; zero: never
+}
+
+// survey describes all cursors and queues of one moment. It is immutable once published.
+type survey struct {
+	cursors, queues int
+	total           figures
+	worst           uint64 // the highest lag in records
+	oldest, named   []*surveyed
+}
+
+// surveyor measures the consumers for scrapes and for the page, and does nothing in between. It reads the index
+// a few times for each topic with unfinished records, however many consumers the topic has.
+type surveyor struct {
+	catalog  consumerCatalog
+	activity func(*machine.Consumer) dispatch.Activity
+	clock    func() time.Time // that of the records
+
+	mu      sync.Mutex // guards all below
+	last    *survey
+	expires time.Time
+	queues  map[record.Consumer]*surveyed // those of last with dead letters
+}
+
+// survey returns a recent survey, and makes one if need be.
+func (s *surveyor) survey() *survey {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if began := time.Now(); !began.Before(s.expires) {
+		s.last = s.measure(s.clock())
+		s.expires = time.Now().Add(min(surveyRest*time.Since(began), surveyLife))
+	}
+	return s.last
+}
+
+func (s *surveyor) measure(now time.Time) *survey {
+	v := new(survey)
+	var all []*surveyed
+	byTopic := map[string][]*surveyed{}
+	for _, state := range s.catalog.Consumers() {
+		c := &surveyed{Consumer: state, figures: figures{dead: state.Dead, skipped: state.Skipped}}
+		if c.Queue {
+			v.queues++
+			c.Activity = s.activity(state)
+		} else if v.cursors++; adminpage.IsRedrive(c.Topic, c.Name) {
+			continue
+		}
+		all, byTopic[c.Topic] = append(all, c), append(byTopic[c.Topic], c)
+	}
+
+	// Only the topics with the oldest lag can have the consumers with the oldest lag.
+	var lasts []*surveyed
+	for _, consumers := range byTopic {
+		s.count(consumers)
+		lasts = append(lasts, consumers[0])
+	}
+	for _, last := range s.oldestOf(lasts, now) {
+		v.oldest = append(v.oldest, firstOf(byTopic[last.Topic], maxOldest)...)
+	}
+	v.oldest = s.oldestOf(v.oldest, now)
+
+	late := slices.DeleteFunc(slices.Clone(v.oldest), func(c *surveyed) bool { return c.Age < namedFrom })
+	v.named = firstOf(union(late, s.noteDeadLetters(all, now), firstOf(all, maxNamed)), maxNamed)
+	s.date(v.named, now)
+	for _, c := range all {
+		v.add(&c.figures)
+	}
+	return v
+}
+
+func (v *survey) add(f *figures) {
+	t := &v.total
+	t.Records, t.Age, v.worst = t.Records+f.Records, max(t.Age, f.Age), max(v.worst, f.Records)
+	t.InFlight, t.Waiting = t.InFlight+f.InFlight, t.Waiting+f.Waiting
+	t.dead, t.skipped = t.dead+f.dead, t.skipped+f.skipped
+}
+
+// count sets the unfinished and the skipped records of the consumers of one topic, and sorts those that are
+// furthest behind to the front.
+func (s *surveyor) count(consumers []*surveyed) {
+	t, err := s.catalog.Find(consumers[0].Topic)
+	if err != nil || !slices.ContainsFunc(consumers, func(c *surveyed) bool { return c.FirstOpen() < t.Next }) {
+		return
+	}
+	lowest, _ := s.catalog.Lowest(t) // zero if the index is damaged, which has an alarm of its own
+	for _, c := range consumers {
+		_, open := c.Unfinished(0, t.Next)
+		c.first, c.Records = c.Unfinished(lowest, t.Next)
+		c.skipped += open - c.Records
+	}
+	slices.SortStableFunc(consumers, func(a, b *surveyed) int { return cmp.Compare(a.first, b.first) })
+}
+
+// date sets the ages that the consumers lack.
+func (s *surveyor) date(consumers []*surveyed, now time.Time) {
+	for _, c := range consumers {
+		if c.Records > 0 && c.Age == 0 {
+			lag, _ := s.catalog.Lag(c.Consumer, now) // zero after an error, as in count
+			c.Age = lag.Age
+		}
+	}
+}
+
+// oldestOf sorts consumers by the age of their lag, and returns the oldest.
+func (s *surveyor) oldestOf(consumers []*surveyed, now time.Time) []*surveyed {
+	s.date(consumers, now)
+	slices.SortFunc(consumers, func(a, b *surveyed) int {
+		return cmp.Or(cmp.Compare(b.Age, a.Age), a.Compare(b.Consumer.Consumer))
+	})
+	return firstOf(consumers, maxOldest)
+}
+
+// noteDeadLetters compares the queues with those of the last survey, and returns those with the newest dead
+// letters. The dead letters that the first survey finds count as old.
+func (s *surveyor) noteDeadLetters(all []*surveyed, now time.Time) (failing []*surveyed) {
+	queues := map[record.Consumer]*surveyed{}
+	for _, c := range all {
+		if c.dead == 0 {
+			continue
+		}
+		name := c.Consumer.Consumer
+		if was := s.queues[name]; was != nil && was.Epoch == c.Epoch && was.dead >= c.dead {
+			c.lastDead = was.lastDead
+		} else if s.last != nil {
+			c.lastDead = now
+		}
+		queues[name], failing = c, append(failing, c)
+	}
+	s.queues = queues
+	slices.SortStableFunc(failing, func(a, b *surveyed) int { return b.lastDead.Compare(a.lastDead) })
+	return firstOf(failing, maxFailing)
+}
+
+func firstOf(list []*surveyed, n int) []*surveyed { return list[:min(len(list), n)] }
+
+// union returns the consumers of short lists in their order, each once.
+func union(lists ...[]*surveyed) (all []*surveyed) {
+	for _, c := range slices.Concat(lists...) {
+		if !slices.Contains(all, c) {
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// consumersForPage returns the consumers whose age a recent survey has measured.
+func (a *Agent) consumersForPage(context.Context) (shown []adminpage.Consumer, _ error) {
+	view := a.replica.View()
+	if !view.Ready {
+		return nil, errors.New("this node is not ready")
+	}
+	v := a.consumers.survey()
+	for _, c := range union(v.oldest, v.named) {
+		shown = append(shown, adminpage.Consumer{
+			Topic: c.Topic, Name: c.Name, Queue: c.Queue, Paused: c.Paused, Lag: c.Records, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
+			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.Waiting,
+		})
+	}
+	return shown, nil
+}

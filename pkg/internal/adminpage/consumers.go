@@ -1,0 +1,91 @@
+package adminpage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// ConsumersShown is how many cursors and queues the page shows.
+const ConsumersShown = 20
+
+// behindAfter is the lag from which the page warns, as the alert LogdConsumerBehind does.
+const behindAfter = 15 * time.Minute
+
+// Consumer is what the page shows of a cursor or a queue.
+type Consumer struct {
+	Topic, Name   string
+	Queue, Paused bool
+	Lag           uint64        // records
+	Age           time.Duration // of the oldest of them
+	Dead, Skipped uint64
+	// FromLeader says that InFlight and Waiting are known.
+	FromLeader        bool
+	InFlight, Waiting int
+}
+
+// IsRedrive reports whether a cursor marks how far dead letters were sent back. Its lag is no fault.
+func IsRedrive(topic, cursor string) bool {
+	return strings.HasSuffix(topic, ".dead") && (strings.HasPrefix(cursor, "redrive.") || strings.HasPrefix(cursor, "redrive-"))
+}
+
+// ShowConsumers sets the source of the second table. The caller does so before Run. list may block, and returns at
+// least the consumers with the oldest lag.
+func (t *Topics) ShowConsumers(list func(context.Context) ([]Consumer, error)) { t.consumers = list }
+
+// lookAtConsumers returns the rows of the consumers that are furthest behind.
+func (t *Topics) lookAtConsumers(ctx context.Context) rows {
+	r := noRows("This process sees no cursor and no queue.")
+	if t.consumers == nil {
+		return r
+	}
+	all, err := t.consumers(ctx)
+	if err != nil {
+		return noRows("The cursors and queues cannot be listed: " + err.Error())
+	}
+	slices.SortStableFunc(all, func(a, b Consumer) int { // by whole seconds, so that healthy rows keep their order
+		return cmp.Or(cmp.Compare(b.Age/time.Second, a.Age/time.Second), cmp.Compare(b.Dead, a.Dead), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Name, b.Name))
+	})
+	for _, c := range all[:min(len(all), ConsumersShown)] {
+		r.rows = append(r.rows, c.row())
+	}
+	return r
+}
+
+func (c *Consumer) row() Row {
+	kind, age := Cell{Text: "cursor"}, Cell{Text: c.Age.Truncate(time.Second).String()}
+	inFlight, waiting, dead, skipped := "–", "–", "–", "–"
+	if c.Queue {
+		kind.Text, dead, skipped = "queue", strconv.FormatUint(c.Dead, 10), strconv.FormatUint(c.Skipped, 10)
+	}
+	key := c.Topic + " " + kind.Text + " " + c.Name
+	if c.Queue && c.FromLeader {
+		inFlight, waiting = strconv.Itoa(c.InFlight), strconv.Itoa(c.Waiting)
+	}
+	if c.Paused {
+		kind = Cell{"paused queue", Warn}
+	}
+	if c.Age > behindAfter {
+		age = Cell{age.Text + " (behind)", Warn}
+	}
+	return Row{Key: key, Cells: []Cell{
+		{Text: c.Name}, {Text: c.Topic}, kind, {Text: strconv.FormatUint(c.Lag, 10)}, age,
+		{Text: inFlight}, {Text: waiting}, {Text: dead}, {Text: skipped},
+	}}
+}
+
+func consumersTable(r rows) Table {
+	return Table{
+		ID: "consumers", Caption: "Cursors and queues", Rows: r.rows, Empty: r.empty,
+		Note: fmt.Sprintf("The %d with the oldest unfinished records; logd cursor list and logd queue list show all. "+
+			"Retention took the skipped records unfinished. A follower knows neither records in flight nor waiting workers.", ConsumersShown),
+		Columns: []Column{
+			{Name: "Name"}, {Name: "Topic"}, {Name: "Kind"}, {Name: "Lag in records", Numeric: true}, {Name: "Lag in time", Numeric: true},
+			{Name: "In flight", Numeric: true}, {Name: "Waiting", Numeric: true}, {Name: "Dead letters", Numeric: true}, {Name: "Skipped", Numeric: true},
+		},
+	}
+}

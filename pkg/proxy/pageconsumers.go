@@ -1,0 +1,53 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/adminpage"
+)
+
+// consumersForPage returns the cursors and queues of all topics on which the proxy's own principal has a right.
+func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer, _ error) {
+	if !p.control.Status().Topics {
+		return nil, nil
+	}
+	for req, more := new(logv1.ListConsumersRequest), true; more; {
+		page, err := p.forward.Consumers.ListCursorsAs(ctx, p.principal(), req, new(string))
+		if err != nil {
+			return nil, errorForPage(err)
+		}
+		more = page.GetMore()
+		for _, c := range page.GetCursors() {
+			if !adminpage.IsRedrive(c.GetTopic(), c.GetName()) {
+				all = append(all, adminpage.Consumer{Topic: c.GetTopic(), Name: c.GetName(), Lag: c.GetLag(), Age: time.Duration(c.GetLagMs()) * time.Millisecond})
+			}
+			req.AfterTopic, req.AfterName = c.GetTopic(), c.GetName()
+		}
+	}
+	for req, more := new(logv1.ListConsumersRequest), true; more; {
+		page, err := p.forward.Consumers.ListQueuesAs(ctx, p.principal(), req, new(string))
+		if err != nil {
+			return nil, errorForPage(err)
+		}
+		more = page.GetMore()
+		for _, q := range page.GetQueues() {
+			all = append(all, adminpage.Consumer{
+				Topic: q.GetTopic(), Name: q.GetName(), Queue: true, Paused: q.GetSettings().GetPaused(),
+				Lag: q.GetLag(), Age: time.Duration(q.GetLagMs()) * time.Millisecond, Dead: q.GetDead(), Skipped: q.GetSkipped(),
+				FromLeader: true, InFlight: int(q.GetInFlight()), Waiting: int(q.GetWaiting()),
+			})
+			req.AfterTopic, req.AfterName = q.GetTopic(), q.GetName()
+		}
+	}
+	return all, nil
+}
+
+// errorForPage returns the message of a node's error without its code.
+func errorForPage(err error) error {
+	info, _ := apierr.From(err)
+	return errors.New(info.Message)
+}
