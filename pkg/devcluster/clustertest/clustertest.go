@@ -15,6 +15,8 @@ package clustertest
 
 import (
 	"context"
+	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -35,7 +37,9 @@ func Start(t testing.TB, changes ...func(*devcluster.Options)) *devcluster.Clust
 	t.Helper()
 	opt := devcluster.Options{Dir: t.TempDir(), AnyPort: true, Heartbeat: time.Second}
 	if testing.Verbose() {
-		opt.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: t.Output()})
+		out := &output{w: t.Output()}
+		t.Cleanup(out.end)
+		opt.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: out})
 	}
 	for _, change := range changes {
 		change(&opt)
@@ -75,4 +79,23 @@ func Dial(t testing.TB, c *devcluster.Cluster) *client.Client {
 		}
 	})
 	return log
+}
+
+// output is the log of a test. It drops the lines that timers of gossip write after the test has ended,
+// since package testing panics at them.
+type output struct {
+	mu sync.Mutex
+	w  io.Writer // guarded by mu
+}
+
+func (o *output) Write(b []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.w.Write(b)
+}
+
+func (o *output) end() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.w = io.Discard
 }
