@@ -254,6 +254,65 @@ spec:
       for: 10m
       labels:
         severity: warning
+    - alert: LogdTopicPinsDisk
+      annotations:
+        description: That is more than 80 % of retain.size or of the disk, and retain
+          cannot free it. When the disk is full, the cluster refuses the records of
+          all topics.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicpinsdisk
+        summary: A topic with an age of its own holds {{ $value | humanize1024 }}B at
+          {{ $labels.instance }}.
+      expr: logd_topics_pinned_bytes > 0.8 * logd_topics_room_bytes
+      for: 10m
+      labels:
+        severity: warning
+    - alert: LogdTopicsNearLimit
+      annotations:
+        description: At topics.max the cluster creates no more topics, and with a full
+          state no cursors or queues either. Existing ones keep working.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicsnearlimit
+        summary: The topics, cursors and queues of {{ $labels.job }} are at {{ $value
+          | humanizePercentage }} of a limit.
+      expr: max by (cluster, namespace, job) (logd_topics / logd_topics_limit) >= 0.8
+        or max by (cluster, namespace, job) (logd_topics_state_bytes / logd_topics_state_limit_bytes)
+        >= 0.8
+      for: 10m
+      labels:
+        severity: warning
+    - alert: LogdTopicBlockFails
+      annotations:
+        description: A declared topic is missing or has another age. The leader's log
+          and page say why.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicblockfails
+        summary: The leader at {{ $labels.instance }} cannot apply a topic block.
+      expr: logd_topics_blocks_failing == 1
+      for: 10m
+      labels:
+        severity: warning
+    - alert: LogdConsumerBehind
+      annotations:
+        description: That is the age of its oldest unfinished record. Retention does
+          not wait for it.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconsumerbehind
+        summary: The {{ $labels.kind }} {{ $labels.consumer }} of topic {{ $labels.topic
+          }} is {{ $value | humanizeDuration }} behind.
+      expr: min by (cluster, namespace, job, topic, kind, consumer) (logd_consumer_lag_seconds)
+        > 900 and on (cluster, namespace, job) min by (cluster, namespace, job) (logd_consumers_max_lag_seconds)
+        > 900
+      for: 10m
+      labels:
+        severity: warning
+    - alert: LogdDeadLettersGrow
+      annotations:
+        description: It has given up records in the last half hour. They are in the
+          topic {{ $labels.topic }}.dead, and their headers say why.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddeadlettersgrow
+        summary: The queue {{ $labels.consumer }} of topic {{ $labels.topic }} has new
+          dead letters.
+      expr: time() - max by (cluster, namespace, job, topic, consumer) (logd_consumer_last_dead_letter_timestamp_seconds
+        > 0) < 1800
+      labels:
+        severity: warning
     - alert: LogdGossipMembersMissing
       annotations:
         description: Raft has {{ $value }} voters; fewer nodes are alive in gossip.
