@@ -24,6 +24,7 @@ type Proxy struct {
 	Upstream Upstream `hcl:"upstream,block"`
 
 	Discovery []Discovery `hcl:"discovery,block"`
+	Register  []Register  `hcl:"register,block"`
 
 	Produce Produce `hcl:"produce,block"`
 	Consume Consume `hcl:"consume,block"`
@@ -59,6 +60,9 @@ type Proxy struct {
 type Listener struct {
 	// host:port, unix:///path or an absolute path.
 	Address string `hcl:"address,optional"`
+	// The host or host:port that a register block gives to clients. Empty: a specific host in
+	// address, else the machine's private address.
+	AdvertiseAddress string `hcl:"advertise_address,optional"`
 	// The topic that the service log.v1.Log reads and writes here, for clients that cannot name
 	// one. Empty: "default".
 	Topic string `hcl:"topic,optional"`

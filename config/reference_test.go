@@ -41,7 +41,7 @@ func TestReference(t *testing.T) {
 	docs := comments(t)
 	node, proxy := config.DefaultNode(), config.DefaultProxy()
 	proxy.Discovery = []config.Discovery{{}} // so that its settings are listed
-	node.Register = []config.Register{{}}
+	node.Register, proxy.Register = []config.Register{{}}, []config.Register{{}}
 	node.Declared = []config.Topic{{}}
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(referenceHead, "~", "`"))

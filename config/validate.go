@@ -109,6 +109,7 @@ func (c *Proxy) Validate() error {
 	v.bind("admin.address", c.Admin.Address)
 	v.tls("upstream.tls", c.Upstream.TLS, true)
 	v.discovery(c)
+	v.registerProxy(c)
 	if c.UsesGossip() {
 		v.bind("gossip.address", c.Gossip.Address)
 		if len(c.Gossip.RetryJoin) == 0 {

@@ -6,6 +6,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/internal/named"
+	"github.com/logd-io/logd/pkg/registrar"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -27,18 +28,7 @@ func Check(cfg config.Node) error {
 			found = append(found, config.Finding{Path: setting, Err: err})
 		}
 	}
-	for _, r := range cfg.Register {
-		// The node would serve without registration, but an operator who checks the files wants
-		// to know.
-		password, tls := serverset(r).Files()
-		if password != nil {
-			found = append(found, config.Finding{Path: "register." + r.Kind + ".password_file", Err: password})
-		}
-		if tls != nil {
-			found = append(found, config.Finding{Path: "register." + r.Kind + ".tls", Err: tls})
-		}
-	}
-	return cfg.Found(found)
+	return cfg.Found(append(found, registrar.CheckFiles(cfg.Register)...))
 }
 
 // certificate loads the node's own certificate.

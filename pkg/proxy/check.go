@@ -4,6 +4,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/internal/named"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
+	"github.com/logd-io/logd/pkg/registrar"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -34,7 +35,7 @@ func Check(cfg config.Proxy) error {
 			found = append(found, config.Finding{Path: "discovery.zookeeper.tls", Err: tls})
 		}
 	}
-	return cfg.Found(found)
+	return cfg.Found(append(found, registrar.CheckFiles(cfg.Register)...))
 }
 
 // certificates loads what the proxy shows to nodes, and to clients (nil: plaintext).

@@ -41,6 +41,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/session"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
+	"github.com/logd-io/logd/pkg/registrar"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -82,6 +83,8 @@ type Proxy struct {
 	lis      net.Listener
 	admin    *telemetry.Admin
 	certs    []*certwatch.Watcher
+
+	registrar *registrar.Registrar // nil without a register block
 
 	reloading sync.Mutex // held by Reload
 	reloader  *reload.Reloader
@@ -154,6 +157,9 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	}
 	p.resolver.Nameserver = deps.Nameserver
 	if p.names, err = dial.New(dial.Config{Resolver: &p.resolver, Registerer: reg}); err != nil {
+		return nil, err
+	}
+	if err := p.openRegister(reg); err != nil {
 		return nil, err
 	}
 	sources, err := p.discover(up.Identity(), reg)

@@ -31,7 +31,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 	// What serves a call must outlive ctx, whose end is only the wish to stop.
 	base := context.WithoutCancel(ctx)
-	failed := make(chan error, 11+len(p.certs)) // one from each part
+	failed := make(chan error, 12+len(p.certs)) // one from each part
 	start := func(what string, run func(context.Context) error) part {
 		ctx, cancel := context.WithCancel(base)
 		w := part{cancel: cancel, done: make(chan struct{})}
@@ -57,6 +57,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	looking := start("limits", p.bounds.run)
 	observing := start("observer", p.observer.run)
 	listing := start("topics", p.topics.Run)
+	registering := start("register", p.keepMember)
 	var watching []part
 	for _, w := range p.certs {
 		watching = append(watching, start("certificates", w.Run))
@@ -83,7 +84,9 @@ func (p *Proxy) Run(ctx context.Context) error {
 	// then what they went through, then the word to others that we are gone. The admin
 	// server sees it all.
 	begin := time.Now()
+	registering.cancel() // a silent ZooKeeper does not hold up the drain
 	p.drainServer(serving.done)
+	registering.stop()
 	serving.stop()
 	door.stop()
 	reporting.stop()

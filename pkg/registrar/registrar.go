@@ -64,7 +64,7 @@ type Registrar struct {
 	backoff  time.Duration
 }
 
-// New returns a Registrar for a node that is not ready yet.
+// New returns a Registrar for a process that is not ready yet.
 func New(cfg Config) (*Registrar, error) {
 	m, err := zk.NewMember(cfg.Address)
 	if err != nil {
@@ -83,7 +83,7 @@ func New(cfg Config) (*Registrar, error) {
 	return &Registrar{cfg: cfg, data: data, changed: make(chan struct{}), backoff: backoffMin}, nil
 }
 
-// SetReady tells the Registrar whether the node is ready. It does not block.
+// SetReady tells the Registrar whether the process is ready. It does not block.
 func (r *Registrar) SetReady(ready bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -101,7 +101,7 @@ func (r *Registrar) Member() string {
 	return r.member
 }
 
-// readiness returns whether the node is ready, and a channel that is closed when that changes.
+// readiness returns whether the process is ready, and a channel that is closed when that changes.
 func (r *Registrar) readiness() (bool, <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -133,7 +133,7 @@ func (r *Registrar) Run(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err == nil:
-			r.cfg.Logger.Info("the node is not ready, so it is no longer registered in ZooKeeper", "path", r.cfg.Path)
+			r.cfg.Logger.Info("the process is not ready, so it is no longer registered in ZooKeeper", "path", r.cfg.Path)
 			r.cfg.Events.Addf("unregistered", events.Info, "", "is not ready, so it is no longer registered in ZooKeeper")
 			continue
 		}
@@ -154,10 +154,10 @@ func (r *Registrar) failed(err error) {
 		r.cfg.Events.Addf("unregistered", events.Warning, "", "cannot be registered in ZooKeeper: %v", err)
 	}
 	r.troubled = true
-	r.cfg.Logger.Log(level, "the node is not registered in ZooKeeper; trying again", "path", r.cfg.Path, "err", err)
+	r.cfg.Logger.Log(level, "the process is not registered in ZooKeeper; trying again", "path", r.cfg.Path, "err", err)
 }
 
-// runSession opens a session and keeps the member registered in it. It returns nil when the node
+// runSession opens a session and keeps the member registered in it. It returns nil when the process
 // is no longer ready.
 func (r *Registrar) runSession(ctx context.Context) (err error) {
 	s, err := r.cfg.Dial(ctx)
@@ -184,7 +184,7 @@ func (r *Registrar) runSession(ctx context.Context) (err error) {
 		switch {
 		case errors.Is(err, errRemoved):
 			r.setMember("")
-			r.cfg.Logger.Warn("the node's member in ZooKeeper was removed; creating it again", "member", member)
+			r.cfg.Logger.Warn("the process's member in ZooKeeper was removed; creating it again", "member", member)
 			if err := wait.Sleep(ctx, againAfter); err != nil {
 				return err
 			}
@@ -215,14 +215,14 @@ func (r *Registrar) lasted(member string) {
 }
 
 func (r *Registrar) logMember(member string) {
-	r.cfg.Logger.Info("the node is registered in ZooKeeper", "member", member, "address", r.cfg.Address)
+	r.cfg.Logger.Info("the process is registered in ZooKeeper", "member", member, "address", r.cfg.Address)
 	r.cfg.Events.Addf("registered", events.Info, "", "is registered in ZooKeeper as %s", member)
 }
 
 // errRemoved means that the member was removed while its session is alive.
 var errRemoved = errors.New("the member was removed")
 
-// watch blocks while the member exists and the node is ready. It returns nil when the node is no
+// watch blocks while the member exists and the process is ready. It returns nil when the node is no
 // longer ready, and errRemoved when the member was removed.
 func (r *Registrar) watch(ctx context.Context, s Session, member string, changed <-chan struct{}) error {
 	lasts := time.NewTimer(steadyAfter)
@@ -283,7 +283,7 @@ func (r *Registrar) removeStale(ctx context.Context, s Session) error {
 			level = hclog.Warn
 		}
 		r.warned = true
-		r.cfg.Logger.Log(level, "the node's old member in ZooKeeper cannot be removed; it will go when its session times out", "member", r.stale, "err", err)
+		r.cfg.Logger.Log(level, "the process's old member in ZooKeeper cannot be removed; it will go when its session times out", "member", r.stale, "err", err)
 	}
 	r.stale = ""
 	return nil

@@ -89,6 +89,8 @@ func Proxy() Dashboard {
 				query{`sum by (reason) (increase(logproxy_watch_failures_total{@}[$__rate_interval]))`, "watch ended: {{reason}}"},
 				query{`sum(increase(logproxy_alien_views_total{@}[$__rate_interval]))`, "other cluster"},
 				query{`sum(increase(logproxy_hints_dropped_total{@}[$__rate_interval]))`, "hints dropped"},
+				query{`sum(logproxy_registered{@})`, "registered in ZooKeeper"},
+				query{`sum(increase(logproxy_registration_failures_total{@}[$__rate_interval]))`, "registration failed"},
 				query{`sum by (source) (increase(logproxy_discovery_failures_total{@}[$__rate_interval]))`, "not read: {{source}}"}),
 		}},
 		{"Limits", append([]Panel{

@@ -69,7 +69,7 @@ var may = deptest.May{
 		"pkg/membership", "pkg/raftstore", "pkg/record", "pkg/replica", "pkg/replica/datadir", "pkg/replica/identity", "pkg/replica/offline", "pkg/replica/repair",
 		"pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/machine", "pkg/server", "pkg/vfs", "pkg/discovery/zk", "pkg/registrar",
 	}},
-	{Package: "pkg/registrar", Imports: []string{"pkg/discovery/zk"}},
+	{Package: "pkg/registrar", Imports: []string{"config", "pkg/discovery/zk"}},
 
 	{Package: "pkg/discovery/serf", Imports: []string{"pkg/discovery", "pkg/membership"}},
 	{Package: "pkg/discovery/...", Imports: []string{"pkg/discovery"}},
@@ -90,7 +90,7 @@ var may = deptest.May{
 	{Package: "pkg/proxy/tokens"},
 	{Package: "pkg/proxy/httpdoor", Imports: []string{"pkg/proxy/inproc", "pkg/proxy/tokens", "pkg/api/...", "pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy", Imports: []string{
-		"pkg/proxy/...", "config", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/certwatch", "pkg/discovery/...", "pkg/membership", "pkg/record",
+		"pkg/proxy/...", "config", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/certwatch", "pkg/discovery/...", "pkg/membership", "pkg/record", "pkg/registrar",
 	}},
 
 	{Package: "pkg/telemetry"},

@@ -1,0 +1,69 @@
+package proxy_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/credentials"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/discovery/zk"
+	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
+	"github.com/logd-io/logd/pkg/proxy"
+	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+)
+
+func TestAProxyIsAMemberWhileItTakesWrites(t *testing.T) {
+	const path = "/discovery/test/logproxy"
+	ca, s := tlstest.NewCA(t, cluster), zktest.New(t)
+	n := startNode(t, ca)
+	c, f := conf(t, ca, n), ca.Files(t, tlsconf.RoleProxy, "px")
+	c.Discovery = []config.Discovery{{Kind: "zookeeper", Servers: []string{s.Addr()}, Path: "/nodes"}}
+	c.Register = []config.Register{{Kind: "zookeeper", Servers: []string{s.Addr()}, Path: "/nodes", User: "u", PasswordFile: t.TempDir() + "/missing"}}
+	c.Listener.AdvertiseAddress = "0.0.0.0"
+	for _, problem := range []string{"a tls block", "a path of their own", "cannot be reached"} {
+		require.ErrorContains(t, c.Validate(), problem)
+	}
+	require.ErrorContains(t, proxy.Check(c), "missing")
+	c.Register[0] = config.Register{Kind: "zookeeper", Servers: []string{s.Addr()}, Path: path}
+	c.Listener.TLS, c.Listener.AdvertiseAddress = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}, ""
+	c.DrainDelay = time.Hour
+	r := run(t, c)
+	defer r.Close()
+	require.Zero(t, r.gauge(t, "logproxy_registered"), "it knows no node")
+
+	node, err := zk.NewMember(n.addr)
+	require.NoError(t, err)
+	data, err := node.Data()
+	require.NoError(t, err)
+	s.Set("/nodes/member_0000000000", string(data))
+	r.comesTo(t, "logproxy_registered", 1)
+	var member zk.Member
+	for _, data := range s.Children(path) {
+		member, err = zk.ParseMember([]byte(data))
+		require.NoError(t, err)
+	}
+	address, err := member.Addr()
+	require.NoError(t, err)
+
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	require.ErrorIs(t, r.Drain(ended), context.Canceled)
+	require.Eventually(t, func() bool { return len(s.Children(path)) == 0 }, bound, time.Millisecond)
+	creds := credentials.NewTLS(ca.Source(t, tlsconf.RoleClient, "app").Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, "px"))
+	_, err = logv1.NewLogClient(dial(t, address, creds)).Produce(testutil.Context(t, bound), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
+	require.NoError(t, err, "the member goes before drain_delay")
+}
+
+func TestTheAddressThatAProxyRegisters(t *testing.T) {
+	for advertise, want := range map[string]string{"": "gw:7", "lb": "lb:7", "lb:443": "lb:443", "fd00::1": "[fd00::1]:7"} {
+		got, err := config.Listener{Address: "gw:0", AdvertiseAddress: advertise}.Advertised("10.0.0.1:7")
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
+}

@@ -1,0 +1,82 @@
+package registrar
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/discovery/zk"
+	"github.com/logd-io/logd/pkg/internal/events"
+)
+
+// Process is the node or proxy that has register blocks.
+type Process struct {
+	Program    string                 // the prefix of its metrics
+	Address    func() (string, error) // returns the host:port to register
+	Dial       func(ctx context.Context, network, address string) (net.Conn, error)
+	Registerer prometheus.Registerer
+	Logger     hclog.Logger
+	Events     *events.Log
+}
+
+// Open returns the Registrar of validated blocks, or nil if there is none. It adds the metrics in both cases.
+func Open(blocks []config.Register, p Process) (r *Registrar, _ error) {
+	failures := prometheus.NewCounter(prometheus.CounterOpts{
+		Namespace: p.Program, Name: "registration_failures_total", Help: "Times the process could not be registered in ZooKeeper, or lost its session.",
+	})
+	for _, c := range blocks { // Validate allows at most one, for ZooKeeper
+		address, err := p.Address()
+		if err != nil {
+			return nil, err
+		}
+		place := serverset(c)
+		place.Dial = p.Dial
+		r, err = New(Config{
+			Dial: func(ctx context.Context) (Session, error) { return zk.Dial(ctx, place) },
+			Path: c.Path, Address: address, Failed: failures.Inc, Logger: p.Logger, Events: p.Events,
+		})
+		if err := errors.Join(place.Check(), err); err != nil {
+			return nil, fmt.Errorf("register.%s: %w", c.Kind, err)
+		}
+	}
+	registered := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: p.Program, Name: "registered", Help: "1 while the process is a member in ZooKeeper; 0 without a register block, too.",
+	}, r.gauge)
+	return r, errors.Join(p.Registerer.Register(failures), p.Registerer.Register(registered))
+}
+
+// gauge returns 1 while r, which may be nil, has a member.
+func (r *Registrar) gauge() float64 {
+	if r == nil || r.Member() == "" {
+		return 0
+	}
+	return 1
+}
+
+// CheckFiles returns what is wrong with the files that the blocks name. A process serves without them, but an
+// operator who checks the files wants to know.
+func CheckFiles(blocks []config.Register) (found config.Findings) {
+	for _, r := range blocks {
+		password, tls := serverset(r).Files()
+		if password != nil {
+			found = append(found, config.Finding{Path: "register." + r.Kind + ".password_file", Err: password})
+		}
+		if tls != nil {
+			found = append(found, config.Finding{Path: "register." + r.Kind + ".tls", Err: tls})
+		}
+	}
+	return found
+}
+
+func serverset(r config.Register) zk.Config {
+	return zk.Config{
+		Servers: r.Servers, Path: r.Path, SessionTimeout: r.SessionTimeout,
+		User: r.User, Password: r.Password, PasswordFile: r.PasswordFile,
+		CAFile: r.TLS.CAFile, CertFile: r.TLS.CertFile, KeyFile: r.TLS.KeyFile,
+	}
+}
