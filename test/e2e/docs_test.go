@@ -21,7 +21,7 @@ var docRuns = map[string]struct {
 	places       []string // those it runs; nil: it sees to it that no others are there
 }{
 	"README.md":              {"test/e2e", "TestSystemReadmeCluster", nil}, // and TestSystemReadmeIsRun
-	"docs/clients.md":        {"test/e2e", "TestSystemHTTP", []string{"dev"}},
+	"docs/clients.md":        {"test/e2e", "TestSystemHTTP", []string{"dev", "program"}},
 	"docs/http.md":           {"test/e2e", "TestSystemHTTP", []string{"dev"}},
 	"docs/ops/security.md":   {"test/e2e", "TestSystemHTTP", []string{"token"}},
 	"docs/ops/cluster.md":    {"test/e2e", "TestLongClusterRunbook", nil},

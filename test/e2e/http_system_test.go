@@ -8,10 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/harness"
 )
 
 // httpUser runs other people's programs against a proxy.
@@ -110,9 +114,87 @@ func TestSystemHTTP(t *testing.T) {
 		u.needs("node", "--version")
 		require.Equal(u, "0", u.run("node", "grpc_tls.mjs", gateway.Addr, client.CA, client.Key, client.Cert))
 	})
+	user("the programs of the docs", "http", httpUser.runPrograms)
 	user("a generated client", "openapi", func(u httpUser) {
 		u.run("curl", "-sSfO", home+"/openapi.json")
 		u.run("go", "tool", "oapi-codegen", "-generate", "types,client", "-package", "main", "-o", "client.go", "openapi.json")
 		u.run("go", "run", "-buildvcs=false", ".", home)
+	})
+}
+
+// runPrograms runs the consumers and workers of docs/clients.md side by side, each language on a
+// topic of its own, through a restart of the proxy and a rewind.
+func (u httpUser) runPrograms() {
+	var topics []string
+	for _, b := range docBlocks(u.T, "docs/clients.md") {
+		language, ok := strings.CutSuffix(b.info, " program")
+		if !ok {
+			continue
+		}
+		file := filepath.Join(u.dir, "Orders."+language)
+		require.NoError(u, os.WriteFile(file, []byte(strings.ReplaceAll(u.here(strings.Join(b.body, "\n")), "orders", "in_"+language)), 0o600))
+		argv := []string{language, file}
+		switch language {
+		case "python":
+			argv[0] = "python3"
+		case "go":
+			argv = []string{file + ".bin"}
+			u.run("go", "build", "-C", u.root(), "-buildvcs=false", "-ldflags=-s -w", "-o", argv[0], file)
+		}
+		if _, err := exec.LookPath(argv[0]); err != nil {
+			u.Logf("SKIPPED: %v", err)
+			continue
+		}
+		topics = append(topics, "in_"+language)
+		for _, role := range []string{"consume", "work"} {
+			u.start("in_"+language+"."+role, append(argv, role))
+		}
+	}
+	require.Subset(u, topics, []string{"in_sh", "in_go"})
+	url := "http://" + u.w.proxy.Addr + "/v1/topics/"
+	// step posts to each topic, and waits until the programs have printed that much and finished it.
+	step := func(path, body, consumed, worked string) {
+		for _, topic := range topics {
+			u.run("curl", "-sSf", "-d", body, url+topic+path)
+		}
+		for _, topic := range topics {
+			for _, p := range []struct{ role, path, want string }{{"consume", "/cursors/billing", consumed}, {"work", "/queues/mail", worked}} {
+				require.NoError(u, harness.Until(u.w.ctx, func() error {
+					state, _ := harness.Get(u.w.ctx, url+topic+p.path)
+					printed := strings.Fields(fileText(u.T, filepath.Join(u.dir, topic+"."+p.role)))
+					if strings.Join(slices.Compact(printed), "") != p.want || !strings.Contains(state, `"lag":0`) { // an election may repeat a record
+						return fmt.Errorf("%s %s has printed %q: %s", topic, p.role, printed, state)
+					}
+					return nil
+				}))
+			}
+		}
+	}
+	step("/records", "a", "a", "a")
+	require.NoError(u, u.w.proxy.Kill())
+	require.NoError(u, u.w.proxy.Start())
+	require.NoError(u, u.w.ProxyReady(u.w.ctx, u.w.proxy))
+	step("/records", "b", "ab", "ab")
+	step("/cursors/billing/rewind", `{"to":0}`, "abab", "ab")
+}
+
+func (u httpUser) root() string {
+	root, err := filepath.Abs(repo)
+	require.NoError(u, err)
+	return root
+}
+
+// start runs a program until the test ends, with its output in the file of that name.
+func (u httpUser) start(name string, argv []string) {
+	out, err := os.Create(filepath.Join(u.dir, name))
+	require.NoError(u, err)
+	defer out.Close()
+	cmd := u.command(argv...)
+	cmd.Env = append(cmd.Env, "TMPDIR="+u.dir)
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = out, u.Output(), &syscall.SysProcAttr{Setpgid: true}
+	require.NoError(u, cmd.Start())
+	u.Cleanup(func() {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // with its children; it may have ended
+		_ = cmd.Wait()
 	})
 }

@@ -37,13 +37,12 @@ type appended struct {
 func (x *exchange) appendRecords(ctx context.Context) error {
 	x.door.cfg.Enter()
 	defer x.door.cfg.Leave()
-	var expected *uint64
-	if x.query.Has("expected_offset") {
-		n, err := x.number("expected_offset", 0)
-		if err != nil {
-			return err
-		}
-		expected = &n
+	expected, done := x.params.number("expected_offset"), x.params.Get("done")
+	if done == "" && x.params.Has("done") {
+		x.params.refuse("done", "is empty, so the append would finish no input")
+	}
+	if x.r.Header["Logd-Done"] != nil || x.r.Header["Logd-Receipt"] != nil {
+		x.params.refuse("done", "belongs in the query, not in a header")
 	}
 	rec, err := recordOfHeaders(x.r.Header)
 	if err != nil {
@@ -55,12 +54,12 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 		if len(rec.GetKey())+len(rec.GetHeaders()) > 0 {
 			return apierr.Invalid{Why: "JSON lines have their own keys and headers: leave out Logd-Key and Logd-Header-*"}
 		}
-		return x.appendLines(ctx, expected)
+		return x.appendLines(ctx, expected, done)
 	}
 	if rec.Value, err = x.readBody(record.MaxProduceBatch); err != nil {
 		return err
 	}
-	req := &logv1.TopicProduceRequest{Topic: x.topic, Record: rec, ExpectedOffset: expected}
+	req := &logv1.TopicProduceRequest{Topic: x.topic, Record: rec, ExpectedOffset: expected, Done: done}
 	var resp logv1.ProduceResponse
 	if err := x.call(ctx, logv1.Topics_Produce_FullMethodName, req, &resp); err != nil {
 		return err
@@ -69,7 +68,7 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 }
 
 // appendLines appends the body's lines, batch after batch. It parses all before it appends any.
-func (x *exchange) appendLines(ctx context.Context, expected *uint64) error {
+func (x *exchange) appendLines(ctx context.Context, expected *uint64, done string) error {
 	text, err := x.readText(maxLinesBytes)
 	if err != nil {
 		return err
@@ -78,6 +77,9 @@ func (x *exchange) appendLines(ctx context.Context, expected *uint64) error {
 	if err != nil {
 		return err
 	}
+	if done != "" && len(batches) > 1 {
+		return invalidAs(http.StatusRequestEntityTooLarge, "with done, the lines must fit into one batch: %d lines, %d bytes", batchLines, record.MaxProduceBatch)
+	}
 	result := appended{Topic: x.topic}
 	for i, b := range batches {
 		part := &logv1.TopicRecords{Topic: x.topic}
@@ -85,7 +87,7 @@ func (x *exchange) appendLines(ctx context.Context, expected *uint64) error {
 		if expected != nil {
 			part.ExpectedOffset = new(*expected + uint64(result.Count))
 		}
-		first, err := x.appendBatch(ctx, i, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part}})
+		first, err := x.appendBatch(ctx, i, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part}, Done: done})
 		if err != nil {
 			p := problemOf(err)
 			p.Count = &result.Count

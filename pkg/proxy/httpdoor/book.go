@@ -29,11 +29,7 @@ func (x *exchange) bookProduce(ctx context.Context) error {
 		err = apierr.Invalid{Field: "record", Why: "is missing"}
 	}
 	if err != nil {
-		p := problemOf(err)
-		if p.status == http.StatusBadRequest {
-			p.Message += `; this path takes {"record":{"value":"<base64>"}}, and /v1/topics/{topic}/records takes any body`
-		}
-		return p
+		return withHint(err, `this path takes {"record":{"value":"<base64>"}}, and /v1/topics/{topic}/records takes any body`)
 	}
 	var resp logv1.ProduceResponse
 	if err := x.call(ctx, logv1.Log_Produce_FullMethodName, &logv1.ProduceRequest{Record: &logv1.Record{Value: req.Record.Value}}, &resp); err != nil {

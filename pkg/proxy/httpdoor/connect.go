@@ -99,7 +99,7 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[encoded]) (*connect.Response[encoded], error) {
 	reply, err := d.cfg.Services.Unary(ctx, req.Spec().Procedure, *req.Msg)
 	if err != nil {
-		failed := connectError(err)
+		failed := connectError(explain(ctx, err))
 		addMetadata(failed.Meta(), metadata.Join(reply.Header, reply.Trailer))
 		return nil, failed
 	}

@@ -84,6 +84,15 @@ func withStatus(code int, err error) *problem {
 	return p
 }
 
+// withHint describes err, and adds hint if err refuses the content of a request.
+func withHint(err error, hint string) error {
+	p := problemOf(err)
+	if p.status == http.StatusBadRequest {
+		p.Message += "; " + hint
+	}
+	return p
+}
+
 // invalidAs returns an INVALID with that HTTP status.
 func invalidAs(code int, format string, args ...any) error {
 	return withStatus(code, apierr.Invalid{Why: fmt.Sprintf(format, args...)})

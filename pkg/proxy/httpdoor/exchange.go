@@ -3,22 +3,21 @@ package httpdoor
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
-	"github.com/logd-io/logd/pkg/proxy/tokens"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -29,12 +28,11 @@ type exchange struct {
 	r      *http.Request
 	conn   *Conn
 	caller string
-	grant  *tokens.Grant // nil: the caller needed no token
-	held   int           // bytes of door.bodies
+	held   int // bytes of door.bodies
 
 	// Of a plain route:
 	topic    string
-	query    url.Values
+	params   params
 	position []string // the logd-position of the last call that told one
 }
 
@@ -67,6 +65,9 @@ func (x *exchange) callContext(ctx context.Context) context.Context {
 
 // call makes a unary call, and decodes its answer into resp.
 func (x *exchange) call(ctx context.Context, method string, req, resp proto.Message) error {
+	if x.params.err != nil {
+		return x.params.err
+	}
 	message, err := proto.Marshal(req)
 	if err != nil {
 		return apierr.Invalid{Why: err.Error()}
@@ -79,22 +80,32 @@ func (x *exchange) call(ctx context.Context, method string, req, resp proto.Mess
 		x.position = position
 	}
 	if err != nil {
-		return err
+		return explain(ctx, err)
 	}
 	return proto.Unmarshal(reply.Message, resp)
 }
 
-// stream makes a call that answers with a stream. If a status is the cause of the end of ctx, that
-// is the error.
+// perform makes a unary call whose answer is empty, and answers 204.
+func (x *exchange) perform(ctx context.Context, method string, req proto.Message) error {
+	if err := x.call(ctx, method, req, new(emptypb.Empty)); err != nil {
+		return err
+	}
+	return x.sendValue(nil)
+}
+
+// stream makes a call that answers with a stream.
 func (x *exchange) stream(ctx context.Context, method string, req []byte, sink inproc.Sink) (metadata.MD, error) {
 	sink.Abort = x.conn.Abort
 	trailer, err := x.door.cfg.Services.Stream(ctx, method, req, sink)
-	if cause := context.Cause(ctx); err != nil && cause != nil {
-		if _, ok := status.FromError(cause); ok {
-			err = cause
-		}
+	return trailer, explain(ctx, err)
+}
+
+// explain returns err of a call, or the door's own reason if the door has cancelled the call.
+func explain(ctx context.Context, err error) error {
+	if st, ok := status.FromError(context.Cause(ctx)); ok && st != nil && status.Code(err) == codes.Canceled {
+		return st.Err()
 	}
-	return trailer, err
+	return err
 }
 
 // begin writes the head of the answer.
@@ -133,29 +144,13 @@ func (x *exchange) accepts(mediaType string) bool {
 	return strings.Contains(strings.ToLower(strings.Join(x.r.Header["Accept"], ",")), mediaType)
 }
 
-// number returns the query's parameter of that name, or otherwise if it is absent.
-func (x *exchange) number(name string, otherwise uint64) (uint64, error) {
-	if !x.query.Has(name) {
-		return otherwise, nil
+// showAll returns what show makes of each item. The result is never null in JSON.
+func showAll[T, S any](items []T, show func(T) S) []S {
+	shown := make([]S, len(items))
+	for i, item := range items {
+		shown[i] = show(item)
 	}
-	return parseNumber(name, x.query.Get(name))
-}
-
-func parseNumber(field, text string) (uint64, error) {
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		return 0, apierr.Invalid{Field: field, Why: fmt.Sprintf("%.40q is not a whole number from 0 on", text)}
-	}
-	return n, nil
-}
-
-// flag returns the query's parameter of that name, or false if it is absent.
-func (x *exchange) flag(name string) (bool, error) {
-	set, err := strconv.ParseBool(x.query.Get(name))
-	if err != nil && x.query.Has(name) {
-		return false, apierr.Invalid{Field: name, Why: "write true or false"}
-	}
-	return set, nil
+	return shown
 }
 
 // pause waits for d. It returns the cause if ctx ends first.

@@ -64,7 +64,10 @@ func (x *exchange) guard(ctx context.Context, h handler) error {
 	}
 	x.caller = x.conn.Caller
 	if grant != nil {
-		x.caller, x.grant = grant.Principal, grant
+		x.caller = grant.Principal
+		var cancel context.CancelCauseFunc
+		ctx, cancel = until(ctx, grant.Valid, errRevoked)
+		defer cancel(nil)
 	}
 	if !x.conn.kept {
 		if err := x.conn.Keep(x.caller); err != nil {
@@ -121,7 +124,8 @@ func (x *exchange) shareWith(origin string) {
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Credentials", "true") // a browser shows a certificate only then
 	// With credentials, * does not count.
-	h.Set(exposeHeaders, "*, Logd-Position, Logd-Offset, Logd-Time, Logd-Key, Logd-Omitted, Logd-Next, Logd-Topic-Id, Retry-After, Grpc-Status, Grpc-Message, Grpc-Status-Details-Bin")
+	h.Set(exposeHeaders, "*, Logd-Position, Logd-Offset, Logd-Time, Logd-Key, Logd-Omitted, Logd-Next, Logd-Topic-Id, "+
+		"Logd-Done, Logd-Skipped, Logd-Receipt, Logd-Attempt, Logd-Lease-Ms, Retry-After, Grpc-Status, Grpc-Message, Grpc-Status-Details-Bin")
 	h.Set("Vary", "Origin")
 }
 
@@ -153,18 +157,17 @@ func (x *exchange) findGrant() (*tokens.Grant, error) {
 	return nil, apierr.Unauthenticated{Why: "this proxy does not know the token"}
 }
 
-// lasting returns the context for an answer without an end of its own. It ends, with the error for
-// the client as its cause, when the proxy drains or the caller's token is revoked.
+// lasting returns the context for an answer that a drain does not wait for.
 func (x *exchange) lasting(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	return until(ctx, x.door.draining, apierr.Draining{})
+}
+
+// until returns a child of ctx that ends with cause when end does.
+func until(ctx, end context.Context, cause error) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stops := []func() bool{context.AfterFunc(x.door.draining, func() { cancel(apierr.Draining{}) })}
-	if x.grant != nil {
-		stops = append(stops, context.AfterFunc(x.grant.Valid, func() { cancel(errRevoked) }))
-	}
-	return ctx, func(cause error) {
-		for _, stop := range stops {
-			stop()
-		}
-		cancel(cause)
+	stop := context.AfterFunc(end, func() { cancel(cause) })
+	return ctx, func(err error) {
+		stop()
+		cancel(err)
 	}
 }

@@ -3,7 +3,6 @@ package httpdoor
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"net/http"
 	"strconv"
@@ -21,19 +20,29 @@ import (
 const listed = 100
 
 func (x *exchange) readRecord(ctx context.Context) error {
-	offset, errOffset := parseNumber("offset", x.r.PathValue("offset"))
-	id, errID := x.number("topic_id", 0)
-	linear, errLinear := x.flag("linearizable")
-	if err := cmp.Or(errOffset, errID, errLinear); err != nil {
-		return err
-	}
-	req := &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: id, Offset: offset, Linearizable: linear}
+	p := &x.params
+	p.Set("offset", x.r.PathValue("offset"))
+	req := &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: or(p.number("topic_id"), 0), Offset: *p.number("offset"), Linearizable: or(p.flag("linearizable"), false)}
 	var resp logv1.ConsumeResponse
 	if err := x.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	setRecordHeaders(x.w.Header(), resp.GetRecord())
-	return x.send("application/octet-stream", resp.GetRecord().GetValue())
+	return x.sendValue(resp.GetRecord())
+}
+
+const valueType = "application/octet-stream"
+
+// wantsValue returns whether the client asks for a bare value in place of JSON.
+func (x *exchange) wantsValue() bool { return x.accepts(valueType) && !x.accepts("application/json") }
+
+// sendValue answers with the value of r, or with 204 if r is nil.
+func (x *exchange) sendValue(r *logv1.Record) error {
+	if r == nil {
+		x.begin(http.StatusNoContent, valueType)
+		return nil
+	}
+	setRecordHeaders(x.w.Header(), r)
+	return x.send(valueType, r.GetValue())
 }
 
 // selection is the records that a list or a tail asks for.
@@ -45,21 +54,12 @@ type selection struct {
 
 // selection returns what the query selects, with these defaults.
 func (x *exchange) selection(from string, n uint64) (selection, error) {
-	start, errFrom := parseStart("from", cmp.Or(x.query.Get("from"), from))
-	id, errID := x.number("topic_id", 0)
-	n, errN := x.number("n", n)
-	if errN == nil && n == 0 {
-		errN = apierr.Invalid{Field: "n", Why: "must be at least 1"}
+	p := &x.params
+	sel := selection{p.start("from", from), or(p.number("topic_id"), 0), or(p.number("n"), n)}
+	if sel.n == 0 {
+		p.refuse("n", "must be at least 1")
 	}
-	return selection{start, id, n}, cmp.Or(errFrom, errID, errN)
-}
-
-func parseStart(field, text string) (startat.Start, error) {
-	start, err := startat.Parse(text, time.Now().UTC())
-	if err != nil {
-		return start, apierr.Invalid{Field: field, Why: fmt.Sprintf("%.40q: %v", text, err)}
-	}
-	return start, nil
+	return sel, p.err
 }
 
 // span is the offsets [first, next) of the topic with that id.

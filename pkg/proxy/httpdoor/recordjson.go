@@ -29,6 +29,9 @@ type inBase64 struct {
 }
 
 func showRecord(r *logv1.Record) *shownRecord {
+	if r == nil {
+		return nil
+	}
 	shown := &shownRecord{Offset: r.GetOffset(), Time: showTime(r.GetTimestamp()), Value: showBytes(r.GetValue()), Headers: map[string]any{}}
 	if len(r.GetKey()) > 0 {
 		shown.Key = showBytes(r.GetKey())

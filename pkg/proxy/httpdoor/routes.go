@@ -1,10 +1,8 @@
 package httpdoor
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -27,13 +25,26 @@ type route struct {
 
 func routes() []route {
 	const topic = "/v1/topics/{topic}"
+	const cursor, queue = topic + "/cursors/{name}", topic + "/queues/{name}"
 	return []route{
-		{"POST", topic + "/records", "expected_offset", "Append a record, or JSON lines", (*exchange).appendRecords},
+		{"POST", topic + "/records", "expected_offset done", "Append a record, or JSON lines", (*exchange).appendRecords},
 		{"GET", topic + "/records/{offset}", "topic_id linearizable", "Read one value", (*exchange).readRecord},
 		{"GET", topic + "/records", "from n topic_id", "List records, or follow them live", (*exchange).listRecords},
 		{"GET", "/v1/topics", "prefix after n", "List the topics", (*exchange).listTopics},
 		{"GET", topic, "", "Tell where a topic begins and ends", (*exchange).getOffsets},
-		{"PUT", topic, "", "Create a topic", (*exchange).createTopic},
+		{"PUT", topic, "", "Create a topic", withBody((*exchange).createTopic)},
+		{"POST", cursor + "/next", "done wait", "Commit, and fetch the next record", withBody((*exchange).nextRecord)},
+		{"PUT", cursor, "done", "Commit durably", withBody((*exchange).commit)},
+		{"POST", cursor + "/rewind", "to", "Move a cursor", withBody((*exchange).rewindCursor)},
+		{"GET", cursor, "", "Tell where a cursor stands", (*exchange).getCursors},
+		{"DELETE", cursor, "", "Delete a cursor", (*exchange).deleteCursor},
+		{"GET", topic + "/cursors", "after n", "List the cursors", (*exchange).getCursors},
+		{"POST", queue + "/receive", "wait n worker", "Lease records to a worker", withBody((*exchange).receive)},
+		{"POST", queue + "/ack", "receipts action delay reason", "Finish, retry, give up or extend", withBody((*exchange).ack)},
+		{"PUT", queue, "lease max_attempts max_in_flight by_key paused offset", "Create a queue or change its settings", withBody((*exchange).setQueue)},
+		{"GET", queue, "", "Describe a queue", (*exchange).getQueues},
+		{"DELETE", queue, "", "Delete a queue", (*exchange).deleteQueue},
+		{"GET", topic + "/queues", "after n", "List the queues", (*exchange).getQueues},
 		{"POST", "/", "", "Append a record in base64", (*exchange).bookProduce},
 		{"GET", "/", "", "Show the routes; with a body, read a record in base64", (*exchange).getRoot},
 		{"GET", "/openapi.json", "", "Describe the routes in OpenAPI", (*exchange).getOpenAPI},
@@ -74,8 +85,8 @@ func (x *exchange) dispatch(ctx context.Context, same []route) error {
 	return x.wrongMethod(allowed...)
 }
 
-// parse sets the topic and the query. It refuses an unknown parameter, which may be a misspelt condition.
-func (x *exchange) parse(r route) (err error) {
+// parse sets the topic and the parameters.
+func (x *exchange) parse(r route) error {
 	if coding := x.r.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
 		return invalidAs(http.StatusUnsupportedMediaType, "Content-Encoding %.40q: send the body without one", coding)
 	}
@@ -84,22 +95,15 @@ func (x *exchange) parse(r route) (err error) {
 			return apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
 		}
 	}
-	if x.r.URL.RawQuery == "" {
-		return nil
-	}
-	if x.query, err = url.ParseQuery(x.r.URL.RawQuery); err != nil {
+	query, err := url.ParseQuery(x.r.URL.RawQuery)
+	if err != nil {
 		return apierr.Invalid{Field: "query", Why: err.Error()}
 	}
-	known := strings.Fields(r.params)
-	for name, values := range x.query {
-		if !slices.Contains(known, name) {
-			return apierr.Invalid{Field: "query", Why: fmt.Sprintf("unknown parameter %.40q; this route has %s", name, cmp.Or(strings.Join(known, ", "), "none"))}
-		}
-		if len(values) > 1 {
-			return apierr.Invalid{Field: name, Why: "is in the query more than once"}
-		}
+	x.params = params{Values: url.Values{}, known: r.params}
+	for name, values := range query {
+		x.params.add(name, values...)
 	}
-	return nil
+	return x.params.err
 }
 
 func (x *exchange) wrongMethod(allowed ...string) error {

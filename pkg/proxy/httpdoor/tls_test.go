@@ -100,6 +100,11 @@ func tokensNameTheCaller(w world) {
 
 	live := s.tail(at, good)
 	live.next("id: 0@")
+	const queue = "/v1/topics/tokens/queues/q"
+	s.do("PUT", queue+"?paused=true", "", good).has(200)
+	waiting := tls.Client(s.say(""), &tls.Config{RootCAs: w.tls("").RootCAs, ServerName: "localhost"})
+	fmt.Fprintf(waiting, "POST %s/receive?wait=5m HTTP/1.0\r\n%s\r\n\r\n", queue, good)
+	s.comesTo(queue, `"waiting":1`, good)
 	reload := func() error {
 		_, err := s.Reload(func() (config.Proxy, error) { return s.conf, nil })
 		return err
@@ -111,6 +116,7 @@ func tokensNameTheCaller(w world) {
 	write(line("weak", "client"))
 	require.NoError(w, reload())
 	live.next("event: failure .*revoked")
+	require.Contains(w, readAll(w.T, waiting), "revoked")
 	s.get(at, good).has(401)
 	s.get(at, weak).has(200)
 }

@@ -2,7 +2,6 @@ package httpdoor
 
 import (
 	"context"
-	"math"
 	"net/http"
 	"time"
 
@@ -31,23 +30,15 @@ func showTopic(t *logv1.Topic) shownTopic {
 }
 
 func (x *exchange) listTopics(ctx context.Context) error {
-	n, err := x.number("n", 0)
-	if err != nil {
-		return err
-	}
-	req := &logv1.ListTopicsRequest{Prefix: x.query.Get("prefix"), After: x.query.Get("after"), Limit: uint32(min(n, math.MaxUint32))}
+	req := &logv1.ListTopicsRequest{Prefix: x.params.Get("prefix"), After: x.params.Get("after"), Limit: or(x.params.count("n"), 0)}
 	var resp logv1.ListTopicsResponse
 	if err := x.call(ctx, logv1.Topics_ListTopics_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	topics := []shownTopic{}
-	for _, t := range resp.GetTopics() {
-		topics = append(topics, showTopic(t))
-	}
 	return x.answer(http.StatusOK, struct {
 		Topics []shownTopic `json:"topics"`
 		More   bool         `json:"more"`
-	}{topics, resp.GetMore()})
+	}{showAll(resp.GetTopics(), showTopic), resp.GetMore()})
 }
 
 func (x *exchange) getOffsets(ctx context.Context) error {
@@ -59,9 +50,6 @@ func (x *exchange) getOffsets(ctx context.Context) error {
 }
 
 func (x *exchange) createTopic(ctx context.Context) error {
-	if err := x.readJSON(&struct{}{}); err != nil { // a client must not believe that it has set something
-		return err
-	}
 	var resp logv1.Topic
 	if err := x.call(ctx, logv1.Topics_CreateTopic_FullMethodName, &logv1.CreateTopicRequest{Topic: x.topic}, &resp); err != nil {
 		return err

@@ -40,6 +40,8 @@ func TestDoor(t *testing.T) {
 		"errors":                    errorsSayWhy,
 		"tails resume":              tailsResume,
 		"tails outlive their topic": tailsOutliveTheirTopic,
+		"cursors":                   cursorsRemember,
+		"queues":                    queuesShare,
 		"no node":                   withoutANode,
 		"connect":                   connectClientsWork,
 		"strangers":                 strangersAreRefused,

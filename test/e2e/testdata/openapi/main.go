@@ -52,6 +52,23 @@ func call(c *ClientWithResponses) {
 	equal(bytes.Count(must(c.ListRecordsWithResponse(ctx, topic, &ListRecordsParams{From: new("-1")})).Body, []byte("\n")), 1)
 	equal(must(c.GetOffsetsWithResponse(ctx, topic, nil)).JSON200.NextOffset, 2)
 	equal(must(c.ListTopicsWithResponse(ctx, &ListTopicsParams{Prefix: new(topic)})).JSON200.Topics[0].Id, id)
+
+	next := must(c.NextRecordWithResponse(ctx, topic, "c", &NextRecordParams{Wait: new("1s")})).JSON200
+	equal(must(next.Record.Value.AsBytes1()).Base64[0], 0xff)
+	must(c.CommitWithResponse(ctx, topic, "c", &CommitParams{Done: next.Done}))
+	equal(must(c.GetCursorWithResponse(ctx, topic, "c")).JSON200.NextOffset, 1)
+	equal(must(c.RewindCursorWithResponse(ctx, topic, "c", &RewindCursorParams{To: "earliest"})).JSON200.Lag, 2)
+	equal(len(must(c.ListCursorsWithResponse(ctx, topic, nil)).JSON200.Cursors), 1)
+	must(c.DeleteCursorWithResponse(ctx, topic, "c"))
+
+	equal(must(c.SetQueueWithResponse(ctx, topic, "q", &SetQueueParams{Lease: new("1m")})).JSON200.LeaseMs, 60_000)
+	got := must(c.ReceiveWithResponse(ctx, topic, "q", &ReceiveParams{N: new(int64(2)), Worker: new("w")})).JSON200.Deliveries
+	must(c.AckWithResponse(ctx, topic, "q", nil, Receipts{Receipts: []string{got[0].Receipt}}))
+	must(c.AppendRecordsWithBodyWithResponse(ctx, "output", &AppendRecordsParams{Done: &got[1].Receipt}, raw, strings.NewReader("B")))
+	equal(must(c.GetQueueWithResponse(ctx, topic, "q")).JSON200.Lag, 0)
+	equal(len(must(c.ListQueuesWithResponse(ctx, topic, nil)).JSON200.Queues), 1)
+	must(c.DeleteQueueWithResponse(ctx, topic, "q"))
+
 	must(c.BookProduceWithResponse(ctx, nil, BookEnvelope{Record: BookRecord{Value: []byte("hi")}}))
 	must(c.GetRootWithResponse(ctx))
 	must(c.GetOpenAPIWithResponse(ctx))

@@ -1,0 +1,122 @@
+package httpdoor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/internal/startat"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// params are the parameters of a request. A getter returns nil for one that is absent. It notes a
+// mistake in err, and exchange.call makes no call after one.
+type params struct {
+	url.Values
+	known string // the names that the route takes, between spaces
+	err   error  // the first mistake
+}
+
+func (p *params) refuse(name, format string, args ...any) {
+	if p.err == nil {
+		p.err = apierr.Invalid{Field: name, Why: fmt.Sprintf(format, args...)}
+	}
+}
+
+// add adds a parameter. It refuses an unknown one, which may be a misspelt condition.
+func (p *params) add(name string, values ...string) {
+	switch known := strings.Fields(p.known); {
+	case !slices.Contains(known, name):
+		p.refuse("", "unknown parameter %.40q; this route has %s", name, cmp.Or(strings.Join(known, ", "), "none"))
+	case len(values) > 1 || p.Has(name):
+		p.refuse(name, "is given more than once")
+	default:
+		p.Values[name] = values
+	}
+}
+
+// param returns what parse makes of the parameter. want describes a valid one.
+func param[T any](p *params, name, want string, parse func(string) (T, error)) *T {
+	if !p.Has(name) {
+		return nil
+	}
+	v, err := parse(p.Get(name))
+	if err != nil {
+		p.refuse(name, "%.40q: write %s", p.Get(name), want)
+	}
+	return &v
+}
+
+func (p *params) number(name string) *uint64 {
+	return param(p, name, "a whole number from 0 on", func(text string) (uint64, error) { return strconv.ParseUint(text, 10, 64) })
+}
+
+// count is number for a field of 32 bits. The service judges a number that is too large.
+func (p *params) count(name string) *uint32 {
+	if n := p.number(name); n != nil {
+		return new(uint32(min(*n, math.MaxUint32)))
+	}
+	return nil
+}
+
+func (p *params) flag(name string) *bool { return param(p, name, "true or false", strconv.ParseBool) }
+
+// millis returns a duration in milliseconds.
+func (p *params) millis(name string) *uint32 {
+	return param(p, name, "a duration like 20s or 500ms", func(text string) (uint32, error) {
+		d, err := time.ParseDuration(text)
+		if d < 0 {
+			return 0, strconv.ErrRange
+		}
+		return uint32(min(d.Milliseconds(), math.MaxUint32)), err
+	})
+}
+
+// start returns where the parameter, or else the text otherwise, says that reading begins.
+func (p *params) start(name, otherwise string) startat.Start {
+	text := cmp.Or(p.Get(name), otherwise)
+	start, err := startat.Parse(text, time.Now().UTC())
+	if err != nil {
+		p.refuse(name, "%.40q: %v", text, err)
+	}
+	return start
+}
+
+// or returns *v, or otherwise if v is nil.
+func or[T any](v *T, otherwise T) T {
+	if v == nil {
+		return otherwise
+	}
+	return *v
+}
+
+// withBody returns h for a route whose parameters may also be the fields of a JSON body.
+func withBody(h handler) handler {
+	return func(x *exchange, ctx context.Context) error {
+		var fields map[string]json.RawMessage
+		if err := x.readJSON(&fields); err != nil {
+			return withHint(err, "give the parameters in the query, or as a JSON object")
+		}
+		for name, raw := range fields {
+			var text string
+			var list []string
+			switch {
+			case string(raw) == "null":
+			case json.Unmarshal(raw, &text) == nil:
+				x.params.add(name, text)
+			case json.Unmarshal(raw, &list) == nil:
+				x.params.add(name, strings.Join(list, ","))
+			default:
+				x.params.add(name, string(raw))
+			}
+		}
+		return h(x, ctx)
+	}
+}

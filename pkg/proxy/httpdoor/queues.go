@@ -1,0 +1,122 @@
+package httpdoor
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+type shownQueue struct {
+	Topic       string `json:"topic"`
+	Name        string `json:"name"`
+	LeaseMs     uint32 `json:"lease_ms"`
+	MaxAttempts uint32 `json:"max_attempts"`
+	MaxInFlight uint32 `json:"max_in_flight"`
+	ByKey       bool   `json:"by_key"`
+	Paused      bool   `json:"paused"`
+	FirstOpen   uint64 `json:"first_open_offset"`
+	Lag         uint64 `json:"lag"`
+	LagMs       uint64 `json:"lag_ms"`
+	InFlight    uint32 `json:"in_flight"`
+	Waiting     uint32 `json:"waiting"`
+	Dead        uint64 `json:"dead"`
+	Skipped     uint64 `json:"skipped"`
+}
+
+func showQueue(q *logv1.Queue) shownQueue {
+	s := q.GetSettings()
+	return shownQueue{
+		q.GetTopic(), q.GetName(), s.GetLeaseMs(), s.GetMaxAttempts(), s.GetMaxInFlight(), s.GetByKey(), s.GetPaused(),
+		q.GetFirstOpen(), q.GetLag(), q.GetLagMs(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
+	}
+}
+
+type shownDelivery struct {
+	Record  *shownRecord `json:"record"`
+	Receipt string       `json:"receipt"`
+	Attempt uint32       `json:"attempt"`
+	LeaseMs uint32       `json:"lease_ms"`
+}
+
+func showDelivery(d *logv1.Delivery) shownDelivery {
+	return shownDelivery{showRecord(d.GetRecord()), d.GetReceipt(), d.GetAttempt(), d.GetLeaseMs()}
+}
+
+func (x *exchange) getQueues(ctx context.Context) error {
+	var resp logv1.ListQueuesResponse
+	if err := x.call(ctx, logv1.Topics_ListQueues_FullMethodName, x.listRequest(), &resp); err != nil {
+		return err
+	}
+	queues := showAll(resp.GetQueues(), showQueue)
+	switch {
+	case x.name() == "":
+		return x.answer(http.StatusOK, map[string]any{"queues": queues, "more": resp.GetMore()})
+	case len(queues) == 0:
+		return apierr.QueueNotFound{Topic: x.topic, Queue: x.name()}
+	}
+	return x.answer(http.StatusOK, queues[0])
+}
+
+func (x *exchange) receive(ctx context.Context) error {
+	p := &x.params
+	req := &logv1.ReceiveRequest{Topic: x.topic, Queue: x.name(), Worker: p.Get("worker"), MaxRecords: or(p.count("n"), 1), WaitMs: or(p.millis("wait"), 0)}
+	if x.wantsValue() && req.GetMaxRecords() > 1 {
+		p.refuse("n", "an answer in %s has one record", valueType)
+	}
+	var resp logv1.ReceiveResponse
+	if err := x.call(ctx, logv1.Topics_Receive_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	switch {
+	case !x.wantsValue():
+		return x.answer(http.StatusOK, map[string]any{"deliveries": showAll(resp.GetDeliveries(), showDelivery)})
+	case len(resp.GetDeliveries()) == 0:
+		return x.sendValue(nil)
+	}
+	d := resp.GetDeliveries()[0]
+	x.w.Header().Set("Logd-Receipt", d.GetReceipt())
+	x.w.Header().Set("Logd-Attempt", fmt.Sprint(d.GetAttempt()))
+	x.w.Header().Set("Logd-Lease-Ms", fmt.Sprint(d.GetLeaseMs()))
+	return x.sendValue(d.GetRecord())
+}
+
+func (x *exchange) ack(ctx context.Context) error {
+	p := &x.params
+	action := logv1.AckAction(logv1.AckAction_value["ACK_ACTION_"+strings.ToUpper(p.Get("action"))])
+	if action == 0 && p.Has("action") { // an empty one too: a script's unset variable must not finish a record
+		p.refuse("action", "%.40q: write done, retry, give_up or extend", p.Get("action"))
+	}
+	const tooMany = 1000 // the service refuses fewer already
+	req := &logv1.AckRequest{
+		Topic: x.topic, Queue: x.name(), Receipts: strings.SplitN(p.Get("receipts"), ",", tooMany),
+		Action: cmp.Or(action, logv1.AckAction_ACK_ACTION_DONE), DelayMs: or(p.millis("delay"), 0), Reason: strings.ToValidUTF8(p.Get("reason"), "?"),
+	}
+	var resp logv1.AckResponse
+	if err := x.call(ctx, logv1.Topics_Ack_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, map[string]any{"results": showAll(resp.GetResults(), func(r logv1.AckResult) string {
+		return strings.ToLower(strings.TrimPrefix(r.String(), "ACK_RESULT_"))
+	})})
+}
+
+func (x *exchange) setQueue(ctx context.Context) error {
+	p := &x.params
+	req := &logv1.SetQueueRequest{Topic: x.topic, Queue: x.name(), Create: true, Offset: p.number("offset"), Settings: &logv1.QueueSettings{
+		LeaseMs: p.millis("lease"), MaxAttempts: p.count("max_attempts"), MaxInFlight: p.count("max_in_flight"), ByKey: p.flag("by_key"), Paused: p.flag("paused"),
+	}}
+	var resp logv1.Queue
+	if err := x.call(ctx, logv1.Topics_SetQueue_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	return x.answer(http.StatusOK, showQueue(&resp))
+}
+
+func (x *exchange) deleteQueue(ctx context.Context) error {
+	return x.perform(ctx, logv1.Topics_DeleteQueue_FullMethodName, &logv1.DeleteQueueRequest{Topic: x.topic, Queue: x.name()})
+}
