@@ -131,6 +131,8 @@ func (b *bench) queueDelay(ctx context.Context) error {
 
 // crew is workers that wait for single records. Each record begins with the time of its produce.
 type crew struct {
+	queue    queue
+	workers  int
 	begun    time.Time          // those times count from here
 	finished chan time.Duration // the delay of each record whose acknowledgement is confirmed
 }
@@ -142,32 +144,36 @@ func (c *contender) withCrew(ctx context.Context, workers int, measure func(cont
 		defer wg.Wait()
 		ctx, end := context.WithCancelCause(ctx)
 		defer end(nil)
-		w := &crew{begun: time.Now(), finished: make(chan time.Duration, 1)}
+		w := &crew{queue: q, workers: workers, begun: time.Now(), finished: make(chan time.Duration, 1)}
 		for i := range workers {
-			wg.Go(func() { end(w.work(ctx, q, i)) })
+			wg.Go(func() { end(w.work(ctx, i)) })
 		}
-		gathering, cancel := context.WithTimeout(ctx, time.Minute)
-		defer cancel()
-		err := harness.Until(gathering, func() error {
-			_, waiting, err := q.state(gathering)
-			if err == nil && waiting < workers {
-				err = fmt.Errorf("%d of %d workers wait", waiting, workers)
-			}
-			return err
-		})
-		if err != nil {
-			return benchkit.Load{}, errors.Join(err, context.Cause(ctx))
+		if err := w.gather(ctx); err != nil {
+			return benchkit.Load{}, err
 		}
 		return measure(ctx, w)
 	})
 }
 
+// gather blocks until the cluster says that all workers wait.
+func (w *crew) gather(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return harness.Until(ctx, func() error {
+		_, waiting, err := w.queue.state(ctx)
+		if err == nil && waiting < w.workers {
+			err = fmt.Errorf("%d of %d workers wait", waiting, w.workers)
+		}
+		return err
+	})
+}
+
 // work is one worker. It returns its first error.
-func (w *crew) work(ctx context.Context, q queue, worker int) error {
+func (w *crew) work(ctx context.Context, worker int) error {
 	var delay time.Duration
 	got := func(value []byte) { delay = time.Since(w.begun) - time.Duration(binary.LittleEndian.Uint64(value)) }
 	for {
-		n, err := q.work(ctx, worker, 1, got)
+		n, err := w.queue.work(ctx, worker, 1, got)
 		if err != nil {
 			return err
 		}

@@ -17,8 +17,8 @@ const (
 	receiversAConn = 500
 )
 
-// waiting measures what receivers cost that wait through one proxy with default limits. The memory is
-// theirs alone only if no other figure has run before.
+// waiting measures what receivers cost that wait through one proxy with default limits. Run it alone: other
+// figures leave memory behind, and this one kills the leader.
 func (s *setup) waiting(ctx context.Context) error {
 	naive := func() (*grpc.ClientConn, error) { return harness.Naive(s.proxy.Addr) }
 	c, err := s.logdBy(proxied, nil, receivers/receiversAConn, naive, naive)
@@ -31,11 +31,19 @@ func (s *setup) waiting(ctx context.Context) error {
 		return err
 	}
 	var busy []usage
+	var failover time.Duration
 	load, err := c.withCrew(ctx, receivers, func(ctx context.Context, w *crew) (_ benchkit.Load, err error) {
 		if busy, err = watch(ctx, servers, time.Duration(s.Rounds)*receiveWait); err != nil {
 			return benchkit.Load{}, err
 		}
-		return w.delays(ctx, c, s.Time)
+		load, err := w.delays(ctx, c, s.Time)
+		if err != nil {
+			return load, err
+		}
+		killed := time.Now()
+		err = errors.Join(s.leader.Kill(), w.gather(ctx))
+		failover = time.Since(killed)
+		return load, err
 	})
 	if err != nil {
 		return err
@@ -46,6 +54,7 @@ func (s *setup) waiting(ctx context.Context) error {
 			busy[i].memory>>20, idle[i].memory>>20, (busy[i].memory-idle[i].memory)/receivers>>10, busy[i].percent, idle[i].percent)
 	}
 	fmt.Printf("  from produce to receive: p50 %s, p99 %s\n", load.P50.Round(10*time.Microsecond), load.P99.Round(10*time.Microsecond))
+	fmt.Printf("  from the leader's death until all wait at the next, none with an error: %s (heartbeat timeout %s)\n", failover.Round(10*time.Millisecond), heartbeat)
 	return nil
 }
 
