@@ -197,7 +197,7 @@ type ProxyLimits struct {
 	MaxConnections int `hcl:"max_connections,optional"`
 	// Concurrent calls on a connection.
 	MaxConcurrentStreams int `hcl:"max_concurrent_streams,optional"`
-	// Concurrent calls on all connections.
+	// Concurrent calls on all connections. As many more may wait for records with wait_ms.
 	MaxCalls int `hcl:"max_calls,optional"`
 	// Streams whose client does not read. Beyond it the oldest get OVERLOADED.
 	MaxUnread int `hcl:"max_unread,optional"`

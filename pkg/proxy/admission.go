@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	rtmetrics "runtime/metrics"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/throttle"
+	"github.com/logd-io/logd/pkg/proxy/forward"
 )
 
 // pushback is how long a client that met a limit is asked to stay away.
@@ -25,7 +27,8 @@ const pushback = 250 * time.Millisecond
 // whoever asks how the proxy is must be told, and they hold nothing.
 type admission struct {
 	gate   *netlimit.Gate
-	memory *memory // nil: not watched
+	waits  *netlimit.Gate // in place of gate for calls that wait for records, so that they leave room for produces and Ack
+	memory *memory        // nil: not watched
 	who    func(context.Context) (string, error)
 	m      *metrics
 	rates  *throttle.Throttle // of each client; nil: none
@@ -81,8 +84,8 @@ func (g guarded) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	g.ServiceRegistrar.RegisterService(&d, impl)
 }
 
-// enter counts a call in until leave.
-func (a *admission) enter(ctx context.Context) (leave func(), err error) {
+// enter counts a call in gate until leave.
+func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (leave func(), err error) {
 	client, err := a.who(ctx)
 	if err != nil {
 		return nil, err
@@ -92,23 +95,31 @@ func (a *admission) enter(ctx context.Context) (leave func(), err error) {
 		errors.As(err, &past)
 		return nil, apierr.Overloaded{RetryAfter: past.After, Why: past.Error(), Limit: past.Limit}
 	}
-	if err := a.gate.Enter(client); err != nil {
+	if err := gate.Enter(client); err != nil {
 		why := "all"
 		var full *netlimit.FullError
 		if errors.As(err, &full) && full.Of != "" {
 			why = "client"
 		}
 		a.m.refusedCalls.WithLabelValues(why).Inc()
+		if gate == a.waits {
+			return nil, apierr.Overloaded{RetryAfter: pushback, Why: fmt.Sprintf(
+				"too many calls wait for records: limits.max_calls allows %d, and with TLS half of that for one client", gate.Most())}
+		}
 		return nil, overloaded()
 	}
-	return func() { a.gate.Leave(client) }, nil
+	return func() { gate.Leave(client) }, nil
 }
 
 func (a *admission) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if exempt(info.FullMethod) {
 		return handler(ctx, req)
 	}
-	leave, err := a.enter(ctx)
+	gate := a.gate
+	if forward.CanWait(req) {
+		gate = a.waits
+	}
+	leave, err := a.enter(ctx, gate)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +131,7 @@ func (a *admission) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 	if exempt(info.FullMethod) {
 		return handler(srv, ss)
 	}
-	leave, err := a.enter(ss.Context())
+	leave, err := a.enter(ss.Context(), a.gate)
 	if err != nil {
 		return err
 	}

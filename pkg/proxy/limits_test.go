@@ -24,6 +24,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/http2test"
 	"github.com/logd-io/logd/pkg/proxy"
@@ -176,6 +177,26 @@ func TestCallsAreBounded(t *testing.T) {
 	require.Error(t, first.RecvMsg(text("")))
 	r.comesTo(t, "logproxy_calls", 2)
 	require.NoError(t, echo(ctx, b))
+}
+
+func TestWaitingCallsLeaveRoomForOthers(t *testing.T) {
+	ca := tlstest.NewCA(t, cluster)
+	n := startNode(t, ca)
+	n.leads("") // the proxy holds the calls
+	c := conf(t, ca, n)
+	c.Limits.MaxCalls, c.Produce.HoldTimeout = 2, time.Hour
+	r := run(t, c)
+	ctx, cc := testutil.Context(t, bound), dial(t, r.Addr(), nil)
+	errs := make(chan error, 3)
+	for range cap(errs) {
+		go func() {
+			_, err := logv1.NewTopicsClient(cc).Receive(ctx, &logv1.ReceiveRequest{Topic: "t", Queue: "q", WaitMs: 60_000})
+			errs <- err
+		}()
+	}
+	require.ErrorContains(t, <-errs, "limits.max_calls allows 2")
+	_, err := logv1.NewLogClient(cc).GetServers(ctx, &logv1.GetServersRequest{})
+	require.NoError(t, err)
 }
 
 // With certificates, one client leaves half of everything to the others.

@@ -14,6 +14,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -155,7 +156,6 @@ func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 	g.BeginUnary()
 	resp, err := handler(ctx, req)
 	code, took := telemetry.CodeOf(err), time.Since(begin)
-	g.EndUnary(code, took)
 	by := ""
 	if s, ok := req.(relay.Served); ok {
 		by = s.ServedBy()
@@ -163,7 +163,12 @@ func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 	l := m.label(info.FullMethod)
 	s := m.series.of(l, true, code, by)
 	s.count(err)
-	s.seconds.Observe(took.Seconds())
+	if forward.CanWait(req) {
+		g.EndLongPoll(code)
+	} else {
+		g.EndUnary(code, took)
+		s.seconds.Observe(took.Seconds())
+	}
 	if m.access.Enabled() {
 		m.note(ctx, l, code, took, by)
 	}

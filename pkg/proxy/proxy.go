@@ -32,6 +32,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy/consume"
+	"github.com/logd-io/logd/pkg/proxy/consumer"
 	"github.com/logd-io/logd/pkg/proxy/control"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/httpdoor"
@@ -309,6 +310,7 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 			HoldRecords: p.cfg.Produce.MaxHeld, HoldBytes: int64(p.cfg.Produce.MaxHeldBytes), Events: p.events,
 		},
 		Consume:    consume.Config{AskAhead: true},
+		Consumers:  consumer.Config{IsMemoryShort: func() bool { return p.bounds.calls.memory.short() }},
 		GetServers: p.cfg.GetServers, Self: p.id, Addr: func() string { return listening(p.lis) },
 	})
 	if err != nil {

@@ -70,6 +70,7 @@ func newBounds(cfg *config.Proxy, who func(context.Context) (string, error), rat
 		fresh: netlimit.NewNewest(budget.New, m.refusedConns.WithLabelValues("unknown").Inc),
 		calls: &admission{
 			gate:   netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
+			waits:  netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
 			memory: newMemory(uint64(cfg.Limits.Memory)), who: who, m: m, rates: rates,
 		},
 		unread: newUnread(cfg.Limits.MaxUnread, m),

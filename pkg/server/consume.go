@@ -6,7 +6,6 @@ import (
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -22,8 +21,8 @@ func (s *Server) logRead(by caller, req *logv1.ConsumeRequest) reading {
 
 // topicRead returns the read that a request without a cursor asks for.
 func (s *Server) topicRead(by caller, req *logv1.TopicConsumeRequest) (reading, error) {
-	if req.GetDone() != "" || req.GetWaitMs() != 0 || req.GetExclusive() {
-		return reading{}, apierr.Invalid{Field: "cursor", Why: "done, wait_ms and exclusive need one"}
+	if err := record.CheckCursorFields(req, false); err != nil {
+		return reading{}, err
 	}
 	q, err := s.readTopic(by, req.GetTopic(), req.GetTopicId())
 	q.offset, q.linear = record.Offset(req.GetOffset()), req.GetLinearizable()

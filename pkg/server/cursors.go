@@ -5,7 +5,6 @@ import (
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
@@ -22,23 +21,6 @@ func cursorOf(req cursorRequest) record.Consumer {
 	return record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()}
 }
 
-// checkCursorRead refuses the fields of a request that do not go with its cursor.
-func checkCursorRead(req *logv1.TopicConsumeRequest, stream bool) error {
-	switch {
-	case req.GetOffset() != 0:
-		return apierr.Invalid{Field: "offset", Why: "the cursor says where to read; RewindCursor moves it"}
-	case req.GetTopicId() != 0:
-		return apierr.Invalid{Field: "topic_id", Why: "must be 0 with a cursor"}
-	case stream && req.GetWaitMs() != 0:
-		return apierr.Invalid{Field: "wait_ms", Why: "is for a single read, not for a stream"}
-	case stream:
-		return unaryOnly(req.GetLinearizable())
-	case req.GetExclusive():
-		return apierr.Invalid{Field: "exclusive", Why: "is for a stream, not for a single read"}
-	}
-	return nil
-}
-
 // permitCursorRead is permitConsumer for a read from a cursor. Any such read may create, move or take over the
 // cursor, so it needs the right to commit.
 func (s *Server) permitCursorRead(ctx context.Context, name record.Consumer, done string) (caller, error) {
@@ -51,7 +33,7 @@ func (s *Server) permitCursorRead(ctx context.Context, name record.Consumer, don
 
 // consumeCursor answers a Topics.Consume with a cursor.
 func (s *Server) consumeCursor(ctx context.Context, req *logv1.TopicConsumeRequest) (*frame, error) {
-	if err := checkCursorRead(req, false); err != nil {
+	if err := record.CheckCursorFields(req, false); err != nil {
 		return nil, err
 	}
 	name := cursorOf(req)

@@ -65,7 +65,7 @@ func (s *Server) holdCursor(stream grpc.ServerStream) error {
 // streamCursor answers a Topics.ConsumeStream with a cursor. If retention overtakes the stream, it goes on at
 // the lowest offset.
 func (s *Server) streamCursor(stream grpc.ServerStream, req *logv1.TopicConsumeRequest) error {
-	if err := checkCursorRead(req, true); err != nil {
+	if err := cmp.Or(record.CheckCursorFields(req, true), unaryOnly(req.GetLinearizable())); err != nil {
 		return err
 	}
 	return s.holding(stream, req, func(ctx context.Context, snd *sender, h *dispatch.Hold) (err error) {

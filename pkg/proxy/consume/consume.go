@@ -30,7 +30,7 @@ func (svc *Service) Consume(ctx context.Context, req *logv1.ConsumeRequest, by *
 
 // TopicConsume answers Topics.Consume, and sets *by as Consume does.
 func (svc *Service) TopicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
-	t, err := askedTopic(req.GetTopic(), req.GetTopicId())
+	t, err := topicOfRead(req, false)
 	if err != nil {
 		return nil, err
 	}

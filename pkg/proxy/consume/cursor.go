@@ -12,21 +12,14 @@ import (
 )
 
 // askedHold returns the hold that the stream of req needs, or nil if req names no cursor.
-func (svc *Service) askedHold(req *logv1.TopicConsumeRequest) (h *hold, err error) {
-	switch named := req.GetCursor() != ""; {
-	case req.GetWaitMs() != 0:
-		err = apierr.Invalid{Field: "wait_ms", Why: "is for a single read, not for a stream"}
-	case !named && (req.GetDone() != "" || req.GetExclusive()):
-		err = apierr.Invalid{Field: "cursor", Why: "done and exclusive need a cursor"}
-	case named && (req.GetOffset() != 0 || req.GetTopicId() != 0):
-		err = apierr.Invalid{Field: "cursor", Why: "offset and topic_id must be 0 with a cursor"}
-	case named:
-		h = &hold{
-			relay: svc.relay, name: record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()},
-			done: req.GetDone(), exclusive: req.GetExclusive(), news: make(chan struct{}, 1),
-		}
+func (svc *Service) askedHold(req *logv1.TopicConsumeRequest) *hold {
+	if req.GetCursor() == "" {
+		return nil
 	}
-	return h, err
+	return &hold{
+		relay: svc.relay, name: record.Consumer{Topic: req.GetTopic(), Name: req.GetCursor()},
+		done: req.GetDone(), exclusive: req.GetExclusive(), news: make(chan struct{}, 1),
+	}
 }
 
 // beginAtHold waits for t's hold, and moves t to where the leader says that it begins. It sets the

@@ -187,6 +187,8 @@ func TestEndsOfACursorStream(t *testing.T) {
 
 func TestMisplacedCursorFieldsAreRefused(t *testing.T) {
 	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
+		_, err := w.p.Topics.Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "other", WaitMs: 1})
+		forwardtest.RequireReason(t, apierr.ReasonInvalid, err)
 		for _, req := range []*logv1.TopicConsumeRequest{
 			{Done: "d"}, {Exclusive: true}, {Cursor: "c", WaitMs: 1}, {Cursor: "c", Offset: 1}, {Cursor: "c", TopicId: 2},
 		} {

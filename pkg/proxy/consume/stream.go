@@ -42,15 +42,11 @@ func (svc *Service) ConsumeStream(req *logv1.ConsumeRequest, down grpc.ServerStr
 
 // TopicConsumeStream answers Topics.ConsumeStream.
 func (svc *Service) TopicConsumeStream(req *logv1.TopicConsumeRequest, down grpc.ServerStream) error {
-	of, err := askedTopic(req.GetTopic(), req.GetTopicId())
+	of, err := topicOfRead(req, true)
 	if err != nil {
 		return err
 	}
-	h, err := svc.askedHold(req)
-	if err != nil {
-		return err
-	}
-	return svc.stream(of, record.Offset(req.GetOffset()), h, req.GetLinearizable(), down)
+	return svc.stream(of, record.Offset(req.GetOffset()), svc.askedHold(req), req.GetLinearizable(), down)
 }
 
 // stream delivers records from the asked offset on for as long as the client listens,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
@@ -29,6 +30,14 @@ func (svc *Service) listenerTopic() topic {
 		return topic{}
 	}
 	return topic{name: svc.relay.Topic, implied: true}
+}
+
+// topicOfRead checks the request of a single read or of a stream, and returns its topic.
+func topicOfRead(req *logv1.TopicConsumeRequest, stream bool) (topic, error) {
+	if invalid, ok := errors.AsType[*record.InvalidError](record.CheckCursorFields(req, stream)); ok {
+		return topic{}, apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
+	}
+	return askedTopic(req.GetTopic(), req.GetTopicId())
 }
 
 // askedTopic returns the topic that a request of log.v1.Topics names.

@@ -16,11 +16,10 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/session"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 const (
-	// maxWait is the longest wait that nodes grant. A longer one reaches the leader unchanged, which refuses it.
-	maxWait = 5 * time.Minute
 	// lastLook is the time that the leader gets to answer a call whose wait a drain has ended.
 	lastLook = time.Second
 	// smallAnswer is the size up to which an answer passes while memory is short. The call itself holds as much.
@@ -29,11 +28,6 @@ const (
 
 // errNothing says that the client's deadline is near, and no record has come.
 var errNothing = errors.New("no record came")
-
-// HasCursor returns whether req has any field that belongs to a cursor.
-func HasCursor(req *logv1.TopicConsumeRequest) bool {
-	return req.GetCursor() != "" || req.GetDone() != "" || req.GetWaitMs() != 0 || req.GetExclusive()
-}
 
 // Consume answers Topics.Consume with a cursor. It changes req.
 func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
@@ -89,7 +83,7 @@ func (svc *Service) answer(ctx context.Context, f *fetch) (any, error) {
 	}
 	defer svc.sessions.SetHeader(ctx, s, sent)
 	defer f.reply.Free()
-	if wait := time.Duration(*f.waitMs) * time.Millisecond; wait == 0 || wait > maxWait {
+	if wait := time.Duration(*f.waitMs) * time.Millisecond; wait == 0 || wait > record.MaxWait { // the leader refuses the latter
 		err = f.Run(ctx, principal, f.attempt)
 	} else {
 		err = relay.WithPushback(ctx, f.await(ctx, principal, wait))

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/proxy/consumer"
 )
 
 // Register adds log.v1.Log and log.v1.Topics to a server made with relay.ServerCodec. They are the
@@ -60,7 +59,7 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 
 // topicConsume answers Topics.Consume, which only the leader can do for a cursor.
 func (f *Forwarder) topicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
-	if consumer.HasCursor(req) {
+	if req.GetCursor() != "" {
 		return f.Consumers.Consume(ctx, req, by)
 	}
 	return f.Reads.TopicConsume(ctx, req, by)

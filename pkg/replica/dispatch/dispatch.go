@@ -23,7 +23,7 @@ import (
 
 const (
 	// MaxWait is the longest time that a call waits for a record.
-	MaxWait = 5 * time.Minute
+	MaxWait = record.MaxWait
 	// MaxWaiting is how many calls may wait for a record or hold a cursor. One principal gets half.
 	MaxWaiting = 32768
 )

@@ -1,0 +1,36 @@
+package record
+
+import "time"
+
+// MaxWait is the longest time that a call waits for a record.
+const MaxWait = 5 * time.Minute
+
+// ReadRequest is a log.v1.TopicConsumeRequest.
+type ReadRequest interface {
+	GetOffset() uint64
+	GetTopicId() uint64
+	GetCursor() string
+	GetDone() string
+	GetWaitMs() uint32
+	GetExclusive() bool
+}
+
+// CheckCursorFields returns an *InvalidError if the fields of req do not go with its cursor, or with the lack
+// of one. stream says that req is for ConsumeStream.
+func CheckCursorFields(req ReadRequest, stream bool) error {
+	switch {
+	case req.GetCursor() == "":
+		if req.GetDone() != "" || req.GetWaitMs() != 0 || req.GetExclusive() {
+			return &InvalidError{"cursor", "done, wait_ms and exclusive need one"}
+		}
+	case req.GetOffset() != 0:
+		return &InvalidError{"offset", "the cursor says where to read; RewindCursor moves it"}
+	case req.GetTopicId() != 0:
+		return &InvalidError{"topic_id", "must be 0 with a cursor"}
+	case stream && req.GetWaitMs() != 0:
+		return &InvalidError{"wait_ms", "is for a single read, not for a stream"}
+	case !stream && req.GetExclusive():
+		return &InvalidError{"exclusive", "is for a stream, not for a single read"}
+	}
+	return nil
+}
