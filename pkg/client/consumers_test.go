@@ -295,3 +295,19 @@ func TestEmptyNamesAndTokensAreRefused(t *testing.T) {
 		require.ErrorAs(s, err, new(apierr.Invalid))
 	})
 }
+
+func TestIdleWorkersLeaveRoomForOtherCalls(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{Workers: 2000}, untilCancelled)
+		for range 63 {
+			s.answer(nil)
+		}
+		s.answer(apierr.QueueNotFound{})
+		select {
+		case <-s.calls:
+			s.Error("more than 64 workers called")
+		case err := <-s.ended:
+			require.ErrorAs(s, err, new(apierr.QueueNotFound))
+		}
+	})
+}

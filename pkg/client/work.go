@@ -61,19 +61,27 @@ func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Conte
 	if opt.OnError == nil {
 		opt.OnError = func(error) {}
 	}
-	p := &pool{queue: q, opt: opt, fn: fn, running: make(map[record.Mark]*job)}
+	p := &pool{queue: q, opt: opt, fn: fn, polling: make(chan struct{}, maxPolling), running: make(map[record.Mark]*job)}
 	workers, receiving := errgroup.WithContext(ctx)
+	receiving, p.stop = context.WithCancel(receiving)
+	defer p.stop()
 	for range max(opt.Workers, 1) {
 		workers.Go(func() error { return p.work(receiving) })
 	}
 	return cmp.Or(workers.Wait(), ctx.Err())
 }
 
+// maxPolling is how many workers wait at the server. Thousands of them would take all calls that a connection
+// may have, and hold up acknowledgements.
+const maxPolling = 64
+
 // pool is the state of one call of Work.
 type pool struct {
-	queue *Queue
-	opt   WorkOptions
-	fn    func(context.Context, *logv1.Delivery) error
+	queue   *Queue
+	opt     WorkOptions
+	fn      func(context.Context, *logv1.Delivery) error
+	stop    context.CancelFunc // ends the receiving
+	polling chan struct{}      // has a token for each worker that receives
 
 	mu      sync.Mutex
 	running map[record.Mark]*job // by job.key; guarded by mu
@@ -89,14 +97,9 @@ type job struct {
 
 // work handles one record after the other. It returns nil when ctx ends.
 func (p *pool) work(ctx context.Context) error {
-	// An answer that is on its way when ctx ends is still handled. Dropping it would cost the record an attempt.
-	calling, cancel := outlast(ctx, 250*time.Millisecond)
-	defer cancel()
-	again := p.reporting(func(err error) bool { return ctx.Err() == nil && isWorthWaiting(err) })
 	for ctx.Err() == nil {
-		opt := ReceiveOptions{Worker: rand.Text(), Wait: longPoll} // only repeats share a name
-		got, err := repeat(calling, again, func(ctx context.Context) ([]*logv1.Delivery, error) { return p.queue.Receive(ctx, opt) })
-		if err != nil && ctx.Err() == nil {
+		got, err := p.receive(ctx)
+		if err != nil {
 			return err
 		}
 		for _, d := range got {
@@ -106,6 +109,28 @@ func (p *pool) work(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// receive returns the next record, or none if none came in time or ctx has ended.
+func (p *pool) receive(ctx context.Context) ([]*logv1.Delivery, error) {
+	p.polling <- struct{}{}
+	defer func() { <-p.polling }()
+	select {
+	case <-ctx.Done():
+		return nil, nil
+	default:
+	}
+	// An answer that is on its way when ctx ends is still handled. Dropping it would cost the record an attempt.
+	calling, cancel := outlast(ctx, 250*time.Millisecond)
+	defer cancel()
+	again := p.reporting(func(err error) bool { return ctx.Err() == nil && isWorthWaiting(err) })
+	opt := ReceiveOptions{Worker: rand.Text(), Wait: longPoll} // only repeats share a name
+	got, err := repeat(calling, again, func(ctx context.Context) ([]*logv1.Delivery, error) { return p.queue.Receive(ctx, opt) })
+	if err != nil && ctx.Err() == nil {
+		p.stop() // before the next worker has the token, since its call would create a deleted queue again
+		return nil, err
+	}
+	return got, nil
 }
 
 // reporting returns again, which also passes the errors that it accepts to OnError.
