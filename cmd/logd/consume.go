@@ -70,7 +70,7 @@ consume -linearizable -from 4711`,
 				if err != nil {
 					return err
 				}
-				if *linearizable && (!start.exact || *follow || *limit > 1) {
+				if *linearizable && (!start.Exact || *follow || *limit > 1) {
 					return cli.Usagef("-linearizable reads one record: give its offset with -from, and neither -follow nor -n")
 				}
 				c, err := connect.Dial()
@@ -84,7 +84,7 @@ consume -linearizable -from 4711`,
 				}
 				show := func(r *logv1.Record) error { return out.record(r, style) }
 				if *linearizable {
-					err = readOne(ctx, topic.on(c), connect.Timeout, start.offset, show)
+					err = readOne(ctx, topic.on(c), connect.Timeout, start.Offset, show)
 				} else {
 					err = consume(ctx, topic.on(c), connect.Timeout, start, *follow, *limit, show)
 				}
@@ -123,7 +123,7 @@ func consume(ctx context.Context, topic *client.Topic, timeout time.Duration, at
 	if err != nil {
 		return err
 	}
-	if at.exact && (from > log.Next && !follow || from < log.Lowest) {
+	if at.Exact && (from > log.Next && !follow || from < log.Lowest) {
 		return &rangeError{from, log}
 	}
 	to := log.Next

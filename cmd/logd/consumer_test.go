@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
@@ -196,7 +197,7 @@ func TestConsumerMistakes(t *testing.T) {
 
 func TestConsumersAtAFollowerOutliveTheLeader(t *testing.T) {
 	t.Parallel()
-	c := clustertest.Start(t)
+	c := clustertest.Start(t, func(o *devcluster.Options) { o.Configure = ownLoopback })
 	leader, err := c.WaitLeader(t.Context())
 	require.NoError(t, err)
 	follower := c.Nodes()[0]
@@ -205,8 +206,10 @@ func TestConsumersAtAFollowerOutliveTheLeader(t *testing.T) {
 	}
 	s, log := adminShell(t, c, follower), clustertest.Dial(t, c)
 	produce := func(value string) {
-		_, err := log.Topic("t").ProduceOnce(t.Context(), value, &logv1.Record{Value: []byte(value)})
-		require.NoError(t, err)
+		testutil.Eventually(t, time.Minute, func() error { // the first topic needs an answer from every node
+			_, err := log.Topic("t").ProduceOnce(t.Context(), value, &logv1.Record{Value: []byte(value)})
+			return err
+		})
 	}
 	produce("before")
 	worker := s.prepare("work -topic t -queue q cat").start()

@@ -151,6 +151,7 @@ func describe(w io.Writer, c *devcluster.Cluster, dir string) error {
 	_, err := fmt.Fprintf(w, `
   echo hello | logd produce%[1]s
   logd consume%[1]s -follow -from earliest
+  curl -d hello http://%[2]s/v1/topics/default/records
   grpcurl -plaintext -d '{"record": {"value": "aGVsbG8="}}' %[2]s log.v1.Log/Produce
   grpcurl -plaintext -d '{"offset": 0}' %[2]s log.v1.Log/Consume
   curl http://%[3]s/readyz

@@ -50,11 +50,12 @@ func (s shell) ok(line string, more ...string) string {
 // administrator's for the node.
 func oneNode(t *testing.T) (c *devcluster.Cluster, user, admin shell) {
 	t.Parallel()
-	c = clustertest.Start(t, func(o *devcluster.Options) {
-		o.Nodes, o.Configure = 1, func(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
-	})
+	c = clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 1, ownLoopback })
 	return c, shell{t, []string{"LOGD_ADDR=" + c.Proxy()}}, adminShell(t, c, c.Nodes()[0])
 }
+
+// ownLoopback gives a node an address on which no other test takes its ports while it is down.
+func ownLoopback(n *config.Node) { n.BindAddr = testutil.Loopback(n.DataDir) }
 
 func adminShell(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) shell {
 	f := c.Files(tlsconf.RoleAdmin)
