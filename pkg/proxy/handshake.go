@@ -23,13 +23,14 @@ const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 // and returns a *speaksHTTP for the HTTP door.
 type greeting struct {
 	credentials.TransportCredentials
-	tls  *tls.Config // nil: plaintext
-	http bool        // the door is open
+	tls     *tls.Config // nil: plaintext
+	http    bool        // the door is open
+	streams int         // of an HTTP/2 connection of the door
 }
 
 // newGreeting returns the handshake of the listener. If source is nil, it is plaintext.
 func (p *Proxy) newGreeting(source *tlsconf.Source) greeting {
-	g := greeting{TransportCredentials: insecure.NewCredentials(), http: p.cfg.Listener.HTTP}
+	g := greeting{TransportCredentials: insecure.NewCredentials(), http: p.cfg.Listener.HTTP, streams: p.httpStreams()}
 	switch {
 	case source == nil:
 		return g
@@ -48,41 +49,46 @@ type speaksHTTP struct {
 	caller string // empty without a certificate
 }
 
-func (*speaksHTTP) Error() string { return "the client speaks HTTP/1" }
+func (*speaksHTTP) Error() string { return "the client speaks HTTP, not gRPC" }
 
 // ServerHandshake runs under the deadline that gRPC has set.
 func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if g.tls == nil {
-		conn, err := g.expectPreface(raw, "")
+		conn, err := g.expectPreface(raw)
 		if err != nil {
 			return nil, nil, err
 		}
 		return g.TransportCredentials.ServerHandshake(conn)
 	}
 	// gRPC's own handshake would refuse a client without ALPN, as many HTTP clients are.
-	secure := tls.Server(raw, g.tls)
+	conf, mayBeHTTP := g.tls.Clone(), false
+	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		mayBeHTTP = g.http && tlsconf.IsHTTPClient(hello)
+		return g.tls.GetConfigForClient(hello)
+	}
+	secure := tls.Server(raw, conf)
 	if err := secure.Handshake(); err != nil {
 		return nil, nil, err
 	}
 	info := credentials.TLSInfo{State: secure.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
-	id, anonymous := tlsconf.Peer(info.State)
-	var conn net.Conn = secure
-	if info.State.NegotiatedProtocol != tlsconf.ALPNgRPC {
-		// Some gRPC clients offer HTTP/1.1 too, and speak HTTP/2 whatever the server chooses.
-		var err error
-		if conn, err = g.expectPreface(secure, id.Name); err != nil {
-			return nil, nil, err
-		}
+	if !mayBeHTTP {
+		return secure, info, nil
 	}
-	if anonymous != nil {
-		return nil, nil, anonymous
+	id, _ := tlsconf.Peer(info.State) // empty without a certificate
+	if id.Name == "" || info.State.NegotiatedProtocol != tlsconf.ALPNgRPC {
+		return nil, nil, &speaksHTTP{secure, id.Name}
 	}
-	return conn, info, nil
+	// Browsers and curl offer both protocols, and so do load balancers that carry gRPC.
+	conn, isGRPC, err := firstRequest(secure, g.streams)
+	if err == nil && !isGRPC {
+		return nil, nil, &speaksHTTP{conn, id.Name}
+	}
+	return conn, info, err
 }
 
 // expectPreface reads until conn has said the preface or something else, and returns a connection
 // that says it again. A whole HTTP/1.0 request can be shorter than the preface.
-func (g greeting) expectPreface(conn net.Conn, caller string) (net.Conn, error) {
+func (g greeting) expectPreface(conn net.Conn) (net.Conn, error) {
 	said := make([]byte, 0, len(preface))
 	for len(said) < len(preface) && strings.HasPrefix(preface, string(said)) {
 		n, err := conn.Read(said[len(said):len(preface)])
@@ -95,7 +101,7 @@ func (g greeting) expectPreface(conn net.Conn, caller string) (net.Conn, error) 
 	case string(said) == preface:
 		return &again{conn, said}, nil
 	case g.http && 'A' <= said[0] && said[0] <= 'Z': // a method begins
-		return nil, &speaksHTTP{&again{conn, said}, caller}
+		return nil, &speaksHTTP{conn: &again{conn, said}}
 	}
 	return nil, fmt.Errorf("this is not HTTP/2: %q", said)
 }

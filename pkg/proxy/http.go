@@ -28,9 +28,12 @@ func (p *Proxy) newDoor(tls *tlsconf.Source, m *metrics, reg prometheus.Register
 		TLS: tls != nil, Tokens: p.tokens, Origins: l.Origins, RequireHeader: l.RequireHeader,
 		IsOwnHost:      func(name string) bool { return p.isOwnHost(tls, name) },
 		MaxHeaderBytes: maxHeaderBytes, MaxMessageBytes: maxMessageBytes, HeaderTimeout: p.cfg.Limits.HandshakeTimeout,
-		Logger: p.log.Named("http"), Registerer: reg,
+		MaxStreams: p.httpStreams(), Logger: p.log.Named("http"), Registerer: reg,
 	})
 }
+
+// httpStreams returns how many requests an HTTP/2 connection of the door may have open.
+func (p *Proxy) httpStreams() int { return min(100, p.cfg.Limits.MaxConcurrentStreams) }
 
 // isOwnHost returns whether the operator has given the listener that name, in the configuration or
 // in its certificate. A unix socket has every name, since no browser reaches it.

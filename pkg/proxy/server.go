@@ -105,7 +105,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 		Gate: b.conns, Turns: b.turns,
 		Refused: m.countRefusedConn,
 		Failed: func(remote net.Addr, err error) {
-			if _, ok := errors.AsType[*speaksHTTP](err); ok {
+			if _, ok := errors.AsType[*speaksHTTP](err); ok || errors.Is(err, errUnused) {
 				return
 			}
 			m.handshakes.Inc()

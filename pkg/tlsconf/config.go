@@ -38,20 +38,26 @@ func (s *Source) Server(alpn []string, allow ...Role) *tls.Config {
 	}
 }
 
-// SharedServer returns the configuration of a listener for gRPC and HTTP/1.1. A peer that offers
-// HTTP/1.1, or no protocol, gets HTTP/1.1. If anonymous is set, such a peer may come without a
-// certificate, and the caller has to find out who it is. All else is as with Server.
+const alpnHTTP1 = "http/1.1"
+
+// IsHTTPClient returns whether the peer offers HTTP/1.1 or no protocol. gRPC libraries offer h2 alone.
+func IsHTTPClient(hello *tls.ClientHelloInfo) bool {
+	return len(hello.SupportedProtos) == 0 || slices.Contains(hello.SupportedProtos, alpnHTTP1)
+}
+
+// SharedServer returns the configuration of a listener for gRPC and HTTP, which prefers HTTP/2. If
+// anonymous is set, a peer that IsHTTPClient may come without a certificate, and the caller has to
+// identify it. All else is as with Server.
 func (s *Source) SharedServer(anonymous bool, allow ...Role) *tls.Config {
-	const http1 = "http/1.1"
 	allow = slices.Clone(allow)
 	shared := s.Server([]string{ALPNgRPC}, allow...)
 	forGRPC := shared.GetConfigForClient
 	shared.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if len(hello.SupportedProtos) > 0 && !slices.Contains(hello.SupportedProtos, http1) {
+		if !IsHTTPClient(hello) {
 			return forGRPC(hello)
 		}
 		conf := s.current.Load().server(nil, allow)
-		conf.NextProtos = []string{http1}
+		conf.NextProtos = []string{ALPNgRPC, alpnHTTP1}
 		if verify := conf.VerifyConnection; anonymous {
 			conf.ClientAuth = tls.VerifyClientCertIfGiven
 			conf.VerifyConnection = func(cs tls.ConnectionState) error {

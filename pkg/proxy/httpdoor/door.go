@@ -1,4 +1,4 @@
-// Package httpdoor serves HTTP/1.1 to the clients of a proxy: plain routes for curl and browsers,
+// Package httpdoor serves HTTP to the clients of a proxy: plain routes for curl and browsers,
 // and the Connect and gRPC-Web protocols.
 //
 // Every request becomes calls of the proxy's gRPC services, so the package decides nothing about
@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -38,6 +39,7 @@ type Config struct {
 
 	MaxHeaderBytes  int
 	MaxMessageBytes int
+	MaxStreams      int // of an HTTP/2 connection
 	// HeaderTimeout is the time for the headers of a request. A whole request and each write have
 	// three times as long, and an idle connection six times.
 	HeaderTimeout time.Duration
@@ -53,6 +55,7 @@ type Door struct {
 	server   *http.Server
 	arrivals *arrivals
 	conns    sync.WaitGroup
+	handlers sync.RWMutex          // each holds it for reading: on HTTP/2 they outlive their connection
 	mux      func() *http.ServeMux // made for the first request: many proxies never get one
 	origins  http.CrossOriginProtection
 	bodies   budget
@@ -85,10 +88,12 @@ func New(cfg Config) (*Door, error) {
 	d.arrivals = &arrivals{conns: make(chan net.Conn), closed: d.draining.Done(), close: d.drain}
 	d.mux = sync.OnceValue(d.newMux)
 	d.server = &http.Server{
-		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { d.mux().ServeHTTP(w, r) }),
+		Handler:           http.HandlerFunc(d.serve),
+		Protocols:         new(http.Protocols),
+		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: cfg.MaxStreams, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerConnection: 256 << 10},
 		MaxHeaderBytes:    cfg.MaxHeaderBytes,
 		ReadHeaderTimeout: cfg.HeaderTimeout, ReadTimeout: d.timeout, IdleTimeout: 2 * d.timeout,
-		ErrorLog:    cfg.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Error}),
+		ErrorLog:    cfg.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}), // clients cause these lines
 		BaseContext: func(net.Listener) context.Context { return d.closed },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		ConnState: func(_ net.Conn, state http.ConnState) {
@@ -100,7 +105,29 @@ func New(cfg Config) (*Door, error) {
 			}
 		},
 	}
+	d.server.Protocols.SetHTTP1(true)
+	d.server.Protocols.SetUnencryptedHTTP2(true) // TLS lies below a Conn, where the server does not see it
 	return d, nil
+}
+
+func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
+	d.handlers.RLock()
+	defer d.handlers.RUnlock()
+	if d.closed.Err() != nil {
+		panic(http.ErrAbortHandler)
+	}
+	defer func() {
+		if bug := recover(); bug != nil {
+			d.cfg.Logger.Error("a request has caused a panic", "panic", bug, "stack", string(debug.Stack()))
+			panic(http.ErrAbortHandler)
+		}
+	}()
+	if r.ProtoMajor == 2 {
+		stream := timedStream{w, d.timeout}
+		defer stream.arm() // for what the server has buffered
+		w = stream
+	}
+	d.mux().ServeHTTP(w, r)
 }
 
 // Run serves until Drain or Close is called.
@@ -132,10 +159,12 @@ func (d *Door) Drain() {
 func (d *Door) Close() {
 	_ = d.server.Close() // the error would be that of arrivals
 	d.close()
+	d.handlers.Lock()
+	defer d.handlers.Unlock()
 	d.conns.Wait()
 }
 
-// Conn is a connection on which a client speaks HTTP/1, after any TLS handshake.
+// Conn is a connection on which a client speaks HTTP, after any TLS handshake.
 type Conn struct {
 	net.Conn
 	Caller string // the name in the client's certificate; empty: it showed none
@@ -146,7 +175,8 @@ type Conn struct {
 	Abort func()
 
 	timeout time.Duration // of a write
-	kept    bool
+	keep    sync.Once
+	refusal error // of Keep
 }
 
 type connKey struct{}

@@ -95,7 +95,7 @@ func (x *exchange) perform(ctx context.Context, method string, req proto.Message
 
 // stream makes a call that answers with a stream.
 func (x *exchange) stream(ctx context.Context, method string, req []byte, sink inproc.Sink) (metadata.MD, error) {
-	sink.Abort = x.conn.Abort
+	sink.Abort = x.abort
 	trailer, err := x.door.cfg.Services.Stream(ctx, method, req, sink)
 	return trailer, explain(ctx, err)
 }

@@ -69,12 +69,10 @@ func (x *exchange) guard(ctx context.Context, h handler) error {
 		ctx, cancel = until(ctx, grant.Valid, errRevoked)
 		defer cancel(nil)
 	}
-	if !x.conn.kept {
-		if err := x.conn.Keep(x.caller); err != nil {
-			x.w.Header().Set("Connection", "close")
-			return err
-		}
-		x.conn.kept = true
+	x.conn.keep.Do(func() { x.conn.refusal = x.conn.Keep(x.caller) })
+	if x.conn.refusal != nil {
+		x.w.Header().Set("Connection", "close")
+		return x.conn.refusal
 	}
 	return h(x, x.callContext(ctx))
 }

@@ -159,7 +159,7 @@ func (x *exchange) list(ctx context.Context, sel selection) error {
 		return writeJSON(x.w, showRecord(r))
 	})
 	if err != nil && begun {
-		x.conn.Abort() // so that the client cannot take a part of the list for all of it
+		x.abort() // so that the client cannot take a part of the list for all of it
 		return nil
 	}
 	return err

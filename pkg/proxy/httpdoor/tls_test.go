@@ -44,7 +44,7 @@ func (w world) topics(addr string, conf *tls.Config) logv1.TopicsClient {
 }
 
 func (s site) with(conf *tls.Config) site {
-	return s.at("https://"+s.Addr(), &http.Transport{TLSClientConfig: conf})
+	return s.at("https://"+s.Addr(), &http.Transport{TLSClientConfig: conf, ForceAttemptHTTP2: len(conf.NextProtos) == 2})
 }
 
 func certificatesNameTheCaller(w world) {
@@ -80,9 +80,9 @@ func tokensNameTheCaller(w world) {
 		s.post(at, "x", header).has(401)
 		s.post("/grpc.health.v1.Health/Check", "{}", asJSON, header).has(401)
 	}
-	for _, protocols := range [][]string{nil, {"http/1.1"}} {
+	for want, protocols := range map[codes.Code][]string{codes.Unavailable: nil, codes.Unauthenticated: {"http/1.1"}} {
 		_, err := w.topics(s.Addr(), w.tls("", protocols...)).ListTopics(w.Context(), new(logv1.ListTopicsRequest))
-		require.Equal(w, codes.Unavailable, status.Code(err), "gRPC gets no connection without a certificate")
+		require.Equal(w, want, status.Code(err), "gRPC without a certificate: %v", err)
 	}
 	wrongRole := w.tls("")
 	wrongRole.Certificates = []tls.Certificate{tlstest.KeyPair(w, tlsconf.Files{Cert: s.conf.Upstream.TLS.CertFile, Key: s.conf.Upstream.TLS.KeyFile})}

@@ -1,0 +1,80 @@
+package proxy
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+)
+
+// What a client may send before its first request is known.
+const (
+	maxEarlyBytes = 256 << 10
+	maxEarlyPings = 16
+)
+
+// errUnused ends a connection on which no request came. That is no failure: clients connect ahead.
+var errUnused = errors.New("the client has made no request")
+
+// firstRequest reads an HTTP/2 connection up to its first request, and returns whether that is a
+// call of gRPC. A server can take the returned connection as a new one.
+//
+// Some clients wait for the server's settings, so firstRequest sends some. It takes their
+// acknowledgement out, which net/http would refuse. gRPC ignores one that comes later.
+func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err error) {
+	var said bytes.Buffer
+	in := io.TeeReader(io.LimitReader(conn, maxEarlyBytes), &said)
+	frames := http2.NewFramer(conn, in)
+	frames.SetMaxReadFrameSize(16 << 10)                 // HTTP/2's initial value
+	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // likewise
+	frames.MaxHeaderListSize = maxEarlyBytes
+	if err := frames.WriteSettings(http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: uint32(maxStreams)}); err != nil {
+		return nil, false, err
+	}
+	if _, err := io.CopyN(io.Discard, in, int64(len(preface))); err != nil {
+		return nil, false, err
+	}
+	if said.String() != preface {
+		return nil, false, fmt.Errorf("this is not HTTP/2: %q", said.String())
+	}
+	for asked, acked, pings := false, false, 0; !isGRPC && (!asked || !acked); {
+		before := said.Len()
+		frame, err := frames.ReadFrame()
+		if !asked && (errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.EOF)) {
+			// After this word, the client repeats a request that is just on its way.
+			return nil, false, errors.Join(errUnused, conn.SetWriteDeadline(time.Now().Add(time.Second)), frames.WriteGoAway(0, http2.ErrCodeNo, nil))
+		}
+		switch f := frame.(type) {
+		case *http2.MetaHeadersFrame:
+			if err == nil && !asked {
+				asked, isGRPC = true, slices.ContainsFunc(f.Fields, isGRPCType)
+			}
+		case *http2.SettingsFrame:
+			if f.IsAck() {
+				acked = true
+				said.Truncate(before)
+			}
+		case *http2.PingFrame:
+			if pings++; !f.IsAck() && pings <= maxEarlyPings {
+				said.Truncate(before)
+				err = frames.WritePing(true, f.Data)
+			}
+		}
+		if err != nil {
+			return nil, false, err
+		}
+	}
+	return &again{conn, said.Bytes()}, isGRPC, nil
+}
+
+func isGRPCType(f hpack.HeaderField) bool {
+	return f.Name == "content-type" && strings.HasPrefix(f.Value, "application/grpc") && !strings.HasPrefix(f.Value, "application/grpc-web")
+}

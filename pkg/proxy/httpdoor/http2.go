@@ -1,0 +1,43 @@
+package httpdoor
+
+import (
+	"net/http"
+	"time"
+)
+
+// timedStream is the answer on an HTTP/2 stream. A client can stall one stream while it reads the
+// connection, so each write has a deadline of its own. Between writes there is none, since a
+// deadline ends even an idle stream.
+type timedStream struct {
+	http.ResponseWriter
+	timeout time.Duration
+}
+
+func (s timedStream) setDeadline(t time.Time) {
+	_ = http.NewResponseController(s.ResponseWriter).SetWriteDeadline(t) // never fails on HTTP/2
+}
+
+func (s timedStream) arm() { s.setDeadline(time.Now().Add(s.timeout)) }
+
+func (s timedStream) Write(b []byte) (int, error) {
+	s.arm()
+	defer s.setDeadline(time.Time{})
+	return s.ResponseWriter.Write(b)
+}
+
+func (s timedStream) FlushError() error {
+	s.arm()
+	defer s.setDeadline(time.Time{})
+	return http.NewResponseController(s.ResponseWriter).Flush()
+}
+
+func (s timedStream) Flush() { _ = s.FlushError() } // the next write fails too
+
+// abort breaks off the answer, also in the middle of a write. Other streams of the connection go on.
+func (x *exchange) abort() {
+	if s, ok := x.w.(timedStream); ok {
+		s.setDeadline(time.Unix(1, 0))
+	} else {
+		x.conn.Abort()
+	}
+}
