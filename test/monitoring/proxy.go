@@ -20,10 +20,10 @@ func Proxy() Dashboard {
 		{"Calls", []Panel{
 			graph("By method and code", "reqps", "That ended. Streams are counted at their end.",
 				rateOf("logproxy_requests_total", "method, code", "{{method}} {{code}}")),
-			graph("Duration of unary calls", "s", "By method, from a client's request to its answer. A hold is in it, and the wait of Consume and Receive for a record.",
+			graph("Duration of unary calls", "s", "By method, from a client's request to its answer. A hold is in it. Calls that wait for a record are left out.",
 				quantiles("logproxy_request_duration_seconds", "", "method", "{{method}}")...),
-			graph("Duration by node", "s", "p99 of unary calls except Receive, by the node that served them: whether one is slow. Cursors that wait raise that of the leader.",
-				query{`histogram_quantile(0.99, sum by (upstream, le) (rate(logproxy_request_duration_seconds_bucket{method!~".*Receive",@}[$__rate_interval])))`, "{{upstream}}"}),
+			graph("Duration by node", "s", "p99 of unary calls, by the node that served them: whether one is slow.",
+				query{`histogram_quantile(0.99, sum by (upstream, le) (rate(logproxy_request_duration_seconds_bucket{@}[$__rate_interval])))`, "{{upstream}}"}),
 			graph("Errors", "reqps", "Calls and streams that did not end with OK, by code and node.",
 				query{`sum by (code, upstream) (rate(logproxy_requests_total{code!~"OK|Canceled|OutOfRange",@}[$__rate_interval]))`, "{{code}} {{upstream}}"}),
 			graph("Streams open", "none", "Of clients, by method.",
