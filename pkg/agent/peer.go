@@ -99,11 +99,17 @@ func (a *Agent) stats(ctx context.Context, id string) (resp *nodev1.StatsRespons
 
 // formatOf asks a node for the newest format that it reads.
 func (a *Agent) formatOf(ctx context.Context, id string) (uint32, error) {
-	st, err := a.stats(ctx, id)
-	if err != nil { // the kept connection may be from before the node's upgrade
-		st, err = a.stats(ctx, id)
+	for {
+		st, err := a.stats(ctx, id)
+		if err == nil {
+			return st.GetFormat(), nil
+		}
+		select { // the node may be starting, or the kept connection be from before its upgrade
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return 0, err
+		}
 	}
-	return st.GetFormat(), err
 }
 
 // compare exchanges the hash of the state at an announced entry with a node. known is false if

@@ -153,7 +153,7 @@ var ErrTopicsDisabled = errors.New("topics are not enabled in this cluster")
 type FormatError struct{ Old, Silent []string }
 
 func (e *FormatError) Error() string {
-	msg := "the first use of topics, conditions or batches needs every node running a version that has them"
+	msg := "the first use of topics, conditions, batches, cursors or queues needs every node running a version that has them"
 	if len(e.Old) > 0 {
 		msg += "; upgrade " + strings.Join(e.Old, ", ")
 	}

@@ -23,7 +23,7 @@ const (
 	DefaultTopicsPerMinute = 1000
 
 	// formatTimeout is how long the leader waits for a member to say its format.
-	formatTimeout = 2 * time.Second
+	formatTimeout = 4 * time.Second
 )
 
 // TopicLimits bound the creation of topics.
