@@ -147,6 +147,7 @@ func (c *contender) withCrew(ctx context.Context, workers int, measure func(cont
 		w := &crew{queue: q, workers: workers, begun: time.Now(), finished: make(chan time.Duration, 1)}
 		for i := range workers {
 			wg.Go(func() { end(w.work(ctx, i)) })
+			time.Sleep(time.Until(w.begun.Add(time.Duration(i) * receiveWait / receivers))) // spreads the ends of their waits
 		}
 		if err := w.gather(ctx); err != nil {
 			return benchkit.Load{}, err
@@ -155,13 +156,13 @@ func (c *contender) withCrew(ctx context.Context, workers int, measure func(cont
 	})
 }
 
-// gather blocks until the cluster says that all workers wait.
+// gather blocks until the cluster says that the workers wait. One in a hundred may be between two calls.
 func (w *crew) gather(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	return harness.Until(ctx, func() error {
 		_, waiting, err := w.queue.state(ctx)
-		if err == nil && waiting < w.workers {
+		if err == nil && waiting < w.workers-w.workers/100 {
 			err = fmt.Errorf("%d of %d workers wait", waiting, w.workers)
 		}
 		return err

@@ -30,32 +30,32 @@ func (s *setup) waiting(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var busy []usage
-	var failover time.Duration
-	load, err := c.withCrew(ctx, receivers, func(ctx context.Context, w *crew) (_ benchkit.Load, err error) {
-		if busy, err = watch(ctx, servers, time.Duration(s.Rounds)*receiveWait); err != nil {
-			return benchkit.Load{}, err
-		}
-		load, err := w.delays(ctx, c, s.Time)
+	_, err = c.withCrew(ctx, receivers, func(ctx context.Context, w *crew) (load benchkit.Load, _ error) {
+		busy, err := watch(ctx, servers, time.Duration(s.Rounds)*receiveWait)
 		if err != nil {
 			return load, err
 		}
+		if load, err = w.delays(ctx, c, s.Time); err != nil {
+			return load, err
+		}
+		printWaiting(idle, busy, load)
 		killed := time.Now()
-		err = errors.Join(s.leader.Kill(), w.gather(ctx))
-		failover = time.Since(killed)
-		return load, err
+		if err := errors.Join(s.leader.Kill(), w.gather(ctx)); err != nil {
+			return load, fmt.Errorf("after the leader's death: %w", err)
+		}
+		fmt.Printf("  from the leader's death until they wait at the next: %s (heartbeat timeout %s)\n", time.Since(killed).Round(10*time.Millisecond), heartbeat)
+		return load, nil
 	})
-	if err != nil {
-		return err
-	}
+	return err
+}
+
+func printWaiting(idle, busy []usage, load benchkit.Load) {
 	fmt.Printf("\n%d receivers wait through one proxy, and each asks again every %s; resident memory, and CPU of one core\n", receivers, receiveWait)
 	for i, name := range []string{"leader", "proxy"} {
 		fmt.Printf("  %-6s  %4d MiB (%d without them, %d KiB each)  %.1f %% (%.1f without them)\n", name,
 			busy[i].memory>>20, idle[i].memory>>20, (busy[i].memory-idle[i].memory)/receivers>>10, busy[i].percent, idle[i].percent)
 	}
 	fmt.Printf("  from produce to receive: p50 %s, p99 %s\n", load.P50.Round(10*time.Microsecond), load.P99.Round(10*time.Microsecond))
-	fmt.Printf("  from the leader's death until all wait at the next, none with an error: %s (heartbeat timeout %s)\n", failover.Round(10*time.Millisecond), heartbeat)
-	return nil
 }
 
 // usage is a process's share of one core over some time, and its resident bytes at the end.
