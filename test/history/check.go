@@ -30,6 +30,9 @@ const (
 	Condition      Rule = "condition"
 	Atomic         Rule = "atomic"
 	Causal         Rule = "causal"
+	Redelivered    Rule = "redelivered"
+	Skipped        Rule = "skipped"
+	ExactlyOnce    Rule = "exactly-once"
 )
 
 // Violation is what in a history contradicts a rule.
@@ -63,6 +66,8 @@ type Report struct {
 	Batches    int // calls of ProduceBatch
 	Conditions int // conditional produces
 	Conflicts  int // of these, the ones that met a conflict
+	Taken      int // deliveries by cursors and queues
+	Outputs    int // appended with the done of an input
 }
 
 // mostShown is how many violations of one rule a report keeps: they come in crowds.
@@ -124,8 +129,8 @@ func (r *Report) String() string {
 	for _, c := range r.Count {
 		n += c
 	}
-	return fmt.Sprintf("%d records in the log (%d acknowledged, %d unknown, %d refused), %d read singly and %d by %d streams, %d answers about the end, %d linearizable, %d sessions, %d topics, %d batches, %d conditions with %d conflicts: %d violations",
-		r.Records, r.Acked, r.Unknown, r.Refused, r.Reads, r.Delivered, r.Streams, r.EndAnswers, r.Linear, r.Sessions, r.Topics, r.Batches, r.Conditions, r.Conflicts, n)
+	return fmt.Sprintf("%d records in the log (%d acknowledged, %d unknown, %d refused), %d read singly and %d by %d streams, %d answers about the end, %d linearizable, %d sessions, %d topics, %d batches, %d conditions with %d conflicts, %d taken by consumers with %d outputs: %d violations",
+		r.Records, r.Acked, r.Unknown, r.Refused, r.Reads, r.Delivered, r.Streams, r.EndAnswers, r.Linear, r.Sessions, r.Topics, r.Batches, r.Conditions, r.Conflicts, r.Taken, r.Outputs, n)
 }
 
 // check is one run over a history.
@@ -162,6 +167,7 @@ func Check(h *History) *Report {
 	}
 	r.topic, r.index = "", nil
 	a.batches()
+	a.consumers()
 	if len(topics) > 1 || r.Batches > 0 {
 		a.sessions()
 	}
@@ -274,7 +280,7 @@ func (c *check) contents() {
 	first := make([]int32, len(c.log.Records))
 	for i := range c.h.Events {
 		e := &c.h.Events[i]
-		if e.Op != Consume && e.Op != Deliver || e.Outcome != OK {
+		if e.Op != Consume && e.Op != Deliver && e.Op != Take || e.Outcome != OK {
 			continue
 		}
 		rec, place, ok := c.at(e.Offset)

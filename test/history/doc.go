@@ -45,6 +45,16 @@
 //   - causal: a session that has seen a record sees, in every topic, the records that any
 //     client knew before that record was sent.
 //
+// For cursors and queues
+//
+//   - redelivered: a call gets no record that was confirmed as done before the call began;
+//   - skipped: each record is delivered, and a client says that it is done. A cursor passes
+//     a record only after that;
+//   - exactly-once: the log has one output for an input that clients finish with an output.
+//
+// These three need consumers that have reached the end of their topic, without a rewind,
+// a dead letter, or a done on a ProduceStream.
+//
 // A session is what its clients say it is: clients of a plaintext sidecar that name
 // none are one, and one that moves between proxies carries its position along.
 //

@@ -20,6 +20,8 @@ const (
 	Open                  // a ConsumeStream was asked for; it ends with the stream
 	Deliver               // a ConsumeStream delivered a record
 	Ends                  // GetOffsets
+	Take                  // a cursor or a queue delivered a record; it starts with its call or stream
+	Finish                // a client said that the record at Offset is done; OK: that was confirmed
 )
 
 // Outcome is what became of it.
@@ -47,7 +49,7 @@ type Event struct {
 	Stream  int32  // the ProduceStream or ConsumeStream it is of, from 1; 0: none
 	Start   int64  // before the request can have been sent
 	End     int64  // after the answer had come
-	Asked   uint64 // Consume, Open: the offset asked for
+	Asked   uint64 // Consume, Open: the offset asked for; Take: that in the token
 	Offset  uint64 // of the record, when OK
 	Lowest  uint64 // Ends, OutOfRange
 	Next    uint64 // Ends, OutOfRange, PositionUnknown
@@ -56,10 +58,13 @@ type Event struct {
 	Key     uint64 // Produce: of principal and request id; 0: it had none
 
 	Topic string // empty: the unnamed log. The second topic that has the name x is "x#2"
-	Batch int32  // the ProduceBatch it is of, from 1; 0: none
+	Batch int32  // the ProduceBatch, or the Produce with a done, it is of, from 1; 0: none
 	// Conditional marks a Produce whose record must get the offset Asked, and the Ends that
 	// stands for its conflict.
 	Conditional bool
+
+	Consumer string // Take, Finish: the name of the cursor or the queue
+	Queue    bool
 }
 
 // knows is the length of log that e proves to exist by its end; 0 when it proves
@@ -68,7 +73,7 @@ func (e *Event) knows() uint64 {
 	switch {
 	case e.Outcome == OutOfRange || e.Outcome == PositionUnknown || e.Outcome == OK && e.Op == Ends:
 		return e.Next
-	case e.Outcome == OK && e.Op != Open:
+	case e.Outcome == OK && e.Op != Open && e.Op != Finish:
 		return e.Offset + 1
 	}
 	return 0
@@ -157,7 +162,7 @@ func Sum(rec *logv1.Record) uint64 {
 }
 
 var (
-	opNames      = [...]string{Produce: "produce", Consume: "consume", Open: "open", Deliver: "deliver", Ends: "ends"}
+	opNames      = [...]string{Produce: "produce", Consume: "consume", Open: "open", Deliver: "deliver", Ends: "ends", Take: "take", Finish: "finish"}
 	outcomeNames = [...]string{Unknown: "unknown", OK: "ok", Refused: "refused", OutOfRange: "out-of-range", PositionUnknown: "position-unknown"}
 )
 
@@ -178,6 +183,9 @@ func (h *History) Format(e *Event) string {
 	if e.Topic != "" {
 		s += " in " + e.Topic
 	}
+	if e.Consumer != "" {
+		s += " for " + e.Consumer
+	}
 	if e.Conditional {
 		s += fmt.Sprintf(" expecting %d", e.Asked)
 	}
@@ -188,6 +196,8 @@ func (h *History) Format(e *Event) string {
 		s += fmt.Sprintf(" at %d", e.Asked)
 	}
 	switch {
+	case e.Op == Finish:
+		s += fmt.Sprintf(" of %d → %s", e.Offset, e.Outcome)
 	case e.Outcome != OK && e.Op == Produce:
 		s += fmt.Sprintf(" of %016x → %s", e.Sum, e.Outcome)
 	case e.answersEnd():

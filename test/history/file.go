@@ -32,6 +32,8 @@ type line struct {
 	Topic       string `json:"topic,omitempty"` // of an event or a log
 	Batch       int32  `json:"batch,omitempty"`
 	Conditional bool   `json:"conditional,omitempty"`
+	Consumer    string `json:"consumer,omitempty"`
+	Queue       bool   `json:"queue,omitempty"`
 
 	Log *string `json:"log,omitempty"` // the node's name; At is its first offset
 	Rec bool    `json:"rec,omitempty"`
@@ -52,6 +54,7 @@ func (h *History) Write(w io.Writer) error {
 			Op: e.Op.String(), Outcome: e.Outcome.String(), Linear: e.Linear, By: e.Conn, Stream: e.Stream,
 			Start: e.Start, End: e.End, Asked: e.Asked, Offset: e.Offset, Lowest: e.Lowest, Next: e.Next,
 			Sum: e.Sum, Time: e.Time, Key: e.Key, Topic: e.Topic, Batch: e.Batch, Conditional: e.Conditional,
+			Consumer: e.Consumer, Queue: e.Queue,
 		}
 		if e.End == Forever {
 			l.End = 0
@@ -117,6 +120,7 @@ func (h *History) add(l line) error {
 			Op: Op(op), Outcome: Outcome(outcome), Linear: l.Linear, Conn: l.By, Stream: l.Stream,
 			Start: l.Start, End: l.End, Asked: l.Asked, Offset: l.Offset, Lowest: l.Lowest, Next: l.Next,
 			Sum: l.Sum, Time: l.Time, Key: l.Key, Topic: l.Topic, Batch: l.Batch, Conditional: l.Conditional,
+			Consumer: l.Consumer, Queue: l.Queue,
 		})
 	}
 	return nil

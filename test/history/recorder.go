@@ -111,13 +111,19 @@ func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts 
 	}
 	e, ok := c.r.asked(args)
 	if !ok {
-		return call()
+		return c.consumer(args, reply, call)
 	}
 	if e.Op == Produce {
 		e.Key = c.key(ctx)
 	}
+	ended := func(error) {}
+	if req, ok := args.(*logv1.TopicProduceRequest); ok && req.GetDone() != "" {
+		e.Batch = c.r.batches.Add(1)
+		ended = c.finishing(e.Batch, req.GetDone())
+	}
 	i := c.begin(e)
-	if err := call(); err != nil {
+	err := call()
+	if ended(err); err != nil {
 		c.fail(i, c.r.now(), err)
 		return err
 	}
@@ -145,7 +151,7 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	}
 	switch method {
 	case logv1.Log_ConsumeStream_FullMethodName, logv1.Topics_ConsumeStream_FullMethodName:
-		return &consuming{ClientStream: s, c: c, stream: c.r.streams.Add(1)}, nil
+		return &consuming{ClientStream: s, began: c.r.now(), open: nobody, c: c, stream: c.r.streams.Add(1)}, nil
 	case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName:
 		return &producing{ClientStream: s, c: c, stream: c.r.streams.Add(1)}, nil
 	}
@@ -157,7 +163,8 @@ type consuming struct {
 	grpc.ClientStream
 	c      *Conn
 	stream int32
-	open   int // place of the Open event
+	open   int // place of the Open event; nobody for a stream with a cursor
+	began  int64
 	topic  string
 }
 
@@ -172,6 +179,12 @@ func (s *consuming) SendMsg(m any) error {
 func (s *consuming) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	at := s.c.r.now()
+	if s.open == nobody {
+		if resp, ok := m.(*logv1.ConsumeResponse); ok && err == nil {
+			s.c.took(s.began, s.stream, resp.GetDone(), resp.GetRecord())
+		}
+		return err
+	}
 	if err != nil {
 		s.c.end(s.open, at, func(e *Event) { e.failed(err) })
 		return err
@@ -244,6 +257,7 @@ func (e *Event) failed(err error) {
 	switch {
 	case e.Op == Produce && (retry == apierr.RetryElsewhere || retry == apierr.RetryLater || info.Reason == apierr.ReasonInvalid || info.Reason == apierr.ReasonRequestIDReused ||
 		info.Reason == apierr.ReasonConflict || info.Reason == apierr.ReasonTopicNotFound || info.Reason == apierr.ReasonTopicLimit ||
+		info.Reason == apierr.ReasonAlreadyDone || info.Reason == apierr.ReasonCursorMoved || info.Reason == apierr.ReasonQueueNotFound ||
 		info.Reason == "" && (info.Code == codes.PermissionDenied || info.Code == codes.Unauthenticated)):
 		e.Outcome = Refused
 	case e.Op == Produce:

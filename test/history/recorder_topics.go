@@ -29,7 +29,8 @@ func (r *Recorder) topic(name string) string {
 	return name
 }
 
-// asked returns the event that a request of Log or Topics begins. ok is false for other messages.
+// asked returns the event that a request of Log or Topics begins. ok is false for other messages,
+// and for a request with a cursor.
 func (r *Recorder) asked(request any) (e Event, ok bool) {
 	switch req := request.(type) {
 	case *logv1.ProduceRequest:
@@ -40,6 +41,9 @@ func (r *Recorder) asked(request any) (e Event, ok bool) {
 	case *logv1.ConsumeRequest:
 		e = Event{Op: Consume, Asked: req.GetOffset(), Linear: req.GetLinearizable()}
 	case *logv1.TopicConsumeRequest:
+		if req.GetCursor() != "" {
+			return e, false
+		}
 		e = Event{Op: Consume, Asked: req.GetOffset(), Linear: req.GetLinearizable()}
 	case *logv1.GetOffsetsRequest, *logv1.TopicOffsetsRequest:
 		e = Event{Op: Ends}
@@ -64,7 +68,9 @@ func (c *Conn) batch(ctx context.Context, req *logv1.ProduceBatchRequest, resp *
 			parts[p] = append(parts[p], c.begin(e))
 		}
 	}
+	ended := c.finishing(number, req.GetDone())
 	err := call()
+	ended(err)
 	at := c.r.now()
 	if err == nil && len(resp.GetOffsets()) != len(parts) {
 		err = fmt.Errorf("the answer has %d offsets for %d parts", len(resp.GetOffsets()), len(parts))

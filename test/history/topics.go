@@ -84,7 +84,7 @@ type across struct {
 func (a *across) batches() {
 	calls := map[int32][]int{}
 	for i := range a.h.Events {
-		if n := a.h.Events[i].Batch; n != 0 {
+		if n := a.h.Events[i].Batch; n != 0 && a.h.Events[i].Op == Produce {
 			calls[n] = append(calls[n], i)
 		}
 	}

@@ -78,10 +78,7 @@ func (p *play) holds(topic, content string) {
 // Each history is correct, but for one lie that breaks one rule.
 func TestLiesAboutTopicsAreFound(t *testing.T) {
 	lost, zero := context.DeadlineExceeded, proto.Uint64(0)
-	for name, c := range map[string]struct {
-		rule history.Rule
-		run  func(p *play, lie int) // lie is 0 or 1
-	}{
+	for name, c := range map[string]lying{
 		"a position for an offset": {history.Acknowledged, func(p *play, lie int) {
 			p.batch(&logv1.ProduceBatchResponse{Offsets: []uint64{0, uint64(2 * lie)}})
 			p.holds("orders", "ab")
@@ -149,20 +146,30 @@ func TestLiesAboutTopicsAreFound(t *testing.T) {
 			p.holds("orders", "a"[:lie])
 		}},
 	} {
-		for lie := range 2 {
-			synctest.Test(t, func(t *testing.T) {
-				p := &play{Recorder: history.NewRecorder(), ctx: t.Context()}
-				c.run(p, lie)
-				var file bytes.Buffer
-				require.NoError(t, p.History().Write(&file))
-				h, err := history.Read(&file)
-				require.NoError(t, err)
-				if report := history.Check(h); lie == 0 {
-					require.NoError(t, report.Err(), name)
-				} else {
-					require.Contains(t, slices.Collect(maps.Keys(report.Count)), c.rule, "%s: %v", name, report.Err())
-				}
-			})
-		}
+		c.check(t, name)
+	}
+}
+
+// lying makes a history with or without a lie that breaks the rule.
+type lying struct {
+	rule history.Rule
+	run  func(p *play, lie int) // lie is 0 or 1
+}
+
+func (c lying) check(t *testing.T, name string) {
+	for lie := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			p := &play{Recorder: history.NewRecorder(), ctx: t.Context()}
+			c.run(p, lie)
+			var file bytes.Buffer
+			require.NoError(t, p.History().Write(&file))
+			h, err := history.Read(&file)
+			require.NoError(t, err)
+			if report := history.Check(h); lie == 0 {
+				require.NoError(t, report.Err(), name)
+			} else {
+				require.Contains(t, slices.Collect(maps.Keys(report.Count)), c.rule, "%s: %v", name, report.Err())
+			}
+		})
 	}
 }

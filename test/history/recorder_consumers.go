@@ -1,0 +1,79 @@
+package history
+
+import (
+	"slices"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// tokenEvent returns an event about the record of a token. ok is false if the token names none.
+func (r *Recorder) tokenEvent(op Op, token string) (_ Event, ok bool) {
+	m, err := record.ParseToken("token", token)
+	if err != nil || !m.Queue && m.Offset == 0 {
+		return Event{}, false
+	}
+	if !m.Queue {
+		m.Offset--
+	}
+	return Event{Op: op, Topic: r.topic(m.Topic), Consumer: m.Name, Queue: m.Queue, Offset: uint64(m.Offset)}, true
+}
+
+// finishing begins a Finish for each token. batch is the number of the output that goes with them, or 0. The
+// returned function ends the events with the error of the call; without it their outcome stays unknown.
+func (c *Conn) finishing(batch int32, tokens ...string) func(error) {
+	var events []int
+	for _, token := range tokens {
+		if e, ok := c.r.tokenEvent(Finish, token); ok {
+			e.Batch = batch
+			events = append(events, c.begin(e))
+		}
+	}
+	return func(err error) {
+		if err == nil || apierr.ReasonOf(err) == apierr.ReasonAlreadyDone {
+			for _, i := range events {
+				c.end(i, c.r.now(), func(e *Event) { e.Outcome = OK })
+			}
+		}
+	}
+}
+
+// took records that a call or a stream, which began at start, has delivered rec with that token.
+func (c *Conn) took(start int64, stream int32, token string, rec *logv1.Record) {
+	if e, ok := c.r.tokenEvent(Take, token); ok && rec != nil {
+		e.Outcome, e.Conn, e.Stream, e.Start, e.End, e.Asked = OK, c.index, stream, start, c.r.now(), e.Offset
+		e.read(rec)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.events = append(c.events, e)
+	}
+}
+
+// consumer makes a unary call, and records it if it is about a cursor or a queue.
+func (c *Conn) consumer(args, reply any, call func() error) error {
+	start, ended := c.r.now(), func(error) {}
+	switch req := args.(type) {
+	case *logv1.TopicConsumeRequest:
+		c.finishing(0, req.GetDone()) // the answer does not confirm it
+	case *logv1.CommitRequest:
+		ended = c.finishing(0, req.GetDone())
+	case *logv1.AckRequest:
+		if slices.Contains([]logv1.AckAction{logv1.AckAction_ACK_ACTION_UNSPECIFIED, logv1.AckAction_ACK_ACTION_DONE}, req.GetAction()) {
+			ended = c.finishing(0, req.GetReceipts()...)
+		}
+	}
+	err := call()
+	if ended(err); err != nil {
+		return err
+	}
+	switch resp := reply.(type) {
+	case *logv1.ConsumeResponse:
+		c.took(start, 0, resp.GetDone(), resp.GetRecord())
+	case *logv1.ReceiveResponse:
+		for _, d := range resp.GetDeliveries() {
+			c.took(start, 0, d.GetReceipt(), d.GetRecord())
+		}
+	}
+	return nil
+}
