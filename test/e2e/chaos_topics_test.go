@@ -26,14 +26,15 @@ const (
 	scratchTopic = "scratch" // is deleted and created again and again
 )
 
-// TestChaosOverTopics is TestChaos over five topics, with conditions, atomic batches, and a name
-// that is deleted and returns.
+// TestChaosOverTopics is TestChaos over several topics, with conditions, atomic batches, cursors, queues,
+// and a name that is deleted and returns.
 func TestChaosOverTopics(t *testing.T) {
 	w, storm := prepareChaos(t)
 	c := newCrowd(w, "orders", "audit")
 	c.quiet = []string{ledgerTopic}
 	w.create(ledgerTopic)
 	c.start()
+	drain := c.startConsumers()
 	var held, conflicts, lives atomic.Uint64
 	for i := range 4 {
 		m := c.newMover(crowdMovers+i, w.Proxy...)
@@ -65,6 +66,7 @@ func TestChaosOverTopics(t *testing.T) {
 	require.NoError(t, w.NodeReady(w.ctx, leader))
 	storm(c)
 	progress()
+	drain()
 	c.finish()
 }
 

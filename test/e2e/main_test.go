@@ -69,7 +69,7 @@ func run(m *testing.M) (code int, err error) {
 	if raceEnabled {
 		args = append(args, "-race")
 	}
-	args = append(args, "github.com/logd-io/logd/cmd/logd", "github.com/logd-io/logd/cmd/logproxy")
+	args = append(args, "github.com/logd-io/logd/cmd/logd", "github.com/logd-io/logd/cmd/logproxy", "./testdata/consumer")
 	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, out)
 	}

@@ -99,6 +99,16 @@ func useTopics(ctx context.Context, conn grpc.ClientConnInterface) map[string]er
 	_, answers["batch"] = topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{{Topic: "default", Records: []*logv1.Record{stray, stray}}}})
 	_, answers["stream"] = harness.Produce(ctx, harness.InTopic(conn, "orders"), 1, func(sent int) bool { return sent < 2 })
 	_, answers["create"] = topics.CreateTopic(ctx, &logv1.CreateTopicRequest{Topic: "orders"})
+	cursor := &logv1.TopicConsumeRequest{Topic: "default", Cursor: "billing"}
+	_, answers["cursor"] = topics.Consume(ctx, cursor)
+	stream, err := topics.ConsumeStream(ctx, cursor)
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	answers["cursor stream"] = err
+	_, answers["rewind"] = topics.RewindCursor(ctx, &logv1.RewindCursorRequest{Topic: "default", Cursor: "billing"})
+	_, answers["receive"] = topics.Receive(ctx, &logv1.ReceiveRequest{Topic: "default", Queue: "mail"})
+	_, answers["set queue"] = topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: "default", Queue: "mail", Create: true})
 	return answers
 }
 
@@ -135,6 +145,15 @@ func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
 	for _, n := range w.Nodes {
 		w.restart(n, bin)
 	}
+	// The first cursor enables topics, also through the old proxy, and begins at what the old nodes stored.
+	w.until("the first cursor", func() error {
+		resp, err := logv1.NewTopicsClient(w.naive()).Consume(w.ctx, &logv1.TopicConsumeRequest{Topic: "default", Cursor: "billing"})
+		if err == nil {
+			require.NotEmpty(t, resp.GetRecord().GetValue())
+			require.Zero(t, resp.GetRecord().GetOffset())
+		}
+		return err
+	})
 	named := w.loadOf(current, "audit", "payments")
 	named.more(500)
 	for i, conn := range []grpc.ClientConnInterface{w.naiveTo(bound), harness.InTopic(w.naive(), "orders")} {

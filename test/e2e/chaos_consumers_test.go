@@ -1,0 +1,135 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/test/harness"
+)
+
+// jobsTopic is the topic that the cursors and queues of a crowd read.
+const jobsTopic = "jobs"
+
+// copying is the name of the cursor and of the queue whose clients finish each record with an output.
+const copying = "copying"
+
+// clerk is a naive client of a cursor or a queue. At times it drops a record, as if it had died.
+type clerk struct {
+	logv1.TopicsClient
+	c             *crowd
+	name, done    string
+	number, count int // of the clerk, and of its outputs
+}
+
+// startConsumers starts a producer of jobsTopic, and two clerks each for three cursors and two queues. drain
+// stops the producer, and waits until all records are finished.
+func (c *crowd) startConsumers() (drain func()) {
+	o := office{c.w, logv1.NewTopicsClient(c.w.naive())}
+	topics := append(outputsOf(jobsTopic), jobsTopic)
+	c.quiet = append(c.quiet, topics...)
+	o.create(topics...)
+	o.createQueue(jobsTopic, "plain", false)
+	o.createQueue(jobsTopic, copying, false)
+	kinds := []struct {
+		name string
+		step func(*clerk) error
+	}{{"plain", (*clerk).next}, {copying, (*clerk).next}, {"streaming", (*clerk).stream}, {"plain", (*clerk).receive}, {copying, (*clerk).receive}}
+	for i := range 2 * len(kinds) {
+		k := &clerk{TopicsClient: logv1.NewTopicsClient(o.recorded(c.record, fmt.Sprint("clerk ", i), o.proxy, app)), c: c, name: kinds[i/2].name, number: 501 + i}
+		c.wg.Go(func() {
+			for !c.stopped() {
+				if err := kinds[i/2].step(k); err != nil && !c.stopped() {
+					c.fail(fmt.Errorf("clerk %d: %w", i, err))
+				}
+			}
+		})
+	}
+	var isDraining atomic.Bool
+	produced := make(chan struct{})
+	producer := logv1.NewLogClient(harness.InTopic(o.recorded(c.record, jobsTopic, o.proxy, app), jobsTopic))
+	c.wg.Go(func() {
+		defer close(produced)
+		for i := 0; !isDraining.Load() && !c.stopped(); i++ {
+			c.produce(500, i, producer)
+			rest(c.ctx, rand.N(150*time.Millisecond))
+		}
+	})
+	return func() {
+		isDraining.Store(true)
+		<-produced
+		o.until("the consumers have finished", func() error {
+			if c.stopped() {
+				return nil
+			}
+			return o.lag(jobsTopic, len(kinds))
+		})
+	}
+}
+
+func (k *clerk) next() error {
+	resp, err := k.Consume(k.c.ending, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Done: k.done, WaitMs: 1000})
+	switch k.done = resp.GetDone(); {
+	case resp.GetRecord() == nil:
+	case rand.IntN(5) == 0:
+		k.done = ""
+	case k.name == copying:
+		return k.output(k.done)
+	case rand.IntN(3) == 0:
+		_, err = k.Commit(k.c.ctx, &logv1.CommitRequest{Topic: jobsTopic, Cursor: k.name, Done: k.done})
+	}
+	return err
+}
+
+// stream owns its cursor for some records. A stopped proxy may cost it the cursor.
+func (k *clerk) stream() error {
+	ctx, cancel := context.WithCancel(k.c.ending)
+	defer cancel()
+	s, err := k.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Exclusive: true})
+	for err == nil && rand.IntN(40) > 0 {
+		var resp *logv1.ConsumeResponse
+		if resp, err = s.Recv(); err == nil {
+			_, err = k.Commit(ctx, &logv1.CommitRequest{Topic: jobsTopic, Cursor: k.name, Done: resp.GetDone()})
+		}
+	}
+	return unless(apierr.ReasonCursorMoved, err)
+}
+
+func (k *clerk) receive() error {
+	worker := []string{"", fmt.Sprint(k.number)}[k.number%2]
+	resp, err := k.Receive(k.c.ending, &logv1.ReceiveRequest{Topic: jobsTopic, Queue: k.name, Worker: worker, MaxRecords: 3, WaitMs: 1000})
+	for _, d := range resp.GetDeliveries() {
+		if rand.IntN(20) == 0 {
+			rest(k.c.ctx, 2*shortLease)
+		}
+		ack := &logv1.AckRequest{Topic: jobsTopic, Queue: k.name, Receipts: []string{d.GetReceipt()}}
+		switch {
+		case err != nil || rand.IntN(10) == 0:
+		case rand.IntN(10) == 0:
+			ack.Action = logv1.AckAction_ACK_ACTION_RETRY
+			_, err = k.Ack(k.c.ctx, ack)
+		case k.name == copying:
+			err = k.output(d.GetReceipt())
+		default:
+			_, err = k.Ack(k.c.ctx, ack)
+		}
+	}
+	return err
+}
+
+// output finishes an input with a record in each of two topics, unless the other clerk was quicker.
+func (k *clerk) output(done string) error {
+	k.count++
+	ctx := metadata.AppendToOutgoingContext(k.c.ctx, "logd-request-id", fmt.Sprint("output ", k.number, k.count))
+	_, err := k.ProduceBatch(ctx, outputRequest(jobsTopic, numbered(k.number, k.count).Record.Value, done))
+	if err == nil {
+		k.c.appended.Add(2)
+	}
+	return unless(apierr.ReasonAlreadyDone, err)
+}

@@ -1,0 +1,301 @@
+package e2e_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/test/harness"
+)
+
+const (
+	consumerName = "billing"
+	shortLease   = 200 * time.Millisecond
+	jobKeys      = 4 // records of fill have so many keys, in turn
+)
+
+// office is a cluster with two proxies, and a client of the first, which no test kills.
+type office struct {
+	*world
+	topics logv1.TopicsClient
+}
+
+func startOffice(t *testing.T) office {
+	w := prepareFor(t, nil, 8*time.Minute, ofApp)
+	_, err := w.AddProxy("")
+	require.NoError(t, err)
+	require.NoError(t, w.Start())
+	require.NoError(t, w.Ready(w.ctx))
+	return office{w, logv1.NewTopicsClient(w.naive())}
+}
+
+// run runs a subtest with all processes up.
+func (o office) run(name string, test func(office)) {
+	o.t.Run(name, func(t *testing.T) {
+		w := *o.world
+		w.t = t
+		require.NoError(t, w.Start())
+		require.NoError(t, w.Ready(w.ctx))
+		test(office{&w, o.topics})
+	})
+}
+
+// fill appends the records [from, next) to a topic. The value of each is its offset.
+func (o office) fill(topic string, from, next int) {
+	part := &logv1.TopicRecords{Topic: topic, ExpectedOffset: new(uint64(from))}
+	for i := from; i < next; i++ {
+		part.Records = append(part.Records, &logv1.Record{Key: []byte{byte(i % jobKeys)}, Value: []byte(strconv.Itoa(i))})
+	}
+	o.until("records for "+topic, func() error {
+		_, err := o.topics.ProduceBatch(o.ctx, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part}})
+		return unless(apierr.ReasonConflict, err) // an earlier try has worked
+	})
+}
+
+// values returns the numbers in a topic.
+func (o office) values(topic string) (values []int) {
+	records, err := o.ReadTopic(o.ctx, o.leader(), topic, o.topicEnd("client", topic))
+	require.NoError(o.t, err)
+	for _, rec := range records {
+		n, err := strconv.Atoi(string(rec.GetValue()))
+		require.NoError(o.t, err)
+		values = append(values, n)
+	}
+	return values
+}
+
+// createQueue creates a queue with a short lease and so many attempts that it has no dead letters.
+func (o office) createQueue(topic, name string, byKey bool) {
+	_, err := o.topics.SetQueue(o.ctx, &logv1.SetQueueRequest{Topic: topic, Queue: name, Create: true, Settings: &logv1.QueueSettings{
+		LeaseMs: new(uint32(shortLease.Milliseconds())), MaxAttempts: new(uint32(255)), ByKey: &byKey,
+	}})
+	require.NoError(o.t, err)
+}
+
+// lag returns an error unless the topic has so many consumers, and they have finished all its records.
+func (o office) lag(topic string, consumers int) error {
+	cursors, err := o.topics.ListCursors(o.ctx, &logv1.ListConsumersRequest{Topic: topic})
+	queues, err2 := o.topics.ListQueues(o.ctx, &logv1.ListConsumersRequest{Topic: topic})
+	var lag uint64
+	for _, c := range cursors.GetCursors() {
+		lag += c.GetLag()
+	}
+	for _, q := range queues.GetQueues() {
+		lag += q.GetLag()
+	}
+	if lag > 0 || len(cursors.GetCursors())+len(queues.GetQueues()) != consumers {
+		return errors.Join(err, err2, fmt.Errorf("%v %v", cursors, queues))
+	}
+	return nil
+}
+
+func (o office) commit(topic, done string) error {
+	_, err := o.topics.Commit(o.ctx, &logv1.CommitRequest{Topic: topic, Cursor: consumerName, Done: done})
+	return err
+}
+
+// failOver kills the leader, and starts it again once another node leads.
+func (o office) failOver() {
+	leader := o.leader()
+	require.NoError(o.t, leader.Kill())
+	o.leader()
+	require.NoError(o.t, leader.Start())
+	require.NoError(o.t, o.NodeReady(o.ctx, leader))
+}
+
+// outputsOf returns the topics that get the outputs of a topic.
+func outputsOf(topic string) []string { return []string{topic + ".left", topic + ".right"} }
+
+// outputRequest returns the request that finishes an input of the topic with value as its output.
+func outputRequest(topic string, value []byte, done string) *logv1.ProduceBatchRequest {
+	req := &logv1.ProduceBatchRequest{Done: done}
+	for _, out := range outputsOf(topic) {
+		req.Parts = append(req.Parts, &logv1.TopicRecords{Topic: out, Records: []*logv1.Record{{Value: value}}})
+	}
+	return req
+}
+
+// consumerProcess returns a run of testdata/consumer that has yet to be started. The end of the test kills it.
+func (w *world) consumerProcess(role string, proxy *harness.Proxy, topic, worker string) *harness.Process {
+	args := append([]string{role, proxy.Addr, topic, consumerName, worker}, outputsOf(topic)...)
+	p := &harness.Process{Name: role, Path: filepath.Join(bin, "consumer"), Args: args, Log: filepath.Join(w.t.TempDir(), "out")}
+	w.t.Cleanup(func() {
+		_ = p.Kill() // it may have ended
+		if w.t.Failed() {
+			w.t.Logf("the end of the output of %v:\n%s", p.Args, p.Tail(5))
+		}
+	})
+	return p
+}
+
+// printed returns the output of p.
+func (o office) printed(p *harness.Process) string {
+	text, err := os.ReadFile(p.Log)
+	require.NoError(o.t, err)
+	return string(text)
+}
+
+// doneOf waits until the exclusive stream of p has got the record at offset, and returns its done.
+func (o office) doneOf(p *harness.Process, offset int) string {
+	pattern := fmt.Sprintf(`got %d (\S+)\n`, offset)
+	o.logs(p, pattern)
+	return regexp.MustCompile(pattern).FindStringSubmatch(o.printed(p))[1]
+}
+
+func TestConsumersOutliveProcesses(t *testing.T) {
+	t.Parallel()
+	o := startOffice(t)
+	o.run("another proxy goes on", office.anotherProxyGoesOn)
+	o.run("the owner is killed", func(o office) {
+		o.takeOver("owner", func(owner *harness.Process) error { return owner.Kill() })
+	})
+	o.run("the owner's proxy is killed", func(o office) {
+		o.takeOver("proxy", func(*harness.Process) error { return o.Proxy[1].Kill() })
+	})
+	o.run("the owner outlives the leader", office.ownerOutlivesLeader)
+	o.run("keys keep their order", office.keysKeepTheirOrder)
+}
+
+func (o office) anotherProxyGoesOn() {
+	const topic = "moving"
+	t, topics := o.t, logv1.NewTopicsClient(o.naiveTo(o.Proxy[1]))
+	o.fill(topic, 0, 5)
+	next := func(done string, want int) string {
+		resp, err := topics.Consume(o.ctx, &logv1.TopicConsumeRequest{Topic: topic, Cursor: consumerName, Done: done})
+		require.NoError(t, err)
+		require.Equal(t, strconv.Itoa(want), string(resp.GetRecord().GetValue()))
+		return resp.GetDone()
+	}
+	receive := func(want int) string {
+		resp, err := topics.Receive(o.ctx, &logv1.ReceiveRequest{Topic: topic, Queue: consumerName, Worker: "w"})
+		require.NoError(t, err)
+		require.Len(t, resp.GetDeliveries(), 1)
+		require.EqualValues(t, want, resp.GetDeliveries()[0].GetRecord().GetOffset())
+		return resp.GetDeliveries()[0].GetReceipt()
+	}
+	done := next(next("", 0), 1)
+	_, err := topics.Commit(o.ctx, &logv1.CommitRequest{Topic: topic, Cursor: consumerName, Done: done})
+	require.NoError(t, err)
+	done, receipt := next(done, 2), receive(0)
+
+	require.NoError(t, o.Proxy[1].Kill())
+	topics = o.topics
+	next("", 2)
+	next(done, 3)
+	receive(0) // the worker still holds it
+	_, err = topics.Ack(o.ctx, &logv1.AckRequest{Topic: topic, Queue: consumerName, Receipts: []string{receipt}})
+	require.NoError(t, err)
+	receive(1)
+}
+
+// startRivals starts two exclusive streams on a new topic. The owner, at the second proxy, has got three records,
+// and the first of them is committed. done is that of the last.
+func (o office) startRivals(topic string) (owner, standby *harness.Process, done string) {
+	o.fill(topic, 0, 3)
+	owner, standby = o.consumerProcess("own", o.Proxy[1], topic, ""), o.consumerProcess("own", o.proxy, topic, "")
+	require.NoError(o.t, owner.Start())
+	done = o.doneOf(owner, 2)
+	require.NoError(o.t, o.commit(topic, o.doneOf(owner, 0)))
+	require.NoError(o.t, standby.Start())
+	o.logs(standby, "started")
+	return owner, standby, done
+}
+
+func (o office) takeOver(topic string, kill func(owner *harness.Process) error) {
+	owner, standby, done := o.startRivals(topic)
+	require.NoError(o.t, kill(owner))
+	o.doneOf(standby, 1)
+	require.NotContains(o.t, o.printed(standby), "got 0")
+	require.Equal(o.t, apierr.ReasonCursorMoved, apierr.ReasonOf(o.commit(topic, done)), "the former owner")
+	require.NoError(o.t, o.commit(topic, o.doneOf(standby, 2)))
+}
+
+// A new leader waits three seconds for the owner. A machine that stalls for so long gets a second try.
+func (o office) ownerOutlivesLeader() {
+	slow(o.t)
+	for _, topic := range []string{"first-try", "second-try"} {
+		owner, standby, done := o.startRivals(topic)
+		o.failOver()
+		o.pause(4 * time.Second)
+		if err := o.commit(topic, done); err != nil {
+			o.t.Logf("%s: %v\n%s", topic, err, o.printed(owner))
+			continue
+		}
+		o.fill(topic, 3, 4)
+		o.doneOf(owner, 3)
+		require.Equal(o.t, 4, strings.Count(o.printed(owner), "got "), "the owner has each record once")
+		require.NotContains(o.t, o.printed(standby), "got ")
+		return
+	}
+	o.t.Fatal("the owner lost its cursor with the leader")
+}
+
+// Eight workers fail some records and drop others, and the leader dies while each key has records left.
+func (o office) keysKeepTheirOrder() {
+	slow(o.t)
+	const topic, records = "keyed", 120
+	o.fill(topic, 0, records)
+	o.createQueue(topic, consumerName, true)
+	var isHalfway, hasFailedOver atomic.Bool
+	var handled [records]atomic.Bool
+	handle := func(ctx context.Context, d *logv1.Delivery) (err error) {
+		rest(ctx, rand.N(10*time.Millisecond))
+		switch at := d.GetRecord().GetOffset(); {
+		case at >= jobKeys && !handled[at-jobKeys].Load():
+			return fmt.Errorf("record %d came before record %d was handled", at, at-jobKeys)
+		case at >= records/2 && !hasFailedOver.Load():
+			isHalfway.Store(true)
+		case rand.IntN(20) == 0:
+		case rand.IntN(5) == 0:
+			_, err = o.topics.Ack(ctx, &logv1.AckRequest{Topic: topic, Queue: consumerName, Receipts: []string{d.GetReceipt()}, Action: logv1.AckAction_ACK_ACTION_RETRY, DelayMs: 20})
+		default:
+			handled[at].Store(true)
+			_, err = o.topics.ProduceBatch(ctx, outputRequest(topic, d.GetRecord().GetValue(), d.GetReceipt()))
+		}
+		return unless(apierr.ReasonAlreadyDone, err)
+	}
+	ctx, cancel := context.WithCancel(o.ctx)
+	workers, ctx := errgroup.WithContext(ctx)
+	defer func() { cancel(); _ = workers.Wait() }()
+	for range 8 {
+		workers.Go(func() (err error) {
+			for err == nil {
+				var resp *logv1.ReceiveResponse
+				resp, err = o.topics.Receive(ctx, &logv1.ReceiveRequest{Topic: topic, Queue: consumerName, WaitMs: 1000})
+				for _, d := range resp.GetDeliveries() {
+					err = handle(ctx, d)
+				}
+			}
+			return err
+		})
+	}
+	o.until("the queue is worked off", func() error {
+		require.NoError(o.t, context.Cause(ctx))
+		if isHalfway.Load() && !hasFailedOver.Load() {
+			o.failOver()
+			hasFailedOver.Store(true)
+		}
+		return o.lag(topic, 1)
+	})
+	values := o.values(outputsOf(topic)[0])
+	require.Len(o.t, values, records)
+	var seen [jobKeys]int
+	for _, v := range values {
+		require.Equal(o.t, seen[v%jobKeys], v/jobKeys, "outputs: %v", values)
+		seen[v%jobKeys]++
+	}
+}
