@@ -64,6 +64,9 @@ func (p *cursorPrinter) findEnd(ctx context.Context) (hasWork bool, err error) {
 	err = p.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
 		topic := leader.Topic(p.name.Topic)
 		first, err := topic.Cursor(p.name.Name).Next(ctx, "", 0)
+		if first.GetRecord() == nil && first.GetSkipped() > 0 && !p.follow {
+			fmt.Fprintf(p.env.Stderr, "logd: retention has taken all %d unread records\n", first.GetSkipped())
+		}
 		if hasWork, p.end = p.follow || first.GetRecord() != nil, math.MaxUint64; err != nil || p.follow {
 			return err
 		}

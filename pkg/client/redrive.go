@@ -14,7 +14,8 @@ import (
 
 // Redrive appends the queue's dead letters to its topic again, oldest first, and returns how many it has sent,
 // also with an error. It sends at most limit, or with 0 all that exist when it begins. The other queues of
-// the topic skip these records; cursors and plain readers see them.
+// the topic skip these records; cursors and plain readers see them. Letters of a deleted queue or topic of the
+// same name count too, until <topic>.dead is deleted.
 //
 // The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so each letter goes back exactly
 // once, even if calls are interrupted or overlap. Redrive repeats after transient errors until ctx ends.
@@ -43,7 +44,8 @@ func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error
 		if _, err := q.client.ProduceDone(ctx, "", done, q.client.Topic(q.topic).Part(q.revived(letter))); err == nil {
 			sent++
 		} else if apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
-			return sent, fmt.Errorf("cursor %s of topic %s stopped at offset %d: %w", cursor.name, dead.name, letter.GetOffset(), err)
+			return sent, fmt.Errorf("cursor %s of topic %s stopped at offset %d (rewinding it to %d leaves this letter out): %w",
+				cursor.name, dead.name, letter.GetOffset(), letter.GetOffset()+1, err)
 		}
 	}
 	return sent, nil
@@ -69,6 +71,6 @@ func (q *Queue) revived(letter *logv1.Record) *logv1.Record {
 	headers := slices.DeleteFunc(slices.Clone(letter.GetHeaders()), func(h *logv1.Header) bool {
 		return strings.HasPrefix(h.GetKey(), record.HeaderDeadPrefix)
 	})
-	headers = append(headers, &logv1.Header{Key: record.HeaderOnlyQueue, Value: []byte(q.name)})
+	headers = append(headers, &logv1.Header{Key: record.HeaderOnlyQueue, Value: []byte(q.topic + "/" + q.name)})
 	return &logv1.Record{Value: letter.GetValue(), Key: letter.GetKey(), Timestamp: letter.GetTimestamp(), Headers: headers}
 }

@@ -17,8 +17,8 @@ const (
 	HeaderDeadReason   = HeaderDeadPrefix + "reason"   // the worker's words, if it gave any
 )
 
-// HeaderOnlyQueue names the only queue that delivers a record. A dead letter that is sent back has it, so that
-// the other queues of the topic do not handle the record twice.
+// HeaderOnlyQueue names, as <topic>/<queue>, the only queue of that topic that delivers a record. A dead letter
+// that is sent back has it, so that the other queues do not handle the record twice. Other topics ignore it.
 const HeaderOnlyQueue = "logd-only-queue"
 
 // fields yields each field of the message b with all its bytes, up to the first malformed one.

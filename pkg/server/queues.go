@@ -151,6 +151,6 @@ func (c consumerState) asQueue() *logv1.Queue {
 			ByKey: new(c.ByKey), Paused: new(c.Paused),
 		},
 		FirstOpen: uint64(c.FirstOpen()), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
-		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped,
+		InFlight: uint32(c.InFlight), Waiting: uint32(c.Waiting), Dead: c.Dead, Skipped: c.Skipped + c.lag.Gone,
 	}
 }

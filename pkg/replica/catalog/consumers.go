@@ -104,6 +104,7 @@ func (c *Catalog) Consumers() []*machine.Consumer {
 type Lag struct {
 	Records uint64        // that are readable and unfinished
 	Age     time.Duration // since the oldest of them was appended
+	Gone    uint64        // unfinished records that retention has taken, and the consumer has not skipped yet
 }
 
 // Lag returns the lag of a consumer at the time now. It reads the index, but no records.
@@ -114,12 +115,13 @@ func (c *Catalog) Lag(of *machine.Consumer, now time.Time) (Lag, error) {
 	}
 	lowest, err := c.Lowest(t)
 	first, count := of.Unfinished(lowest, t.Next)
+	_, all := of.Unfinished(0, t.Next)
 	if err != nil || count == 0 {
-		return Lag{}, err
+		return Lag{Gone: all - count}, err
 	}
 	appended, err := c.timeOf(&t, first)
 	if err != nil {
 		return Lag{Records: count}, err
 	}
-	return Lag{count, max(now.Sub(time.Unix(0, appended)), 0)}, nil
+	return Lag{count, max(now.Sub(time.Unix(0, appended)), 0), all - count}, nil
 }

@@ -197,3 +197,16 @@ func TestWaitingCallsAreBounded(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+func TestAStandbyDoesNotCreateADeletedCursorAgain(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.own("")
+		standby := start(func() error {
+			_, err := l.d.Hold(l.ctx, alice, billing, "", true)
+			return err
+		})
+		require.NoError(t, l.change(billing, dispatch.Change{Op: entry.Remove}))
+		l.refused(machine.Moved, <-standby)
+		require.Nil(t, l.state(billing))
+	})
+}

@@ -60,11 +60,11 @@ func (d *Dispatcher) Hold(ctx context.Context, by Caller, name record.Consumer, 
 func (h *Hold) own(ctx context.Context, by Caller, resumes bool) error {
 	t, name := h.term, h.At.Consumer
 	for {
-		r, err := t.ensure(ctx, by, name)
+		r, err := t.look(name)
 		if err != nil {
 			return err
 		}
-		if resumes && r.Consumer.Epoch != h.At.Epoch {
+		if r.Consumer == nil || resumes && r.Consumer.Epoch != h.At.Epoch {
 			return refusal(name, machine.Moved)
 		}
 		returns := resumes && r.Consumer.Term != 0

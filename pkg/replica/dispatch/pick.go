@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"hash/maphash"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -26,7 +27,7 @@ type pick struct {
 
 	got      []Delivery
 	bytes    int
-	underWay int           // slots passed that are leased or delayed
+	underWay int           // slots passed that are leased, delayed or wait for their key
 	ends     []record.Mark // of attempts that the receiver has to end before it looks again
 	again    time.Time     // when another look may find more without an event; zero: never
 }
@@ -113,6 +114,7 @@ func (p *pick) lease() (err error) {
 			}
 		}
 		if !p.consider(s) || blocked {
+			p.underWay++
 			continue
 		}
 		if rec == nil {
@@ -144,7 +146,6 @@ func (p *pick) consider(s *slot) bool {
 	default:
 		return true
 	}
-	p.underWay++
 	return false
 }
 
@@ -159,13 +160,16 @@ func (p *pick) read(s *slot) ([]byte, error) {
 	if key := record.KeyField(rec); len(key) > 0 {
 		s.key = maphash.Bytes(keySeed, key) | 1
 	}
-	if only := record.Header(rec, record.HeaderOnlyQueue); len(only) > 0 && string(only) != p.name.Name {
+	if topic, queue, _ := strings.Cut(string(record.Header(rec, record.HeaderOnlyQueue)), "/"); topic == p.name.Topic && queue != p.name.Name {
 		s.foreign, s.lease = true, lease{term: p.t.number, until: p.now, ending: true}
 	}
 	return rec, nil
 }
 
 func (p *pick) deliver(s *slot, rec []byte) {
+	if record.Header(rec, record.HeaderOnlyQueue) != nil { // a worker may copy its input's headers to its output
+		rec = record.WithoutHeaders(rec, record.HeaderOnlyQueue)
+	}
 	p.got = append(p.got, Delivery{Record: rec, Receipt: p.q.receipt(s), Lease: s.until.Sub(p.now)})
 	p.bytes += len(rec)
 }

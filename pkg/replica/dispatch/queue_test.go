@@ -266,6 +266,9 @@ func TestRetentionOvertakesAQueue(t *testing.T) {
 		r := l.receive(dispatch.Ask{Max: 2}, "0/1 1/1")
 		l.ack(dispatch.Done, r[1], machine.Accepted)
 		l.apply(entry.SetLowest(4))
+		lag, err := l.topics.Lag(l.state(mail), time.Now())
+		require.NoError(t, err)
+		require.EqualValues(t, 3, lag.Gone)
 		receipt := l.receiveAfter(0, "4/1")
 		l.apply(entry.SetLowest(6))
 		l.ack(dispatch.GiveUp, receipt, machine.Accepted)
@@ -278,9 +281,12 @@ func TestARecordForAnotherQueueIsFinishedUndelivered(t *testing.T) {
 	lead(t, func(t *testing.T, l *leader) {
 		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 1})
 		only := func(queue string) []byte { return record.AppendHeader(nil, record.HeaderOnlyQueue, queue) }
-		l.write(only("sms"), only("sms"), only("mail"))
-		l.receive(all, "2/1")
-		require.EqualValues(t, 2, l.state(mail).FirstOpen())
+		l.write(only("orders/sms"), only("orders/sms"), only("copied/sms"), only("orders/mail"))
+		l.ack(dispatch.Done, l.receive(all, "2/1")[0], machine.Accepted)
+		got, _, err := l.d.Receive(l.ctx, alice, mail, all)
+		require.NoError(t, err)
+		require.Empty(t, got[0].Record, "the worker does not get the header")
+		require.EqualValues(t, 3, l.state(mail).FirstOpen())
 	})
 }
 
@@ -315,5 +321,15 @@ func TestConsumersShareTheStateWithTopics(t *testing.T) {
 		l.topic(entry.Delete, "orders")
 		require.Empty(t, l.topics.Consumers())
 		require.Less(t, l.topics.Usage().StateBytes, 200)
+	})
+}
+
+func TestAWindowFullOfOneKeyIsReported(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.set(entry.SetsByKey|entry.SetsMaxOpen, entry.Settings{ByKey: true, MaxOpen: 2})
+		l.write(keyed("a"), keyed("a"), keyed("b"))
+		l.receive(all, "0/1")
+		_, _, err := l.d.Receive(l.ctx, alice, mail, all)
+		require.ErrorAs(t, err, new(*dispatch.LimitError))
 	})
 }
