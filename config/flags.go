@@ -29,5 +29,8 @@ func (f *From) Bind(fs *flag.FlagSet, settings map[string]string) {
 
 // flagName returns the name of the flag for a setting.
 func flagName(path string) string {
+	if rest, ok := strings.CutPrefix(path, "mirror."); ok { // as the flags of other commands that call a cluster
+		path = strings.NewReplacer(".addresses", "", "tls.ca_file", "ca-cert", "tls.cert_file", "cert", "tls.key_file", "key", "topics", "topic").Replace(rest)
+	}
 	return strings.NewReplacer(".", "-", "_", "-").Replace(path)
 }

@@ -48,6 +48,7 @@ func TestReference(t *testing.T) {
 	listed := map[reflect.Type]string{}
 	describe(t, &b, docs, "logd", reflect.ValueOf(node), listed)
 	describe(t, &b, docs, "logproxy", reflect.ValueOf(proxy), listed)
+	describe(t, &b, docs, "logd mirror", reflect.ValueOf(config.DefaultMirror()), listed)
 	if *update {
 		require.NoError(t, os.WriteFile(referencePage, []byte(b.String()), 0o644))
 	}

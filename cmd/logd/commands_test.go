@@ -15,6 +15,7 @@ import (
 func TestCommands(t *testing.T) {
 	clitest.Commands(t, commands(telemetry.ReadBuild("1.2.3")), map[string]string{
 		"agent":          "runs; log_format is how its log is written",
+		"mirror":         "runs; log_format is how its log is written",
 		"dev":            "runs, for a person",
 		"work":           "its output is that of the command that it runs",
 		"wait":           "answers with its exit code",

@@ -473,3 +473,32 @@ groups:
           summary: '{{ $value | humanizePercentage }} of the calls through {{ $labels.job }} failed in the last six hours.'
           description: At this rate a month's budget of one call in a thousand is used up in five days.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyerrorsburnslowly
+  - name: logd.mirror.alerts
+    rules:
+      - alert: LogdMirrorDown
+        expr: up{job=~"(.*/)?logd-mirror"} == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The mirror at {{ $labels.instance }} does not answer.
+          description: Unless another one runs, the target gets no records.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdmirrordown
+      - alert: LogdMirrorStopped
+        expr: logd_mirror_stopped_topics > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The mirror at {{ $labels.instance }} has stopped {{ $value }} topics.
+          description: They go on only when an operator acts.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdmirrorstopped
+      - alert: LogdMirrorBehind
+        expr: logd_mirror_ready == 0 and logd_mirror_stopped_topics == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The mirror at {{ $labels.instance }} is behind, or does not reach a cluster.
+          description: A takeover without the source would lose more than `max_lag` allows.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdmirrorbehind

@@ -101,6 +101,13 @@ var rules = map[string]rule{
 	"/node.v1.Node/InstallKey":         {admins, operates, false, everything},
 	"/node.v1.Node/UseKey":             {admins, operates, false, everything},
 	"/node.v1.Node/RemoveKey":          {admins, operates, false, everything},
+
+	"/node.v1.Mirror/Describe":     {admins, reads, false, anyTopic},
+	"/node.v1.Mirror/Read":         {admins, reads, false, anyTopic},
+	"/node.v1.Mirror/Copy":         {admins, produces, false, anyTopic},
+	"/node.v1.Mirror/ChangeLink":   {admins, operates, false, everything},
+	"/node.v1.Mirror/ChangeCopies": {admins, operates, false, anyTopic},
+	"/node.v1.Mirror/StartTopic":   {admins, operates, false, anyTopic},
 }
 
 // Audited returns whether every call of the method belongs in the audit log, even if it is

@@ -177,7 +177,7 @@ func topicError(name string, v machine.Verdict) error {
 	if v == machine.Accepted {
 		return nil
 	}
-	return &TopicError{Topic: name, Verdict: v}
+	return cmp.Or[error](mirrorRefusal(name, v), &TopicError{Topic: name, Verdict: v})
 }
 
 func (e *TopicError) Error() string {

@@ -49,6 +49,8 @@ func (p *Pending) decide(o machine.Outcome, base record.Offset, next record.Posi
 		if o.Parts != nil {
 			p.res.FirstOffset, p.res.Parts = 0, partResults(p.batch.Parts, o.Parts, base)
 		}
+	case machine.Mirrored, machine.Sealed:
+		p.err = mirrorRefusal(record.DefaultTopic, o.Verdict)
 	case machine.Gap:
 		p.err = &GapError{Want: o.Want, Got: p.batch.FirstSeq}
 	case machine.Fenced:
@@ -70,6 +72,8 @@ func partResults(parts []record.Part, outcomes []machine.PartOutcome, base recor
 			case machine.Accepted, machine.Duplicate:
 			case machine.Repeated: // it was appended, at an offset that this node cannot tell
 				err = ErrOutcomeUnknown
+			case machine.Mirrored, machine.Sealed:
+				err = mirrorRefusal(parts[o.Cause].Topic, o.Verdict)
 			case machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale:
 				err = &dispatch.RefusedError{Consumer: parts[from].Done.Consumer, Verdict: o.Verdict}
 			default:

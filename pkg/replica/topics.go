@@ -137,7 +137,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	}
 	if !r.topics.IsEnabled() {
 		// Enabling cannot be undone, so a change without effect does not enable.
-		if v, void := voidWithoutTopics(&c, r.TopicLimits()); void {
+		if v, void := voidWithoutTopics(&c, r.TopicLimits(), uint64(r.visible()) > r.store.Log().Lowest()); void {
 			return topicError(c.Name, v)
 		}
 		if err := r.EnableTopics(ctx); err != nil {
@@ -161,8 +161,11 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 }
 
 // voidWithoutTopics reports whether c would change nothing in a cluster without topics, and the verdict on it.
-func voidWithoutTopics(c *entry.TopicChange, limits TopicLimits) (v machine.Verdict, void bool) {
+// hasRecords is about the default topic.
+func voidWithoutTopics(c *entry.TopicChange, limits TopicLimits, hasRecords bool) (v machine.Verdict, void bool) {
 	switch named := c.Name != record.DefaultTopic; {
+	case c.Op == entry.Start:
+		return machine.NotEmpty, !named && hasRecords
 	case c.Op == entry.Create && named:
 		return machine.NotCreated, limits.NoCreate && c.Creator != 0
 	case c.Op == entry.Create:

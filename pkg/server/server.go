@@ -121,7 +121,7 @@ func New(cfg Config) (*Server, error) {
 	stream := []grpc.StreamServerInterceptor{s.stream}
 	if cfg.Registerer != nil {
 		calls, err := telemetry.ServerCalls(cfg.Registerer, logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, nodev1.Node_ServiceDesc, healthv1.Health_ServiceDesc,
-			reflectionv1.ServerReflection_ServiceDesc, reflectionv1alpha.ServerReflection_ServiceDesc)
+			nodev1.Mirror_ServiceDesc, reflectionv1.ServerReflection_ServiceDesc, reflectionv1alpha.ServerReflection_ServiceDesc)
 		if err != nil {
 			return nil, err
 		}
@@ -149,6 +149,7 @@ func New(cfg Config) (*Server, error) {
 	s.grpc.RegisterService(s.logService(), s)
 	s.grpc.RegisterService(s.topicsService(), &topicsServer{s: s})
 	s.grpc.RegisterService(s.nodeService(), s)
+	s.registerMirror()
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.setHealth(healthv1.HealthCheckResponse_NOT_SERVING)

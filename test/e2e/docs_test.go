@@ -27,6 +27,7 @@ var docRuns = map[string]struct {
 	"docs/ops/cluster.md":    {"test/e2e", "TestLongClusterRunbook", nil},
 	"docs/ops/docker.md":     {"test/e2e", "TestSystemCompose", []string{"docker", "docker trouble"}},
 	"docs/ops/kubernetes.md": {"test/deploy/k8s", "TestThePagesCommands", nil},
+	"docs/ops/mirror.md":     {"test/e2e", "TestSystemMirrorRunbook", []string{"mirror", "mirror until"}},
 	"docs/ops/nomad.md":      {"test/deploy/nomad", "TestThePagesCommands", nil},
 }
 

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	dto "github.com/prometheus/client_model/go"
@@ -27,6 +28,7 @@ import (
 	"github.com/logd-io/logd/config"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/mirror"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/test/promises"
 )
@@ -58,7 +60,7 @@ func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 	t.Helper()
 	registries := map[string]*prometheus.Registry{}
 	program := func(name string) string {
-		if strings.HasPrefix(name, "node") {
+		if strings.HasPrefix(name, "node") || name == "mirror" {
 			return "logd"
 		}
 		return "logproxy"
@@ -111,10 +113,11 @@ func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 		return err == nil && slices.ContainsFunc(families, func(f *dto.MetricFamily) bool { return f.GetName() == "logd_peer_lag_entries" })
 	}, bound, 50*time.Millisecond, "autopilot has looked at the others")
 
+	registries["mirror"] = ofMirror(t, c)
 	all := map[string]*family{}
 	scraped := map[string][]*dto.MetricFamily{}
 	for name, reg := range registries {
-		if name != leader && program(name) == "logd" && name != "node1" { // node1 has what raft and serf report
+		if name != leader && strings.HasPrefix(name, "node") && name != "node1" { // node1 has what raft and serf report
 			continue
 		}
 		families, err := reg.Gather()
@@ -142,6 +145,20 @@ func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 		}
 	}
 	return all, scraped
+}
+
+// ofMirror returns the metrics of a mirror that does not run.
+func ofMirror(t *testing.T, c *devcluster.Cluster) *prometheus.Registry {
+	t.Helper()
+	conf, files, reg := config.DefaultMirror(), c.Files("admin"), telemetry.NewRegistry("logd_mirror", telemetry.ReadBuild("v0"))
+	end := config.MirrorCluster{Addresses: []string{c.Nodes()[0].Addr()}, TLS: config.TLS{CAFile: files.CA, CertFile: files.Cert, KeyFile: files.Key}}
+	conf.Mirror.From, conf.Mirror.To, conf.Mirror.AdminAddress = end, end, "127.0.0.1:0"
+	m, err := mirror.Open(conf, hclog.NewNullLogger())
+	require.NoError(t, err)
+	p, err := m.Listen(reg)
+	require.NoError(t, err)
+	require.NoError(t, p.Close())
+	return reg
 }
 
 // guess is the kind of a metric that has no value yet.

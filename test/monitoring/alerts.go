@@ -48,6 +48,7 @@ func Rules() []Group {
 		{Name: "logd.alerts", Rules: nodeAlerts()},
 		{Name: "logd.shared.alerts", Rules: sharedAlerts()},
 		{Name: "logproxy.alerts", Rules: proxyAlerts()},
+		{Name: "logd.mirror.alerts", Rules: mirrorAlerts()},
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 
 // notShown are metrics that are in no panel, and why nobody would look for them there.
 var notShown = map[string]string{
+	`logd_mirror_.*`: "a mirror has its own page, and alerts",
+
 	`grpc_(client|server)_started_total`:                                                           "those that ended are shown, and those that are open",
 	`grpc_client_(handling_seconds|msg_received_total|msg_sent_total)`:                             "the nodes' side of the same calls is shown",
 	`(logd|logproxy)_config_last_reload_success_timestamp_seconds`:                                 "when it was; whether it failed is shown",

@@ -890,3 +890,44 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="LogproxyStreamsFail"}', value: 1}
+
+  - name: LogdMirrorDown
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'up{cluster="c",job="logd-mirror",instance="m1"}', values: '1x10 0x20'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdMirrorDown"}', value: 1}
+
+  - name: LogdMirrorStopped
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'logd_mirror_ready{cluster="c",job="logd-mirror",instance="m1"}', values: '1x10 0x20'}
+      - {series: 'logd_mirror_stopped_topics{cluster="c",job="logd-mirror",instance="m1"}', values: '0x10 1x20'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdMirrorStopped"}', value: 1}
+
+  - name: LogdMirrorBehind
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'logd_mirror_ready{cluster="c",job="logd-mirror",instance="m1"}', values: '1x10 0x20'}
+      - {series: 'logd_mirror_stopped_topics{cluster="c",job="logd-mirror",instance="m1"}', values: '0x30'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdMirrorBehind"}', value: 1}

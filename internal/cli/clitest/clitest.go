@@ -31,7 +31,8 @@ func Commands(t *testing.T, commands []cli.Command, formatless map[string]string
 		}
 		if i := strings.LastIndex(c.Name, " "); i >= 0 {
 			group, ok := named[c.Name[:i]]
-			require.True(t, ok && group.Setup == nil, "%s: the group says nothing", c.Name)
+			require.True(t, ok, "%s: the group says nothing", c.Name)
+			require.Empty(t, group.Args, "%s: an argument of its parent could have this name", c.Name)
 		}
 		if c.Setup == nil {
 			continue

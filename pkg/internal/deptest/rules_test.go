@@ -17,7 +17,7 @@ var may = deptest.May{
 	{Package: "cmd/logd", Imports: []string{
 		"internal/cli/...", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...", "pkg/apierr",
 		"pkg/commitlog", "pkg/raftstore", "pkg/replica/...", "pkg/vfs", "pkg/membership", "pkg/autopilot", "pkg/bootstrap", "pkg/server",
-		"pkg/authz", "pkg/discovery/...", "pkg/balance", "pkg/proxy", "pkg/record",
+		"pkg/authz", "pkg/discovery/...", "pkg/balance", "pkg/proxy", "pkg/record", "pkg/mirror",
 	}},
 	{Package: "cmd/logproxy", Imports: []string{"internal/cli/...", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/cli/validate", Imports: []string{"internal/cli", "config"}},
@@ -60,6 +60,7 @@ var may = deptest.May{
 	{Package: "pkg/membership/...", Imports: []string{"pkg/membership/..."}},
 	{Package: "pkg/bootstrap/...", Imports: []string{"pkg/vfs"}},
 	{Package: "pkg/autopilot", Imports: []string{"pkg/membership", "pkg/replica", "pkg/replica/identity"}},
+	{Package: "pkg/mirror", Imports: []string{"config", "pkg/api/...", "pkg/apierr", "pkg/certwatch", "pkg/client", "pkg/record", "pkg/replica/entry"}},
 	{Package: "pkg/authz", Imports: []string{"pkg/record"}},
 	{Package: "pkg/tlsconf/...", Imports: []string{"pkg/tlsconf"}},
 	{Package: "pkg/certwatch", Imports: []string{"pkg/tlsconf"}},

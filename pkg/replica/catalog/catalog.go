@@ -61,10 +61,13 @@ type Topic struct {
 type Catalog struct {
 	log     Log
 	enabled atomic.Bool // written under mu
+	version atomic.Uint64
 
 	mu        sync.RWMutex // guards all below; never held across a write to the disk
 	summary   machine.Summary
 	bytes     uint64 // of all entries applied
+	links     []machine.Link
+	nextID    uint64 // summary.NextID, as of the last Wake
 	slots     map[string]*slot
 	consumers map[record.Consumer]*consumerSlot // each has its topic in slots
 	holder    *slot                             // see Holder; nil: no topic has records

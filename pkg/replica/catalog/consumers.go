@@ -24,6 +24,7 @@ func (c *Catalog) ShowConsumers(m *machine.Machine, names map[record.Consumer]st
 		c.show(name, m.Consumer(name))
 	}
 	c.showChanges()
+	c.version.Store(m.Applied)
 }
 
 // loadConsumers replaces all consumers with those of m; mu is held.
@@ -76,11 +77,15 @@ type Reading struct {
 	Grew <-chan struct{}
 }
 
-// Consumer returns a cursor or a queue with its topic. Its errors are those of Find.
+// Consumer returns a cursor or a queue with its topic. Its errors are those of Find, and a
+// *record.InvalidError for a mirror's copy.
 func (c *Catalog) Consumer(name record.Consumer) (Reading, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t, err := c.find(name.Topic)
+	if t.IsCopy() {
+		err = refuseCopy(name)
+	}
 	s := c.consumers[name]
 	if err != nil || s == nil {
 		return Reading{Topic: t}, err
@@ -119,7 +124,7 @@ func (c *Catalog) Lag(of *machine.Consumer, now time.Time) (Lag, error) {
 	if err != nil || count == 0 {
 		return Lag{Gone: all - count}, err
 	}
-	appended, err := c.timeOf(&t, first)
+	_, appended, err := c.Locate(t, first)
 	if err != nil {
 		return Lag{Records: count}, err
 	}

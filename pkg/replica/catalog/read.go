@@ -93,13 +93,3 @@ func (c *Catalog) OffsetAt(t Topic, unixNano int64) (record.Offset, error) {
 	offset, _, err := c.seek(&t, record.Position(c.log.OffsetAt(unixNano)))
 	return offset, err
 }
-
-// timeOf returns when the record of t at offset was appended, in unix ns.
-func (c *Catalog) timeOf(t *Topic, offset record.Offset) (int64, error) {
-	if record.Position(offset) < t.split {
-		a, err := c.log.BatchAt(uint64(offset))
-		return a.Timestamp, err
-	}
-	a, err := c.log.FindInChain(t.chain(), uint64(offset))
-	return a.Timestamp, err
-}

@@ -13,7 +13,7 @@ import (
 type Update struct {
 	Accepted []commitlog.Applied
 	Names    []string // of topics that control entries named
-	Floors   bool     // floors may have risen
+	Floors   bool     // any topic may have changed, as when floors rise
 }
 
 // Add notes a control entry.
@@ -23,6 +23,17 @@ func (u *Update) Add(c entry.Control) {
 	}
 	if c.Consumer != nil && c.Consumer.Queue {
 		u.Names = append(u.Names, c.Consumer.Topic+record.DeadSuffix)
+	}
+	if m := c.Mirror; m != nil {
+		for i := range m.Bindings {
+			u.Names = append(u.Names, m.Bindings[i].Name)
+		}
+		for i := range m.Consumers {
+			if m.Consumers[i].Queue {
+				u.Names = append(u.Names, m.Consumers[i].Topic+record.DeadSuffix)
+			}
+		}
+		u.Floors = u.Floors || m.Op == entry.Promote
 	}
 	u.Floors = u.Floors || c.Lowest > 0 || c.Floors != nil
 }
@@ -38,6 +49,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	c.loadConsumers(m)
 	c.showChanges()
 	c.wake()
+	c.version.Store(m.Applied)
 }
 
 // Stage copies the changed topics of m. Readers see their new records when the log publishes them.
@@ -48,7 +60,7 @@ func (c *Catalog) Stage(m *machine.Machine, u Update) {
 }
 
 func (c *Catalog) stage(m *machine.Machine, u Update) {
-	c.staged, c.summary, c.bytes = m.Next, m.Summary(), m.Bytes
+	c.staged, c.summary, c.bytes, c.links = m.Next, m.Summary(), m.Bytes, m.Links()
 	if !c.enabled.Swap(m.HasTopics()) {
 		u.Floors = true // no topic has a slot yet
 	}
@@ -95,7 +107,7 @@ func (c *Catalog) put(t machine.Topic) *slot {
 		s = new(slot)
 		c.slots[t.Name] = s
 	}
-	if t.End != s.staged.End {
+	if t.End != s.staged.End || t.Next != s.staged.Next {
 		s.published = s.staged
 		c.written = append(c.written, s)
 	}
@@ -126,7 +138,7 @@ func (c *Catalog) Wake() {
 }
 
 func (c *Catalog) wake() {
-	c.published = c.staged
+	c.published, c.nextID = c.staged, c.summary.NextID
 	for _, s := range c.written {
 		s.grew.fire()
 	}

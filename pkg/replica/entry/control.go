@@ -18,6 +18,7 @@ type Control struct {
 	Topic     *TopicChange
 	Floors    []Floor
 	Consumer  *ConsumerChange
+	Mirror    *MirrorChange
 }
 
 func (c Control) String() string {
@@ -32,6 +33,8 @@ func (c Control) String() string {
 		return c.Topic.String()
 	case c.Consumer != nil:
 		return c.Consumer.String()
+	case c.Mirror != nil:
+		return c.Mirror.String()
 	case c.Floors != nil:
 		return fmt.Sprintf("floors, as {age position}: %v", c.Floors)
 	case c.Announced != nil:
@@ -106,6 +109,8 @@ func DecodeControl(payload []byte) (Control, error) {
 		return decodeTopics(payload[1], body)
 	case controlConsumer:
 		return decodeConsumer(body)
+	case controlMirror:
+		return decodeMirror(body)
 	default:
 		return Control{}, &unknownKind{fmt.Sprintf("control entry of type %d", payload[1])}
 	}

@@ -38,7 +38,7 @@ const (
 //	           after it
 //	  succeed  type 4 | former uuid, 36 characters | uuid, 36 characters
 //
-// parts.go, marks.go, topics.go and consumers.go draw the entries that a cluster writes once it has enabled topics.
+// parts.go, marks.go, topics.go, consumers.go and mirror.go draw the entries that a cluster writes once it has enabled topics.
 const (
 	kindData    = 1
 	kindControl = 2
@@ -48,9 +48,10 @@ const (
 	controlState   = 3
 	controlSucceed = 4
 
-	flagKeyed = 1
-	flagParts = 2
-	flagMarks = 4
+	flagKeyed  = 1
+	flagParts  = 2
+	flagMarks  = 4
+	flagCopied = 8
 
 	batchFixed   = 16 + 8 + 4 + 8 + 4 + 1 + 8 + 4
 	batchFlagsAt = 16 + 8 + 4 + 8 + 4
@@ -113,6 +114,7 @@ type Batch struct {
 	Parts   []record.Part
 	PartPos []uint32 // where in the payload the records of each part begin
 	Creator uint64   // identifies the principal, for the limits on creating topics; 0: an administrator
+	Copied  bool     // a mirror has copied its one part
 
 	Marks []record.Mark // a batch with marks has nothing else
 }
@@ -178,7 +180,7 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		}
 		copy(h.Producer[:], p)
 		flags, at := p[batchFlagsAt], batchFlagsAt+1
-		if flags&^(flagKeyed|flagParts) != 0 && flags != flagMarks {
+		if flags&^(flagKeyed|flagParts) != 0 && flags != flagMarks && flags != flagParts|flagCopied {
 			return &unknownKind{fmt.Sprintf("batch with flags %#x", flags)}
 		}
 		if flags&flagKeyed != 0 {
@@ -204,6 +206,9 @@ func Batches(payload []byte, each func(h *Batch)) error {
 				return err
 			}
 			parts, partPos = h.Parts, h.PartPos
+			if h.Copied = flags&flagCopied != 0; h.Copied && (len(parts) != 1 || !parts[0].Conditional || parts[0].Refused) {
+				return fmt.Errorf("%w: copied batch at %d", ErrMalformed, pos)
+			}
 		} else if flags == flagMarks {
 			if err := h.decodeMarks(p[at : at+int(h.Len)]); err != nil {
 				return err

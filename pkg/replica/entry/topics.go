@@ -50,6 +50,7 @@ const (
 	Create Op = iota + 1
 	SetAge
 	Delete
+	Start // an empty or missing topic goes on at First
 )
 
 // TopicChange creates, changes or deletes a topic.
@@ -58,7 +59,7 @@ type TopicChange struct {
 	Name    string
 	ID      uint64        // SetAge, Delete: the id that the topic must have; 0: any. Create: the lowest id that it may get
 	Age     time.Duration // Create, SetAge: how long the topic keeps records; 0: as the cluster does
-	First   record.Offset // Create: the offset of the first record
+	First   record.Offset // Create, Start: the offset of the first record
 	Creator uint64        // Create: as in Batch
 	Time    int64         // the leader's clock, unix ns
 }
@@ -67,6 +68,8 @@ func (c *TopicChange) String() string {
 	switch c.Op {
 	case Create:
 		return fmt.Sprintf("create topic %s at offset %d, age %s", c.Name, c.First, c.Age)
+	case Start:
+		return fmt.Sprintf("start topic %s at offset %d", c.Name, c.First)
 	case SetAge:
 		return fmt.Sprintf("set topic %s to age %s", c.Name, c.Age)
 	}
@@ -80,6 +83,8 @@ func (c *TopicChange) Check() error {
 		return &record.InvalidError{Field: "retain_seconds", Why: "the age is negative"}
 	case c.Op == Create && c.ID > math.MaxInt64:
 		return &record.InvalidError{Field: "topic_id", Why: "the id is too large"}
+	case c.Op == Start && c.First > maxStart:
+		return &record.InvalidError{Field: "offset", Why: "a topic starts at 2^62 at most"}
 	case c.Op == Delete && c.Name == record.DefaultTopic:
 		return &record.InvalidError{Field: "topic", Why: `"default" cannot be deleted`}
 	}
@@ -118,7 +123,7 @@ func decodeTopics(typ byte, body []byte) (c Control, err error) {
 			Op: Op(f.U8()), Name: f.Name(), ID: f.U64(), Age: time.Duration(f.U64()),
 			First: record.Offset(f.U64()), Creator: f.U64(), Time: int64(f.U64()),
 		}
-		if op := c.Topic.Op; op < Create || op > Delete {
+		if op := c.Topic.Op; op < Create || op > Start {
 			return Control{}, &unknownKind{fmt.Sprintf("change %d of a topic", op)}
 		}
 		err = c.Topic.Check()

@@ -119,6 +119,9 @@ func (m *Machine) batches(index uint64, data []byte, made *Result) error {
 		case b.Marks != nil:
 			made.Outcomes = append(made.Outcomes, m.decideMarks(b.Marks, made))
 			return
+		case b.Copied:
+			made.Outcomes = append(made.Outcomes, m.decideCopy(b, index, made))
+			return
 		case b.Parts != nil:
 			made.Outcomes = append(made.Outcomes, m.decideParts(b, index, made))
 			return
@@ -160,6 +163,13 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 		}
 		return o
 	}
+	if m.topics != nil {
+		if v := m.topics.guard(record.DefaultTopic); v != Accepted {
+			if _, known := m.keys.find(b.Key); !known {
+				return Outcome{Verdict: v}
+			}
+		}
+	}
 	o.Offset = next
 	if b.Keyed() {
 		if off, ok := m.keys.find(b.Key); ok {
@@ -191,7 +201,7 @@ func (m *Machine) control(data []byte, made *Result) (Verdict, error) {
 		err = &identity.MismatchError{Bound: m.Cluster, Got: c.Cluster}
 	case c.Limits != nil:
 		m.setLimits(*c.Limits)
-	case m.topics == nil && (c.Topic != nil || c.Floors != nil || c.Consumer != nil):
+	case m.topics == nil && (c.Topic != nil || c.Floors != nil || c.Consumer != nil || c.Mirror != nil):
 		err = errNoTopics
 	case c.Topic != nil:
 		return m.change(c.Topic, made), nil
@@ -201,6 +211,8 @@ func (m *Machine) control(data []byte, made *Result) (Verdict, error) {
 			m.topics.Changes++
 		}
 		return v, nil
+	case c.Mirror != nil:
+		return m.changeMirror(c.Mirror, made), nil
 	case c.Floors != nil:
 		m.raiseFloors(c.Floors...)
 	case c.Cluster == "" && c.Announced == nil:

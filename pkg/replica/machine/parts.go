@@ -51,19 +51,25 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 			if m.planted.OffsetIsPosition {
 				o.Parts[i].Offset = record.Offset(m.Next)
 			}
-			a := commitlog.Applied{
-				FirstOffset: uint64(m.Next), Count: p.Count, Index: index,
-				Pos: b.PartPos[i], Len: uint32(len(p.Records)), Timestamp: b.Timestamp,
-			}
-			m.topics.link(t, &a, p.Records)
-			m.Next = t.End
-			made.Accepted = append(made.Accepted, a)
+			m.accept(t, b, i, index, made)
 		}
 	}
 	if r.skipped == 0 || !m.planted.RefusalEndsBatch {
 		m.producers.append(b, r)
 	}
 	return o
+}
+
+// accept appends part i of a batch in the entry at index to t.
+func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, made *Result) {
+	p := &b.Parts[i]
+	a := commitlog.Applied{
+		FirstOffset: uint64(m.Next), Count: p.Count, Index: index,
+		Pos: b.PartPos[i], Len: uint32(len(p.Records)), Timestamp: b.Timestamp,
+	}
+	m.topics.link(t, &a, p.Records)
+	m.Next = t.End
+	made.Accepted = append(made.Accepted, a)
 }
 
 // repeat fills in the outcomes of a batch that was applied before, and changes nothing. The machine
@@ -122,8 +128,9 @@ func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
 				next += record.Offset(earlier.Count)
 			}
 		}
-		v := Accepted
+		v := s.guard(p.Topic)
 		switch t := s.byName[p.Topic]; {
+		case v != Accepted:
 		case t != nil:
 			next += t.Next
 		case next > 0: // an earlier part creates it

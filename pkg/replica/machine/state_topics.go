@@ -38,7 +38,7 @@ func (s *topics) encode(b []byte) []byte {
 	for _, c := range s.consumers {
 		b = entry.AppendU64(c.Append(b), c.Epoch, c.Creator, c.Term, uint64(c.LeasedUntil))
 	}
-	return b
+	return s.encodeLinks(b)
 }
 
 // size returns at least as many bytes as encode appends.
@@ -68,7 +68,10 @@ func decodeTopics(f *entry.Fields, next record.Position) (*topics, error) {
 	for range deleted {
 		s.deleted = append(s.deleted, deletion{f.Name(), int64(f.U64())})
 	}
-	return s, s.decodeConsumers(f)
+	if err := s.decodeConsumers(f); err != nil {
+		return nil, err
+	}
+	return s, s.decodeLinks(f)
 }
 
 // decodeConsumers reads the cursors and queues of the topics in s.

@@ -26,12 +26,13 @@ type Topic struct {
 	ID        uint64 // never reused
 	Name      string
 	Next      record.Offset   // of its next record
-	End       record.Position // behind its newest record; 0: it never had one
+	End       record.Position // behind its newest record; 0: it had none since it was created or started
 	Floor     record.Position // its records below it are given up
 	Bytes     uint64          // of all records that it ever got
 	LastWrite int64           // timestamp of its newest batch; 0: none since topics were enabled
 	Age       time.Duration   // how long it keeps records; 0: as the cluster does
 	Creator   uint64          // as in entry.Batch
+	Origin    Origin
 }
 
 // HasRecords reports whether the topic keeps any record.
@@ -66,6 +67,7 @@ type topics struct {
 	created uint64         // how many topics clients created in that minute
 
 	consumers []*Consumer // of all topics, sorted
+	links     []Link      // immutable
 }
 
 func newTopics() *topics {
@@ -213,6 +215,7 @@ func (s *topics) remove(t *Topic, now int64) {
 	s.byID = slices.Delete(s.byID, i, i+1)
 	delete(s.byName, t.Name)
 	s.charge(t.Creator, -stateSize(t.Name))
+	s.charge(0, -t.Origin.size())
 	if s.deleted = append(s.deleted, deletion{t.Name, now}); len(s.deleted) > maxDeleted {
 		s.deleted = s.deleted[1:]
 	}
@@ -224,6 +227,8 @@ func (m *Machine) change(c *entry.TopicChange, made *Result) Verdict {
 	s := m.topics
 	t := s.byName[c.Name]
 	switch {
+	case c.Op == entry.Start:
+		return m.start(c)
 	case c.Op == entry.Create && t != nil:
 		return Exists
 	case c.Op == entry.Create && s.Limits.NoCreate && c.Creator != 0:

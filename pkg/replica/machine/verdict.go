@@ -32,6 +32,11 @@ const (
 	NotDelivered // the offset lies beyond all that the consumer can have been given
 	AlreadyDone  // the record of the mark is finished
 	Stale        // the attempt of the mark is over
+
+	Mirrored     // only a mirror writes the topic
+	Sealed       // the topic takes no records, because another cluster takes over
+	NotFollowing // the cluster does not follow the mirror's source, or no longer
+	NotEmpty     // the topic to start has records, or a higher offset
 )
 
 var verdictNames = [...]string{
@@ -41,6 +46,7 @@ var verdictNames = [...]string{
 	TooMany: "too many topics", TooFast: "too many creations", StateFull: "state full", ShareFull: "share full",
 	InUse: "in use", NoConsumer: "does not exist", Shrinks: "max_in_flight cannot be lowered", Moved: "moved or deleted",
 	NotDelivered: "never delivered", AlreadyDone: "already done", Stale: "stale",
+	Mirrored: "mirrored", Sealed: "sealed", NotFollowing: "not following", NotEmpty: "not empty",
 }
 
 // String returns the name that inspect commands show.

@@ -586,3 +586,33 @@ groups:
     for: 15m
     labels:
       severity: warning
+- name: logd.mirror.alerts
+  rules:
+  - alert: LogdMirrorDown
+    annotations:
+      description: Unless another one runs, the target gets no records.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdmirrordown
+      summary: The mirror at {{ $labels.instance }} does not answer.
+    expr: up{job=~"(.*/)?logd-mirror"} == 0
+    for: 5m
+    labels:
+      severity: critical
+  - alert: LogdMirrorStopped
+    annotations:
+      description: They go on only when an operator acts.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdmirrorstopped
+      summary: The mirror at {{ $labels.instance }} has stopped {{ $value }} topics.
+    expr: logd_mirror_stopped_topics > 0
+    for: 1m
+    labels:
+      severity: critical
+  - alert: LogdMirrorBehind
+    annotations:
+      description: A takeover without the source would lose more than `max_lag` allows.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdmirrorbehind
+      summary: The mirror at {{ $labels.instance }} is behind, or does not reach a
+        cluster.
+    expr: logd_mirror_ready == 0 and logd_mirror_stopped_topics == 0
+    for: 5m
+    labels:
+      severity: warning

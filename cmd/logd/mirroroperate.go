@@ -1,0 +1,180 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/mirror"
+)
+
+const sourceUsage = "`uuid` of the source, if it does not answer and the target has several"
+
+func mirrorStatusCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror status",
+		Synopsis: "Show how far the target is behind",
+		Long: `Compares the clusters topic by topic, with or without a running mirror. It exits with 1 if a
+topic is stopped, the source does not answer, or the target is more than -max-lag behind.`,
+		Examples: `mirror status -config mirror.hcl`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format, peer := cli.FormatFlag(fs), fs.String("cluster", "", sourceUsage)
+			flags := bindMirror(fs, env, map[string]string{"mirror.max_lag": maxLagUsage})
+			return flags.action(needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
+				s, err := m.Status(ctx, *peer)
+				if err == nil {
+					err = writeMirror(env.Stdout, *format, &s)
+				}
+				if err == nil && len(s.Problems) > 0 {
+					return cli.ErrReported
+				}
+				return err
+			})
+		},
+	}
+}
+
+func mirrorPromoteCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror promote",
+		Synopsis: "End the mirror, and let the target take over",
+		Long: `Seals the mirror's topics in the source, so that it refuses producers, and copies the rest.
+The target then has every record that the source has acknowledged. It takes producers and
+consumers, and refuses mirrors from this source. You may repeat the command, but not undo it.
+
+If the source does not answer or a topic is stopped, the command prints for each topic the last
+offset copied and the last one seen in the source. It then promotes only with -force.`,
+		Examples: `mirror promote -config mirror.hcl
+mirror promote -to b1:8400 -force`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format, peer := cli.FormatFlag(fs), fs.String("cluster", "", sourceUsage)
+			force := fs.Bool("force", false, "promote even if the target may lack records")
+			return bindMirror(fs, env, nil).action(needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
+				s, err := m.Promote(ctx, *peer, *force)
+				if errors.Is(err, mirror.ErrIncomplete) {
+					err = fmt.Errorf("%w\nWith -force, the target takes over with what it has", err)
+				} else if err != nil {
+					return err
+				}
+				return errors.Join(writeMirror(env.Stdout, *format, &s), err)
+			})
+		},
+	}
+}
+
+func mirrorSealCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror seal",
+		Synopsis: "Have the source refuse producers",
+		Long: `Seals the mirror's topics in the source, and shows which records the target lacks. Use it when
+a source comes back after 'logd mirror promote -force'.`,
+		Examples: `mirror seal -config mirror.hcl`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format := cli.FormatFlag(fs)
+			return bindMirror(fs, env, nil).action(needsSource|needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
+				s, err := m.Seal(ctx)
+				if err != nil {
+					return err
+				}
+				return writeMirror(env.Stdout, *format, &s)
+			})
+		},
+	}
+}
+
+func mirrorUnsealCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror unseal",
+		Synopsis: "Have a sealed source take producers again",
+		Long: `Calls off a promotion that has failed halfway. It needs only the source. If the target is
+promoted, both clusters take records afterwards, and their topics differ for good.`,
+		Examples: `mirror unseal -from a1:8400`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format, peer := cli.FormatFlag(fs), fs.String("cluster", "", "`uuid` of the target, if the source is sealed for several")
+			return bindMirror(fs, env, nil).action(needsSource, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
+				patterns, err := m.Unseal(ctx, *peer)
+				if err != nil {
+					return err
+				}
+				return format.Answer(env.Stdout, map[string]any{"patterns": patterns}, "==> Unsealed the topics "+strings.Join(patterns, " ")+"\n")
+			})
+		},
+	}
+}
+
+func mirrorSkipCommand() cli.Command {
+	return cli.Command{
+		Name:     "mirror skip",
+		Synopsis: "Go on without records that the source dropped",
+		Args:     "<pattern>...",
+		Long: `Has the copies that a gap has stopped go on at the source's lowest offset, and copies until the
+target has caught up. Offsets have no holes, so these copies give up their records before the
+gap: 'logd backup -topic' saves them. On a terminal, the command asks first.`,
+		Examples: `mirror skip -config mirror.hcl orders`,
+		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
+			format, yes := cli.FormatFlag(fs), fs.Bool("yes", false, "do not ask")
+			return bindMirror(fs, env, nil).action(needsSource|needsTarget, func(ctx context.Context, m *mirror.Mirror, args []string) error {
+				if len(args) == 0 {
+					return cli.Usagef("name at least one topic")
+				}
+				gaps, err := m.Skip(ctx, args, func(gaps []mirror.Skipped) error {
+					if *yes || !env.Interactive {
+						return nil
+					}
+					fmt.Fprint(env.Stdout, gapsText(gaps))
+					return confirm(env, "skip")
+				})
+				if gaps == nil {
+					return err
+				}
+				return errors.Join(format.Answer(env.Stdout, gaps, gapsText(gaps)), err)
+			})
+		},
+	}
+}
+
+func gapsText(gaps []mirror.Skipped) string {
+	var b strings.Builder
+	for _, g := range gaps {
+		fmt.Fprintf(&b, "==> The copy of %s skips the offsets %d to %d, and gives up its %d older records\n", g.Topic, g.From, g.To-1, g.From-g.Lowest)
+	}
+	return b.String()
+}
+
+func writeMirror(w io.Writer, format cli.Format, s *mirror.Status) error {
+	if format == cli.JSON {
+		return cli.WriteJSON(w, s)
+	}
+	source, lacks := s.Source, fmt.Sprintf("%d records, %.1fs", s.LagRecords, s.LagSeconds)
+	if s.SourceSealed {
+		source += " (sealed)"
+	}
+	switch {
+	case s.IsComplete():
+		lacks = "nothing that the source has acknowledged"
+	case !s.SourceAnswers:
+		lacks = fmt.Sprintf("%d records, and all that the source took after a mirror last saw it", s.LagRecords)
+	case !s.SourceSealed && s.State == string(mirror.Promoted):
+		lacks = fmt.Sprintf("%d records, and all that the source takes until logd mirror seal", s.LagRecords)
+	}
+	facts := []cli.Fact{
+		{Name: "Source", Value: source}, {Name: "Target", Value: s.Target},
+		{Name: "Topics", Value: strings.Join(s.Patterns, " ")}, {Name: "Lacks", Value: lacks},
+	}
+	for _, p := range s.Problems {
+		facts = append(facts, cli.Fact{Name: "Problem", Value: p})
+	}
+	rows := cli.NewRows("TOPIC", "STATE", "LAST-COPIED", "LAST-SEEN", "LAG", "AGE")
+	for _, t := range s.Topics {
+		c := t.Cells()
+		if !s.SourceAnswers {
+			c[5] = ""
+		}
+		rows.Add(c[0], c[1], c[2], c[3], c[4], c[5])
+	}
+	return errors.Join(cli.WriteFacts(w, "The target is "+s.State, facts), rows.Write(w))
+}

@@ -1,0 +1,85 @@
+package config
+
+import (
+	"cmp"
+	"reflect"
+	"time"
+)
+
+// MirrorFile is the configuration of logd mirror and its subcommands.
+type MirrorFile struct {
+	Mirror Mirror `hcl:"mirror,block"`
+
+	// "trace", "debug", "info", "warn", "error" or "off".
+	LogLevel string `hcl:"log_level,optional"`
+	// "text" or "json", on standard error.
+	LogFormat string `hcl:"log_format,optional"`
+
+	origins origins // where each value comes from, by HCL path; nil if the struct was not loaded
+	sources sources // the files it was loaded from
+}
+
+// Mirror is what the process copies, from the source to the target.
+type Mirror struct {
+	// Names of topics, with * for any text. The target adds them to those that it remembers.
+	// Empty: those, or all topics the first time.
+	Topics []string `hcl:"topics,optional"`
+	// Bytes of records a second. 0: any.
+	Rate Size `hcl:"rate,optional"`
+	// How far the target may be behind while the mirror counts as ready.
+	MaxLag time.Duration `hcl:"max_lag,optional"`
+	// How long the mirror looks for a leader before the cluster counts as not answering.
+	Timeout time.Duration `hcl:"timeout,optional"`
+	// host:port to bind for the page, /metrics and /readyz.
+	AdminAddress string `hcl:"admin_address,optional"`
+
+	From MirrorCluster `hcl:"from,block"`
+	To   MirrorCluster `hcl:"to,block"`
+}
+
+// MirrorCluster is one of the two clusters. Its certificate has role admin.
+type MirrorCluster struct {
+	// host:port of nodes. The mirror learns the others from the leader.
+	Addresses []string `hcl:"addresses,optional"`
+	TLS       TLS      `hcl:"tls,block"`
+}
+
+// DefaultMirror returns the default configuration of a mirror, which names no cluster.
+func DefaultMirror() MirrorFile {
+	return MirrorFile{
+		Mirror:   Mirror{MaxLag: time.Minute, Timeout: 15 * time.Second, AdminAddress: "127.0.0.1:8422"},
+		LogLevel: "info", LogFormat: "text",
+	}
+}
+
+// LoadMirror loads and validates a mirror's configuration. A cluster without certificates of its own gets
+// shared. The error is an *Error.
+func LoadMirror(from From, shared TLS) (MirrorFile, error) {
+	c := DefaultMirror()
+	l := newLoader()
+	l.load(from, nodePrefix, reflect.ValueOf(&c).Elem())
+	c.Mirror.From.TLS, c.Mirror.To.TLS = cmp.Or(c.Mirror.From.TLS, shared), cmp.Or(c.Mirror.To.TLS, shared)
+	c.origins, c.sources = l.origins, l.parser.Files()
+	return c, l.verdict(c.Validate())
+}
+
+// Validate returns all problems as an *Error, or nil. A cluster may be missing, since some commands need only one.
+func (c *MirrorFile) Validate() error {
+	v, m := &verdict{origins: c.origins}, &c.Mirror
+	v.joins("mirror.from.addresses", m.From.Addresses)
+	v.tls("mirror.from.tls", m.From.TLS, len(m.From.Addresses) > 0)
+	v.joins("mirror.to.addresses", m.To.Addresses)
+	v.tls("mirror.to.tls", m.To.TLS, len(m.To.Addresses) > 0)
+	if m.Rate != 0 {
+		within(v, "mirror.rate", m.Rate, 64*KiB, 1024*GiB)
+	}
+	within(v, "mirror.max_lag", m.MaxLag, time.Second, 30*24*time.Hour)
+	within(v, "mirror.timeout", m.Timeout, 100*time.Millisecond, time.Hour)
+	v.bind("mirror.admin_address", m.AdminAddress)
+	v.logging(c.LogLevel, c.LogFormat)
+	v.texts(reflect.ValueOf(c).Elem(), "")
+	return v.err()
+}
+
+// Found returns findings as an *Error that says where each setting comes from, or nil if there are none.
+func (c *MirrorFile) Found(f Findings) error { return c.origins.found(f, c.sources) }

@@ -1,0 +1,179 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+const (
+	// probeTimeout bounds a call without payload at one node, and callTimeout any other.
+	probeTimeout = 5 * time.Second
+	callTimeout  = 30 * time.Second
+	// retryPause is the first pause between two attempts. It doubles up to maxRetryPause.
+	retryPause    = 10 * time.Millisecond
+	maxRetryPause = 500 * time.Millisecond
+	// maxMessage is more than the description of a cluster whose state is full.
+	maxMessage = 16 << 20
+	// changeItems bounds the topics or consumers of one change, and changeBytes the consumers' size.
+	changeItems = 2000
+	changeBytes = 256 << 10
+)
+
+// cluster calls the leader of one cluster. One goroutine uses it at a time.
+type cluster struct {
+	role     string // "source" or "target"
+	given    []string
+	tls      *tlsconf.Source
+	patience time.Duration // how long a call looks for a leader
+
+	id      string   // uuid, from the first answer on
+	learned []string // addresses of the nodes, by their own word
+	turn    int
+	conn    *client.Client // nil: the next call connects
+	address string         // of conn
+}
+
+// call runs do at the leader, for at most timeout each time. It tries every known address before it gives up.
+func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(context.Context, nodev1.MirrorClient) error) error {
+	addresses := slices.Concat(c.given, slices.DeleteFunc(slices.Clone(c.learned), func(a string) bool { return slices.Contains(c.given, a) }))
+	if len(addresses) == 0 {
+		return fmt.Errorf("no address of the %s is given", c.role)
+	}
+	began, lastTurn, leader := time.Now(), c.turn+len(addresses), ""
+	for pause := retryPause; ; pause = min(2*pause, maxRetryPause) {
+		hinted := leader != ""
+		if c.conn == nil {
+			if c.address = leader; !hinted {
+				c.address = addresses[c.turn%len(addresses)]
+				c.turn++
+			}
+		}
+		err := c.try(ctx, timeout, do)
+		if err == nil || !isElsewhere(err) {
+			return err
+		}
+		c.close()
+		var other apierr.NotLeader
+		info, _ := apierr.From(err)
+		if leader = ""; !hinted && errors.As(info.Err(), &other) {
+			leader = other.Address
+		}
+		if leader == "" && (time.Since(began) > c.patience && c.turn >= lastTurn || wait.Sleep(ctx, pause) != nil) {
+			return err
+		}
+	}
+}
+
+// try is one attempt of call, at c.address.
+func (c *cluster) try(ctx context.Context, timeout time.Duration, do func(context.Context, nodev1.MirrorClient) error) (err error) {
+	if c.conn == nil {
+		conf := c.tls.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "")
+		if c.conn, err = client.Dial(c.address, conf, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage))); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	switch err := do(ctx, nodev1.NewMirrorClient(c.conn.Conn())); {
+	case err != nil && strings.Contains(err.Error(), "unknown service"):
+		return fmt.Errorf("%s %s: the node's version has no mirrors; upgrade it: %w", c.role, c.address, err)
+	case err != nil:
+		return fmt.Errorf("%s %s: %w", c.role, c.address, err)
+	}
+	return nil
+}
+
+// isElsewhere reports whether another node may answer a call that failed with err.
+func isElsewhere(err error) bool {
+	switch info, _ := apierr.From(err); info.Reason {
+	case "": // of the transport, or of an older version
+		return !errors.As(info.Err(), new(apierr.PermissionDenied))
+	case apierr.ReasonNotLeader, apierr.ReasonDraining, apierr.ReasonOutcomeUnknown, apierr.ReasonNotSent, apierr.ReasonBehind:
+		return true
+	}
+	return false
+}
+
+func (c *cluster) close() {
+	if c.conn != nil {
+		_ = c.conn.Close() // it fails only if it is closed
+		c.conn = nil
+	}
+}
+
+// describe returns the cluster with the topics that match. Without patterns it is cheap.
+func (c *cluster) describe(ctx context.Context, patterns []string, copied map[uint64]uint64) (d *nodev1.Description, err error) {
+	timeout := callTimeout
+	if len(patterns) == 0 {
+		timeout = probeTimeout
+	}
+	err = c.call(ctx, timeout, func(ctx context.Context, leader nodev1.MirrorClient) (err error) {
+		d, err = leader.Describe(ctx, &nodev1.DescribeRequest{Patterns: patterns, Copied: copied})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if c.id = cmp.Or(c.id, d.GetClusterId()); c.id != d.GetClusterId() {
+		return nil, refusedf("the %s was cluster %s, but %s belongs to cluster %s", c.role, c.id, c.address, d.GetClusterId())
+	}
+	c.learned = d.GetAddresses()
+	return d, nil
+}
+
+// change commits a change. It returns why the cluster has refused it, or some item of it.
+func (c *cluster) change(ctx context.Context, change entry.MirrorChange) (refusal string, err error) {
+	req := &nodev1.MirrorChangeRequest{ClusterId: c.id, Change: entry.ChangeMirror(change)}
+	err = c.call(ctx, callTimeout, func(ctx context.Context, leader nodev1.MirrorClient) error {
+		method := leader.ChangeLink
+		if change.Op >= entry.Bind {
+			method = leader.ChangeCopies
+		}
+		resp, err := method(ctx, req)
+		refusal = resp.GetRefusal()
+		return err
+	})
+	return refusal, err
+}
+
+// require is change with a refusal as an error.
+func (c *cluster) require(ctx context.Context, change entry.MirrorChange) error {
+	refusal, err := c.change(ctx, change)
+	if refusal != "" {
+		return fmt.Errorf("the %s refuses to %s: %s", c.role, &change, refusal)
+	}
+	return err
+}
+
+// linkTo returns a cluster's link to a peer, or nil.
+func linkTo(d *nodev1.Description, peer string) *nodev1.MirrorLink {
+	for _, l := range d.GetLinks() {
+		if l.GetPeer() == peer {
+			return l
+		}
+	}
+	return nil
+}
+
+func stateOf(l *nodev1.MirrorLink) entry.MirrorOp { return entry.MirrorOp(l.GetState()) }
+
+// RefusedError ends a mirror: no later attempt would succeed without an operator.
+type RefusedError struct{ Why string }
+
+func (e *RefusedError) Error() string { return e.Why }
+
+func refusedf(format string, args ...any) error { return &RefusedError{fmt.Sprintf(format, args...)} }

@@ -1,0 +1,99 @@
+package mirror
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// copyConsumers gives the target the cursors and queues of a description of the source, once it has the records
+// of all topics of that description. So no cursor passes an input whose output in another topic is missing.
+func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
+	flowing := make(map[uint64]*pair, len(s.now.pairs))
+	for _, p := range s.now.pairs {
+		if p.isFlowing() {
+			flowing[p.source.GetId()] = p
+		}
+	}
+	due := s.awaited
+	switch now := s.now.source; {
+	case isCopied(now, flowing):
+		due, s.awaited = now, nil
+	case due != nil && isCopied(due, flowing):
+		s.awaited = now
+	default:
+		s.awaited = cmp.Or(due, now)
+		return "", nil
+	}
+	var all []entry.CopiedConsumer
+	for _, t := range due.GetTopics() {
+		if p := flowing[t.GetId()]; p != nil {
+			changes, err := differences(t, p.target)
+			if err != nil {
+				return "", err
+			}
+			all = append(all, changes...)
+		}
+	}
+	for len(all) > 0 {
+		n := 0
+		for size := 0; n < min(len(all), changeItems) && size < changeBytes; n++ {
+			size += all[n].MaxSize()
+		}
+		why, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Version: due.GetVersion(), Consumers: all[:n]})
+		if err != nil {
+			return "", err
+		}
+		refusal, all = cmp.Or(refusal, why), all[n:]
+	}
+	s.hasCaughtUp = true
+	return refusal, nil
+}
+
+// isCopied reports whether the flowing topics have all records of a description.
+func isCopied(d *nodev1.Description, flowing map[uint64]*pair) bool {
+	for _, t := range d.GetTopics() {
+		if p := flowing[t.GetId()]; p != nil && p.next < t.GetNext() {
+			return false
+		}
+	}
+	return true
+}
+
+// differences returns the changes that give a copy the consumers of its origin.
+func differences(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedConsumer, _ error) {
+	want, err := decodeConsumers(origin)
+	if err != nil {
+		return nil, err
+	}
+	has, err := decodeConsumers(copied)
+	for name, p := range has {
+		if want[name] == nil {
+			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Remove: true, Progress: *p})
+		}
+	}
+	for name, p := range want {
+		if has[name] == nil || !bytes.Equal(has[name].Append(nil), p.Append(nil)) {
+			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Progress: *p})
+		}
+	}
+	return changes, err
+}
+
+func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*entry.Progress, error) {
+	all := make(map[record.Consumer]*entry.Progress, len(t.GetConsumers()))
+	for _, encoded := range t.GetConsumers() {
+		f := entry.Fields{Rest: encoded}
+		p := f.Progress()
+		if !f.IsDone() || p.Check() != nil {
+			return nil, fmt.Errorf("topic %q has a cursor or a queue that this version cannot read", t.GetName())
+		}
+		all[p.Consumer] = &p
+	}
+	return all, nil
+}

@@ -1,0 +1,213 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/logd-io/logd/config"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+const (
+	// readAhead is how many messages of the source wait while the target commits. One has 256 KiB, plus the rest
+	// of an atomic batch.
+	readAhead = 16
+	// copyBytes is the size from which on a copy takes no more messages.
+	copyBytes = 768 << 10
+	// hurriedPeriod is the time between surveys while a promotion waits.
+	hurriedPeriod = 20 * time.Millisecond
+)
+
+// task says how a run of sessions copies.
+type task struct {
+	patterns  []string // to add to the link
+	rate      config.Size
+	isHurried bool // the run ends when it has caught up
+	// hasLink is set once the target follows. The run never makes that link again, even if it has missed a promotion.
+	hasLink bool
+	// awaited is the description of the source whose consumers wait for their records; nil: there is none.
+	awaited *nodev1.Description
+}
+
+// session copies with one stream of the source, until the first error.
+type session struct {
+	*Mirror
+	*task
+	now         *comparison
+	read        *nodev1.ReadRequest // Offsets has all topics of the stream
+	isSettled   bool                // the last survey found nothing to do
+	hasCaughtUp bool                // the target has all that the source had at some moment of the run
+}
+
+// Follow copies until ctx ends, and then returns nil. It outlasts every error but a *RefusedError.
+func (m *Mirror) Follow(ctx context.Context) error {
+	if err := m.run(ctx, &task{patterns: m.cfg.Topics, rate: m.cfg.Rate}); ctx.Err() == nil {
+		return err
+	}
+	return nil
+}
+
+// run runs one session after the other. A hurried one gives up when they copy nothing for the timeout.
+func (m *Mirror) run(ctx context.Context, t *task) error {
+	for pause, moved := retryPause, time.Now(); ; pause = min(2*pause, 4*maxRetryPause) {
+		before := m.records.Load()
+		err := (&session{Mirror: m, task: t}).follow(ctx)
+		if err == nil || ctx.Err() != nil || errors.As(err, new(*RefusedError)) {
+			return err
+		}
+		if m.records.Load() > before {
+			pause, moved = retryPause, time.Now()
+		}
+		if !errors.Is(err, errReplan) {
+			m.fail(err)
+		}
+		if t.isHurried && time.Since(moved) > m.cfg.Timeout || wait.Sleep(ctx, pause) != nil {
+			return err
+		}
+	}
+}
+
+// follow copies and surveys in turn. One copy is in flight at a time, so the target always has a prefix of
+// the source's log.
+func (s *session) follow(ctx context.Context) error {
+	if err := s.survey(ctx); err != nil || s.isHurried && s.hasCaughtUp {
+		return err
+	}
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := s.openStream(ctx)
+	if err != nil {
+		return err
+	}
+	messages := make(chan *nodev1.ReadResponse, readAhead)
+	var broken error // valid once messages is closed
+	reader.Go(func() {
+		defer close(messages)
+		broken = receive(ctx, stream, messages)
+	})
+	due, resume := time.NewTimer(s.pause()), time.NewTimer(0)
+	defer due.Stop()
+	defer resume.Stop()
+	for err == nil && (!s.isHurried || !s.hasCaughtUp) {
+		next := messages
+		if d := time.Until(s.resume); d > 0 && s.rate > 0 {
+			next = nil
+			resume.Reset(d)
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-resume.C:
+		case <-due.C:
+			if err = s.survey(ctx); err == nil && !s.isStreamRight() {
+				err = errReplan
+			}
+			due.Reset(s.pause())
+		case first, ok := <-next:
+			if !ok {
+				return fmt.Errorf("read the source: %w", broken)
+			}
+			err = s.write(ctx, first, messages)
+		}
+	}
+	return err
+}
+
+// pause returns the time until the next survey.
+func (s *session) pause() time.Duration {
+	topics := time.Duration(len(s.now.pairs)) * periodPerTopic
+	if s.isHurried {
+		return hurriedPeriod + topics/8
+	}
+	return s.period + topics
+}
+
+// openStream reads the flowing topics at the node that has just described the source.
+func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, error) {
+	d := s.now.source
+	s.read = &nodev1.ReadRequest{
+		ClusterId: d.GetClusterId(), Position: d.GetPosition(), NextTopicId: d.GetNextTopicId(),
+		Patterns: s.now.link.GetPatterns(), Offsets: map[uint64]uint64{},
+	}
+	for _, p := range s.now.pairs {
+		if p.isFlowing() {
+			s.read.Offsets[p.source.GetId()] = p.next
+		}
+	}
+	return nodev1.NewMirrorClient(s.source.conn.Conn()).Read(ctx, s.read)
+}
+
+// isStreamRight reports whether the stream brings the flowing topics of the last survey from where their
+// copies end, and no stopped one.
+func (s *session) isStreamRight() bool {
+	for _, p := range s.now.pairs {
+		id := p.source.GetId()
+		next, has := s.read.GetOffsets()[id]
+		if (has || id >= s.read.GetNextTopicId()) != p.isFlowing() || p.isFlowing() && p.next < next {
+			return false
+		}
+	}
+	return slices.Equal(s.read.GetPatterns(), s.now.link.GetPatterns())
+}
+
+func receive(ctx context.Context, stream nodev1.Mirror_ReadClient, messages chan<- *nodev1.ReadResponse) error {
+	for {
+		resp, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		select {
+		case messages <- resp:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// write copies a message and some that wait behind it, as one entry.
+func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-chan *nodev1.ReadResponse) error {
+	req, bind := &nodev1.CopyRequest{Source: s.source.id}, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id}
+	var size, bytes, records int
+	for {
+		for _, t := range resp.GetTopics() {
+			bind.Bindings = append(bind.Bindings, (&pair{name: t.GetName(), source: t}).binding())
+		}
+		for _, b := range resp.GetBatches() {
+			bytes, records = bytes+len(b.GetRecords()), records+int(b.GetCount())
+			size += entry.CopyOverhead + len(b.GetTopic()) + len(b.GetRecords())
+			s.read.Offsets[b.GetTopicId()] = b.GetFirstOffset() + uint64(b.GetCount())
+		}
+		req.Batches = append(req.Batches, resp.GetBatches()...)
+		if len(more) == 0 || size >= copyBytes || s.rate > 0 && config.Size(bytes) >= s.rate/10 {
+			break
+		}
+		resp = <-more
+	}
+	if s.rate > 0 {
+		s.resume = time.Now().Add(time.Duration(bytes) * time.Second / time.Duration(s.rate))
+	}
+	if bind.Bindings != nil {
+		if refusal, err := s.target.change(ctx, bind); err != nil {
+			return err
+		} else if refusal != "" {
+			return errReplan // the next survey tells why
+		}
+	}
+	err := s.target.call(ctx, callTimeout, func(ctx context.Context, leader nodev1.MirrorClient) error {
+		_, err := leader.Copy(ctx, req)
+		return err
+	})
+	if err == nil {
+		s.records.Add(uint64(records))
+		s.bytes.Add(uint64(bytes))
+	}
+	return err
+}

@@ -1,0 +1,81 @@
+package mirror
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/config"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/internal/named"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// Mirror joins a source and a target. Any goroutine may call Last; the other methods run one at a time.
+type Mirror struct {
+	cfg            config.Mirror
+	source, target cluster
+	log            hclog.Logger
+	events         *events.Log
+	period         time.Duration // between two surveys of a few topics
+	resume         time.Time     // when the rate allows the next copy
+
+	last                     atomic.Pointer[Status]
+	records, bytes, failures atomic.Uint64
+}
+
+// Open loads the certificates of the clusters that have addresses. It connects at the first call.
+func Open(file config.MirrorFile, log hclog.Logger) (*Mirror, error) {
+	cfg := file.Mirror
+	m := &Mirror{cfg: cfg, log: log, events: events.New(), period: time.Second}
+	m.last.Store(&Status{State: "starting", Topics: []TopicStatus{}, Problems: []string{"the mirror has not compared the clusters yet"}, At: time.Now()})
+	var found config.Findings
+	if err := entry.Patterns(cfg.Topics).Check(); err != nil {
+		found = append(found, config.Finding{Path: "mirror.topics", Err: err})
+	}
+	open := func(role, path string, end config.MirrorCluster, holder named.Holder) cluster {
+		c := cluster{role: role, given: end.Addresses, patience: cfg.Timeout}
+		if len(c.given) > 0 {
+			var more config.Findings
+			c.tls, more = named.Certificate(path, end.TLS, holder)
+			found = append(found, more...)
+		}
+		return c
+	}
+	m.source = open("source", "mirror.from.tls", cfg.From, named.Holder{Role: tlsconf.RoleAdmin})
+	m.target = open("target", "mirror.to.tls", cfg.To, named.Holder{Role: tlsconf.RoleAdmin})
+	return m, file.Found(found)
+}
+
+// Close ends the connections.
+func (m *Mirror) Close() {
+	m.source.close()
+	m.target.close()
+}
+
+// compare describes the topics of a link in both clusters. If only the source fails, it returns the
+// target's half with the error.
+func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*comparison, error) {
+	target, err := m.target.describe(ctx, link.GetPatterns(), nil)
+	if err != nil {
+		return nil, err
+	}
+	if now := linkTo(target, link.GetPeer()); stateOf(now) == entry.Promote {
+		link = now
+	}
+	if m.source.id != link.GetPeer() {
+		return compare(nil, target, link), nil
+	}
+	copied := make(map[uint64]uint64, len(target.GetTopics()))
+	for _, t := range target.GetTopics() {
+		if o := t.GetOrigin(); o.GetClusterId() == link.GetPeer() {
+			copied[o.GetTopicId()] = o.GetCopied()
+		}
+	}
+	source, err := m.source.describe(ctx, link.GetPatterns(), copied)
+	return compare(source, target, link), err
+}

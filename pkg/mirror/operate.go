@@ -1,0 +1,212 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// ErrIncomplete refuses a promotion that may lose records.
+var ErrIncomplete = errors.New("the target is not promoted, since it may lack what the source has acknowledged")
+
+// look compares the clusters and changes nothing. peer chooses among the target's sources if the source does not
+// answer. In that case look returns the target's half with the error.
+func (m *Mirror) look(ctx context.Context, peer string) (*comparison, error) {
+	target, err := m.target.describe(ctx, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	_, silent := m.source.describe(ctx, nil, nil)
+	switch {
+	case silent != nil:
+		m.source.id = ""
+	case peer == "":
+		peer = m.source.id
+	case peer != m.source.id:
+		silent = fmt.Errorf("%s belongs to cluster %s", m.source.address, m.source.id)
+	}
+	link, err := choose(target, peer, entry.Follow, entry.Promote)
+	if err != nil {
+		return nil, fmt.Errorf("the target follows %w", err)
+	}
+	c, err := m.compare(ctx, link)
+	return c, errors.Join(silent, err)
+}
+
+// choose returns the link to peer, or the only link if peer is empty, among those in the given states.
+func choose(d *nodev1.Description, peer string, states ...entry.MirrorOp) (*nodev1.MirrorLink, error) {
+	var peers []string
+	for _, l := range d.GetLinks() {
+		if slices.Contains(states, stateOf(l)) {
+			peers = append(peers, l.GetPeer())
+		}
+	}
+	switch {
+	case len(peers) == 0:
+		return nil, errors.New("no cluster")
+	case peer == "" && len(peers) == 1:
+		return linkTo(d, peers[0]), nil
+	case slices.Contains(peers, peer):
+		return linkTo(d, peer), nil
+	case peer == "":
+		return nil, fmt.Errorf("the clusters %s: choose one with -cluster", strings.Join(peers, ", "))
+	}
+	return nil, fmt.Errorf("cluster %s, and not %s", strings.Join(peers, ", "), peer)
+}
+
+// report returns the status of what look or compare has returned. It fails only if the target did.
+func report(c *comparison, err error) (Status, error) {
+	if c == nil {
+		return Status{}, err
+	}
+	s := c.status()
+	if err != nil {
+		s.Problems = append(s.Problems, "the source does not answer: "+err.Error())
+	}
+	return s, nil
+}
+
+// Status compares the clusters, with or without a running mirror. If the source does not answer, the status has what the
+// target remembers of it; peer then chooses among several sources.
+func (m *Mirror) Status(ctx context.Context, peer string) (Status, error) {
+	s, err := report(m.look(ctx, peer))
+	return m.judgeLag(s), err
+}
+
+// Promote has the target take over. It catches up, seals the source, copies the rest, and sets the target's
+// fence. If a step fails, it returns the status with ErrIncomplete, unless force is set. It may be repeated
+// after any failure.
+func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, error) {
+	c, silent := m.look(ctx, peer)
+	if c == nil || stateOf(c.link) == entry.Promote {
+		return report(c, silent)
+	}
+	why := silent
+	if silent == nil {
+		why = m.drain(ctx, c.link, force)
+	}
+	if why == nil || force || errors.Is(why, ErrPromoted) {
+		if err := m.target.require(ctx, entry.MirrorChange{Op: entry.Promote, Peer: c.link.GetPeer(), Patterns: c.link.GetPatterns()}); err != nil {
+			return Status{}, fmt.Errorf("%w; the source may be sealed: repeat the promotion", err)
+		}
+	}
+	c, err := m.compare(ctx, c.link)
+	s, err := report(c, errors.Join(silent, err))
+	switch {
+	case err != nil:
+		return s, fmt.Errorf("%w; repeat the promotion to learn its outcome", err)
+	case s.State != string(Promoted):
+		return s, fmt.Errorf("%w: %w", ErrIncomplete, why)
+	case why == nil && !s.SourceAnswers:
+		s.SourceSealed = true // drain has seen it
+	case why != nil && silent == nil && !errors.Is(why, ErrPromoted):
+		s.Problems = append(s.Problems, "the promotion was forced: "+why.Error())
+	}
+	return s, nil
+}
+
+// drain seals the source and copies all that it has. The source takes records until the target has caught up
+// once, and stays open if a topic is stopped, unless force is set.
+func (m *Mirror) drain(ctx context.Context, link *nodev1.MirrorLink, force bool) error {
+	if err := m.catchUp(ctx); err != nil && (!force || errors.Is(err, ErrPromoted)) {
+		return err
+	}
+	if err := m.seal(ctx, link); err != nil {
+		return err
+	}
+	if err := m.catchUp(ctx); err != nil {
+		return fmt.Errorf("the source is sealed (logd mirror unseal opens it), but: %w", err)
+	}
+	if !m.last.Load().IsComplete() {
+		return errors.New("another command has unsealed the source, or added topics to the mirror")
+	}
+	return nil
+}
+
+// catchUp returns nil once the target has the records, cursors and queues that the source had at the call.
+func (m *Mirror) catchUp(ctx context.Context) error {
+	if err := m.run(ctx, &task{isHurried: true, hasLink: true}); err != nil {
+		return err
+	}
+	if problems := m.last.Load().Problems; len(problems) > 0 {
+		return errors.New(problems[0])
+	}
+	return nil
+}
+
+func (m *Mirror) seal(ctx context.Context, link *nodev1.MirrorLink) error {
+	return m.source.require(ctx, entry.MirrorChange{Op: entry.Seal, Peer: m.target.id, Patterns: link.GetPatterns()})
+}
+
+// Seal has the source refuse records for the mirror's topics, and returns the status after that.
+func (m *Mirror) Seal(ctx context.Context) (Status, error) {
+	c, err := m.look(ctx, "")
+	if err == nil {
+		err = m.seal(ctx, c.link)
+	}
+	if err != nil {
+		return Status{}, err
+	}
+	return report(m.compare(ctx, c.link))
+}
+
+// Unseal has the source take records again. It needs no target; peer chooses among several.
+func (m *Mirror) Unseal(ctx context.Context, peer string) (patterns []string, _ error) {
+	source, err := m.source.describe(ctx, nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	link, err := choose(source, peer, entry.Seal)
+	if err != nil {
+		return nil, fmt.Errorf("the source is sealed for %w", err)
+	}
+	return link.GetPatterns(), m.source.require(ctx, entry.MirrorChange{Op: entry.Unseal, Peer: link.GetPeer()})
+}
+
+// Skipped describes a gap. The copy had the offsets [Lowest, From), and goes on at To.
+type Skipped struct {
+	Topic  string `json:"topic"`
+	Lowest uint64 `json:"lowest"`
+	From   uint64 `json:"from"`
+	To     uint64 `json:"to"`
+}
+
+// Skip has the copies that match and have a gap go on at the source's lowest offset, if confirm returns nil. Offsets
+// have no holes, so these copies give up their records.
+func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func([]Skipped) error) (gaps []Skipped, _ error) {
+	if err := patterns.Check(); err != nil {
+		return nil, err
+	}
+	c, err := m.look(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	var bindings []entry.Binding
+	for _, p := range c.pairs {
+		if p.state == Gap && patterns.Match(p.name) {
+			gaps = append(gaps, Skipped{p.name, p.target.GetLowest(), p.next, p.source.GetLowest()})
+			b := p.binding()
+			b.First = record.Offset(p.source.GetLowest())
+			bindings = append(bindings, b)
+		}
+	}
+	if gaps == nil {
+		return nil, fmt.Errorf("no copy of %s has a gap", strings.Join(patterns, ", "))
+	}
+	if err := confirm(gaps); err != nil {
+		return nil, err
+	}
+	for some := range slices.Chunk(bindings, changeItems) {
+		if err := m.target.require(ctx, entry.MirrorChange{Op: entry.SkipGap, Peer: m.source.id, Bindings: some}); err != nil {
+			return nil, err
+		}
+	}
+	// The source's lowest offset moves on, so the copy begins before a running mirror would notice.
+	return gaps, m.run(ctx, &task{isHurried: true, hasLink: true, rate: m.cfg.Rate})
+}

@@ -1,0 +1,162 @@
+package mirror
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// State says what the mirror does with a topic.
+type State string
+
+// The states of a topic. The last four stop it until an operator acts.
+const (
+	New       State = "new"      // the target has no copy yet
+	Copying   State = "copying"  // also while the source does not answer
+	Deleted   State = "deleted"  // in the source; the copy stays
+	Promoted  State = "promoted" // the target has taken over
+	Gap       State = "gap"
+	Recreated State = "recreated"
+	Foreign   State = "foreign"
+	Refused   State = "refused" // by a limit of the target
+)
+
+// pair is the topics of one name in both clusters. Either may be nil.
+type pair struct {
+	name           string
+	source, target *nodev1.MirrorTopic
+	state          State
+	problem        string // why the topic is stopped
+	next           uint64 // the first offset of the source that the target lacks
+}
+
+// comparison is both clusters at about one moment. The target is described first, so that the source has all that
+// the target has copied.
+type comparison struct {
+	source, target *nodev1.Description // source is nil if it does not answer
+	link           *nodev1.MirrorLink  // of the target, to the source
+	pairs          []*pair             // by name
+}
+
+func compare(source, target *nodev1.Description, link *nodev1.MirrorLink) *comparison {
+	c, byName := &comparison{source: source, target: target, link: link}, map[string]*pair{}
+	for _, t := range target.GetTopics() {
+		byName[t.GetName()] = &pair{name: t.GetName(), target: t}
+	}
+	for _, t := range source.GetTopics() {
+		p := cmp.Or(byName[t.GetName()], &pair{name: t.GetName()})
+		p.source, byName[p.name] = t, p
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		p := byName[name]
+		switch origin := p.target.GetOrigin(); {
+		case stateOf(link) == entry.Promote:
+			c.judgePromoted(p)
+		case origin == nil || origin.GetPromoted():
+			c.judgeNew(p)
+		case origin.GetClusterId() != link.GetPeer():
+			p.stop(Foreign, "the target copies it from cluster %s", origin.GetClusterId())
+		default:
+			c.judgeCopy(p)
+		}
+		if p.state != "" {
+			c.pairs = append(c.pairs, p)
+		}
+	}
+	return c
+}
+
+func (p *pair) stop(state State, format string, args ...any) {
+	p.state, p.problem = state, fmt.Sprintf("topic %q: ", p.name)+fmt.Sprintf(format, args...)
+}
+
+// stopForeign stops a topic whose record at offset in the target is not the source's.
+func (p *pair) stopForeign(offset uint64) {
+	advice := "save its records, and delete the topic in the target"
+	if p.name == record.DefaultTopic {
+		advice = "it cannot be deleted, so use an empty cluster as the target, or leave the topic out"
+	}
+	p.stop(Foreign, "the record at offset %d in the target is not from the source: %s", offset, advice)
+}
+
+// judgePromoted sets how much of a topic the target had when it took over.
+func (c *comparison) judgePromoted(p *pair) {
+	switch o := p.target.GetOrigin(); {
+	case o.GetClusterId() == c.link.GetPeer() && (p.source == nil || p.source.GetId() == o.GetTopicId()):
+		p.state, p.next = Promoted, o.GetCopied()
+	case p.source != nil:
+		p.state = New
+	}
+}
+
+// judgeNew sets the state of a topic that is no copy, and where its copy would begin.
+func (c *comparison) judgeNew(p *pair) {
+	src, dst := p.source, p.target
+	// On the way back, the source knows how much of this very topic it once copied.
+	back := src.GetOrigin()
+	isBack := back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == dst.GetId()
+	switch {
+	case c.source == nil:
+	case isBack && dst.GetNext() == back.GetCopied():
+		p.state, p.next = New, dst.GetNext()
+	case isBack && dst.GetNext() > back.GetCopied():
+		p.stopForeign(back.GetCopied())
+	case dst.GetWritten():
+		p.stopForeign(min(dst.GetLowest(), dst.GetNext()-1))
+	case src == nil:
+	case dst.GetNext() > src.GetNext():
+		p.stop(Foreign, "the target has started it at offset %d, and the source ends at %d", dst.GetNext(), src.GetNext())
+	case src.GetId() >= c.link.GetNextTopicId(): // it is younger than the mirror, so a missing beginning is a gap
+		p.state, p.next = New, dst.GetNext()
+	default:
+		p.state, p.next = New, max(src.GetLowest(), dst.GetNext())
+	}
+}
+
+// judgeCopy sets the state of a topic that the target copies from the source.
+func (c *comparison) judgeCopy(p *pair) {
+	src, origin := p.source, p.target.GetOrigin()
+	p.state, p.next = Copying, p.target.GetNext()
+	switch {
+	case c.source == nil:
+	case src == nil && origin.GetTopicId() >= c.source.GetNextTopicId(): // a quicker mirror has met it
+	case src == nil:
+		p.state = Deleted
+	case src.GetId() != origin.GetTopicId():
+		p.next = 0
+		p.stop(Recreated, "the source has deleted it (id %d) and made it again (id %d): delete the old copy in the target, and the mirror copies the new topic",
+			origin.GetTopicId(), src.GetId())
+	case p.next > src.GetNext():
+		p.stopForeign(src.GetNext())
+	default:
+		p.checkGap()
+	}
+}
+
+func (p *pair) checkGap() {
+	if lowest := p.source.GetLowest(); p.next < lowest {
+		p.stop(Gap, "the source has dropped the offsets %d to %d before they were copied: logd mirror skip goes on without them", p.next, lowest-1)
+	}
+}
+
+// isFlowing reports whether the mirror reads the topic.
+func (p *pair) isFlowing() bool { return p.state == Copying && p.source != nil }
+
+// needsBinding reports whether the target lacks the copy, or news about its origin.
+func (p *pair) needsBinding() bool {
+	o := p.target.GetOrigin()
+	return p.state == New || (p.isFlowing() || p.state == Gap) && (p.source.GetNext() > o.GetSeen() || p.source.GetRetainNanos() != o.GetRetainNanos())
+}
+
+func (p *pair) binding() entry.Binding {
+	return entry.Binding{
+		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
+		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Age: time.Duration(p.source.GetRetainNanos()),
+	}
+}

@@ -1,0 +1,154 @@
+package mirror
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// maxProblems bounds a list of problems. Each topic still has its own.
+const maxProblems = 20
+
+// Status is how far the target is behind the source.
+type Status struct {
+	State         string        `json:"state"` // "starting", "following" or "promoted"
+	Source        string        `json:"source"`
+	Target        string        `json:"target"`
+	Patterns      []string      `json:"patterns"`
+	SourceAnswers bool          `json:"source_answers"`
+	SourceSealed  bool          `json:"source_sealed"`
+	LagRecords    uint64        `json:"lag_records"`
+	LagSeconds    float64       `json:"lag_seconds"`
+	Stopped       int           `json:"stopped_topics"`
+	Problems      []string      `json:"problems"`
+	Topics        []TopicStatus `json:"topics"`
+	At            time.Time     `json:"at"` // of the comparison
+
+	failure string // why the mirror has not compared since
+}
+
+// TopicStatus is one topic of a Status. An offset is nil if there is no such record.
+type TopicStatus struct {
+	Name       string  `json:"name"`
+	State      State   `json:"state"`
+	LastCopied *uint64 `json:"last_copied"`
+	LastSeen   *uint64 `json:"last_seen"` // in the source
+	LagRecords uint64  `json:"lag_records"`
+	LagSeconds float64 `json:"lag_seconds"` // the age of the oldest record that the target lacks
+	Problem    string  `json:"problem,omitempty"`
+}
+
+// IsComplete reports whether the target has every record that the source has acknowledged, and ever will.
+func (s *Status) IsComplete() bool { return s.SourceSealed && s.LagRecords == 0 && s.Stopped == 0 }
+
+// Cells returns the topic as a row for people: name, state, last copied, last seen, lag in records and in time.
+func (t *TopicStatus) Cells() []string {
+	text := func(offset *uint64) string {
+		if offset == nil {
+			return "-"
+		}
+		return fmt.Sprint(*offset)
+	}
+	return []string{t.Name, string(t.State), text(t.LastCopied), text(t.LastSeen), fmt.Sprint(t.LagRecords), fmt.Sprintf("%.1fs", t.LagSeconds)}
+}
+
+func (c *comparison) status() Status {
+	back := linkTo(c.source, c.target.GetClusterId())
+	isOpen := func(pattern string) bool { return !slices.Contains(back.GetPatterns(), pattern) }
+	s := Status{
+		State: "following", Source: c.link.GetPeer(), Target: c.target.GetClusterId(), Patterns: c.link.GetPatterns(),
+		SourceAnswers: c.source != nil, SourceSealed: stateOf(back) == entry.Seal && !slices.ContainsFunc(c.link.GetPatterns(), isOpen),
+		Problems: []string{}, Topics: make([]TopicStatus, 0, len(c.pairs)), At: time.Now(),
+	}
+	if stateOf(c.link) == entry.Promote {
+		s.State = string(Promoted)
+	}
+	for _, p := range c.pairs {
+		seen := p.source.GetNext()
+		if c.source == nil {
+			seen = p.target.GetOrigin().GetSeen()
+		}
+		seen = max(seen, p.next)
+		t := TopicStatus{Name: p.name, State: p.state, LastCopied: before(p.next), LastSeen: before(seen), LagRecords: seen - p.next, Problem: p.problem}
+		if t.LagRecords > 0 {
+			t.LagSeconds = time.Duration(p.source.GetLagNanos()).Seconds()
+		}
+		if p.problem != "" {
+			s.Stopped, s.Problems = s.Stopped+1, append(s.Problems, p.problem)
+		}
+		s.LagRecords, s.LagSeconds, s.Topics = s.LagRecords+t.LagRecords, max(s.LagSeconds, t.LagSeconds), append(s.Topics, t)
+	}
+	s.Problems = abridge(s.Problems)
+	return s
+}
+
+func before(next uint64) *uint64 {
+	if next == 0 {
+		return nil
+	}
+	return new(next - 1)
+}
+
+func abridge(problems []string) []string {
+	if len(problems) <= maxProblems {
+		return problems
+	}
+	return append(problems[:maxProblems], fmt.Sprintf("and %d more topics", len(problems)-maxProblems))
+}
+
+// Last returns the status of the last survey of Follow. If the next one is overdue, the time since counts as lag.
+func (m *Mirror) Last() Status {
+	s := *m.last.Load()
+	if since := time.Since(s.At); s.failure != "" || since > 2*(m.period+time.Duration(len(s.Topics))*periodPerTopic) {
+		s.LagSeconds += since.Seconds()
+	}
+	if s.failure != "" {
+		s.Problems = slices.Concat(s.Problems, []string{s.failure})
+	}
+	return m.judgeLag(s)
+}
+
+// judgeLag adds a problem if the lag is too large.
+func (m *Mirror) judgeLag(s Status) Status {
+	if s.State != string(Promoted) && s.LagSeconds > m.cfg.MaxLag.Seconds() {
+		s.Problems = slices.Concat(s.Problems, []string{fmt.Sprintf("the target is %.0fs behind, and max_lag is %s", s.LagSeconds, m.cfg.MaxLag)})
+	}
+	return s
+}
+
+// publish makes s the last status, and reports the topics that have stopped since the one before.
+func (m *Mirror) publish(s Status) {
+	s.At, s.failure = time.Now(), ""
+	was := m.last.Swap(&s)
+	if was.State != s.State {
+		m.log.Info("the mirror follows", "source", s.Source, "target", s.Target, "patterns", s.Patterns, "lag_records", s.LagRecords)
+	}
+	if s.Stopped == 0 {
+		return
+	}
+	states := make(map[string]State, len(was.Topics))
+	for _, t := range was.Topics {
+		states[t.Name] = t.State
+	}
+	for _, t := range s.Topics {
+		if t.Problem != "" && states[t.Name] != t.State {
+			m.log.Error("the mirror has stopped a topic", "why", t.Problem)
+			m.events.Addf("topic", events.Warning, "", "%s", t.Problem)
+		}
+	}
+}
+
+// fail notes the error that has ended a session.
+func (m *Mirror) fail(err error) {
+	m.failures.Add(1)
+	s := *m.last.Load()
+	if s.failure != err.Error() {
+		m.log.Warn("the mirror tries again", "err", err)
+		m.events.Addf("mirror", events.Warning, "", "%v", err)
+	}
+	s.failure = err.Error()
+	m.last.Store(&s)
+}

@@ -1,0 +1,153 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// periodPerTopic lengthens the time between surveys, whose cost grows with the number of topics.
+const periodPerTopic = 400 * time.Microsecond
+
+var (
+	// ErrPromoted ends a mirror whose target has taken over.
+	ErrPromoted = &RefusedError{"the target is promoted, and refuses every mirror from this source"}
+	// errReplan ends a session whose stream does not have the right topics any more.
+	errReplan = errors.New("the topics have changed")
+)
+
+// survey compares the clusters, and brings everything but the records up to date in the target. While
+// neither cluster changes, it costs one small call to each.
+func (s *session) survey(ctx context.Context) error {
+	target, err := s.target.describe(ctx, nil, nil)
+	if err != nil {
+		return err
+	}
+	if s.hasLink && stateOf(linkTo(target, s.source.id)) != entry.Follow { // first, since the source may be gone
+		return ErrPromoted
+	}
+	source, err := s.source.describe(ctx, nil, nil)
+	if err != nil {
+		return err
+	}
+	if s.isSettled && source.GetVersion() == s.now.source.GetVersion() && target.GetVersion() == s.now.target.GetVersion() {
+		s.publish(*s.last.Load())
+		return nil
+	}
+	link, err := s.attach(ctx, source, target)
+	if err != nil {
+		return err
+	}
+	c, err := s.compare(ctx, link)
+	switch {
+	case err != nil:
+		return err
+	case stateOf(c.link) == entry.Promote:
+		return ErrPromoted
+	}
+	if err := s.bind(ctx, c); err != nil {
+		return err
+	}
+	s.now = c
+	refusal, err := s.copyConsumers(ctx)
+	if err != nil {
+		return err
+	}
+	status := c.status()
+	if refusal != "" {
+		status.Problems = append(status.Problems, "the target refuses a cursor or a queue: "+refusal)
+	}
+	s.isSettled = status.LagRecords == 0 && len(status.Problems) == 0
+	s.publish(status)
+	return nil
+}
+
+// attach returns the target's link to the source, which it first makes or widens if need be. A link keeps
+// clients from writing, so a target with records of its own gets none: the clusters may have been swapped.
+func (s *session) attach(ctx context.Context, source, target *nodev1.Description) (*nodev1.MirrorLink, error) {
+	link, back := linkTo(target, s.source.id), linkTo(source, s.target.id)
+	patterns := slices.Compact(slices.Sorted(slices.Values(slices.Concat(link.GetPatterns(), s.patterns))))
+	switch {
+	case s.source.id == s.target.id:
+		return nil, refusedf("the source and the target are the same cluster, %s", s.source.id)
+	case stateOf(link) == entry.Promote:
+		return nil, ErrPromoted
+	case stateOf(link) == entry.Follow && slices.Equal(patterns, link.GetPatterns()):
+		s.hasLink = true
+		return link, nil
+	case stateOf(back) == entry.Follow:
+		return nil, refusedf("the source is itself a mirror of the target: promote it before you mirror back")
+	case len(patterns) == 0 && back != nil:
+		patterns = back.GetPatterns()
+	case len(patterns) == 0:
+		patterns = []string{"*"}
+	}
+	c, err := s.compare(ctx, &nodev1.MirrorLink{Peer: s.source.id, Patterns: patterns})
+	if err != nil {
+		return nil, err
+	}
+	var foreign []string
+	for _, p := range c.pairs {
+		if p.state == Foreign {
+			foreign = append(foreign, p.problem)
+		}
+	}
+	if foreign != nil {
+		return nil, refusedf("the mirror has not begun, and has changed nothing:\n%s", strings.Join(abridge(foreign), "\n"))
+	}
+	if err := s.target.require(ctx, entry.MirrorChange{Op: entry.Follow, Peer: s.source.id, Patterns: patterns, NextID: c.source.GetNextTopicId()}); err != nil {
+		return nil, err
+	}
+	return nil, errReplan
+}
+
+// bind makes the new topics of c copies, and tells the target how far the source has come. Afterwards no pair is New.
+func (s *session) bind(ctx context.Context, c *comparison) error {
+	var bindings []entry.Binding
+	fresh := map[string]*pair{}
+	for _, p := range c.pairs {
+		if p.needsBinding() {
+			bindings = append(bindings, p.binding())
+		}
+		if p.state == New {
+			fresh[p.name] = p
+		}
+	}
+	var refusal string
+	for some := range slices.Chunk(bindings, changeItems) {
+		why, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Bindings: some})
+		if err != nil {
+			return err
+		}
+		refusal = cmp.Or(refusal, why)
+	}
+	if len(fresh) == 0 {
+		return nil
+	}
+	target, err := s.target.describe(ctx, c.link.GetPatterns(), nil)
+	if err != nil {
+		return err
+	}
+	for _, t := range target.GetTopics() {
+		if p, o := fresh[t.GetName()], t.GetOrigin(); p != nil && !o.GetPromoted() && o.GetClusterId() == s.source.id && o.GetTopicId() == p.source.GetId() {
+			p.target, p.state, p.next = t, Copying, t.GetNext()
+			if p.checkGap(); p.next > 0 {
+				s.log.Info("the copy of a topic does not begin at offset 0", "topic", p.name, "offset", p.next)
+			}
+			delete(fresh, p.name)
+		}
+	}
+	for _, p := range fresh {
+		if refusal == "" { // an operator has deleted it since
+			return errReplan
+		}
+		p.stop(Refused, "the target refuses to make a copy: %s", refusal)
+	}
+	return nil
+}

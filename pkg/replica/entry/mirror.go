@@ -1,0 +1,221 @@
+package entry
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/identity"
+)
+
+// The control entry of a mirror. consumers.go draws progress, and marks.go consumer.
+//
+//	mirror   type 9 | op u8 | peer's uuid, as a name | version u64 | next topic id u64 | patterns u8 | name...
+//	         | bindings u32 | binding... | consumers u32 | {source id u64, remove u8, progress}...
+//	binding  name | source id u64 | target id u64 | first offset u64 | seen offset u64 | age i64
+//
+// A batch with flagParts|flagCopied has one conditional part. Its producer is the uuid of the source,
+// and its owner is the topic's id there.
+const (
+	controlMirror = 9
+
+	// MaxPatterns is how many patterns a link may have.
+	MaxPatterns = 64
+	// CopyOverhead is how many bytes a copied batch takes in an entry besides its records and its topic's name.
+	CopyOverhead = batchFixed + 8 + partFixed + 8
+	// maxStart leaves a started topic room to grow without overflow.
+	maxStart = 1 << 62
+)
+
+// Patterns select topics by name. In a pattern, * stands for any text.
+type Patterns []string
+
+// Match reports whether a pattern matches the topic, or the topic whose dead letters it takes.
+func (ps Patterns) Match(topic string) bool {
+	for _, p := range ps {
+		if ok, _ := path.Match(p, topic); ok { // Check allows no syntax that can fail
+			return true
+		}
+	}
+	source, isDead := strings.CutSuffix(topic, record.DeadSuffix)
+	return isDead && ps.Match(source)
+}
+
+// Check returns a *record.InvalidError unless a link can have the patterns.
+func (ps Patterns) Check() error {
+	if len(ps) > MaxPatterns {
+		return &record.InvalidError{Field: "topics", Why: fmt.Sprintf("%d patterns, at most %d", len(ps), MaxPatterns)}
+	}
+	for _, p := range ps {
+		if record.CheckTopic(strings.ReplaceAll(p, "*", "x")) != nil {
+			return &record.InvalidError{Field: "topics", Why: fmt.Sprintf("%.140q is not the name of a topic, with * for any text", p)}
+		}
+	}
+	return nil
+}
+
+// Append appends the patterns as entries and checkpoints hold them.
+func (ps Patterns) Append(b []byte) []byte {
+	b = append(b, byte(len(ps)))
+	for _, p := range ps {
+		b = AppendName(b, p)
+	}
+	return b
+}
+
+// Patterns returns what Patterns.Append wrote. The caller checks them.
+func (f *Fields) Patterns() (ps Patterns) {
+	for range f.U8() {
+		ps = append(ps, f.Name())
+	}
+	return ps
+}
+
+// MirrorOp is the kind of a MirrorChange. The first four are also the states of a link: the last one applied.
+type MirrorOp uint8
+
+// The changes of a mirror.
+const (
+	Follow  MirrorOp = iota + 1 // only a mirror from the peer writes the topics of the patterns
+	Promote                     // clients write them, and mirrors from the peer are refused
+	Seal                        // the topics take no records, because the peer takes over
+	Unseal                      // clients write them again
+	Bind                        // makes topics copies, and sets their cursors and queues
+	SkipGap                     // copies give up their records and go on at First
+)
+
+var mirrorOps = [...]string{Follow: "follow", Promote: "take over from", Seal: "seal for", Unseal: "unseal for", Bind: "update copies of", SkipGap: "skip records of"}
+
+// Binding makes a topic the copy of a topic in the peer, or updates what a copy knows of its origin.
+type Binding struct {
+	Name     string
+	SourceID uint64
+	TargetID uint64        // the id that the topic must have; 0: it is missing, or never had a record
+	First    record.Offset // where a new copy goes on
+	Seen     record.Offset // the next offset in the source
+	Age      time.Duration // in the source
+}
+
+// CopiedConsumer sets or removes a cursor or a queue of a copy.
+type CopiedConsumer struct {
+	SourceID uint64 // of its topic
+	Remove   bool
+	Progress
+}
+
+// MirrorChange changes the link to another cluster, or the copies of that cluster's topics.
+type MirrorChange struct {
+	Op        MirrorOp
+	Peer      string   // uuid
+	Version   uint64   // Bind: the index in the source's log at which the consumers were read
+	NextID    uint64   // Follow: the id of the source's next topic
+	Patterns  Patterns // Follow and Seal add them to the link. Promote needs all of the link's
+	Bindings  []Binding
+	Consumers []CopiedConsumer
+}
+
+func (c *MirrorChange) String() string {
+	if c.Op >= Bind {
+		return fmt.Sprintf("%s cluster %s: %d topics, %d cursors and queues", mirrorOps[c.Op], c.Peer, len(c.Bindings), len(c.Consumers))
+	}
+	return fmt.Sprintf("%s cluster %s: topics %v", mirrorOps[c.Op], c.Peer, c.Patterns)
+}
+
+// Check returns an error unless nodes can apply the change.
+func (c *MirrorChange) Check() error {
+	errs := []error{identity.CheckCluster(c.Peer), c.Patterns.Check()}
+	for _, b := range c.Bindings {
+		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Age: b.Age, First: b.First}).Check())
+		if b.SourceID == 0 {
+			return ErrMalformed
+		}
+	}
+	for i := range c.Consumers {
+		errs = append(errs, c.Consumers[i].Check())
+	}
+	if c.Op < Follow || c.Op > SkipGap {
+		return ErrMalformed
+	}
+	return errors.Join(errs...)
+}
+
+// ChangeMirror returns the control entry of a change that Check accepts.
+func ChangeMirror(c MirrorChange) []byte {
+	le := binary.LittleEndian
+	b := c.Patterns.Append(AppendU64(AppendName([]byte{kindControl, controlMirror, byte(c.Op)}, c.Peer), c.Version, c.NextID))
+	b = le.AppendUint32(b, uint32(len(c.Bindings)))
+	for _, t := range c.Bindings {
+		b = AppendU64(AppendName(b, t.Name), t.SourceID, t.TargetID, uint64(t.First), uint64(t.Seen), uint64(t.Age))
+	}
+	b = le.AppendUint32(b, uint32(len(c.Consumers)))
+	for _, k := range c.Consumers {
+		b = k.Append(append(AppendU64(b, k.SourceID), bit(k.Remove, 1)))
+	}
+	return b
+}
+
+// decodeMirror reads the body of what ChangeMirror wrote.
+func decodeMirror(body []byte) (Control, error) {
+	f := Fields{Rest: body}
+	c := &MirrorChange{Op: MirrorOp(f.U8()), Peer: f.Name(), Version: f.U64(), NextID: f.U64(), Patterns: f.Patterns()}
+	if c.Op > SkipGap {
+		return Control{}, &unknownKind{fmt.Sprintf("change %d of a mirror", c.Op)}
+	}
+	for n := f.U32(); n > 0 && !f.Short; n-- {
+		c.Bindings = append(c.Bindings, Binding{f.Name(), f.U64(), f.U64(), record.Offset(f.U64()), record.Offset(f.U64()), time.Duration(f.U64())})
+	}
+	for n := f.U32(); n > 0 && !f.Short; n-- {
+		c.Consumers = append(c.Consumers, CopiedConsumer{f.U64(), f.U8() != 0, f.Progress()})
+	}
+	if !f.IsDone() || c.Check() != nil {
+		return Control{}, fmt.Errorf("%w: change of a mirror", ErrMalformed)
+	}
+	return Control{Mirror: c}, nil
+}
+
+// PackUUID returns the 16 bytes of a uuid that identity.CheckCluster accepts.
+func PackUUID(uuid string) (id [16]byte) {
+	b, _ := hex.DecodeString(strings.ReplaceAll(uuid, "-", ""))
+	copy(id[:], b)
+	return id
+}
+
+// Copied is a batch of a topic in another cluster.
+type Copied struct {
+	Topic    string
+	SourceID uint64
+	record.Batch
+}
+
+// Copy returns the data entry that appends batches of the cluster source to their copies, or a *record.InvalidError.
+func Copy(source string, batches []Copied) ([]byte, error) {
+	if len(batches) == 0 || identity.CheckCluster(source) != nil {
+		return nil, &record.InvalidError{Field: "batches", Why: "a copy needs the uuid of its source and at least one batch"}
+	}
+	size := 1 + binary.MaxVarintLen32
+	for i := range batches {
+		b := &batches[i]
+		if err := errors.Join(record.CheckTopic(b.Topic), record.CheckBatch(b.Records, b.Count)); err != nil {
+			return nil, err
+		}
+		if len(b.Records) > MaxBatchBytes {
+			return nil, &record.InvalidError{Field: "records", Why: fmt.Sprintf("%d bytes in one batch, more than %d", len(b.Records), MaxBatchBytes)}
+		}
+		size += CopyOverhead + len(b.Topic) + len(b.Records)
+	}
+	data := BeginData(make([]byte, 0, size), len(batches))
+	h := Batch{Producer: PackUUID(source), Parts: make([]record.Part, 1)}
+	for _, b := range batches {
+		h.Owner, h.Count, h.Timestamp = b.SourceID, b.Count, b.Timestamp
+		h.Parts[0] = record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Conditional: true, Expected: b.First}
+		flagsAt := len(data) + batchFlagsAt
+		data = AppendParts(data, &h)
+		data[flagsAt] |= flagCopied
+	}
+	return data, nil
+}

@@ -1,0 +1,250 @@
+package machine
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// Link is this cluster's part in a mirror to or from another one. A link is never removed, since it is
+// also the fence against old mirrors.
+type Link struct {
+	Peer     string // uuid
+	State    entry.MirrorOp
+	Patterns entry.Patterns
+	NextID   uint64 // the peer created its topics from this id on while this cluster followed it
+	Version  uint64 // of the newest cursors and queues that were copied
+
+	packed [16]byte // Peer
+}
+
+// Origin names the topic that a topic copies. It is zero for a topic that never was a copy.
+type Origin struct {
+	ID       uint64        // of the topic in the peer
+	Seen     record.Offset // the highest next offset that a mirror has reported of it
+	Until    record.Offset // if Promoted: the records from here on are this cluster's own
+	Age      time.Duration // that it had last
+	Link     uint32        // index in Links
+	Promoted bool
+}
+
+// IsCopy reports whether a mirror owns the topic with its cursors and queues.
+func (t *Topic) IsCopy() bool { return t.Origin.ID != 0 && !t.Origin.Promoted }
+
+// isCopyOf reports whether t, which may be nil, copies the topic id of a link's peer.
+func (t *Topic) isCopyOf(link int, id uint64) bool {
+	return t != nil && t.IsCopy() && int(t.Origin.Link) == link && t.Origin.ID == id
+}
+
+// Links returns the links to other clusters, oldest first. They are immutable.
+func (m *Machine) Links() []Link {
+	if m.topics == nil {
+		return nil
+	}
+	return m.topics.links
+}
+
+// guard returns Sealed or Mirrored if a link keeps clients from writing the topic, else Accepted.
+func (s *topics) guard(name string) Verdict {
+	v := Accepted
+	for i := range s.links {
+		switch l := &s.links[i]; {
+		case l.State == entry.Seal && l.Patterns.Match(name):
+			return Sealed
+		case l.State == entry.Follow && l.Patterns.Match(name):
+			v = Mirrored
+		}
+	}
+	return v
+}
+
+// linkTo returns the link to a peer and its index, or a link without state and the next free index.
+func (s *topics) linkTo(peer [16]byte) (Link, int) {
+	for i := range s.links {
+		if s.links[i].packed == peer {
+			return s.links[i], i
+		}
+	}
+	return Link{packed: peer}, len(s.links)
+}
+
+// setLink replaces or adds a link, in a new slice because the catalog shares the old one.
+func (s *topics) setLink(i int, l Link) {
+	s.links = slices.Concat(s.links[:i], []Link{l}, s.links[min(i+1, len(s.links)):])
+}
+
+// decideCopy returns the verdict on a copied batch in the entry at index, and carries it out. Only mirrors
+// of one origin write a copy, so the records below its next offset equal those of the batch.
+func (m *Machine) decideCopy(b *entry.Batch, index uint64, made *Result) Outcome {
+	s, p := m.topics, &b.Parts[0]
+	l, link := s.linkTo(b.Producer)
+	o := Outcome{Count: b.Count, Offset: p.Expected}
+	switch t := s.byName[p.Topic]; {
+	case l.State != entry.Follow:
+		o.Verdict = NotFollowing
+	case !t.isCopyOf(link, b.Owner):
+		o.Verdict = NotFound
+	case p.Expected < t.Next && t.Next-p.Expected >= record.Offset(p.Count):
+		o.Verdict = Duplicate
+	case p.Expected != t.Next:
+		o.Verdict, o.Offset = Conflict, t.Next
+	case s.guard(t.Name) == Sealed:
+		o.Verdict = Sealed
+	default:
+		m.accept(t, b, 0, index, made)
+	}
+	return o
+}
+
+// changeMirror carries out a change of a mirror. It judges each binding and consumer by itself, and returns
+// the first refusal.
+func (m *Machine) changeMirror(c *entry.MirrorChange, made *Result) (v Verdict) {
+	s := m.topics
+	l, link := s.linkTo(entry.PackUUID(c.Peer))
+	switch {
+	case c.Peer == m.Cluster:
+		return Conflict
+	case c.Op < entry.Bind:
+		return s.changeLink(l, link, c)
+	case l.State != entry.Follow:
+		return NotFollowing
+	}
+	for i := range c.Bindings {
+		v = cmp.Or(v, m.bind(link, &c.Bindings[i], c.Op == entry.SkipGap))
+	}
+	if len(c.Consumers) == 0 || c.Version < l.Version { // a slower mirror does not move them back
+		return v
+	}
+	l.Version = c.Version
+	s.setLink(link, l)
+	s.Changes++
+	for i := range c.Consumers {
+		v = cmp.Or(v, m.copyConsumer(link, &c.Consumers[i], made))
+	}
+	return v
+}
+
+// changeLink returns the verdict on a new state of the link was, and carries it out.
+func (s *topics) changeLink(was Link, link int, c *entry.MirrorChange) Verdict {
+	l := was
+	l.Peer, l.State = c.Peer, c.Op
+	l.Patterns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(was.Patterns, c.Patterns))))
+	grows := l.size() - was.size()
+	switch {
+	case l.State == was.State && grows == 0:
+		return Accepted
+	case c.Op == entry.Follow && was.State == entry.Promote, c.Op == entry.Promote && was.State != entry.Follow:
+		return NotFollowing
+	case c.Op == entry.Seal && was.State == entry.Follow:
+		return Mirrored
+	case c.Op == entry.Unseal && was.State != entry.Seal, c.Op == entry.Promote && !slices.Equal(c.Patterns, was.Patterns):
+		return Conflict
+	case len(l.Patterns) > entry.MaxPatterns || s.fits(grows, 0) != Accepted:
+		return StateFull
+	case c.Op == entry.Follow && was.State != entry.Follow:
+		l.NextID = c.NextID
+	case c.Op == entry.Promote:
+		for _, t := range s.byID {
+			if t.isCopyOf(link, t.Origin.ID) {
+				t.Origin.Promoted, t.Origin.Until = true, t.Next
+			}
+		}
+	}
+	s.charge(0, grows)
+	s.setLink(link, l)
+	s.Changes++
+	return Accepted
+}
+
+// bind returns the verdict on a binding, and carries it out.
+func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
+	s := m.topics
+	t := s.byName[b.Name]
+	switch {
+	case !s.links[link].Patterns.Match(b.Name), b.TargetID != 0 && (t == nil || t.ID != b.TargetID):
+		return NotFound
+	case t.isCopyOf(link, b.SourceID):
+		if skip {
+			m.startAt(t, b.First)
+		}
+	case t == nil:
+		if v := m.admit(1, stateSize(b.Name)+originSize, 0, 0); v != Accepted {
+			return v
+		}
+		t = s.create(b.Name, 0, 0)
+	case t.IsCopy(), t.Next > b.First, t.End > 0 && (b.TargetID == 0 || t.Next != b.First):
+		return Conflict
+	case s.fits(originSize-t.Origin.size(), 0) != Accepted:
+		return StateFull
+	}
+	if !t.IsCopy() {
+		s.charge(0, originSize-t.Origin.size())
+		t.Origin = Origin{Link: uint32(link), ID: b.SourceID}
+		m.startAt(t, b.First)
+	}
+	t.Origin.Seen = max(t.Origin.Seen, b.Seen)
+	if t.Origin.Age != b.Age { // an age that was set here stays until the source changes its own
+		t.Origin.Age, t.Age = b.Age, b.Age
+		s.Changes++
+	}
+	return Accepted
+}
+
+// startAt has t give up its records and go on at first, unless it has come that far. The topic's next batch
+// begins a new chain in the index.
+func (m *Machine) startAt(t *Topic, first record.Offset) {
+	if first <= t.Next {
+		return
+	}
+	held := t.HasRecords()
+	t.Next, t.End, t.Floor = first, 0, m.Next
+	m.topics.Changes++
+	if held {
+		m.raiseFloors()
+	}
+}
+
+// start returns the verdict on an administrator's start of a topic, and carries it out.
+func (m *Machine) start(c *entry.TopicChange) Verdict {
+	s := m.topics
+	t := s.byName[c.Name]
+	switch v := s.guard(c.Name); {
+	case v != Accepted:
+		return v
+	case t == nil:
+		if v := m.admit(1, stateSize(c.Name), 0, c.Time); v != Accepted {
+			return v
+		}
+		t = s.create(c.Name, 0, c.Time)
+	case t.HasRecords() || t.Next > c.First:
+		return NotEmpty
+	}
+	m.startAt(t, c.First)
+	return Accepted
+}
+
+// copyConsumer returns the verdict on a cursor or a queue of a copy, and replaces or removes it.
+func (m *Machine) copyConsumer(link int, c *entry.CopiedConsumer, made *Result) Verdict {
+	s := m.topics
+	switch t := s.byName[c.Topic]; {
+	case !t.isCopyOf(link, c.SourceID):
+		return NotFound
+	case c.Next > t.Next:
+		return NotDelivered
+	}
+	was := s.consumer(c.Consumer)
+	if i, ok := s.searchConsumer(c.Consumer); ok {
+		s.removeConsumers(i, i+1, made)
+	}
+	if c.Remove {
+		return Accepted
+	}
+	v := m.createConsumer(&entry.ConsumerChange{Progress: c.Progress}, made)
+	if v != Accepted && was != nil {
+		s.insertConsumer(was)
+	}
+	return v
+}

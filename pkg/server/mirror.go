@@ -1,0 +1,134 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// mirrorReplica is what node.v1.Mirror needs of the replicated log besides Replica.
+type mirrorReplica interface {
+	StartTopic(ctx context.Context, name string, first record.Offset) error
+	ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error)
+	Copy(ctx context.Context, source string, batches []entry.Copied) error
+}
+
+// mirrorServer answers node.v1.Mirror.
+type mirrorServer struct {
+	nodev1.UnimplementedMirrorServer
+	s       *Server
+	replica mirrorReplica
+}
+
+// registerMirror adds the service, if the replica supports it.
+func (s *Server) registerMirror() {
+	if r, ok := s.replica.(mirrorReplica); ok {
+		s.grpc.RegisterService(describe(nodev1.Mirror_ServiceDesc, nil, nil), &mirrorServer{s: s, replica: r})
+	}
+}
+
+// StartTopic gives the next record of an empty or missing topic an offset.
+func (m *mirrorServer) StartTopic(ctx context.Context, req *nodev1.StartTopicRequest) (*nodev1.StartTopicResponse, error) {
+	by, err := m.s.permit(callerOf(ctx), req.GetTopic())
+	if err != nil {
+		return nil, err
+	}
+	m.s.audit.allowed(by, by.grant.Method(), "topic", req.GetTopic(), "offset", req.GetOffset())
+	return &nodev1.StartTopicResponse{}, m.replica.StartTopic(ctx, req.GetTopic(), record.Offset(req.GetOffset()))
+}
+
+// Copy appends batches to their copies. The source has accepted the records, so this node's max_record_size does not apply.
+func (m *mirrorServer) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.CopyResponse, error) {
+	by, batches := callerOf(ctx), make([]entry.Copied, len(req.GetBatches()))
+	for i, b := range req.GetBatches() {
+		if i == 0 || b.GetTopic() != batches[i-1].Topic {
+			if _, err := m.s.permit(by, b.GetTopic()); err != nil {
+				return nil, err
+			}
+		}
+		records, err := record.StoreBatch(b.GetRecords(), b.GetCount(), entry.MaxBatchBytes, b.GetTimestamp())
+		if err != nil {
+			return nil, invalid(err)
+		}
+		batches[i] = entry.Copied{Topic: b.GetTopic(), SourceID: b.GetTopicId(), Batch: record.Batch{
+			First: record.Offset(b.GetFirstOffset()), Count: b.GetCount(), Records: records, Timestamp: b.GetTimestamp(),
+		}}
+	}
+	return &nodev1.CopyResponse{}, m.replica.Copy(ctx, req.GetSource(), batches)
+}
+
+// ChangeLink changes the link to another cluster. The caller administers the whole cluster.
+func (m *mirrorServer) ChangeLink(ctx context.Context, req *nodev1.MirrorChangeRequest) (*nodev1.MirrorChangeResponse, error) {
+	c, err := m.decode(req, entry.Follow, entry.Unseal)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := m.change(ctx, c)
+	if err == nil && resp.GetRefusal() == "" {
+		m.s.logger.Info("the link of a mirror is set", "change", c.String(), "principal", callerOf(ctx).principal)
+	}
+	return resp, err
+}
+
+// ChangeCopies changes copies that the caller administers.
+func (m *mirrorServer) ChangeCopies(ctx context.Context, req *nodev1.MirrorChangeRequest) (*nodev1.MirrorChangeResponse, error) {
+	c, err := m.decode(req, entry.Bind, entry.SkipGap)
+	if err != nil {
+		return nil, err
+	}
+	by := callerOf(ctx)
+	for i := range c.Consumers {
+		if _, err := m.s.permit(by, c.Consumers[i].Topic); err != nil {
+			return nil, err
+		}
+	}
+	for _, b := range c.Bindings {
+		if _, err := m.s.permit(by, b.Name); err != nil {
+			return nil, err
+		}
+		if c.Op == entry.SkipGap {
+			m.s.audit.allowed(by, by.grant.Method(), "topic", b.Name, "skip_to", b.First)
+		}
+	}
+	return m.change(ctx, c)
+}
+
+// decode returns the change of a request, whose op lies in [first, last].
+func (m *mirrorServer) decode(req *nodev1.MirrorChangeRequest, first, last entry.MirrorOp) (*entry.MirrorChange, error) {
+	c, err := entry.DecodeControl(req.GetChange())
+	if err != nil || c.Mirror == nil || c.Mirror.Op < first || c.Mirror.Op > last {
+		return nil, apierr.Invalid{Field: "change", Why: "this method of this version does not know it"}
+	}
+	return c.Mirror, m.checkCluster(req.GetClusterId())
+}
+
+func (m *mirrorServer) change(ctx context.Context, c *entry.MirrorChange) (*nodev1.MirrorChangeResponse, error) {
+	v, err := m.replica.ChangeMirror(ctx, *c)
+	if err != nil || v == machine.Accepted {
+		return &nodev1.MirrorChangeResponse{}, err
+	}
+	return &nodev1.MirrorChangeResponse{Refusal: v.String()}, nil
+}
+
+// checkCluster refuses a request that is meant for another cluster.
+func (m *mirrorServer) checkCluster(meant string) error {
+	if is := m.s.view().ClusterID; is != meant {
+		return apierr.Failed{Why: fmt.Sprintf("the node is of cluster %q, and the request for %.40q", is, meant)}
+	}
+	return nil
+}
+
+// permitMatch is permit for a topic that the caller has selected by a pattern, and whose name it may not know.
+func (m *mirrorServer) permitMatch(by caller, topic string) error {
+	_, err := m.s.permit(by, topic)
+	if errors.As(err, new(apierr.PermissionDenied)) && !by.canSee(topic) {
+		return apierr.PermissionDenied{Why: fmt.Sprintf("%q may not consume every topic of the mirror; the node's log names one", by.principal)}
+	}
+	return err
+}

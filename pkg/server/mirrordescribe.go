@@ -1,0 +1,100 @@
+package server
+
+import (
+	"context"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Describe returns, on the leader, the links and the topics that match. Without patterns, its cost does not
+// depend on the number of topics.
+func (m *mirrorServer) Describe(ctx context.Context, req *nodev1.DescribeRequest) (*nodev1.Description, error) {
+	s, patterns := m.s, entry.Patterns(req.GetPatterns())
+	if err := patterns.Check(); err != nil {
+		return nil, err
+	}
+	if err := s.leads(ctx); err != nil {
+		return nil, err
+	}
+	view := s.view()
+	d := &nodev1.Description{ClusterId: view.ClusterID, Version: s.topics.Version()}
+	if len(patterns) > 0 {
+		if err := m.describeTopics(callerOf(ctx), req, d); err != nil {
+			return nil, err
+		}
+	}
+	for _, l := range s.topics.Links() {
+		d.Links = append(d.Links, &nodev1.MirrorLink{Peer: l.Peer, State: uint32(l.State), Patterns: l.Patterns, NextTopicId: l.NextID})
+	}
+	for _, p := range view.Peers {
+		if address := s.address(p.ID); address != "" {
+			d.Addresses = append(d.Addresses, address)
+		}
+	}
+	return d, nil
+}
+
+// describeTopics adds the topics to d. It reads the consumers before the topics' offsets, so that the output of
+// every finished input lies below those offsets.
+func (m *mirrorServer) describeTopics(by caller, req *nodev1.DescribeRequest, d *nodev1.Description) error {
+	c := m.s.topics
+	settledID, _ := c.NextID() // the consumers of a newer topic's name may belong to a deleted topic
+	consumers := map[string][][]byte{}
+	for _, k := range c.Consumers() {
+		consumers[k.Topic] = append(consumers[k.Topic], k.Append(nil))
+	}
+	nextID, position := c.NextID()
+	d.NextTopicId, d.Position = nextID, uint64(position)
+	topics, err := c.List()
+	if err != nil {
+		return err
+	}
+	links := c.Links()
+	for _, t := range topics {
+		if t.ID >= nextID || !entry.Patterns(req.GetPatterns()).Match(t.Name) {
+			continue
+		}
+		if err := m.permitMatch(by, t.Name); err != nil {
+			return err
+		}
+		described, err := m.describeTopic(t, record.Offset(req.GetCopied()[t.ID]), links)
+		if err != nil {
+			return err
+		}
+		if t.ID < settledID {
+			described.Consumers = consumers[t.Name]
+		}
+		d.Topics = append(d.Topics, described)
+	}
+	return nil
+}
+
+func (m *mirrorServer) describeTopic(t catalog.Topic, copied record.Offset, links []machine.Link) (*nodev1.MirrorTopic, error) {
+	lowest, err := m.s.topics.Lowest(t)
+	if err != nil {
+		return nil, err
+	}
+	d := &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, Lowest: uint64(lowest), Next: uint64(t.Next), RetainNanos: int64(t.Age), Written: t.End > 0}
+	if oldest := max(copied, lowest); oldest < t.Next {
+		if _, appended, err := m.s.topics.Locate(t, oldest); err == nil { // retention may just have taken it
+			d.LagNanos = max(m.s.cfg.Clock().UnixNano()-appended, 0)
+		}
+	}
+	if o := t.Origin; o.ID != 0 {
+		if int(o.Link) >= len(links) {
+			return nil, catalog.ErrRestoring
+		}
+		if !o.Promoted {
+			o.Until = t.Next
+		}
+		d.Origin = &nodev1.MirrorOrigin{
+			ClusterId: links[o.Link].Peer, TopicId: o.ID, Seen: uint64(max(o.Seen, o.Until)), Copied: uint64(o.Until),
+			RetainNanos: int64(o.Age), Promoted: o.Promoted,
+		}
+	}
+	return d, nil
+}

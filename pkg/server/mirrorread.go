@@ -1,0 +1,171 @@
+package server
+
+import (
+	"cmp"
+	"context"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// mirrorReadBytes is how much of the log a message of Read covers, plus the rest of an atomic batch.
+const mirrorReadBytes = 256 << 10
+
+// mirrorStream is the state of one Read.
+type mirrorStream struct {
+	*mirrorServer
+	by       caller
+	patterns entry.Patterns
+	at       record.Position
+	wanted   map[uint64]*wantedTopic // by id
+	nextID   uint64                  // the stream has decided about all topics below it
+}
+
+// wantedTopic is a topic that a stream sends.
+type wantedTopic struct {
+	name     string
+	next     uint64              // the first offset to send
+	announce *nodev1.MirrorTopic // set while the caller does not know the topic
+}
+
+// Read sends the records of many topics in the order of the log, with one reader for all of them.
+func (m *mirrorServer) Read(req *nodev1.ReadRequest, stream nodev1.Mirror_ReadServer) error {
+	r := &mirrorStream{
+		mirrorServer: m, by: callerOf(stream.Context()), patterns: req.GetPatterns(),
+		at: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
+	}
+	if err := cmp.Or(r.patterns.Check(), m.checkCluster(req.GetClusterId())); err != nil {
+		return err
+	}
+	return m.s.tail(stream, func(ctx context.Context, snd *sender) error {
+		if err := m.s.leads(ctx); err != nil {
+			return err
+		}
+		err := r.open(req.GetOffsets())
+		for err == nil {
+			if err = cmp.Or(ctx.Err(), m.s.log.Wait(ctx, uint64(r.at))); err == nil {
+				err = r.send(snd)
+			}
+		}
+		return err
+	})
+}
+
+// open moves the stream back to the oldest record that the caller lacks.
+func (r *mirrorStream) open(offsets map[uint64]uint64) error {
+	topics, err := r.s.topics.List()
+	if err != nil {
+		return err
+	}
+	for _, t := range topics {
+		next, ok := offsets[t.ID]
+		if !ok {
+			continue
+		}
+		if err := r.permitMatch(r.by, t.Name); err != nil {
+			return err
+		}
+		if r.wanted[t.ID] = (&wantedTopic{name: t.Name, next: next}); record.Offset(next) < t.Next {
+			position, _, err := r.s.topics.Locate(t, record.Offset(next))
+			if err != nil {
+				return err
+			}
+			r.at = min(r.at, position)
+		}
+	}
+	return nil
+}
+
+// discover adds the new topics that match, up to the one with that id at least, and forgets deleted ones.
+func (r *mirrorStream) discover(id uint64) error {
+	nextID, _ := r.s.topics.NextID()
+	nextID = max(nextID, id+1) // the log shows its records, so List shows it and all before it
+	topics, err := r.s.topics.List()
+	if err != nil {
+		return err
+	}
+	wanted := make(map[uint64]*wantedTopic, len(r.wanted))
+	for _, t := range topics {
+		if w := r.wanted[t.ID]; w != nil {
+			wanted[t.ID] = w
+		} else if t.ID >= r.nextID && t.ID < nextID && r.patterns.Match(t.Name) {
+			wanted[t.ID] = &wantedTopic{name: t.Name, announce: &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, RetainNanos: int64(t.Age)}}
+		}
+	}
+	r.wanted, r.nextID = wanted, nextID
+	return nil
+}
+
+// send reads on, and sends a message if it has met wanted records.
+func (r *mirrorStream) send(snd *sender) error {
+	var memory room
+	defer memory.free() // sending encodes a copy
+	resp := new(nodev1.ReadResponse)
+	if err := r.fill(resp, &memory); err != nil || len(resp.Batches) == 0 {
+		return err
+	}
+	return snd.send(resp)
+}
+
+// fill moves the stream on to a position outside any atomic batch. The end of the log is one.
+func (r *mirrorStream) fill(resp *nodev1.ReadResponse, memory *room) error {
+	var got []commitlog.RecordBatch
+	for size, end := 0, r.s.reader.visible(); r.at < end; got = got[1:] {
+		var err error
+		if size >= mirrorReadBytes || size > 0 && len(got) == 0 {
+			if ok, err := r.s.topics.CanCut(r.at); ok || err != nil {
+				return err
+			}
+		}
+		if len(got) == 0 {
+			if got, err = r.s.log.ReadInto(uint64(r.at), mirrorReadBytes, memory.get); err != nil {
+				return err
+			}
+		}
+		if err := r.take(resp, &got[0]); err != nil {
+			return err
+		}
+		size += entry.CopyOverhead + len(got[0].Records)
+	}
+	return nil
+}
+
+// take moves past a batch, and adds its wanted records to resp.
+func (r *mirrorStream) take(resp *nodev1.ReadResponse, b *commitlog.RecordBatch) error {
+	id, first, count := b.Topic, b.TopicOffset, uint64(b.Count)
+	if id == 0 { // from before topics were enabled
+		id, first = record.DefaultTopicID, b.FirstOffset
+	}
+	r.at = record.Position(b.FirstOffset + count)
+	if id >= r.nextID {
+		if err := r.discover(id); err != nil {
+			return err
+		}
+	}
+	t := r.wanted[id]
+	if t == nil || t.next >= first+count {
+		return nil
+	}
+	if n := len(resp.Batches); n == 0 || resp.Batches[n-1].GetTopicId() != id {
+		if err := r.permitMatch(r.by, t.name); err != nil {
+			return err
+		}
+	}
+	records := b.Records
+	switch {
+	case t.next < first:
+		return &commitlog.OutOfRangeError{Offset: t.next, Lowest: first, Next: first + count}
+	case t.next > first:
+		records = record.Slice(records, t.next-first, count)
+	}
+	if t.announce != nil {
+		resp.Topics, t.announce = append(resp.Topics, t.announce), nil
+	}
+	resp.Batches = append(resp.Batches, &nodev1.MirrorBatch{
+		Topic: t.name, TopicId: id, FirstOffset: t.next, Count: uint32(first + count - t.next), Records: records, Timestamp: b.Timestamp,
+	})
+	t.next = first + count
+	return nil
+}

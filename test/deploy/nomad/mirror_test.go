@@ -1,0 +1,34 @@
+package nomad_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+)
+
+func TestTheMirrorsJobHasWhatItsConfigurationNames(t *testing.T) {
+	job, err := parse(folder+"/../mirror/mirror.nomad.hcl", "image=logd:dev")
+	require.NoError(t, err)
+	g := group(t, job)
+	flags, _, err := programs.Check(place{Task: g.Tasks[0]}.argv(t))
+	require.NoError(t, err)
+	c, err := config.LoadMirror(config.From{Paths: []string{folder + "/../mirror/mirror.hcl"}}, config.TLS{})
+	require.NoError(t, err)
+	require.Equal(t, portOf(t, c.Mirror.AdminAddress), g.Networks[0].ReservedPorts[0].Value)
+
+	from, to := c.Mirror.From.TLS, c.Mirror.To.TLS
+	items := map[string]string{ // each has the path at which it belongs
+		"source_ca": from.CAFile, "source_cert": from.CertFile, "source_key": from.KeyFile,
+		"target_ca": to.CAFile, "target_cert": to.CertFile, "target_key": to.KeyFile,
+	}
+	files := map[string]string{}
+	for _, tmpl := range g.Tasks[0].Templates {
+		files["/"+*tmpl.DestPath] = render(t, *tmpl.EmbeddedTmpl, map[string]map[string]string{"nomad/jobs/" + *job.ID: items})
+	}
+	require.Contains(t, files[flags["config"][0]], "mirror {")
+	for _, path := range items {
+		require.Equal(t, path, files[path])
+	}
+}
