@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -24,7 +25,8 @@ func (b *bench) besideOld(ctx context.Context, w *world) error {
 	if err := old.Start(); err != nil {
 		return fmt.Errorf("%w; make old OLD=<commit> builds it", err)
 	}
-	if err := w.ProxyReady(ctx, old); err != nil {
+	// Both begin in front of a cluster that is up, so that their idle memory compares.
+	if err := errors.Join(w.proxy.Kill(), w.proxy.Start(), w.Ready(ctx)); err != nil {
 		return err
 	}
 	fmt.Println("\ngRPC beside an older logproxy; CPU in µs a record")
