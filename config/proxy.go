@@ -66,7 +66,7 @@ type Listener struct {
 	// The topic that the service log.v1.Log reads and writes here, for clients that cannot name
 	// one. Empty: "default".
 	Topic string `hcl:"topic,optional"`
-	// Serve HTTP/1.1 beside gRPC: docs/http.md.
+	// Serve HTTP beside gRPC: docs/http.md.
 	HTTP bool `hcl:"http,optional"`
 	// Names by which HTTP clients may call, beside localhost, IP addresses and the names in the
 	// listener's certificate.

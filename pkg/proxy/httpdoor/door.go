@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"path"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -126,6 +127,10 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 		stream := timedStream{w, d.timeout}
 		defer stream.arm() // for what the server has buffered
 		w = stream
+	}
+	if r.URL.Path != path.Clean(r.URL.Path) { // the mux would redirect, which curl takes for a success
+		d.guarded((*exchange).noRoute, (*exchange).fail).ServeHTTP(w, r)
+		return
 	}
 	d.mux().ServeHTTP(w, r)
 }

@@ -83,6 +83,9 @@ func (p *params) millis(name string) *uint32 {
 func (p *params) start(name, otherwise string) startat.Start {
 	text := cmp.Or(p.Get(name), otherwise)
 	start, err := startat.Parse(text, time.Now().UTC())
+	if i := strings.LastIndexByte(text, ' '); err != nil && i > 0 { // in a query, the + of a zone becomes a space
+		start, err = startat.Parse(text[:i]+"+"+text[i+1:], time.Now().UTC())
+	}
 	if err != nil {
 		p.refuse(name, "%.40q: %v", text, err)
 	}

@@ -145,13 +145,16 @@ func tailsResume(w world) {
 	s := w.start()
 	s.post(at, "a").has(200)
 	live := s.tail(at)
-	start := live.next(`id: 0@\d+ $`)
+	start := live.next(`id: 0@\d+\.\w{8} $`)
 	s.post(at, "b\n\ndata: x").has(200)
-	id := live.next(`id: 1@\d+ data: {"offset":1,.*"value":"b\\n\\ndata: x"} $`)
+	id := live.next(`id: 1@\d+\.\w{8} data: {"offset":1,.*"value":"b\\n\\ndata: x"} $`)
 	s.post(at, "c").has(200)
 	for id, want := range map[string]string{start: `"offset":1`, id: `"offset":2`, "1": `"offset":2`, "-1": `"offset":0`} {
 		s.get(at+"?from=latest&n=1", asEvents, "Last-Event-ID: "+id).has(200, want)
 	}
+	s.get(at+"?n=1", asEvents, "Last-Event-ID: "+id[:len(id)-8]+"restored").has(200, "event: reset", `"offset":0`)
+	s.get(at+"?from=2020-01-01T06:00:00+01:00").has(200, `"offset":0`)
+	s.post("/"+at, "d").has(404)
 	s.get(at, asEvents, "Last-Event-ID: x").has(400)
 	require.Contains(w, s.get(at, asEvents, "Last-Event-ID: 9").body, "OFFSET_OUT_OF_RANGE")
 	live.close()
@@ -164,7 +167,8 @@ func tailsOutliveTheirTopic(w world) {
 	live := s.tail(at)
 	live.next("id: -1 $")
 	s.post(at, "a").has(200)
-	_, topicID, _ := strings.Cut(live.next(`id: -1@\d+ $`), "@")
+	_, topicID, _ := strings.Cut(live.next(`id: -1@\d+\.\w{8} $`), "@")
+	topicID, _, _ = strings.Cut(topicID, ".")
 	old := live.next(`id: 0@.*"a"`)
 	pinned := s.tail(at + "?topic_id=" + topicID)
 	pinned.next("id: ")
@@ -176,7 +180,7 @@ func tailsOutliveTheirTopic(w world) {
 	s.post(at, linesOf("bc"), asLines).has(200)
 	for _, tail := range []answer{live, s.tail(at, "Last-Event-ID: "+old)} {
 		tail.next("event: reset id: -1 data: .*TOPIC_NOT_FOUND")
-		tail.next(`id: -1@\d+ $`)
+		tail.next(`id: -1@\d+\.\w{8} $`)
 		tail.next(`id: 0@.*"b"`)
 	}
 }

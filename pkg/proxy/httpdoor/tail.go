@@ -23,8 +23,18 @@ const (
 // earliestID is the event id that resumes at the earliest record of whichever topic has the name.
 const earliestID = "-1"
 
-// eventID returns the id that resumes at the offset next: the offset before it, @, and the topic's id.
-func eventID(next, topicID uint64) string { return fmt.Sprintf("%d@%d", int64(next)-1, topicID) }
+// eventID returns the id that resumes at the offset next: <the offset before it>@<topic's id>.<cluster>.
+func (t *liveTail) eventID(next uint64) string {
+	return fmt.Sprintf("%d@%d.%s", int64(next)-1, t.sel.topicID, t.cluster)
+}
+
+// servedCluster returns the first group of the cluster's uuid, or "" until a call has told it.
+func (x *exchange) servedCluster() (tag string) {
+	if x.position != nil {
+		tag, _, _ = strings.Cut(x.position[0], "-")
+	}
+	return tag
+}
 
 // resume makes sel begin behind the event with that id. An offset alone is an id too.
 func (sel *selection) resume(id string) error {
@@ -52,17 +62,19 @@ func (x *exchange) isTail() bool {
 // liveTail is the state of a live tail.
 type liveTail struct {
 	*exchange
-	out    *events
-	sel    selection // what the client has still to get
-	began  time.Time
-	pinned bool // the query names a topic's id, so the tail ends with that topic
-	placed bool // sel comes from an event's id, not from the query
+	out     *events
+	sel     selection // what the client has still to get
+	cluster string    // in which the offsets of sel count; "": any
+	began   time.Time
+	pinned  bool // the query names a topic's id, so the tail ends with that topic
+	placed  bool // sel comes from an event's id, not from the query
 }
 
 // tail answers with the selected records as events, for as long as the client listens.
 func (x *exchange) tail(ctx context.Context, sel selection) error {
 	t := &liveTail{exchange: x, sel: sel, began: time.Now(), pinned: sel.topicID != 0}
 	if id := x.r.Header.Get("Last-Event-ID"); id != "" {
+		id, t.cluster, _ = strings.Cut(id, ".")
 		if err := t.sel.resume(id); err != nil {
 			return err
 		}
@@ -102,6 +114,13 @@ func (t *liveTail) run(ctx context.Context) error {
 // deliver sends the records of one stream.
 func (t *liveTail) deliver(ctx context.Context) error {
 	s, err := t.locate(ctx, t.sel)
+	if served := t.servedCluster(); served != "" {
+		former := t.cluster
+		// A restored cluster keeps the ids of topics, and may have other records at their offsets.
+		if t.cluster = served; former != "" && former != served {
+			return apierr.TopicNotFound{Topic: t.topic, Why: "the last event is from another cluster"}
+		}
+	}
 	if err == nil && t.sel.from == (startat.Start{FromEnd: true}) && t.out.isOpen() {
 		// The client has been listening while no node told the end, and expects what came meanwhile.
 		t.sel.from = startat.Start{Time: t.began}
@@ -112,12 +131,12 @@ func (t *liveTail) deliver(ctx context.Context) error {
 	}
 	// A browser that connects again before its first record must not begin at a later "latest".
 	t.sel.from, t.sel.topicID, t.placed = startat.Start{Offset: s.first, Exact: true}, s.topicID, true
-	if err := t.out.send("", eventID(s.first, s.topicID), nil); err != nil {
+	if err := t.out.send("", t.eventID(s.first), nil); err != nil {
 		return err
 	}
 	return t.follow(ctx, s, t.sel.n, func(r *logv1.Record) error {
 		t.sel.from.Offset, t.sel.n = r.GetOffset()+1, t.sel.n-1
-		return t.out.send("", eventID(r.GetOffset()+1, s.topicID), showRecord(r))
+		return t.out.send("", t.eventID(r.GetOffset()+1), showRecord(r))
 	})
 }
 
