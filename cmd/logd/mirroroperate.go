@@ -113,7 +113,7 @@ func mirrorSkipCommand() cli.Command {
 		Args:     "<pattern>...",
 		Long: `Has the copies that a gap has stopped go on at the source's lowest offset, and copies until the
 target has caught up. Offsets have no holes, so these copies give up their records before the
-gap: 'logd backup -topic' saves them. On a terminal, the command asks first.`,
+gap: 'logd backup -topic' saves them. On a terminal the command asks first; elsewhere it needs -yes.`,
 		Examples: `mirror skip -config mirror.hcl orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			format, yes := cli.FormatFlag(fs), fs.Bool("yes", false, "do not ask")
@@ -122,8 +122,11 @@ gap: 'logd backup -topic' saves them. On a terminal, the command asks first.`,
 					return cli.Usagef("name at least one topic")
 				}
 				gaps, err := m.Skip(ctx, args, func(gaps []mirror.Skipped) error {
-					if *yes || !env.Interactive {
+					if *yes {
 						return nil
+					}
+					if !env.Interactive {
+						return cli.Usagef("the copies would give up records that the source has dropped: confirm with -yes")
 					}
 					fmt.Fprint(env.Stdout, gapsText(gaps))
 					return confirm(env, "skip")

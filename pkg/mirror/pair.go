@@ -80,7 +80,7 @@ func (p *pair) stop(state State, format string, args ...any) {
 func (p *pair) stopForeign(offset uint64) {
 	advice := "save its records, and delete the topic in the target"
 	if p.name == record.DefaultTopic {
-		advice = "it cannot be deleted, so use an empty cluster as the target, or leave the topic out"
+		advice = "it cannot be deleted, so use an empty cluster as the target, or leave the topic out if no mirror between the two has had it"
 	}
 	p.stop(Foreign, "the record at offset %d in the target is not from the source: %s", offset, advice)
 }
@@ -90,6 +90,9 @@ func (c *comparison) judgePromoted(p *pair) {
 	switch o := p.target.GetOrigin(); {
 	case o.GetClusterId() == c.link.GetPeer() && (p.source == nil || p.source.GetId() == o.GetTopicId()):
 		p.state, p.next = Promoted, o.GetCopied()
+		if p.source == nil && c.source != nil {
+			p.state = Deleted
+		}
 	case p.source != nil:
 		p.state = New
 	}
@@ -107,12 +110,15 @@ func (c *comparison) judgeNew(p *pair) {
 		p.state, p.next = New, dst.GetNext()
 	case isBack && dst.GetNext() > back.GetCopied():
 		p.stopForeign(back.GetCopied())
+	case dst.GetWritten() && src == nil:
+		p.stopForeign(min(dst.GetLowest(), dst.GetNext()-1))
+		p.problem += " (the source has no topic of this name)"
 	case dst.GetWritten():
 		p.stopForeign(min(dst.GetLowest(), dst.GetNext()-1))
 	case src == nil:
 	case dst.GetNext() > src.GetNext():
 		p.stop(Foreign, "the target has started it at offset %d, and the source ends at %d", dst.GetNext(), src.GetNext())
-	case src.GetId() >= c.link.GetNextTopicId(): // it is younger than the mirror, so a missing beginning is a gap
+	case src.GetId() >= c.link.GetNextTopicId(), dst.GetNext() > 0: // it is younger than the mirror or was started, so a missing beginning is a gap
 		p.state, p.next = New, dst.GetNext()
 	default:
 		p.state, p.next = New, max(src.GetLowest(), dst.GetNext())
@@ -141,7 +147,7 @@ func (c *comparison) judgeCopy(p *pair) {
 
 func (p *pair) checkGap() {
 	if lowest := p.source.GetLowest(); p.next < lowest {
-		p.stop(Gap, "the source has dropped the offsets %d to %d before they were copied: logd mirror skip goes on without them", p.next, lowest-1)
+		p.stop(Gap, "the source has dropped the offsets %d to %d before they were copied, or never had them: logd mirror skip goes on without them", p.next, lowest-1)
 	}
 }
 

@@ -137,8 +137,8 @@ func (s *session) bind(ctx context.Context, c *comparison) error {
 	for _, t := range target.GetTopics() {
 		if p, o := fresh[t.GetName()], t.GetOrigin(); p != nil && !o.GetPromoted() && o.GetClusterId() == s.source.id && o.GetTopicId() == p.source.GetId() {
 			p.target, p.state, p.next = t, Copying, t.GetNext()
-			if p.checkGap(); p.next > 0 {
-				s.log.Info("the copy of a topic does not begin at offset 0", "topic", p.name, "offset", p.next)
+			if p.checkGap(); t.GetLowest() > 0 {
+				s.log.Info("the copy of a topic does not begin at offset 0", "topic", p.name, "offset", t.GetLowest())
 			}
 			delete(fresh, p.name)
 		}

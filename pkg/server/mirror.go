@@ -83,6 +83,9 @@ func (m *mirrorServer) ChangeCopies(ctx context.Context, req *nodev1.MirrorChang
 		return nil, err
 	}
 	by := callerOf(ctx)
+	if len(c.Consumers) > 0 && !by.canAdminister("*") { // their version counts for all topics of the link
+		return nil, apierr.PermissionDenied{Why: "copying cursors and queues takes the right admin on *"}
+	}
 	for i := range c.Consumers {
 		if _, err := m.s.permit(by, c.Consumers[i].Topic); err != nil {
 			return nil, err

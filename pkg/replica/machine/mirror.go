@@ -145,7 +145,7 @@ func (s *topics) changeLink(was Link, link int, c *entry.MirrorChange) Verdict {
 	case len(l.Patterns) > entry.MaxPatterns || s.fits(grows, 0) != Accepted:
 		return StateFull
 	case c.Op == entry.Follow && was.State != entry.Follow:
-		l.NextID = c.NextID
+		l.NextID, l.Version = c.NextID, 0
 	case c.Op == entry.Promote:
 		for _, t := range s.byID {
 			if t.isCopyOf(link, t.Origin.ID) {
@@ -182,7 +182,7 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	}
 	if !t.IsCopy() {
 		s.charge(0, originSize-t.Origin.size())
-		t.Origin = Origin{Link: uint32(link), ID: b.SourceID}
+		t.Origin = Origin{Link: uint32(link), ID: b.SourceID, Age: t.Age} // so a new copy gets the source's age
 		m.startAt(t, b.First)
 	}
 	t.Origin.Seen = max(t.Origin.Seen, b.Seen)

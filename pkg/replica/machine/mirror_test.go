@@ -151,3 +151,24 @@ func TestACutChangeOfAMirrorIsRefused(t *testing.T) {
 		require.ErrorIs(t, err, entry.ErrMalformed)
 	}
 }
+
+// On the way back, the topic has the age from before the first promotion.
+func TestANewCopyGetsTheAgeOfItsSource(t *testing.T) {
+	m := newTarget(t)
+	m.want(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "t", Age: time.Second}))
+	m.want(machine.Accepted, linking(entry.Follow, sourceUUID, "t"))
+	m.want(machine.Accepted, binding(entry.Binding{Name: "t", SourceID: 7}))
+	copied, _ := m.Topic("t")
+	require.Zero(t, copied.Age)
+}
+
+func TestACopyOfDeadLettersCanBeReplaced(t *testing.T) {
+	m := newTarget(t)
+	m.want(machine.Accepted, linking(entry.Follow, sourceUUID, "t"))
+	m.want(machine.Accepted, binding(entry.Binding{Name: "t", SourceID: 7}, entry.Binding{Name: "t.dead", SourceID: 8}))
+	m.want(machine.Accepted, entry.ChangeMirror(entry.MirrorChange{Op: entry.Bind, Peer: sourceUUID, Consumers: []entry.CopiedConsumer{
+		{SourceID: 7, Progress: entry.Progress{Consumer: record.Consumer{Topic: "t", Name: "q", Queue: true}, Settings: entry.DefaultSettings()}},
+	}}))
+	m.want(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: "t.dead"}))
+	m.want(machine.Accepted, binding(entry.Binding{Name: "t.dead", SourceID: 9}))
+}
