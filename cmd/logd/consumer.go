@@ -112,7 +112,7 @@ type consumerShown struct {
 
 // lagShown is the JSON for the unfinished records of a cursor or a queue.
 type lagShown struct {
-	Lag     uint64  `json:"lag"`
+	Lag     uint64  `json:"lag_records"`
 	Seconds float64 `json:"lag_seconds"` // the age of the oldest
 }
 

@@ -121,7 +121,7 @@ func TestCursorAndQueueCommands(t *testing.T) {
 			require.Equal(t, want, s.ok("consume -topic t -cursor c"), to)
 		}
 		s.ends(1, "cursor rewind -topic t c -to 5")
-		require.JSONEq(t, `{"topic":"t","name":"new","next_offset":4,"former_offset":null,"lag":0,"lag_seconds":0,"owned":false}`,
+		require.JSONEq(t, `{"topic":"t","name":"new","next_offset":4,"former_offset":null,"lag_records":0,"lag_seconds":0,"owned":false}`,
 			s.ok("cursor rewind -topic t new -to latest -format json"))
 		require.Contains(t, s.typed(1, "cursor delete -topic t new", "no\n"), "Type new to continue")
 		s.typed(0, "cursor delete -topic t new", "new\n")
