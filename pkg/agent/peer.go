@@ -13,6 +13,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/server"
@@ -104,9 +105,8 @@ func (a *Agent) formatOf(ctx context.Context, id string) (uint32, error) {
 		if err == nil {
 			return st.GetFormat(), nil
 		}
-		select { // the node may be starting, or the kept connection be from before its upgrade
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		// The node may be starting, or the kept connection may be from before its upgrade.
+		if wait.Sleep(ctx, 100*time.Millisecond) != nil {
 			return 0, err
 		}
 	}

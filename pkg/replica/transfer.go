@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
@@ -22,12 +23,7 @@ import (
 func (r *Replica) Transfer(ctx context.Context, target string) error {
 	for giveUp := time.Now().Add(election.Patience); ; {
 		err := r.transfer(ctx, target)
-		if !isJustStarted(err) || time.Now().After(giveUp) {
-			return err
-		}
-		select {
-		case <-time.After(r.cfg.Heartbeat / 4):
-		case <-ctx.Done():
+		if !isJustStarted(err) || time.Now().After(giveUp) || wait.Sleep(ctx, r.cfg.Heartbeat/4) != nil {
 			return err
 		}
 	}

@@ -170,10 +170,14 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 func (c *Call) rest(ctx context.Context, table *route.Table, round int, since time.Time) bool {
 	var pause, over <-chan time.Time
 	if table.Leader != nil {
-		pause = time.After(relay.Backoff(round))
+		timer := time.NewTimer(relay.Backoff(round))
+		defer timer.Stop()
+		pause = timer.C
 	}
 	if !c.Patient {
-		over = time.After(c.Relay.HoldTimeout - time.Since(since))
+		timer := time.NewTimer(c.Relay.HoldTimeout - time.Since(since))
+		defer timer.Stop()
+		over = timer.C
 	}
 	select {
 	case <-pause:
