@@ -44,7 +44,7 @@ OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED)
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
-.PHONY: help build images deb dev demo soak check test test-race test-long test-system test-browser test-deploy upgrade sim crash fuzz bench old bench-commit bench-topics bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses reproducible supply-check ci clean
+.PHONY: help build images deb dev demo soak check test test-race test-long test-system test-browser test-deploy upgrade sim crash fuzz bench old bench-commit bench-topics bench-mirror mirror-kills bench-proxy bench-cluster bench-log bench-go lint modules promises release-baseline fmt gen gen-check sbom licenses reproducible supply-check ci clean
 
 help: ## list the targets
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
@@ -108,7 +108,7 @@ test-race: ## all tests that need only Go and gcc, the slowest too, with the rac
 # -v, so that a test that was skipped says so. ZooKeeper's jars are looked for where Debian
 # has them, or in LOGD_TEST_ZOOKEEPER, with which they have to be there, and java.
 test-system: $(TOOLS)/test.stamp $(TOOLS)/deb.stamp ## the tests that need root, iproute2, curl, docker, chromium, prometheus or other clients (build tag system)
-	LOGD_TEST_TOOLS=$(TOOLS) $(GO) test -v -tags system -run '^TestSystem' -count 1 -timeout 16m -p 1 $(TEST_FLAGS) ./test/...
+	LOGD_TEST_TOOLS=$(TOOLS) $(GO) test -v -tags system -run '^TestSystem' -count 1 -timeout 22m -p 1 $(TEST_FLAGS) ./test/...
 	@$(MAKE) --no-print-directory test-browser
 
 # A module of its own, since what it needs (Kubernetes, Helm) is large.
@@ -119,7 +119,7 @@ test-browser: ## the admin pages in Debian's chromium (TEST_FLAGS=-update makes 
 	cd test/browser && GOWORK=off $(GO) test -v -run '^TestSystem' -count 1 -timeout 6m $(TEST_FLAGS) ./...
 
 test-long: ## the tests that take a minute each, without the race detector
-	$(GO) test -v -run '^TestLong' -count 1 -timeout 10m $(TEST_FLAGS) ./test/e2e
+	$(GO) test -v -run '^TestLong' -count 1 -timeout 12m $(TEST_FLAGS) ./test/e2e
 
 # The programs of OLD, in bin/old.
 old:
@@ -137,6 +137,9 @@ sim: ## replication in virtual time, every step checked (SIM_HOURS=50, SIM_FOR=s
 
 crash: ## every state a crash can leave, two million of them, against a model (CRASH_FLAGS="-seed 1")
 	$(GO) run -buildvcs=false ./test/crash $(CRASH_FLAGS)
+
+mirror-kills: ## kill a mirror a thousand times, and the leaders of both clusters, and compare the copy
+	LOGD_TEST_MIRROR_KILLS=1000 $(GO) test -v -tags system -run '^TestSystemMirrorSurvivesKills' -count 1 -timeout 40m ./test/e2e
 
 fuzz: ## run every fuzz target for FUZZTIME
 	@set -eu; for pkg in $$($(GO) list $(PKG)); do \
@@ -168,6 +171,9 @@ bench-commit: ## measure durable commits beside those of OLD, on disks of differ
 
 bench-topics: build old ## measure one topic and many beside the unnamed log of OLD (BENCH_FLAGS)
 	$(GO) run -buildvcs=false ./test/benchtopics -bin $(BIN) -old $(BIN)/old $(BENCH_FLAGS)
+
+bench-mirror: build ## measure a mirror beside a ProduceStream (BENCH_FLAGS)
+	$(GO) run -buildvcs=false ./test/benchmirror -bin $(BIN) $(BENCH_FLAGS)
 
 bench-log: build ## measure the local log beside its peers, and a node's storage (BENCH_FLAGS of the first)
 	cd test/benchlog && GOWORK=off $(GO) run -buildvcs=false . $(BENCH_FLAGS)
