@@ -82,6 +82,10 @@ func load(file string, environ []string) error {
 		_, err := config.LoadProxy(from)
 		return err
 	}
+	if filepath.Base(file) == "mirror.hcl" {
+		_, err := config.LoadMirror(from, config.TLS{})
+		return err
+	}
 	if base, _, overlay := strings.Cut(filepath.ToSlash(file), "/overlays/"); overlay { // read after base's
 		from = config.From{Paths: []string{base + "/base/logd.hcl", file}, Environ: []string{"LOGD_TLS_CERT_FILE=a", "LOGD_TLS_KEY_FILE=b"}}
 	}

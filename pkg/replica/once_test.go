@@ -59,8 +59,10 @@ func TestRepeatsOfWhatIsInFlight(t *testing.T) {
 				continue
 			}
 			require.True(t, res.Duplicate)
-			res.Duplicate = false
-			require.Equal(t, first[i%len(window)], res)
+			want := first[i%len(window)]
+			require.GreaterOrEqual(t, res.Position, want.Position, "the repeat may be in a later entry")
+			res.Duplicate, res.Position = false, want.Position
+			require.Equal(t, want, res)
 		}
 		require.Equal(t, (round+1)*11, l.r.Log().Visible())
 	}

@@ -94,5 +94,5 @@ func HasRecords(payload []byte) bool {
 			return true
 		}
 	}
-	return w <= 0
+	return w <= 0 || len(payload) == 1+w
 }
