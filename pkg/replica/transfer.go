@@ -64,13 +64,33 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 		return err
 	}
 	f := e.raft.LeadershipTransferToServer(raft.ServerID(heir), raft.ServerAddress(heir))
-	err = await(ctx, f, e.done)
+	if err = await(ctx, f, e.done); err == nil {
+		e.awaitDeposed(ctx, v.Term)
+	}
 	switch {
 	case err == nil, ctx.Err() != nil, errors.Is(err, raft.ErrNotLeader),
 		errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
 		return e.result(err, "transfer leadership")
 	}
 	return &TransferError{Err: err}
+}
+
+// awaitDeposed waits, at most a heartbeat timeout, until the View ceases to show this node as the leader of
+// term. Raft ends a transfer a moment before that.
+func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
+	ctx, cancel := context.WithTimeout(ctx, e.r.cfg.Heartbeat)
+	defer cancel()
+	for {
+		changed := e.r.Changes()
+		if v := e.r.View(); !v.IsLeader || v.Term != term {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // heir waits, as long as an election may take, until target, or with "" any voter,
