@@ -233,3 +233,21 @@ func TestAPromiseThatIsDamaged(t *testing.T) {
 	require.ErrorContains(t, err, "cluster-id")
 	require.ErrorContains(t, err, "remove all of data_dir")
 }
+
+func TestANodeThatWasKilledInItsFirstStartStarts(t *testing.T) {
+	c := newWorld(t).config("n1", 3)
+	newestFirst := []string{"log/*", "log", "raft-state", "checkpoints", "raft.lock"}
+	for n := range len(newestFirst) + 1 {
+		for _, pattern := range newestFirst[:n] {
+			names, err := filepath.Glob(filepath.Join(c.DataDir, "raft", pattern))
+			require.NoError(t, err)
+			require.NotEmpty(t, names, pattern)
+			for _, name := range names {
+				require.NoError(t, os.RemoveAll(name))
+			}
+		}
+		a, err := agent.Open(c, agent.Deps{Logger: hclog.NewNullLogger()})
+		require.NoError(t, err, "without %v", newestFirst[:n])
+		require.NoError(t, a.Close())
+	}
+}

@@ -68,6 +68,19 @@ func Inspect(fsys vfs.FS, dir string, found func(commitlog.Finding)) (_ *Inspect
 	return n, nil
 }
 
+// PrepareInspect reports whether dir has a vote or a log to inspect. A crash during the first Open can leave
+// the vote without the log's directory, which PrepareInspect then creates.
+func PrepareInspect(fsys vfs.FS, dir string) (exists bool, err error) {
+	log := path.Join(dir, logDir)
+	if _, err := fsys.Stat(log); !errors.Is(err, fs.ErrNotExist) {
+		return true, err
+	}
+	if _, err := fsys.Stat(path.Join(dir, stableFile)); errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return true, fsys.MkdirAll(log)
+}
+
 // Close closes the files.
 func (n *Inspection) Close() error { return n.Log.Close() }
 

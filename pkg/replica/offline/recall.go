@@ -2,7 +2,6 @@ package offline
 
 import (
 	"errors"
-	"io/fs"
 	"math"
 	"slices"
 
@@ -28,10 +27,11 @@ type Recollection struct {
 // Recall reads the files of the replica in dir, and changes nothing. The replica must not
 // be open.
 func Recall(fsys vfs.FS, dir string) (r Recollection, err error) {
-	if _, err := fsys.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return r, nil
+	fsys = overlay.New(fsys)
+	if exists, err := raftstore.PrepareInspect(fsys, dir); err != nil || !exists {
+		return r, err
 	}
-	store, err := raftstore.Inspect(overlay.New(fsys), dir, func(f commitlog.Finding) {
+	store, err := raftstore.Inspect(fsys, dir, func(f commitlog.Finding) {
 		r.State = r.State || f.Kind == raftstore.FindStable // it may have held a vote
 	})
 	if err != nil {
