@@ -18,12 +18,13 @@ import (
 // when it is "". Batches are refused meanwhile, and those submitted before are decided
 // first: Raft would otherwise end them with an unknown outcome.
 //
-// A voter that has just started refuses to lead for a moment. Transfer then tries again, and takes
-// batches in between.
+// A voter that has just started refuses to lead for a moment, and the chosen one may die after its
+// answer. Transfer then tries again, and takes batches in between.
 func (r *Replica) Transfer(ctx context.Context, target string) error {
 	for giveUp := time.Now().Add(election.Patience); ; {
 		err := r.transfer(ctx, target)
-		if !isJustStarted(err) || time.Now().After(giveUp) || wait.Sleep(ctx, r.cfg.Heartbeat/4) != nil {
+		again := isJustStarted(err) || target == "" && isHeirGone(err)
+		if !again || time.Now().After(giveUp) || wait.Sleep(ctx, r.cfg.Heartbeat/4) != nil {
 			return err
 		}
 	}
@@ -32,6 +33,11 @@ func (r *Replica) Transfer(ctx context.Context, target string) error {
 // isJustStarted reports whether err is the answer of a peer that neither votes nor leads yet.
 func isJustStarted(err error) bool {
 	return err != nil && strings.Contains(err.Error(), election.JustStarted)
+}
+
+// isHeirGone reports whether Raft could not tell the chosen voter to take over.
+func isHeirGone(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "failed to make TimeoutNow RPC")
 }
 
 // transfer is one attempt of Transfer.
