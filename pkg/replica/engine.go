@@ -212,7 +212,7 @@ func (r *Replica) stopEngine() {
 func (e *engine) moved(d due) {
 	e.reads.advance()
 	if e.r.engine.Load() == e && e.raft.State() == raft.Leader {
-		e.trans.Committed()
+		e.trans.Committed(d.announce)
 	}
 	if d.checkpoint || d.retain {
 		wait.Wake(e.maintain)

@@ -51,6 +51,7 @@ type due struct {
 	checkpoint bool
 	retain     bool
 	config     bool
+	announce   bool // it has more than marks and refused batches
 }
 
 // appliedData answers the future of a data entry on the node that proposed it.
@@ -87,6 +88,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		if !fresh {
 			continue
 		}
+		d.announce = d.announce || config || entry.IsControl(l.Data) || len(f.made.Accepted) > published
 		var said *entry.Announcement
 		switch {
 		case config:

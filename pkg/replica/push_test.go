@@ -82,6 +82,7 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 			_, err = p.Result()
 			require.NoError(t, err)
 			time.Sleep(time.Millisecond)
+			synctest.Wait()
 			for _, f := range s.followers() {
 				require.Equal(t, 21+i, f.r.Log().Visible())
 			}

@@ -9,9 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// announceAfter is how long a commit waits for entries that would tell followers of it.
-const announceAfter = 300 * time.Microsecond
-
 // pusher sends followers at once what the library sends them later.
 //
 // Entries: the library sends an entry only after the leader has stored it, so that a commit
@@ -22,7 +19,7 @@ const announceAfter = 300 * time.Microsecond
 // another request. So the library alone counts which nodes have an entry.
 //
 // The commit index: followers learn it with the next entry. If none follows a commit, an
-// AppendEntries without entries tells them.
+// AppendEntries without entries tells them (announce.go).
 type pusher struct {
 	t       *Transport
 	commit  func() uint64 // Raft's commit index
@@ -33,10 +30,10 @@ type pusher struct {
 	// node's log yet; 0: none. See Replica.Entries.
 	offered atomic.Uint64
 
-	mu         sync.Mutex
-	storing    []*raft.Log          // commands of one term; guarded by mu
-	followers  map[string]*follower // by id; guarded by mu
-	announcing bool                 // announce will run; guarded by mu
+	mu        sync.Mutex
+	storing   []*raft.Log          // commands of one term; guarded by mu
+	followers map[string]*follower // by id; guarded by mu
+	pace      pace                 // guarded by mu
 }
 
 // follower is what a follower has said in one term of this leader. All of it is guarded by
@@ -63,13 +60,6 @@ func (t *Transport) Store(logs []*raft.Log, put func([]*raft.Log) error) error {
 	return err
 }
 
-// Committed tells the transport that the commit index of this node, which leads, has moved.
-func (t *Transport) Committed() {
-	if t.push != nil {
-		t.push.committed()
-	}
-}
-
 // Offered returns the last entry that followers may have been sent and that is not in this node's log
 // yet, 0 if there is none.
 func (t *Transport) Offered() uint64 {
@@ -86,6 +76,7 @@ func (p *pusher) begin(logs []*raft.Log) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.storing = logs
+	p.pace.overtaken()
 	for _, f := range p.followers {
 		p.offer(f)
 	}
@@ -108,69 +99,6 @@ func (p *pusher) offer(f *follower) {
 	if f.asked == nil && f.end+1 >= first && f.end < last && p.t.begin() {
 		f.asked = make(chan struct{})
 		go p.send(f, p.request(f, p.storing[f.end+1-first:])) // joined by transport.Close
-	}
-}
-
-// committed is called on the leader when its commit index has moved.
-func (p *pusher) committed() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.announceSoon()
-}
-
-// reached notes whether a request reached a follower. A follower that ended has forgotten the
-// commit index, and is told it again when it is back.
-func (p *pusher) reached(id string, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	f := p.followers[id]
-	switch {
-	case f == nil:
-	case !ok:
-		f.told = 0
-	case f.asked == nil && !f.asks && f.told < min(p.commit(), f.end):
-		p.announceSoon()
-	}
-}
-
-// announceSoon has announce run after announceAfter. The caller holds mu.
-func (p *pusher) announceSoon() {
-	if !p.announcing {
-		p.announcing = true
-		time.AfterFunc(announceAfter, p.announce)
-	}
-}
-
-// announce tells the commit index to followers that do not know it and are not being sent
-// entries. Entries that come meanwhile do not wait for the answer.
-func (p *pusher) announce() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.announcing = false
-	for _, f := range p.followers {
-		if f.asked == nil && !f.asks && f.told < min(p.commit(), f.end) && p.t.begin() {
-			f.asks = true
-			go p.tell(f, p.request(f, nil)) // joined by transport.Close
-		}
-	}
-}
-
-// tell sends a follower the commit index.
-func (p *pusher) tell(f *follower, req *raft.AppendEntriesRequest) {
-	defer p.t.wg.Done()
-	resp, err := p.ask(f.id, req)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	f.asks = false
-	switch {
-	case err != nil: // told again when a heartbeat reaches the follower
-	case !resp.Success || resp.Term != req.Term:
-		f.end = 0
-	default:
-		f.told = max(f.told, min(req.PrevLogEntry, req.LeaderCommitIndex))
-		if f.asked == nil && f.told < min(p.commit(), f.end) {
-			p.announceSoon()
-		}
 	}
 }
 

@@ -1,0 +1,135 @@
+package raftnet
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// announceAfter is how long a commit waits for entries that would tell followers of it. An idle Go
+	// process has no shorter timer.
+	announceAfter = time.Millisecond
+	// announceLate is that time for a commit that shows readers nothing new.
+	announceLate = 10 * time.Millisecond
+	// After eagerAfter commits in a row have waited in vain, the next eagerFor do not wait.
+	eagerAfter = 2
+	eagerFor   = 16
+)
+
+// pace decides when a leader announces a commit. A busy leader saves the request, and the readers of a
+// quiet one save the wait.
+type pace struct {
+	timer  *time.Timer
+	wait   time.Duration // for the newest commit
+	armed  time.Duration // the wait with which the timer runs; 0: it does not
+	missed int           // commits in a row that waited in vain
+	eager  int           // commits that will not wait
+}
+
+// committed sets the wait for a new commit.
+func (c *pace) committed(isAwaited bool) {
+	switch {
+	case !isAwaited:
+		c.wait = announceLate
+	case c.eager > 0:
+		c.wait, c.eager = 0, c.eager-1
+	default:
+		c.wait = announceAfter
+	}
+}
+
+// overtaken ends the wait, since entries go out with the commit index.
+func (c *pace) overtaken() {
+	if c.armed == announceAfter {
+		c.missed = 0
+	}
+	if c.armed > 0 {
+		c.armed = 0
+		c.timer.Stop()
+	}
+}
+
+// expired counts a wait in which no entries came.
+func (c *pace) expired() {
+	if c.armed == announceAfter {
+		if c.missed++; c.missed >= eagerAfter {
+			c.eager = eagerFor
+		}
+	}
+	c.armed = 0
+}
+
+// Committed tells the transport that the commit index of this node, which leads, has moved. isAwaited says
+// that readers on followers may wait for the entries.
+func (t *Transport) Committed(isAwaited bool) {
+	if p := t.push; p != nil {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.pace.committed(isAwaited)
+		p.announceSoon()
+	}
+}
+
+// reached notes whether a request reached a follower. A follower that ended has forgotten the
+// commit index, and is told it again when it is back.
+func (p *pusher) reached(id string, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f := p.followers[id]
+	switch {
+	case f == nil:
+	case !ok:
+		f.told = 0
+	case f.asked == nil && !f.asks && f.told < min(p.commit(), f.end):
+		p.announceSoon()
+	}
+}
+
+// announceSoon has announce run when the pace allows. The caller holds mu.
+func (p *pusher) announceSoon() {
+	switch c := &p.pace; {
+	case c.wait == 0:
+		p.announce()
+	case c.timer == nil:
+		c.armed, c.timer = c.wait, time.AfterFunc(c.wait, func() {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			c.expired()
+			p.announce()
+		})
+	case c.armed == 0 || c.wait < c.armed:
+		c.armed = c.wait
+		c.timer.Reset(c.wait)
+	}
+}
+
+// announce tells the commit index to followers that do not know it and are not being sent
+// entries. Entries that come meanwhile do not wait for the answer. The caller holds mu.
+func (p *pusher) announce() {
+	for _, f := range p.followers {
+		if f.asked == nil && !f.asks && f.told < min(p.commit(), f.end) && p.t.begin() {
+			f.asks = true
+			go p.tell(f, p.request(f, nil)) // joined by transport.Close
+		}
+	}
+}
+
+// tell sends a follower the commit index.
+func (p *pusher) tell(f *follower, req *raft.AppendEntriesRequest) {
+	defer p.t.wg.Done()
+	resp, err := p.ask(f.id, req)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f.asks = false
+	switch {
+	case err != nil: // told again when a heartbeat reaches the follower
+	case !resp.Success || resp.Term != req.Term:
+		f.end = 0
+	default:
+		f.told = max(f.told, min(req.PrevLogEntry, req.LeaderCommitIndex))
+		if f.asked == nil && f.told < min(p.commit(), f.end) {
+			p.announceSoon()
+		}
+	}
+}
