@@ -64,6 +64,7 @@ agent -config /etc/logd -log-level debug`,
 					return nil //nolint:nilerr // it was told to stop during the start
 				}
 				if err == nil {
+					defer cli.PaceGC()()
 					err = cli.Serve(ctx, env, cli.Service{
 						Title: "logd agent running!", Facts: facts(conf, build, a), Process: a, DrainTimeout: conf.DrainTimeout,
 						Reload: func() error {

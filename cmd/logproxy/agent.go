@@ -57,7 +57,7 @@ agent -listener-address unix:///run/logproxy.sock -gossip-retry-join node1:8401`
 				if err != nil {
 					return err
 				}
-				defer paceGC()()
+				defer cli.PaceGC()()
 				return cli.Serve(ctx, env, cli.Service{
 					Title: "logproxy agent running!", Facts: facts(conf, build, p), Process: p, DrainTimeout: conf.DrainDelay + conf.DrainTimeout,
 					Reload: func() error {

@@ -43,6 +43,11 @@ const (
 	// readBufferBytes is what every connection has, idle or not. TLS hands over up to 16 KiB
 	// at a time anyhow.
 	readBufferBytes = 8 << 10
+	// With fixed windows gRPC does not measure the bandwidth, which costs a ping for each lone call.
+	streamWindowBytes = 1 << 20
+	connWindowBytes   = 4 << 20
+	// streamWorkers goroutines take one call after another, so their stacks need not grow each time.
+	streamWorkers = 128
 )
 
 // Replica is what the services need of the replicated log.

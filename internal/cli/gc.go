@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// A proxy uses little memory but allocates much. With Go's default, it would collect a few MiB of
+// A node or a proxy uses little memory but allocates much. With Go's default, it would collect a few MiB of
 // garbage dozens of times a second, which takes an eighth of its CPU time. While it allocates
-// much, paceGC lets gcSlack bytes of garbage accumulate, or as much as is live if that is more,
+// much, PaceGC lets gcSlack bytes of garbage accumulate, or as much as is live if that is more,
 // as by default.
 const (
 	gcSlack  = 16 << 20
 	gcMost   = 400      // percent
-	gcBusy   = 16 << 20 // allocating more than this in gcEvery counts as much
+	gcBusy   = 1 << 20  // allocating more than this in gcEvery counts as much
 	gcEvery  = time.Second
 	gcAsEver = 100
 )
 
-// paceGC adjusts the garbage collection until the caller calls the returned function. If GOGC is
+// PaceGC adjusts the garbage collection until the caller calls the returned function. If GOGC is
 // set, it leaves that to the operator.
-func paceGC() (stop func()) {
+func PaceGC() (stop func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"testing"
@@ -9,8 +9,8 @@ import (
 func TestGarbageWaitsOnlyWhileItIsMuchAndCheap(t *testing.T) {
 	const mib = 1 << 20
 	require.Equal(t, 100, gcPercent(0, 3*mib), "idle")
-	require.Equal(t, 100, gcPercent(15*mib, 3*mib))
-	require.Equal(t, 400, gcPercent(16*mib, 0), "no collection yet")
+	require.Equal(t, 100, gcPercent(mib/2, 3*mib))
+	require.Equal(t, 400, gcPercent(mib, 0), "no collection yet")
 	require.Equal(t, 400, gcPercent(200*mib, 3*mib))
 	require.Equal(t, 250, gcPercent(200*mib, 6*mib))
 	require.Equal(t, 100, gcPercent(200*mib, 12*mib))
