@@ -219,22 +219,20 @@ func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 	t.Parallel()
 	w := start(t)
 	n := w.leader()
+	conns := map[string]net.Conn{}
 	for name, first := range map[string]string{"says nothing": "", "half a handshake": "\x16\x03\x01\x02\x00\x01"} {
-		t.Run(name, func(t *testing.T) {
-			var d net.Dialer
-			conn, err := d.DialContext(w.ctx, "tcp", n.RPC)
-			require.NoError(t, err)
-			defer conn.Close()
-			_, err = conn.Write([]byte(first))
-			require.NoError(t, err)
-			require.NoError(t, conn.SetReadDeadline(time.Now().Add(patience)))
-			_, err = conn.Read(make([]byte, 1))
-			require.Error(t, err)
-			var timeout net.Error
-			if errors.As(err, &timeout) {
-				require.False(t, timeout.Timeout(), "the node never closed the connection")
-			}
-		})
+		conn, err := new(net.Dialer).DialContext(w.ctx, "tcp", n.RPC)
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = conn.Close() })
+		_, err = conn.Write([]byte(first))
+		require.NoError(t, err)
+		conns[name] = conn
+	}
+	for name, conn := range conns {
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(patience)))
+		_, err := conn.Read(make([]byte, 1))
+		require.Error(t, err, name)
+		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "%s: the node never closed the connection", name)
 	}
 	_, err := produce(w.ctx, w.naive(), "meanwhile")
 	require.NoError(t, err)

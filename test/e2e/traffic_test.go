@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -13,22 +14,33 @@ import (
 // traffic is naive producers and a naive tail that run while a test breaks things.
 type traffic struct {
 	*harness.Load
-	w      *world
-	ended  chan struct{} // closed when the producers have stopped
-	tailed chan error    // one value: why the tail ended
-	seen   atomic.Uint64 // the offset after the last one the tail has read
+	awaited atomic.Uint64 // acknowledgements, by the last call of more
+	w       *world
+	ended   chan struct{} // closed when the producers have stopped
+	tailed  chan error    // one value: why the tail ended
+	seen    atomic.Uint64 // the offset after the last one the tail has read
 }
 
 // more waits until n more records than now have been acknowledged.
 func (tr *traffic) more(n uint64) {
 	tr.w.t.Helper()
 	want := tr.Acked() + n
+	tr.awaited.Store(want)
 	tr.w.until(fmt.Sprintf("%d acknowledgements", want), func() error {
 		if got := tr.Acked(); got < want {
 			return fmt.Errorf("%d acknowledged, %d failed: %w", got, tr.Failed(), tr.Err())
 		}
 		return nil
 	})
+}
+
+// pace leaves the CPU to other tests while this one waits for something else than records. The producers keep
+// their full speed for a while after more, since a fault usually follows.
+func (tr *traffic) pace() {
+	if tr.Acked() > tr.awaited.Load()+500 {
+		const beat = 50 * time.Millisecond
+		time.Sleep(time.Until(time.Now().Truncate(beat).Add(beat)))
+	}
 }
 
 // finish stops the producers and requires that nothing went wrong for anybody:

@@ -28,6 +28,7 @@ type Load struct {
 	Total     uint64   // the number of records; 0: no limit until Stop
 	Text      []string // lines that the records contain in turn
 	Topics    []string // that the records go to in turn, named as for InTopic; none: the unnamed log
+	Pace      func()   // if set, a producer calls it behind each acknowledgement
 
 	next    atomic.Uint64
 	acked   atomic.Uint64
@@ -82,6 +83,9 @@ func (l *Load) produce(ctx context.Context, conn grpc.ClientConnInterface) {
 		l.mu.Lock()
 		l.offsets[n] = resp.GetOffset()
 		l.mu.Unlock()
+		if l.Pace != nil {
+			l.Pace()
+		}
 	}
 }
 
