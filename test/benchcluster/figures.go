@@ -29,19 +29,19 @@ func (b *bench) unary(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			bound := func(kind benchkit.Kind, what string, of func(benchkit.Result) float64, us, them string, least, most float64) {
+			bound := func(what string, of func(benchkit.Result) float64, us, them string, least, most float64) {
 				results.Hold(benchkit.Bound{
-					Kind: kind, Name: fmt.Sprintf("unary-%s-%d-%s", benchkit.SizeName(size), n, what),
+					Kind: benchkit.Goal, Name: fmt.Sprintf("unary-%s-%d-%s", benchkit.SizeName(size), n, what),
 					Of: of, Us: us, Them: them, AtLeast: least, AtMost: most,
 				})
 			}
 			if n == 1 {
-				bound(benchkit.Goal, "p50", benchkit.P50, direct, jetStream, 0, 1)
-				bound(benchkit.Next, "p50", benchkit.P50, proxied, jetStream, 0, 1)
+				bound("p50", benchkit.P50, direct, jetStream, 0, 0.85)
+				bound("p50", benchkit.P50, proxied, jetStream, 0, 1.1)
 				continue
 			}
-			bound(benchkit.Goal, "rate", benchkit.PerSecond, proxied, jetStream, 1, 0)
-			bound(benchkit.Goal, "rate", benchkit.PerSecond, proxied, etcd, 2, 0)
+			bound("rate", benchkit.PerSecond, proxied, jetStream, 1.3, 0)
+			bound("rate", benchkit.PerSecond, proxied, etcd, 2.5, 0)
 		}
 	}
 	return nil
@@ -75,8 +75,8 @@ func (b *bench) produceStream(ctx context.Context) error {
 		}
 		name := "produce-stream-" + benchkit.SizeName(size)
 		results.Hold(
-			benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: direct, Them: jetStream, AtLeast: 2},
-			benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: proxied, Them: jetStream, AtLeast: 2},
+			benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: direct, Them: jetStream, AtLeast: 3},
+			benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: proxied, Them: jetStream, AtLeast: 3},
 		)
 	}
 	return nil
@@ -85,6 +85,9 @@ func (b *bench) produceStream(ctx context.Context) error {
 // readRate is roughly how many records a second a consumer reads; with it the
 // logs are long enough for a measurement.
 var readRate = map[int]int{100: 400_000, 1024: 200_000}
+
+// readGoal is the least rate of reading, by JetStream's.
+var readGoal = map[int]float64{100: 1.7, 1024: 1.6}
 
 // consumeStream measures one client that reads in order, over and over.
 func (b *bench) consumeStream(ctx context.Context) error {
@@ -116,10 +119,7 @@ func (b *bench) consumeStream(ctx context.Context) error {
 		}
 		name := "consume-stream-" + benchkit.SizeName(size)
 		for _, us := range []string{direct, proxied} {
-			results.Hold(
-				benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: us, Them: jetStream, AtLeast: 1},
-				benchkit.Bound{Kind: benchkit.Next, Name: name, Of: benchkit.PerSecond, Us: us, Them: jetStream, AtLeast: 2},
-			)
+			results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: us, Them: jetStream, AtLeast: readGoal[size]})
 		}
 	}
 	return nil

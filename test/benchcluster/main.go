@@ -10,7 +10,7 @@
 //
 // After each window the records that were acknowledged are counted; one error
 // fails the run. Every goal ends in a line "GOAL <name> <figure> <target>
-// ok|MISS", and what is aimed at next in one that begins with NEXT.
+// ok|MISS".
 package main
 
 import (
