@@ -183,6 +183,42 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 	})
 }
 
+func TestWorkGetsItsNextRecordWithTheAcknowledgement(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, func(context.Context) error { return nil })
+		with := func(receipt string) *logv1.AckResponse {
+			return &logv1.AckResponse{Results: []logv1.AckResult{ackOK}, Deliveries: delivery(receipt, 1).GetDeliveries()}
+		}
+		s.answer(delivery("a", 1))
+		require.EqualValues(s, 1, s.answer(with("b")).(*logv1.AckRequest).GetNextRecords())
+		name := s.answer(errAway).(*logv1.AckRequest).GetWorker()
+		require.Equal(s, []string{"b"}, s.ack(ackDone, ackOK).GetReceipts())
+		require.Equal(s, name, s.answer(delivery("c", 1)).(*logv1.ReceiveRequest).GetWorker(), "it gets the record of the lost answer")
+
+		late := <-s.calls
+		s.stop()
+		late.answer <- with("d")
+		last := s.ack(ackDone, ackOK)
+		require.Equal(s, []string{"d"}, last.GetReceipts())
+		require.Zero(s, last.GetNextRecords())
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
+func TestAckAndReceiveRepeatsUnderOneName(t *testing.T) {
+	play(t, func(s *scene) {
+		go func() {
+			_, err := s.client.Topic("t").Queue("q").AckAndReceive(s.ctx, client.ReceiveOptions{Max: 7}, "r")
+			s.ended <- err
+		}()
+		name := s.answer(errAway).(*logv1.AckRequest).GetWorker()
+		require.NotEmpty(s, name)
+		req := s.ack(ackDone, ackOK)
+		require.Equal(s, []any{name, uint32(7)}, []any{req.GetWorker(), req.GetNextRecords()})
+		require.NoError(s, <-s.ended)
+	})
+}
+
 func untilCancelled(ctx context.Context) error {
 	<-ctx.Done()
 	return context.Cause(ctx)

@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"strings"
 	"time"
@@ -42,32 +44,45 @@ func (q *Queue) Receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Deliv
 // Ack finishes up to 500 records, so that the queue never delivers them again. It returns a result for each
 // receipt. Like Retry, GiveUp and Extend, it repeats the call after transient errors until ctx ends.
 func (q *Queue) Ack(ctx context.Context, receipts ...string) ([]logv1.AckResult, error) {
-	return q.ack(ctx, isTransient, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts})
+	return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts})
+}
+
+// AckAndReceive is Ack, and leases further records in the same call. It never waits for them, whatever opt.Wait
+// is: after an answer without any, call Receive. With a backlog, a worker thus makes one call for each batch.
+func (q *Queue) AckAndReceive(ctx context.Context, opt ReceiveOptions, receipts ...string) (*logv1.AckResponse, error) {
+	return q.send(ctx, isTransient, &logv1.AckRequest{
+		Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts, NextRecords: max(opt.Max, 1), Worker: cmp.Or(opt.Worker, rand.Text()),
+	})
 }
 
 // Retry ends the current attempts as failed. Each record comes again after delay or, after its last attempt,
 // becomes a dead letter with that reason.
 func (q *Queue) Retry(ctx context.Context, delay time.Duration, reason string, receipts ...string) ([]logv1.AckResult, error) {
-	return q.ack(ctx, isTransient, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_RETRY, Receipts: receipts, DelayMs: millis(delay), Reason: reason})
+	return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_RETRY, Receipts: receipts, DelayMs: millis(delay), Reason: reason})
 }
 
 // GiveUp makes the records dead letters with that reason.
 func (q *Queue) GiveUp(ctx context.Context, reason string, receipts ...string) ([]logv1.AckResult, error) {
-	return q.ack(ctx, isTransient, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_GIVE_UP, Receipts: receipts, Reason: reason})
+	return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_GIVE_UP, Receipts: receipts, Reason: reason})
 }
 
 // Extend begins the leases of the records again.
 func (q *Queue) Extend(ctx context.Context, receipts ...string) ([]logv1.AckResult, error) {
-	return q.ack(ctx, isTransient, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: receipts})
+	return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: receipts})
 }
 
 // maxReason is how many bytes of a reason a dead letter keeps.
 const maxReason = 1024
 
-// ack completes req, and sends it while again accepts the error.
-func (q *Queue) ack(ctx context.Context, again func(error) bool, req *logv1.AckRequest) ([]logv1.AckResult, error) {
+func (q *Queue) ack(ctx context.Context, req *logv1.AckRequest) ([]logv1.AckResult, error) {
+	res, err := q.send(ctx, isTransient, req)
+	return res.GetResults(), err
+}
+
+// send completes req, and sends it while again accepts the error.
+func (q *Queue) send(ctx context.Context, again func(error) bool, req *logv1.AckRequest) (*logv1.AckResponse, error) {
 	if len(req.Receipts) == 0 {
-		return nil, nil
+		return new(logv1.AckResponse), nil
 	}
 	req.Topic, req.Queue = q.topic, q.name
 	req.Reason = strings.ToValidUTF8(req.Reason[:min(len(req.Reason), maxReason)], "?") // protobuf refuses other strings
@@ -75,5 +90,5 @@ func (q *Queue) ack(ctx context.Context, again func(error) bool, req *logv1.AckR
 	if err == nil && len(res.GetResults()) != len(req.Receipts) {
 		return nil, fmt.Errorf("the server sent %d results for %d receipts", len(res.GetResults()), len(req.Receipts))
 	}
-	return res.GetResults(), err
+	return res, err
 }

@@ -96,23 +96,21 @@ type job struct {
 }
 
 // work handles one record after the other. It returns nil when ctx ends.
-func (p *pool) work(ctx context.Context) error {
-	for ctx.Err() == nil {
-		got, err := p.receive(ctx)
-		if err != nil {
-			return err
-		}
-		for _, d := range got {
-			if err := p.handle(ctx, d); err != nil {
-				return err
-			}
+func (p *pool) work(ctx context.Context) (err error) {
+	var got []*logv1.Delivery
+	for worker := rand.Text(); err == nil && (len(got) > 0 || ctx.Err() == nil); {
+		if len(got) == 0 {
+			got, err = p.receive(ctx, worker)
+		} else {
+			worker = rand.Text() // only the calls that ask for the same record share a name
+			got, err = p.handle(ctx, got[0], worker)
 		}
 	}
-	return nil
+	return err
 }
 
 // receive returns the next record, or none if none came in time or ctx has ended.
-func (p *pool) receive(ctx context.Context) ([]*logv1.Delivery, error) {
+func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, error) {
 	p.polling <- struct{}{}
 	defer func() { <-p.polling }()
 	select {
@@ -124,7 +122,7 @@ func (p *pool) receive(ctx context.Context) ([]*logv1.Delivery, error) {
 	calling, cancel := outlast(ctx, 250*time.Millisecond)
 	defer cancel()
 	again := p.reporting(func(err error) bool { return ctx.Err() == nil && isWorthWaiting(err) })
-	opt := ReceiveOptions{Worker: rand.Text(), Wait: longPoll} // only repeats share a name
+	opt := ReceiveOptions{Worker: worker, Wait: longPoll}
 	got, err := repeat(calling, again, func(ctx context.Context) ([]*logv1.Delivery, error) { return p.queue.Receive(ctx, opt) })
 	if err != nil && ctx.Err() == nil {
 		p.stop() // before the next worker has the token, since its call would create a deleted queue again
@@ -144,26 +142,34 @@ func (p *pool) reporting(again func(error) bool) func(error) bool {
 	}
 }
 
-// handle runs fn for d, and acknowledges the outcome.
-func (p *pool) handle(ctx context.Context, d *logv1.Delivery) error {
+// handle runs fn for d, and acknowledges the outcome. It returns the worker's next record, if the answer has one.
+func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]*logv1.Delivery, error) {
 	j := p.begin(d)
 	if j == nil {
-		return nil
+		return nil, nil
 	}
 	failure := p.run(ctx, j, d)
 	p.forget(j)
 	req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: []string{p.receipt(j)}}
-	if errors.Is(failure, ErrGiveUp) {
+	switch {
+	case errors.Is(failure, ErrGiveUp):
 		req.Action, req.Reason = logv1.AckAction_ACK_ACTION_GIVE_UP, failure.Error()
-	} else if failure != nil {
+	case failure != nil:
 		req.Action, req.Reason, req.DelayMs = logv1.AckAction_ACK_ACTION_RETRY, failure.Error(), millis(p.opt.delay(d.GetAttempt()))
+	case ctx.Err() == nil:
+		req.NextRecords, req.Worker = 1, worker
 	}
-	ctx, cancel := outlast(ctx, lastCallTime)
+	calling, cancel := outlast(ctx, lastCallTime)
 	defer cancel()
-	if _, err := p.queue.ack(ctx, p.reporting(isTransient), req); err != nil {
-		return fmt.Errorf("acknowledging offset %d: %w", j.offset, err)
+	again := p.reporting(func(err error) bool {
+		req.NextRecords = 0 // ctx may end before the repeat; Receive gets the record of a lost answer
+		return isTransient(err)
+	})
+	res, err := p.queue.send(calling, again, req)
+	if err != nil {
+		return nil, fmt.Errorf("acknowledging offset %d: %w", j.offset, err)
 	}
-	return nil
+	return res.GetDeliveries(), nil
 }
 
 // run returns the result of fn, and keeps the lease until then.

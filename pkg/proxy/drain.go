@@ -158,7 +158,8 @@ func (e *endings) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 	default:
 		e.open.enter()
 		defer e.open.leave()
-		if info.FullMethod == logv1.Log_ProduceStream_FullMethodName || info.FullMethod == logv1.Topics_ProduceStream_FullMethodName {
+		switch info.FullMethod {
+		case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName, logv1.Topics_AckStream_FullMethodName:
 			return handler(srv, ss)
 		}
 	}

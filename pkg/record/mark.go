@@ -113,3 +113,6 @@ func (c Consumer) ParseToken(field, token string) (Mark, error) {
 	}
 	return m, err
 }
+
+// MaxFinishes is how many acks one call of node.v1.Node.Finish may have.
+const MaxFinishes = 256

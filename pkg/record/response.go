@@ -14,6 +14,7 @@ const (
 	consumeResponseSkipped = 4
 
 	receiveResponseDeliveries = 1
+	ackResponseDeliveries     = 2
 	deliveryRecord            = 1
 	deliveryReceipt           = 2
 	deliveryAttempt           = 3
@@ -61,11 +62,20 @@ func AppendConsumeResponse(b, rec []byte, offset Offset) []byte {
 
 // AppendDelivery appends a delivery of rec to a log.v1.ReceiveResponse. The receipt has its offset and attempt.
 func AppendDelivery(b, rec []byte, receipt *Mark, lease time.Duration) []byte {
+	return appendDelivery(b, receiveResponseDeliveries, rec, receipt, lease)
+}
+
+// AppendNextDelivery is AppendDelivery for a log.v1.AckResponse.
+func AppendNextDelivery(b, rec []byte, receipt *Mark, lease time.Duration) []byte {
+	return appendDelivery(b, ackResponseDeliveries, rec, receipt, lease)
+}
+
+func appendDelivery(b []byte, num protowire.Number, rec []byte, receipt *Mark, lease time.Duration) []byte {
 	rest := appendTokenField(make([]byte, 0, MaxDone), deliveryReceipt, receipt)
 	rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryAttempt, protowire.VarintType), uint64(receipt.Attempt))
 	rest = protowire.AppendVarint(protowire.AppendTag(rest, deliveryLease, protowire.VarintType), uint64(lease.Milliseconds()))
 	size := protowire.SizeTag(deliveryRecord) + protowire.SizeBytes(sizeAt(len(rec), receipt.Offset)) + len(rest)
-	b = protowire.AppendVarint(protowire.AppendTag(b, receiveResponseDeliveries, protowire.BytesType), uint64(size))
+	b = protowire.AppendVarint(protowire.AppendTag(b, num, protowire.BytesType), uint64(size))
 	return append(appendRecordField(b, deliveryRecord, rec, receipt.Offset), rest...)
 }
 

@@ -213,6 +213,11 @@ func (c *simClient) work(ctx context.Context, n *simNode) {
 	ask := dispatch.Ask{Worker: []string{"", c.id}[c.rng.IntN(2)], Max: c.rng.IntN(5), Wait: time.Duration(c.rng.IntN(2)) * time.Second}
 	since := c.o.confirmations()
 	got, _, _ := n.r.Consumers().Receive(ctx, dispatch.Caller{}, c.consumer, ask)
+	c.settle(n, got, since)
+}
+
+// settle acknowledges the records that n has delivered to a call which began after so many confirmations.
+func (c *simClient) settle(n *simNode, got []dispatch.Delivery, since int) {
 	for _, d := range got {
 		if !c.o.delivers(n, c.id, d.Receipt, d.Record, since) {
 			return
@@ -257,11 +262,25 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 			c.output(ctx, n, receipt)
 			return
 		}
+		if c.oneIn(2) {
+			c.finish(ctx, n, receipt)
+			return
+		}
 	}
 	verdicts, err := n.r.Consumers().Ack(ctx, c.consumer, a)
 	finishes := a.Action == dispatch.Done || a.Action == dispatch.GiveUp
 	if c.succeeded(n, err) && (verdicts[0] == machine.AlreadyDone || verdicts[0] == machine.Accepted && finishes) {
 		c.o.confirms(n, receipt)
+	}
+}
+
+// finish finishes a record, and settles the next one if the answer has it.
+func (c *simClient) finish(ctx context.Context, n *simNode, receipt record.Mark) {
+	f := dispatch.Finish{Queue: c.consumer, Receipts: []string{receipt.Token()}, Next: 1, Worker: []string{"", c.id}[c.rng.IntN(2)]}
+	since := c.o.confirmations()
+	if n.r.Consumers().Finish(ctx, "", &f); c.succeeded(n, f.Err) {
+		c.o.confirms(n, receipt)
+		c.settle(n, f.Got, since)
 	}
 }
 

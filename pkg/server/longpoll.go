@@ -49,9 +49,14 @@ func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read fu
 		return nil, err
 	}
 	by.rates.HasRead(by.principal, p.read)
-	position := s.replica.View().ClusterID + ":" + strconv.FormatUint(uint64(p.position), 10)
-	_ = grpc.SetTrailer(ctx, metadata.MD{record.MetadataPosition: {position}}) // fails only if the caller has gone
+	s.tellPosition(ctx, p.position)
 	return &frame{out: [][]byte{p.response}}, nil
+}
+
+// tellPosition sets the trailer from which a proxy advances its client's session.
+func (s *Server) tellPosition(ctx context.Context, position record.Position) {
+	told := s.replica.View().ClusterID + ":" + strconv.FormatUint(uint64(position), 10)
+	_ = grpc.SetTrailer(ctx, metadata.MD{record.MetadataPosition: {told}}) // fails only if the caller has gone
 }
 
 // longestWait returns how long a call can wait and still answer before its deadline, and before gRPC closes its

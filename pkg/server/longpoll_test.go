@@ -99,7 +99,8 @@ func TestCursorsAndQueuesShareTheReadRate(t *testing.T) {
 	receipt := call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt
 	requireOverloaded(t, call(r.alice.Receive(r.ctx, mail(1, 0))).err)
 	requireOverloaded(t, call(r.alice.Consume(r.ctx, billing(""))).err)
-	r.ack(0, receipt).ok(t)
+	r.fill("orders", "next")
+	require.Empty(t, call(r.alice.Ack(r.ctx, doneWith(&logv1.Delivery{Receipt: receipt}, 1, ""))).ok(t).Deliveries)
 }
 
 var manyReceivers = flag.Int("receivers", 1500, "how many receivers wait at once; a multiple of 500")

@@ -11,7 +11,6 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // queueRequest is a request that names a queue.
@@ -40,54 +39,23 @@ func (s *Server) receive(ctx context.Context, in *frame) (*frame, error) {
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (polled, error) {
 		ask := dispatch.Ask{Worker: req.GetWorker(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
 		got, position, err := s.replica.Consumers().Receive(ctx, by.using(name), name, ask)
-		p := polled{position: position}
-		for i := range got {
-			p.read += len(got[i].Record)
-		}
-		p.response = make([]byte, 0, p.read+len(got)*(len(name.Topic)+len(name.Name)+tokenRoom))
-		for i := range got {
-			p.response = record.AppendDelivery(p.response, got[i].Record, &got[i].Receipt, got[i].Lease)
-		}
-		return p, err
+		response, read := encodeDeliveries(got, record.AppendDelivery)
+		return polled{response, read, position}, err
 	})
 }
 
-var (
-	ackActions = map[logv1.AckAction]dispatch.Action{
-		logv1.AckAction_ACK_ACTION_UNSPECIFIED: dispatch.Done,
-		logv1.AckAction_ACK_ACTION_DONE:        dispatch.Done,
-		logv1.AckAction_ACK_ACTION_RETRY:       dispatch.Retry,
-		logv1.AckAction_ACK_ACTION_GIVE_UP:     dispatch.GiveUp,
-		logv1.AckAction_ACK_ACTION_EXTEND:      dispatch.Extend,
+// encodeDeliveries returns got as add encodes them, and the bytes of their records.
+func encodeDeliveries(got []dispatch.Delivery, add func(b, rec []byte, receipt *record.Mark, lease time.Duration) []byte) (b []byte, read int) {
+	around := 0
+	for i := range got {
+		read += len(got[i].Record)
+		around += len(got[i].Receipt.Topic) + len(got[i].Receipt.Name) + tokenRoom
 	}
-	ackResults = map[machine.Verdict]logv1.AckResult{
-		machine.Accepted:    logv1.AckResult_ACK_RESULT_OK,
-		machine.AlreadyDone: logv1.AckResult_ACK_RESULT_ALREADY_DONE,
-		machine.Stale:       logv1.AckResult_ACK_RESULT_STALE,
+	b = make([]byte, 0, read+around)
+	for i := range got {
+		b = add(b, got[i].Record, &got[i].Receipt, got[i].Lease)
 	}
-)
-
-// Ack carries out a worker's action on received records, and returns a result for each.
-func (t *topicsServer) Ack(ctx context.Context, req *logv1.AckRequest) (*logv1.AckResponse, error) {
-	action, known := ackActions[req.GetAction()]
-	switch {
-	case !known:
-		return nil, apierr.Invalid{Field: "action", Why: fmt.Sprintf("this node knows no action %d", req.GetAction())}
-	case req.GetDelayMs() != 0 && action != dispatch.Retry: // a retry that forgets its action would finish the record
-		return nil, apierr.Invalid{Field: "delay_ms", Why: "only the action retry has a delay"}
-	}
-	name := queueOf(req)
-	if _, err := t.s.permitConsumer(ctx, name); err != nil {
-		return nil, err
-	}
-	verdicts, err := t.s.replica.Consumers().Ack(ctx, name, dispatch.Ack{
-		Receipts: req.GetReceipts(), Action: action, Delay: millis(req.GetDelayMs()), Reason: req.GetReason(),
-	})
-	results := make([]logv1.AckResult, len(verdicts))
-	for i, v := range verdicts {
-		results[i] = ackResults[v]
-	}
-	return &logv1.AckResponse{Results: results}, err
+	return b, read
 }
 
 // SetQueue creates a queue or changes its settings.

@@ -21,8 +21,8 @@ func (s *Server) logService() *grpc.ServiceDesc {
 
 func (s *Server) topicsService() *grpc.ServiceDesc {
 	return describe(logv1.Topics_ServiceDesc,
-		map[string]frameHandler{"Produce": s.produce(s.topicRecord), "ProduceBatch": s.produceBatch, "Consume": s.consumeTopic, "Receive": s.receive},
-		map[string]streamHandler{"ProduceStream": s.produceStream(s.topicRecord), "ConsumeStream": s.streamTopic})
+		map[string]frameHandler{"Produce": s.produce(s.topicRecord), "ProduceBatch": s.produceBatch, "Consume": s.consumeTopic, "Receive": s.receive, "Ack": s.ack},
+		map[string]streamHandler{"ProduceStream": s.produceStream(s.topicRecord), "ConsumeStream": s.streamTopic, "AckStream": s.ackStream})
 }
 
 func (s *Server) nodeService() *grpc.ServiceDesc {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"time"
 
@@ -24,21 +25,52 @@ func (q logdQueue) create(ctx context.Context, from uint64, _ int) (queue, error
 	return q, err
 }
 
-func (q logdQueue) work(ctx context.Context, worker, batch int, got func([]byte)) (int, error) {
+func (q logdQueue) work(ctx context.Context, worker, batch int, got func([]byte), more func() bool) (finished int, _ error) {
 	client := q[worker%len(q)]
 	resp, err := client.Receive(ctx, &logv1.ReceiveRequest{
 		Topic: queueTopic, Queue: queueName, MaxRecords: uint32(batch), WaitMs: uint32(receiveWait.Milliseconds()),
 	})
-	if len(resp.GetDeliveries()) == 0 {
-		return 0, err
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	acks := acker{client: client}
+	for held := resp.GetDeliveries(); len(held) > 0; {
+		req := &logv1.AckRequest{Topic: queueTopic, Queue: queueName, Receipts: make([]string, 0, batch)}
+		for _, d := range held {
+			got(d.GetRecord().GetValue())
+			req.Receipts = append(req.Receipts, d.GetReceipt())
+		}
+		if more() {
+			req.NextRecords = uint32(batch)
+		}
+		acked, err := acks.ack(ctx, req)
+		if err != nil {
+			return finished, err
+		}
+		finished, held = finished+len(held), acked.GetDeliveries()
 	}
-	receipts := make([]string, 0, batch)
-	for _, d := range resp.GetDeliveries() {
-		got(d.GetRecord().GetValue())
-		receipts = append(receipts, d.GetReceipt())
+	return finished, err
+}
+
+// unaryAcks keeps workers from using AckStream.
+var unaryAcks = flag.Bool("unary-acks", false, "workers call Ack, also where they have a backlog")
+
+// acker sends the acknowledgements of one worker: on a stream from the first one that asks for further records.
+type acker struct {
+	client logv1.TopicsClient
+	stream logv1.Topics_AckStreamClient
+}
+
+func (a *acker) ack(ctx context.Context, req *logv1.AckRequest) (_ *logv1.AckResponse, err error) {
+	if a.stream == nil {
+		if *unaryAcks || req.GetNextRecords() == 0 {
+			return a.client.Ack(ctx, req)
+		}
+		if a.stream, err = a.client.AckStream(ctx); err != nil {
+			return nil, err
+		}
 	}
-	_, err = client.Ack(ctx, &logv1.AckRequest{Topic: queueTopic, Queue: queueName, Receipts: receipts})
-	return len(receipts), err
+	_ = a.stream.Send(req) // Recv tells the reason
+	return a.stream.Recv()
 }
 
 func (q logdQueue) state(ctx context.Context) (open uint64, waiting int, err error) {

@@ -16,8 +16,8 @@ import (
 
 // pullQueue is a durable pull consumer with three replicas on disk. It takes the shortest ways that
 // JetStream has. One server leads the stream and the consumer, and has all clients. A worker keeps its
-// inbox, where the library's Fetch subscribes anew. It sends all acknowledgements of a batch before it
-// waits for their confirmations.
+// inbox, where the library's Fetch subscribes anew. It sends all acknowledgements of a batch, and its next
+// pull, before it waits for their confirmations.
 type pullQueue struct {
 	clients  []jetstream.JetStream
 	name     string
@@ -62,26 +62,39 @@ func (q *pullQueue) leadHere(ctx context.Context) error {
 	return errors.Join(fmt.Errorf("%s does not lead the consumer", here), err)
 }
 
-func (q *pullQueue) work(ctx context.Context, worker, batch int, got func([]byte)) (int, error) {
+func (q *pullQueue) work(ctx context.Context, worker, batch int, got func([]byte), more func() bool) (finished int, _ error) {
 	conn, inbox := q.conn(worker), q.inboxes[worker]
-	if err := conn.PublishRequest("$JS.API.CONSUMER.MSG.NEXT."+subject+"."+q.name, inbox.Subject, []byte(strconv.Itoa(batch))); err != nil {
-		return 0, err
-	}
-	for range 2 * batch { // each record, and the confirmation of its acknowledgement
-		msg, err := inbox.NextMsgWithContext(ctx)
-		switch {
-		case err != nil:
-		case msg.Header.Get("Status") != "":
-			err = fmt.Errorf("the pull has ended: %v", msg.Header)
-		case msg.Reply != "":
+	var held []*nats.Msg
+	for pulls := true; ; pulls = more() {
+		for _, msg := range held {
 			got(msg.Data)
-			err = conn.PublishRequest(msg.Reply, inbox.Subject, nil)
+			if err := conn.PublishRequest(msg.Reply, inbox.Subject, nil); err != nil {
+				return finished, err
+			}
 		}
-		if err != nil {
-			return 0, err
+		awaited := len(held)
+		if held = held[:0]; pulls {
+			if err := conn.PublishRequest("$JS.API.CONSUMER.MSG.NEXT."+subject+"."+q.name, inbox.Subject, []byte(strconv.Itoa(batch))); err != nil {
+				return finished, err
+			}
+			awaited += batch
+		}
+		for range awaited {
+			switch msg, err := inbox.NextMsgWithContext(ctx); {
+			case err != nil:
+				return finished, err
+			case msg.Header.Get("Status") != "":
+				return finished, fmt.Errorf("the pull has ended: %v", msg.Header)
+			case msg.Reply != "":
+				held = append(held, msg)
+			default:
+				finished++
+			}
+		}
+		if !pulls {
+			return finished, nil
 		}
 	}
-	return batch, nil
 }
 
 func (q *pullQueue) state(ctx context.Context) (open uint64, waiting int, err error) {

@@ -24,9 +24,10 @@ var workerCounts = []int{1, 8, 64}
 
 // queue shares the records of a contender's log among workers.
 type queue interface {
-	// work waits for up to batch records, passes each to got, and acknowledges them. It returns their
-	// number when the cluster has confirmed that. Workers with different numbers work at once.
-	work(ctx context.Context, worker, batch int, got func(value []byte)) (int, error)
+	// work waits for up to batch records, passes each to got, and acknowledges them. It goes on with the next
+	// batch, if more says so, once the cluster has confirmed that. It returns the number of confirmed records.
+	// Workers with different numbers work at once.
+	work(ctx context.Context, worker, batch int, got func(value []byte), more func() bool) (int, error)
 	// state returns how many records are not finished, and how many workers wait.
 	state(ctx context.Context) (open uint64, waiting int, err error)
 	// remove deletes the queue.
@@ -95,10 +96,11 @@ func workOff(ctx context.Context, q queue, backlog, workers, batch int, d time.D
 	var asked, finished atomic.Int64
 	var wg sync.WaitGroup
 	begun := time.Now()
+	more := func() bool { return time.Since(begun) < d && asked.Add(int64(batch)) <= int64(backlog) }
 	for i := range workers {
 		wg.Go(func() {
-			for time.Since(begun) < d && asked.Add(int64(batch)) <= int64(backlog) {
-				n, err := q.work(ctx, i, batch, func([]byte) {})
+			for more() {
+				n, err := q.work(ctx, i, batch, func([]byte) {}, more)
 				if err != nil {
 					fail(err)
 					return
@@ -174,7 +176,7 @@ func (w *crew) work(ctx context.Context, worker int) error {
 	var delay time.Duration
 	got := func(value []byte) { delay = time.Since(w.begun) - time.Duration(binary.LittleEndian.Uint64(value)) }
 	for {
-		n, err := w.queue.work(ctx, worker, 1, got)
+		n, err := w.queue.work(ctx, worker, 1, got, func() bool { return false })
 		if err != nil {
 			return err
 		}

@@ -104,7 +104,8 @@ func (k *clerk) stream() error {
 func (k *clerk) receive() error {
 	worker := []string{"", fmt.Sprint(k.number)}[k.number%2]
 	resp, err := k.Receive(k.c.ending, &logv1.ReceiveRequest{Topic: jobsTopic, Queue: k.name, Worker: worker, MaxRecords: 3, WaitMs: 1000})
-	for _, d := range resp.GetDeliveries() {
+	for held := resp.GetDeliveries(); len(held) > 0; held = held[1:] {
+		d := held[0]
 		if rand.IntN(20) == 0 {
 			rest(k.c.ctx, 2*shortLease)
 		}
@@ -117,7 +118,12 @@ func (k *clerk) receive() error {
 		case k.name == copying:
 			err = k.output(d.GetReceipt())
 		default:
-			_, err = k.Ack(k.c.ctx, ack)
+			if len(held) == 1 {
+				ack.NextRecords, ack.Worker = rand.Uint32N(3), worker
+			}
+			var acked *logv1.AckResponse
+			acked, err = k.Ack(k.c.ctx, ack)
+			held = append(held, acked.GetDeliveries()...)
 		}
 	}
 	return err

@@ -70,7 +70,7 @@ func (c *Conn) consumer(args, reply any, call func() error) error {
 	switch resp := reply.(type) {
 	case *logv1.ConsumeResponse:
 		c.took(start, 0, resp.GetDone(), resp.GetRecord())
-	case *logv1.ReceiveResponse:
+	case interface{ GetDeliveries() []*logv1.Delivery }:
 		for _, d := range resp.GetDeliveries() {
 			c.took(start, 0, d.GetReceipt(), d.GetRecord())
 		}

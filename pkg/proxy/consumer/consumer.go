@@ -22,14 +22,15 @@ type Service struct {
 	cfg      Config
 	relay    *relay.Relay
 	sessions *session.Store
+	acks     gatherer
 }
 
-// New returns a Service. It has no goroutine of its own.
+// New returns a Service. It has goroutines only while it answers calls.
 func New(r *relay.Relay, sessions *session.Store, cfg Config) *Service {
 	if cfg.IsMemoryShort == nil {
 		cfg.IsMemoryShort = func() bool { return false }
 	}
-	return &Service{cfg: cfg, relay: r, sessions: sessions}
+	return &Service{cfg: cfg, relay: r, sessions: sessions, acks: gatherer{relay: r, lines: make(map[way]*line)}}
 }
 
 func (svc *Service) call(kind leader.Kind, by *string) leader.Call {
@@ -39,11 +40,6 @@ func (svc *Service) call(kind leader.Kind, by *string) leader.Call {
 // Commit returns when the cursor has moved.
 func (svc *Service) Commit(ctx context.Context, req *logv1.CommitRequest, by *string) (*logv1.CommitResponse, error) {
 	return leader.Invoke[logv1.CommitResponse](ctx, svc.call(leader.Repeatable, by), logv1.Topics_Commit_FullMethodName, req)
-}
-
-// Ack returns the result of each receipt.
-func (svc *Service) Ack(ctx context.Context, req *logv1.AckRequest, by *string) (*logv1.AckResponse, error) {
-	return leader.Invoke[logv1.AckResponse](ctx, svc.call(leader.Repeatable, by), logv1.Topics_Ack_FullMethodName, req)
 }
 
 // RewindCursor returns the moved cursor.

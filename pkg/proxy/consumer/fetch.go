@@ -32,7 +32,7 @@ var errNothing = errors.New("no record came")
 // Consume answers Topics.Consume with a cursor. It changes req.
 func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
 	f := fetch{Call: svc.call(leader.Read, by), method: logv1.Topics_Consume_FullMethodName, req: req, waitMs: &req.WaitMs}
-	resp, err := svc.answer(ctx, &f)
+	resp, err := svc.read(ctx, &f)
 	if errors.Is(err, errNothing) {
 		return &logv1.ConsumeResponse{Done: req.GetDone()}, nil
 	}
@@ -45,7 +45,7 @@ func (svc *Service) Receive(ctx context.Context, req *logv1.ReceiveRequest, by *
 		req.Worker = rand.Text() // a repeat then gets the records of a lost answer
 	}
 	f := fetch{Call: svc.call(leader.Read, by), method: logv1.Topics_Receive_FullMethodName, req: req, waitMs: &req.WaitMs}
-	resp, err := svc.answer(ctx, &f)
+	resp, err := svc.read(ctx, &f)
 	if errors.Is(err, errNothing) {
 		return new(logv1.ReceiveResponse), nil
 	}
@@ -64,8 +64,8 @@ type fetch struct {
 	trailer metadata.MD
 }
 
-// answer returns the leader's answer to f as bytes. It counts them as read, and advances the session.
-func (svc *Service) answer(ctx context.Context, f *fetch) (any, error) {
+// read returns the leader's answer to f as bytes.
+func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
 	principal, err := svc.relay.Principal(ctx)
 	if err != nil {
 		return nil, err
@@ -73,6 +73,39 @@ func (svc *Service) answer(ctx context.Context, f *fetch) (any, error) {
 	if err := relay.PastRate(svc.relay.Rates.MayRead(principal)); err != nil {
 		return nil, relay.WithPushback(ctx, err)
 	}
+	defer f.reply.Free()
+	return svc.inSession(ctx, principal, func() (_ answer, err error) {
+		if wait := time.Duration(*f.waitMs) * time.Millisecond; wait == 0 || wait > record.MaxWait { // the leader refuses the latter
+			err = f.Run(ctx, principal, f.attempt)
+		} else {
+			err = relay.WithPushback(ctx, f.await(ctx, principal, wait))
+		}
+		switch {
+		case err != nil:
+			return answer{}, err
+		case len(f.reply.Bytes()) > smallAnswer && svc.cfg.IsMemoryShort():
+			return answer{}, relay.WithPushback(ctx, apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy is above limits.memory"})
+		}
+		return f.take(), nil
+	})
+}
+
+// answer is the leader's encoded response.
+type answer struct {
+	response mem.Buffer
+	position record.Position // how much of the log the leader shows; 0: it has not told
+}
+
+func (a answer) encoded() *relay.Encoded { return &relay.Encoded{Data: mem.BufferSlice{a.response}} }
+
+// take returns the answer to the last attempt, whose memory the caller has to free.
+func (f *fetch) take() answer {
+	position, _ := session.Told(f.trailer)
+	return answer{f.reply.Take(), position}
+}
+
+// inSession returns the response that ask gets, as a read of the client's session.
+func (svc *Service) inSession(ctx context.Context, principal string, ask func() (answer, error)) (any, error) {
 	s, _, err := svc.sessions.Of(ctx, principal)
 	if err != nil {
 		return nil, err
@@ -82,24 +115,20 @@ func (svc *Service) answer(ctx context.Context, f *fetch) (any, error) {
 		return nil, err
 	}
 	defer svc.sessions.SetHeader(ctx, s, sent)
-	defer f.reply.Free()
-	if wait := time.Duration(*f.waitMs) * time.Millisecond; wait == 0 || wait > record.MaxWait { // the leader refuses the latter
-		err = f.Run(ctx, principal, f.attempt)
-	} else {
-		err = relay.WithPushback(ctx, f.await(ctx, principal, wait))
-	}
+	a, err := ask()
 	if err != nil {
 		return nil, err
 	}
-	size := len(f.reply.Bytes())
-	if size > smallAnswer && svc.cfg.IsMemoryShort() {
-		return nil, relay.WithPushback(ctx, apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy is above limits.memory"})
+	svc.hasRead(principal, s, a)
+	return a.encoded(), nil
+}
+
+// hasRead counts the bytes of a as read, and advances the session.
+func (svc *Service) hasRead(principal string, s *session.Session, a answer) {
+	svc.relay.Rates.HasRead(principal, a.response.Len())
+	if a.position > 0 {
+		s.Learn(a.position) // the node has made sure that it leads
 	}
-	svc.relay.Rates.HasRead(principal, size)
-	if position, ok := session.Told(f.trailer); ok {
-		s.Learn(position) // the node has made sure that it leads
-	}
-	return &relay.Encoded{Data: mem.BufferSlice{f.reply.Take()}}, nil
 }
 
 // await repeats f until a leader has answered. All attempts together wait at most wait for a record.

@@ -27,7 +27,7 @@ func (f *Forwarder) logService() *grpc.ServiceDesc {
 			return f.getServers(ctx)
 		}),
 	}
-	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.ConsumeStream), produceStream(f.Produces.ProduceStream)}
+	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.ConsumeStream), bothWays("ProduceStream", f.Produces.ProduceStream)}
 	return &desc
 }
 
@@ -53,7 +53,9 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 		unary(logv1.Topics_ListQueues_FullMethodName, f.Consumers.ListQueues),
 		unary(logv1.Topics_DeleteQueue_FullMethodName, f.Consumers.DeleteQueue),
 	}
-	desc.Streams = []grpc.StreamDesc{consumeStream(f.Reads.TopicConsumeStream), produceStream(f.Produces.TopicProduceStream)}
+	desc.Streams = []grpc.StreamDesc{
+		consumeStream(f.Reads.TopicConsumeStream), bothWays("ProduceStream", f.Produces.TopicProduceStream), bothWays("AckStream", f.Consumers.AckStream),
+	}
 	return &desc
 }
 
@@ -75,8 +77,8 @@ func consumeStream[Req any](answer func(*Req, grpc.ServerStream) error) grpc.Str
 	}}
 }
 
-func produceStream(answer func(grpc.ServerStream) error) grpc.StreamDesc {
-	return grpc.StreamDesc{StreamName: "ProduceStream", ServerStreams: true, ClientStreams: true, Handler: func(_ any, ss grpc.ServerStream) error {
+func bothWays(name string, answer func(grpc.ServerStream) error) grpc.StreamDesc {
+	return grpc.StreamDesc{StreamName: name, ServerStreams: true, ClientStreams: true, Handler: func(_ any, ss grpc.ServerStream) error {
 		return answer(ss)
 	}}
 }

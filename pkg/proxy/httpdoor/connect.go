@@ -81,7 +81,7 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 			return x.wrongMethod(http.MethodPost)
 		case method.IsStreamingClient():
 			x.w.Header().Set("Connection", "close") // or the server would wait for the end of the stream
-			return status.Errorf(codes.Unimplemented, "%s is a client stream, which Connect and gRPC-Web lack here: use ProduceBatch, or gRPC on an HTTP/2 connection of its own", method.Name())
+			return status.Errorf(codes.Unimplemented, "%s is a client stream, which Connect and gRPC-Web lack here: use ProduceBatch or Ack, or gRPC on an HTTP/2 connection of its own", method.Name())
 		case !isRPCType(x.r):
 			return invalidAs(http.StatusUnsupportedMediaType, "send Content-Type application/json or application/proto, for a stream application/connect+json, or use gRPC-Web in its binary form")
 		}

@@ -77,6 +77,9 @@ func queuesShare(w world) {
 	}
 	s.post(queue+"/ack", fmt.Sprintf(`{"receipts":[%q,%q]}`, b, c)).has(200, `["already_done","ok"]`)
 	s.get("/v1/topics/jobs/queues").has(200, `"lag":0`, `"dead":1`)
+	s.post("/v1/topics/jobs/records", "d").has(200)
+	ack(c+"&n=2").has(200, `"value":"d"`)
+	ack(c+"&n=2").has(200, `"deliveries":[]`)
 
 	const waits = "POST " + queue + "/receive?wait=5m HTTP/1.0\r\n" + asValue + "\r\n\r\n"
 	gone := s.say(waits)

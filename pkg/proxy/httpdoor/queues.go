@@ -95,14 +95,19 @@ func (x *exchange) ack(ctx context.Context) error {
 	req := &logv1.AckRequest{
 		Topic: x.topic, Queue: x.name(), Receipts: strings.SplitN(p.Get("receipts"), ",", tooMany),
 		Action: cmp.Or(action, logv1.AckAction_ACK_ACTION_DONE), DelayMs: or(p.millis("delay"), 0), Reason: strings.ToValidUTF8(p.Get("reason"), "?"),
+		NextRecords: or(p.count("n"), 0), Worker: p.Get("worker"),
 	}
 	var resp logv1.AckResponse
 	if err := x.call(ctx, logv1.Topics_Ack_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, map[string]any{"results": showAll(resp.GetResults(), func(r logv1.AckResult) string {
+	shown := map[string]any{"results": showAll(resp.GetResults(), func(r logv1.AckResult) string {
 		return strings.ToLower(strings.TrimPrefix(r.String(), "ACK_RESULT_"))
-	})})
+	})}
+	if req.GetNextRecords() > 0 {
+		shown["deliveries"] = showAll(resp.GetDeliveries(), showDelivery)
+	}
+	return x.answer(http.StatusOK, shown)
 }
 
 func (x *exchange) setQueue(ctx context.Context) error {

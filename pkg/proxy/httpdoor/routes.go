@@ -40,7 +40,7 @@ func routes() []route {
 		{"DELETE", cursor, "", "Delete a cursor", (*exchange).deleteCursor},
 		{"GET", topic + "/cursors", "after n", "List the cursors", (*exchange).getCursors},
 		{"POST", queue + "/receive", "wait n worker", "Lease records to a worker", withBody((*exchange).receive)},
-		{"POST", queue + "/ack", "receipts action delay reason", "Finish, retry, give up or extend", withBody((*exchange).ack)},
+		{"POST", queue + "/ack", "receipts action delay reason n worker", "Finish, retry, give up or extend", withBody((*exchange).ack)},
 		{"PUT", queue, "lease max_attempts max_in_flight by_key paused offset", "Create a queue or change its settings", withBody((*exchange).setQueue)},
 		{"GET", queue, "", "Describe a queue", (*exchange).getQueues},
 		{"DELETE", queue, "", "Delete a queue", (*exchange).deleteQueue},

@@ -48,17 +48,20 @@ func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verd
 	if err := checkTime("delay_ms", a.Delay, entry.MaxLease); err != nil {
 		return nil, err
 	}
-	marks, err := d.parse(ctx, name, "receipts", a.Receipts...)
-	switch {
-	case err != nil:
-	case a.Action != Done:
-		verdicts, err = d.ackAttempts(ctx, marks, &a)
-	case d.planted.ConfirmEarly:
-		_, err = d.raft.Mark(marks...)
-		verdicts = make([]machine.Verdict, len(marks))
-	default:
-		verdicts, err = d.mark(ctx, marks...)
+	if a.Action == Done {
+		f := Finish{Queue: name, Receipts: a.Receipts}
+		d.Finish(ctx, "", &f)
+		return f.Verdicts, f.Err
 	}
+	marks, err := d.parse(ctx, name, "receipts", a.Receipts...)
+	if err == nil {
+		verdicts, err = d.ackAttempts(ctx, marks, &a)
+	}
+	return results(name, verdicts, err)
+}
+
+// results returns verdicts and err, or the refusal among the verdicts.
+func results(name record.Consumer, verdicts []machine.Verdict, err error) ([]machine.Verdict, error) {
 	if err != nil {
 		return nil, err
 	}

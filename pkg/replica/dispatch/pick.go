@@ -73,7 +73,7 @@ func (p *pick) expire() {
 	}
 }
 
-func (p *pick) hasRoom() bool { return len(p.got) < p.max && p.bytes < answerBytes }
+func (p *pick) hasRoom() bool { return len(p.got) < p.max && p.bytes < p.room }
 
 // repeat delivers the records that the worker holds. Their leases run on, so a record that kills its worker
 // uses up its attempts.

@@ -27,7 +27,7 @@ type Delivery struct {
 	Lease   time.Duration // that is left
 }
 
-// receiver is a call of Receive.
+// receiver is a call that asks for records.
 type receiver struct {
 	t      *term
 	q      *queue
@@ -35,6 +35,7 @@ type receiver struct {
 	epoch  uint64
 	worker worker
 	max    int
+	room   int                     // the bytes from which on it gets no more records
 	stop   context.CancelCauseFunc // ends its waiting
 }
 
@@ -44,7 +45,7 @@ var errNothing = errors.New("no record came")
 // Receive leases records to the caller, and creates the queue if need be. It returns none if none came in time,
 // or a *LimitError if max_in_flight is the reason. position is how much of the log the leader shows.
 func (d *Dispatcher) Receive(ctx context.Context, by Caller, name record.Consumer, ask Ask) (_ []Delivery, position record.Position, _ error) {
-	if err := ask.check(); err != nil {
+	if err := ask.check("max_records"); err != nil {
 		return nil, 0, err
 	}
 	until := time.Now().Add(ask.Wait)
@@ -56,7 +57,7 @@ func (d *Dispatcher) Receive(ctx context.Context, by Caller, name record.Consume
 	if err != nil {
 		return nil, 0, err
 	}
-	rc := &receiver{t: t, q: t.queue(name), name: name, epoch: r.Consumer.Epoch, max: max(ask.Max, 1)}
+	rc := &receiver{t: t, q: t.queue(name), name: name, epoch: r.Consumer.Epoch, max: max(ask.Max, 1), room: answerBytes}
 	if ask.Worker != "" {
 		rc.worker = worker{by.Principal, ask.Worker}
 		ctx, rc.stop = context.WithCancelCause(ctx)
@@ -75,12 +76,13 @@ func (d *Dispatcher) Receive(ctx context.Context, by Caller, name record.Consume
 	return p.got, p.Topic.Visible, err
 }
 
-func (a *Ask) check() error {
+// check returns the refusal of a, or nil. maxField is the request's name for Max.
+func (a *Ask) check(maxField string) error {
 	switch {
 	case len(a.Worker) > maxWorkerName:
 		return &record.InvalidError{Field: "worker", Why: fmt.Sprintf("the name has %d bytes, at most %d", len(a.Worker), maxWorkerName)}
 	case a.Max > entry.MaxMarks:
-		return &record.InvalidError{Field: "max_records", Why: fmt.Sprintf("at most %d, not %d", entry.MaxMarks, a.Max)}
+		return &record.InvalidError{Field: maxField, Why: fmt.Sprintf("at most %d, not %d", entry.MaxMarks, a.Max)}
 	}
 	return checkTime("wait_ms", a.Wait, MaxWait)
 }

@@ -1021,7 +1021,12 @@ type AckRequest struct {
 	// Retry only: the time until the next attempt, at most 12 h.
 	DelayMs uint32 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// Retry and give up: the dead letter gets the first 1,024 bytes as a header.
-	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Done only: lease up to so many further records, at most 500, which saves a call of
+	// Receive. Ack never waits for them. After an answer without any, call Receive.
+	NextRecords uint32 `protobuf:"varint,7,opt,name=next_records,json=nextRecords,proto3" json:"next_records,omitempty"`
+	// With next_records, as in ReceiveRequest.
+	Worker        string `protobuf:"bytes,8,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1098,10 +1103,26 @@ func (x *AckRequest) GetReason() string {
 	return ""
 }
 
+func (x *AckRequest) GetNextRecords() uint32 {
+	if x != nil {
+		return x.NextRecords
+	}
+	return 0
+}
+
+func (x *AckRequest) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
 type AckResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each receipt.
-	Results       []AckResult `protobuf:"varint,1,rep,packed,name=results,proto3,enum=log.v1.AckResult" json:"results,omitempty"`
+	Results []AckResult `protobuf:"varint,1,rep,packed,name=results,proto3,enum=log.v1.AckResult" json:"results,omitempty"`
+	// For next_records.
+	Deliveries    []*Delivery `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1139,6 +1160,13 @@ func (*AckResponse) Descriptor() ([]byte, []int) {
 func (x *AckResponse) GetResults() []AckResult {
 	if x != nil {
 		return x.Results
+	}
+	return nil
+}
+
+func (x *AckResponse) GetDeliveries() []*Delivery {
+	if x != nil {
+		return x.Deliveries
 	}
 	return nil
 }
@@ -1437,7 +1465,7 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x18\n" +
 	"\areceipt\x18\x02 \x01(\tR\areceipt\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x12\x19\n" +
-	"\blease_ms\x18\x04 \x01(\rR\aleaseMs\"\xb2\x01\n" +
+	"\blease_ms\x18\x04 \x01(\rR\aleaseMs\"\xed\x01\n" +
 	"\n" +
 	"AckRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
@@ -1445,9 +1473,14 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\breceipts\x18\x03 \x03(\tR\breceipts\x12)\n" +
 	"\x06action\x18\x04 \x01(\x0e2\x11.log.v1.AckActionR\x06action\x12\x19\n" +
 	"\bdelay_ms\x18\x05 \x01(\rR\adelayMs\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\":\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\x12!\n" +
+	"\fnext_records\x18\a \x01(\rR\vnextRecords\x12\x16\n" +
+	"\x06worker\x18\b \x01(\tR\x06worker\"l\n" +
 	"\vAckResponse\x12+\n" +
-	"\aresults\x18\x01 \x03(\x0e2\x11.log.v1.AckResultR\aresults\"\xb0\x01\n" +
+	"\aresults\x18\x01 \x03(\x0e2\x11.log.v1.AckResultR\aresults\x120\n" +
+	"\n" +
+	"deliveries\x18\x02 \x03(\v2\x10.log.v1.DeliveryR\n" +
+	"deliveries\"\xb0\x01\n" +
 	"\x0fSetQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x121\n" +
@@ -1519,13 +1552,14 @@ var file_log_v1_consumers_proto_depIdxs = []int32{
 	21, // 3: log.v1.Delivery.record:type_name -> log.v1.Record
 	0,  // 4: log.v1.AckRequest.action:type_name -> log.v1.AckAction
 	1,  // 5: log.v1.AckResponse.results:type_name -> log.v1.AckResult
-	10, // 6: log.v1.SetQueueRequest.settings:type_name -> log.v1.QueueSettings
-	11, // 7: log.v1.ListQueuesResponse.queues:type_name -> log.v1.Queue
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	14, // 6: log.v1.AckResponse.deliveries:type_name -> log.v1.Delivery
+	10, // 7: log.v1.SetQueueRequest.settings:type_name -> log.v1.QueueSettings
+	11, // 8: log.v1.ListQueuesResponse.queues:type_name -> log.v1.Queue
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_consumers_proto_init() }

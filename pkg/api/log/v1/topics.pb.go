@@ -997,7 +997,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"C\n" +
 	"\x13DeleteTopicResponse\x12,\n" +
 	"\n" +
-	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost2\x8e\n" +
+	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost2\xca\n" +
 	"\n" +
 	"\x06Topics\x12A\n" +
 	"\aProduce\x12\x1b.log.v1.TopicProduceRequest\x1a\x17.log.v1.ProduceResponse\"\x00\x12K\n" +
@@ -1017,7 +1017,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\vListCursors\x12\x1c.log.v1.ListConsumersRequest\x1a\x1b.log.v1.ListCursorsResponse\"\x00\x12K\n" +
 	"\fDeleteCursor\x12\x1b.log.v1.DeleteCursorRequest\x1a\x1c.log.v1.DeleteCursorResponse\"\x00\x12<\n" +
 	"\aReceive\x12\x16.log.v1.ReceiveRequest\x1a\x17.log.v1.ReceiveResponse\"\x00\x120\n" +
-	"\x03Ack\x12\x12.log.v1.AckRequest\x1a\x13.log.v1.AckResponse\"\x00\x124\n" +
+	"\x03Ack\x12\x12.log.v1.AckRequest\x1a\x13.log.v1.AckResponse\"\x00\x12:\n" +
+	"\tAckStream\x12\x12.log.v1.AckRequest\x1a\x13.log.v1.AckResponse\"\x00(\x010\x01\x124\n" +
 	"\bSetQueue\x12\x17.log.v1.SetQueueRequest\x1a\r.log.v1.Queue\"\x00\x12H\n" +
 	"\n" +
 	"ListQueues\x12\x1c.log.v1.ListConsumersRequest\x1a\x1a.log.v1.ListQueuesResponse\"\x00\x12H\n" +
@@ -1094,30 +1095,32 @@ var file_log_v1_topics_proto_depIdxs = []int32{
 	18, // 18: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
 	19, // 19: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
 	20, // 20: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	21, // 21: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	17, // 22: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	22, // 23: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	23, // 24: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	3,  // 25: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	23, // 26: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	24, // 27: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	24, // 28: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	6,  // 29: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	9,  // 30: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	7,  // 31: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	7,  // 32: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	13, // 33: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	25, // 34: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	26, // 35: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	27, // 36: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	28, // 37: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	29, // 38: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	30, // 39: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	31, // 40: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	32, // 41: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	33, // 42: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	24, // [24:43] is the sub-list for method output_type
-	5,  // [5:24] is the sub-list for method input_type
+	20, // 21: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	21, // 22: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	17, // 23: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	22, // 24: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	23, // 25: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	3,  // 26: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	23, // 27: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	24, // 28: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	24, // 29: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	6,  // 30: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	9,  // 31: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	7,  // 32: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	7,  // 33: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	13, // 34: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	25, // 35: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	26, // 36: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	27, // 37: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	28, // 38: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	29, // 39: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	30, // 40: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	30, // 41: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	31, // 42: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	32, // 43: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	33, // 44: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	25, // [25:45] is the sub-list for method output_type
+	5,  // [5:25] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
 	5,  // [5:5] is the sub-list for extension extendee
 	0,  // [0:5] is the sub-list for field type_name

@@ -42,6 +42,7 @@ const (
 	Topics_DeleteCursor_FullMethodName  = "/log.v1.Topics/DeleteCursor"
 	Topics_Receive_FullMethodName       = "/log.v1.Topics/Receive"
 	Topics_Ack_FullMethodName           = "/log.v1.Topics/Ack"
+	Topics_AckStream_FullMethodName     = "/log.v1.Topics/AckStream"
 	Topics_SetQueue_FullMethodName      = "/log.v1.Topics/SetQueue"
 	Topics_ListQueues_FullMethodName    = "/log.v1.Topics/ListQueues"
 	Topics_DeleteQueue_FullMethodName   = "/log.v1.Topics/DeleteQueue"
@@ -92,6 +93,10 @@ type TopicsClient interface {
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
 	// Ack says what became of received records, and answers when that is durable.
 	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*AckResponse, error)
+	// AckStream is one Ack after the other, at less cost for each: it suits a worker that takes
+	// thousands of single records a second. A refusal ends the stream. A request without an
+	// answer may be repeated.
+	AckStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AckRequest, AckResponse], error)
 	// SetQueue creates a queue or changes its settings.
 	SetQueue(ctx context.Context, in *SetQueueRequest, opts ...grpc.CallOption) (*Queue, error)
 	// ListQueues lists queues with their lag.
@@ -281,6 +286,19 @@ func (c *topicsClient) Ack(ctx context.Context, in *AckRequest, opts ...grpc.Cal
 	return out, nil
 }
 
+func (c *topicsClient) AckStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AckRequest, AckResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Topics_ServiceDesc.Streams[2], Topics_AckStream_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AckRequest, AckResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Topics_AckStreamClient = grpc.BidiStreamingClient[AckRequest, AckResponse]
+
 func (c *topicsClient) SetQueue(ctx context.Context, in *SetQueueRequest, opts ...grpc.CallOption) (*Queue, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Queue)
@@ -356,6 +374,10 @@ type TopicsServer interface {
 	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
 	// Ack says what became of received records, and answers when that is durable.
 	Ack(context.Context, *AckRequest) (*AckResponse, error)
+	// AckStream is one Ack after the other, at less cost for each: it suits a worker that takes
+	// thousands of single records a second. A refusal ends the stream. A request without an
+	// answer may be repeated.
+	AckStream(grpc.BidiStreamingServer[AckRequest, AckResponse]) error
 	// SetQueue creates a queue or changes its settings.
 	SetQueue(context.Context, *SetQueueRequest) (*Queue, error)
 	// ListQueues lists queues with their lag.
@@ -420,6 +442,9 @@ func (UnimplementedTopicsServer) Receive(context.Context, *ReceiveRequest) (*Rec
 }
 func (UnimplementedTopicsServer) Ack(context.Context, *AckRequest) (*AckResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ack not implemented")
+}
+func (UnimplementedTopicsServer) AckStream(grpc.BidiStreamingServer[AckRequest, AckResponse]) error {
+	return status.Error(codes.Unimplemented, "method AckStream not implemented")
 }
 func (UnimplementedTopicsServer) SetQueue(context.Context, *SetQueueRequest) (*Queue, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetQueue not implemented")
@@ -721,6 +746,13 @@ func _Topics_Ack_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Topics_AckStream_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(TopicsServer).AckStream(&grpc.GenericServerStream[AckRequest, AckResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Topics_AckStreamServer = grpc.BidiStreamingServer[AckRequest, AckResponse]
+
 func _Topics_SetQueue_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetQueueRequest)
 	if err := dec(in); err != nil {
@@ -862,6 +894,12 @@ var Topics_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "ConsumeStream",
 			Handler:       _Topics_ConsumeStream_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "AckStream",
+			Handler:       _Topics_AckStream_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "log/v1/topics.proto",

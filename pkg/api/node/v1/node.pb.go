@@ -373,6 +373,159 @@ func (*EnableTopicsResponse) Descriptor() ([]byte, []int) {
 	return file_node_v1_node_proto_rawDescGZIP(), []int{4}
 }
 
+type FinishRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 256, each a log.v1.AckRequest.
+	Acks          [][]byte `protobuf:"bytes,1,rep,name=acks,proto3" json:"acks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishRequest) Reset() {
+	*x = FinishRequest{}
+	mi := &file_node_v1_node_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishRequest) ProtoMessage() {}
+
+func (x *FinishRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishRequest.ProtoReflect.Descriptor instead.
+func (*FinishRequest) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *FinishRequest) GetAcks() [][]byte {
+	if x != nil {
+		return x.Acks
+	}
+	return nil
+}
+
+type FinishResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each ack. Their records together end with the one that takes them over 1 MiB.
+	Answers []*FinishAnswer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	// How much of the log the leader shows, if an answer has records.
+	Position      uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishResponse) Reset() {
+	*x = FinishResponse{}
+	mi := &file_node_v1_node_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishResponse) ProtoMessage() {}
+
+func (x *FinishResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishResponse.ProtoReflect.Descriptor instead.
+func (*FinishResponse) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *FinishResponse) GetAnswers() []*FinishAnswer {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+func (x *FinishResponse) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+type FinishAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A log.v1.AckResponse, unless the call has failed.
+	Response []byte `protobuf:"bytes,1,opt,name=response,proto3" json:"response,omitempty"`
+	// The google.rpc.Status of a call that has failed.
+	Status        []byte `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishAnswer) Reset() {
+	*x = FinishAnswer{}
+	mi := &file_node_v1_node_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishAnswer) ProtoMessage() {}
+
+func (x *FinishAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishAnswer.ProtoReflect.Descriptor instead.
+func (*FinishAnswer) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FinishAnswer) GetResponse() []byte {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
+func (x *FinishAnswer) GetStatus() []byte {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
 // HoldCursorRequest has the fields of log.v1.TopicConsumeRequest.
 type HoldCursorRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -386,7 +539,7 @@ type HoldCursorRequest struct {
 
 func (x *HoldCursorRequest) Reset() {
 	*x = HoldCursorRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[5]
+	mi := &file_node_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -398,7 +551,7 @@ func (x *HoldCursorRequest) String() string {
 func (*HoldCursorRequest) ProtoMessage() {}
 
 func (x *HoldCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[5]
+	mi := &file_node_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -411,7 +564,7 @@ func (x *HoldCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldCursorRequest.ProtoReflect.Descriptor instead.
 func (*HoldCursorRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *HoldCursorRequest) GetTopic() string {
@@ -457,7 +610,7 @@ type HoldCursorResponse struct {
 
 func (x *HoldCursorResponse) Reset() {
 	*x = HoldCursorResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[6]
+	mi := &file_node_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -469,7 +622,7 @@ func (x *HoldCursorResponse) String() string {
 func (*HoldCursorResponse) ProtoMessage() {}
 
 func (x *HoldCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[6]
+	mi := &file_node_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -482,7 +635,7 @@ func (x *HoldCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldCursorResponse.ProtoReflect.Descriptor instead.
 func (*HoldCursorResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HoldCursorResponse) GetTopicId() uint64 {
@@ -537,7 +690,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[7]
+	mi := &file_node_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -549,7 +702,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[7]
+	mi := &file_node_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -562,7 +715,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AppendResponse) GetFirstSequence() uint64 {
@@ -636,7 +789,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[8]
+	mi := &file_node_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +801,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[8]
+	mi := &file_node_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +814,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FetchRequest) GetOffset() uint64 {
@@ -751,7 +904,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +916,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[9]
+	mi := &file_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +929,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FetchResponse) GetBatches() []*Batch {
@@ -831,7 +984,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +996,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[10]
+	mi := &file_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +1009,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Batch) GetFirstOffset() uint64 {
@@ -906,7 +1059,7 @@ type PlanBackupRequest struct {
 
 func (x *PlanBackupRequest) Reset() {
 	*x = PlanBackupRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1071,7 @@ func (x *PlanBackupRequest) String() string {
 func (*PlanBackupRequest) ProtoMessage() {}
 
 func (x *PlanBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[11]
+	mi := &file_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1084,7 @@ func (x *PlanBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanBackupRequest.ProtoReflect.Descriptor instead.
 func (*PlanBackupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PlanBackupRequest) GetTopic() string {
@@ -967,7 +1120,7 @@ type BackupPlan struct {
 
 func (x *BackupPlan) Reset() {
 	*x = BackupPlan{}
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1132,7 @@ func (x *BackupPlan) String() string {
 func (*BackupPlan) ProtoMessage() {}
 
 func (x *BackupPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[12]
+	mi := &file_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1145,7 @@ func (x *BackupPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupPlan.ProtoReflect.Descriptor instead.
 func (*BackupPlan) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BackupPlan) GetClusterId() string {
@@ -1052,7 +1205,7 @@ type BackupTopic struct {
 
 func (x *BackupTopic) Reset() {
 	*x = BackupTopic{}
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1217,7 @@ func (x *BackupTopic) String() string {
 func (*BackupTopic) ProtoMessage() {}
 
 func (x *BackupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[13]
+	mi := &file_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1077,7 +1230,7 @@ func (x *BackupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupTopic.ProtoReflect.Descriptor instead.
 func (*BackupTopic) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BackupTopic) GetName() string {
@@ -1126,7 +1279,7 @@ type FetchBackupRequest struct {
 
 func (x *FetchBackupRequest) Reset() {
 	*x = FetchBackupRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1291,7 @@ func (x *FetchBackupRequest) String() string {
 func (*FetchBackupRequest) ProtoMessage() {}
 
 func (x *FetchBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[14]
+	mi := &file_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1304,7 @@ func (x *FetchBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBackupRequest.ProtoReflect.Descriptor instead.
 func (*FetchBackupRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FetchBackupRequest) GetPlan() *BackupPlan {
@@ -1180,7 +1333,7 @@ type FetchBackupResponse struct {
 
 func (x *FetchBackupResponse) Reset() {
 	*x = FetchBackupResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1345,7 @@ func (x *FetchBackupResponse) String() string {
 func (*FetchBackupResponse) ProtoMessage() {}
 
 func (x *FetchBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[15]
+	mi := &file_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1358,7 @@ func (x *FetchBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBackupResponse.ProtoReflect.Descriptor instead.
 func (*FetchBackupResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FetchBackupResponse) GetBatches() []*BackupBatch {
@@ -1236,7 +1389,7 @@ type BackupBatch struct {
 
 func (x *BackupBatch) Reset() {
 	*x = BackupBatch{}
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1401,7 @@ func (x *BackupBatch) String() string {
 func (*BackupBatch) ProtoMessage() {}
 
 func (x *BackupBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[16]
+	mi := &file_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1414,7 @@ func (x *BackupBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupBatch.ProtoReflect.Descriptor instead.
 func (*BackupBatch) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BackupBatch) GetTopic() string {
@@ -1311,7 +1464,7 @@ type OffsetsRequest struct {
 
 func (x *OffsetsRequest) Reset() {
 	*x = OffsetsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1476,7 @@ func (x *OffsetsRequest) String() string {
 func (*OffsetsRequest) ProtoMessage() {}
 
 func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[17]
+	mi := &file_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1489,7 @@ func (x *OffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsRequest.ProtoReflect.Descriptor instead.
 func (*OffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *OffsetsRequest) GetTime() int64 {
@@ -1374,7 +1527,7 @@ type OffsetsResponse struct {
 
 func (x *OffsetsResponse) Reset() {
 	*x = OffsetsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1386,7 +1539,7 @@ func (x *OffsetsResponse) String() string {
 func (*OffsetsResponse) ProtoMessage() {}
 
 func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[18]
+	mi := &file_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1399,7 +1552,7 @@ func (x *OffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetsResponse.ProtoReflect.Descriptor instead.
 func (*OffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OffsetsResponse) GetLowest() uint64 {
@@ -1451,7 +1604,7 @@ type WatchClusterRequest struct {
 
 func (x *WatchClusterRequest) Reset() {
 	*x = WatchClusterRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1616,7 @@ func (x *WatchClusterRequest) String() string {
 func (*WatchClusterRequest) ProtoMessage() {}
 
 func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[19]
+	mi := &file_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1629,7 @@ func (x *WatchClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchClusterRequest.ProtoReflect.Descriptor instead.
 func (*WatchClusterRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WatchClusterRequest) GetHeartbeatMs() uint32 {
@@ -1523,7 +1676,7 @@ type ClusterView struct {
 
 func (x *ClusterView) Reset() {
 	*x = ClusterView{}
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1535,7 +1688,7 @@ func (x *ClusterView) String() string {
 func (*ClusterView) ProtoMessage() {}
 
 func (x *ClusterView) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[20]
+	mi := &file_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1548,7 +1701,7 @@ func (x *ClusterView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterView.ProtoReflect.Descriptor instead.
 func (*ClusterView) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ClusterView) GetClusterId() string {
@@ -1633,7 +1786,7 @@ type Peer struct {
 
 func (x *Peer) Reset() {
 	*x = Peer{}
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1645,7 +1798,7 @@ func (x *Peer) String() string {
 func (*Peer) ProtoMessage() {}
 
 func (x *Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[21]
+	mi := &file_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1658,7 +1811,7 @@ func (x *Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Peer.ProtoReflect.Descriptor instead.
 func (*Peer) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Peer) GetId() string {
@@ -1694,7 +1847,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1706,7 +1859,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[22]
+	mi := &file_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1719,7 +1872,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JoinRequest) GetId() string {
@@ -1752,7 +1905,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1764,7 +1917,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[23]
+	mi := &file_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1777,7 +1930,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1799,7 +1952,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1964,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[24]
+	mi := &file_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1977,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -1856,7 +2009,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1868,7 +2021,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[25]
+	mi := &file_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1881,7 +2034,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 type StatsRequest struct {
@@ -1892,7 +2045,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2057,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[26]
+	mi := &file_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2070,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 type StatsResponse struct {
@@ -1967,7 +2120,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2132,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[27]
+	mi := &file_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2145,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StatsResponse) GetNodeId() string {
@@ -2203,7 +2356,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2215,7 +2368,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[28]
+	mi := &file_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2228,7 +2381,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Hold) GetTerm() uint64 {
@@ -2273,7 +2426,7 @@ type Autopilot struct {
 
 func (x *Autopilot) Reset() {
 	*x = Autopilot{}
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2438,7 @@ func (x *Autopilot) String() string {
 func (*Autopilot) ProtoMessage() {}
 
 func (x *Autopilot) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[29]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2451,7 @@ func (x *Autopilot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autopilot.ProtoReflect.Descriptor instead.
 func (*Autopilot) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Autopilot) GetHealthy() bool {
@@ -2345,7 +2498,7 @@ type ServerHealth struct {
 
 func (x *ServerHealth) Reset() {
 	*x = ServerHealth{}
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +2510,7 @@ func (x *ServerHealth) String() string {
 func (*ServerHealth) ProtoMessage() {}
 
 func (x *ServerHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[30]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +2523,7 @@ func (x *ServerHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerHealth.ProtoReflect.Descriptor instead.
 func (*ServerHealth) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ServerHealth) GetId() string {
@@ -2454,7 +2607,7 @@ type FetchEntriesRequest struct {
 
 func (x *FetchEntriesRequest) Reset() {
 	*x = FetchEntriesRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2619,7 @@ func (x *FetchEntriesRequest) String() string {
 func (*FetchEntriesRequest) ProtoMessage() {}
 
 func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2632,7 @@ func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesRequest.ProtoReflect.Descriptor instead.
 func (*FetchEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FetchEntriesRequest) GetFirst() uint64 {
@@ -2511,7 +2664,7 @@ type FetchEntriesResponse struct {
 
 func (x *FetchEntriesResponse) Reset() {
 	*x = FetchEntriesResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2676,7 @@ func (x *FetchEntriesResponse) String() string {
 func (*FetchEntriesResponse) ProtoMessage() {}
 
 func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2689,7 @@ func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesResponse.ProtoReflect.Descriptor instead.
 func (*FetchEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FetchEntriesResponse) GetEntries() []*Entry {
@@ -2584,7 +2737,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2596,7 +2749,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2609,7 +2762,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Entry) GetIndex() uint64 {
@@ -2663,7 +2816,7 @@ type FetchCheckpointRequest struct {
 
 func (x *FetchCheckpointRequest) Reset() {
 	*x = FetchCheckpointRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2828,7 @@ func (x *FetchCheckpointRequest) String() string {
 func (*FetchCheckpointRequest) ProtoMessage() {}
 
 func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2841,7 @@ func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FetchCheckpointRequest) GetMaxIndex() uint64 {
@@ -2715,7 +2868,7 @@ type FetchCheckpointResponse struct {
 
 func (x *FetchCheckpointResponse) Reset() {
 	*x = FetchCheckpointResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2880,7 @@ func (x *FetchCheckpointResponse) String() string {
 func (*FetchCheckpointResponse) ProtoMessage() {}
 
 func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2893,7 @@ func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FetchCheckpointResponse) GetIndex() uint64 {
@@ -2800,7 +2953,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +2965,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +2978,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 type ReadIndexResponse struct {
@@ -2841,7 +2994,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +3006,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +3019,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReadIndexResponse) GetTerm() uint64 {
@@ -2901,7 +3054,7 @@ type CompareHashRequest struct {
 
 func (x *CompareHashRequest) Reset() {
 	*x = CompareHashRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2913,7 +3066,7 @@ func (x *CompareHashRequest) String() string {
 func (*CompareHashRequest) ProtoMessage() {}
 
 func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2926,7 +3079,7 @@ func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashRequest.ProtoReflect.Descriptor instead.
 func (*CompareHashRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CompareHashRequest) GetIndex() uint64 {
@@ -2954,7 +3107,7 @@ type CompareHashResponse struct {
 
 func (x *CompareHashResponse) Reset() {
 	*x = CompareHashResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2966,7 +3119,7 @@ func (x *CompareHashResponse) String() string {
 func (*CompareHashResponse) ProtoMessage() {}
 
 func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2979,7 +3132,7 @@ func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashResponse.ProtoReflect.Descriptor instead.
 func (*CompareHashResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CompareHashResponse) GetKnown() bool {
@@ -3009,7 +3162,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3174,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3187,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TransferLeadershipRequest) GetTargetId() string {
@@ -3060,7 +3213,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3225,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3238,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -3104,7 +3257,7 @@ type RemovePeerRequest struct {
 
 func (x *RemovePeerRequest) Reset() {
 	*x = RemovePeerRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3269,7 @@ func (x *RemovePeerRequest) String() string {
 func (*RemovePeerRequest) ProtoMessage() {}
 
 func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3282,7 @@ func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerRequest.ProtoReflect.Descriptor instead.
 func (*RemovePeerRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RemovePeerRequest) GetId() string {
@@ -3147,7 +3300,7 @@ type RemovePeerResponse struct {
 
 func (x *RemovePeerResponse) Reset() {
 	*x = RemovePeerResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3159,7 +3312,7 @@ func (x *RemovePeerResponse) String() string {
 func (*RemovePeerResponse) ProtoMessage() {}
 
 func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3172,7 +3325,7 @@ func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerResponse.ProtoReflect.Descriptor instead.
 func (*RemovePeerResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 type ListKeysRequest struct {
@@ -3183,7 +3336,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3348,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3361,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 type InstallKeyRequest struct {
@@ -3221,7 +3374,7 @@ type InstallKeyRequest struct {
 
 func (x *InstallKeyRequest) Reset() {
 	*x = InstallKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3233,7 +3386,7 @@ func (x *InstallKeyRequest) String() string {
 func (*InstallKeyRequest) ProtoMessage() {}
 
 func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3246,7 +3399,7 @@ func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallKeyRequest.ProtoReflect.Descriptor instead.
 func (*InstallKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *InstallKeyRequest) GetKey() []byte {
@@ -3267,7 +3420,7 @@ type UseKeyRequest struct {
 
 func (x *UseKeyRequest) Reset() {
 	*x = UseKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3279,7 +3432,7 @@ func (x *UseKeyRequest) String() string {
 func (*UseKeyRequest) ProtoMessage() {}
 
 func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3292,7 +3445,7 @@ func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseKeyRequest.ProtoReflect.Descriptor instead.
 func (*UseKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *UseKeyRequest) GetId() string {
@@ -3320,7 +3473,7 @@ type RemoveKeyRequest struct {
 
 func (x *RemoveKeyRequest) Reset() {
 	*x = RemoveKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3485,7 @@ func (x *RemoveKeyRequest) String() string {
 func (*RemoveKeyRequest) ProtoMessage() {}
 
 func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3498,7 @@ func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveKeyRequest.ProtoReflect.Descriptor instead.
 func (*RemoveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RemoveKeyRequest) GetId() string {
@@ -3377,7 +3530,7 @@ type Keyring struct {
 
 func (x *Keyring) Reset() {
 	*x = Keyring{}
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3389,7 +3542,7 @@ func (x *Keyring) String() string {
 func (*Keyring) ProtoMessage() {}
 
 func (x *Keyring) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3402,7 +3555,7 @@ func (x *Keyring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyring.ProtoReflect.Descriptor instead.
 func (*Keyring) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Keyring) GetKeys() []*GossipKey {
@@ -3447,7 +3600,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3459,7 +3612,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3472,7 +3625,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GossipKey) GetId() string {
@@ -3528,7 +3681,15 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\fR\x05error\"-\n" +
 	"\x13EnableTopicsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\"\x16\n" +
-	"\x14EnableTopicsResponse\"s\n" +
+	"\x14EnableTopicsResponse\"#\n" +
+	"\rFinishRequest\x12\x12\n" +
+	"\x04acks\x18\x01 \x03(\fR\x04acks\"]\n" +
+	"\x0eFinishResponse\x12/\n" +
+	"\aanswers\x18\x01 \x03(\v2\x15.node.v1.FinishAnswerR\aanswers\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"B\n" +
+	"\fFinishAnswer\x12\x1a\n" +
+	"\bresponse\x18\x01 \x01(\fR\bresponse\x12\x16\n" +
+	"\x06status\x18\x02 \x01(\fR\x06status\"s\n" +
 	"\x11HoldCursorRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
@@ -3774,7 +3935,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tGossipKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03has\x18\x02 \x01(\rR\x03has\x12\x16\n" +
-	"\x06speaks\x18\x03 \x01(\rR\x06speaks2\xbf\r\n" +
+	"\x06speaks\x18\x03 \x01(\rR\x06speaks2\xfc\r\n" +
 	"\x04Node\x12?\n" +
 	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x128\n" +
 	"\x05Fetch\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x00\x12@\n" +
@@ -3786,7 +3947,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\fTopicOffsets\x12\x17.node.v1.OffsetsRequest\x1a\x18.node.v1.OffsetsResponse\"\x00\x12M\n" +
 	"\fEnableTopics\x12\x1c.node.v1.EnableTopicsRequest\x1a\x1d.node.v1.EnableTopicsResponse\"\x00\x12I\n" +
 	"\n" +
-	"HoldCursor\x12\x1a.node.v1.HoldCursorRequest\x1a\x1b.node.v1.HoldCursorResponse\"\x000\x01\x12?\n" +
+	"HoldCursor\x12\x1a.node.v1.HoldCursorRequest\x1a\x1b.node.v1.HoldCursorResponse\"\x000\x01\x12;\n" +
+	"\x06Finish\x12\x16.node.v1.FinishRequest\x1a\x17.node.v1.FinishResponse\"\x00\x12?\n" +
 	"\n" +
 	"PlanBackup\x12\x1a.node.v1.PlanBackupRequest\x1a\x13.node.v1.BackupPlan\"\x00\x12L\n" +
 	"\vFetchBackup\x12\x1b.node.v1.FetchBackupRequest\x1a\x1c.node.v1.FetchBackupResponse\"\x000\x01\x12F\n" +
@@ -3819,129 +3981,135 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
 	(*PartResult)(nil),                 // 2: node.v1.PartResult
 	(*EnableTopicsRequest)(nil),        // 3: node.v1.EnableTopicsRequest
 	(*EnableTopicsResponse)(nil),       // 4: node.v1.EnableTopicsResponse
-	(*HoldCursorRequest)(nil),          // 5: node.v1.HoldCursorRequest
-	(*HoldCursorResponse)(nil),         // 6: node.v1.HoldCursorResponse
-	(*AppendResponse)(nil),             // 7: node.v1.AppendResponse
-	(*FetchRequest)(nil),               // 8: node.v1.FetchRequest
-	(*FetchResponse)(nil),              // 9: node.v1.FetchResponse
-	(*Batch)(nil),                      // 10: node.v1.Batch
-	(*PlanBackupRequest)(nil),          // 11: node.v1.PlanBackupRequest
-	(*BackupPlan)(nil),                 // 12: node.v1.BackupPlan
-	(*BackupTopic)(nil),                // 13: node.v1.BackupTopic
-	(*FetchBackupRequest)(nil),         // 14: node.v1.FetchBackupRequest
-	(*FetchBackupResponse)(nil),        // 15: node.v1.FetchBackupResponse
-	(*BackupBatch)(nil),                // 16: node.v1.BackupBatch
-	(*OffsetsRequest)(nil),             // 17: node.v1.OffsetsRequest
-	(*OffsetsResponse)(nil),            // 18: node.v1.OffsetsResponse
-	(*WatchClusterRequest)(nil),        // 19: node.v1.WatchClusterRequest
-	(*ClusterView)(nil),                // 20: node.v1.ClusterView
-	(*Peer)(nil),                       // 21: node.v1.Peer
-	(*JoinRequest)(nil),                // 22: node.v1.JoinRequest
-	(*JoinResponse)(nil),               // 23: node.v1.JoinResponse
-	(*PromiseRequest)(nil),             // 24: node.v1.PromiseRequest
-	(*PromiseResponse)(nil),            // 25: node.v1.PromiseResponse
-	(*StatsRequest)(nil),               // 26: node.v1.StatsRequest
-	(*StatsResponse)(nil),              // 27: node.v1.StatsResponse
-	(*Hold)(nil),                       // 28: node.v1.Hold
-	(*Autopilot)(nil),                  // 29: node.v1.Autopilot
-	(*ServerHealth)(nil),               // 30: node.v1.ServerHealth
-	(*FetchEntriesRequest)(nil),        // 31: node.v1.FetchEntriesRequest
-	(*FetchEntriesResponse)(nil),       // 32: node.v1.FetchEntriesResponse
-	(*Entry)(nil),                      // 33: node.v1.Entry
-	(*FetchCheckpointRequest)(nil),     // 34: node.v1.FetchCheckpointRequest
-	(*FetchCheckpointResponse)(nil),    // 35: node.v1.FetchCheckpointResponse
-	(*ReadIndexRequest)(nil),           // 36: node.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 37: node.v1.ReadIndexResponse
-	(*CompareHashRequest)(nil),         // 38: node.v1.CompareHashRequest
-	(*CompareHashResponse)(nil),        // 39: node.v1.CompareHashResponse
-	(*TransferLeadershipRequest)(nil),  // 40: node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 41: node.v1.TransferLeadershipResponse
-	(*RemovePeerRequest)(nil),          // 42: node.v1.RemovePeerRequest
-	(*RemovePeerResponse)(nil),         // 43: node.v1.RemovePeerResponse
-	(*ListKeysRequest)(nil),            // 44: node.v1.ListKeysRequest
-	(*InstallKeyRequest)(nil),          // 45: node.v1.InstallKeyRequest
-	(*UseKeyRequest)(nil),              // 46: node.v1.UseKeyRequest
-	(*RemoveKeyRequest)(nil),           // 47: node.v1.RemoveKeyRequest
-	(*Keyring)(nil),                    // 48: node.v1.Keyring
-	(*GossipKey)(nil),                  // 49: node.v1.GossipKey
+	(*FinishRequest)(nil),              // 5: node.v1.FinishRequest
+	(*FinishResponse)(nil),             // 6: node.v1.FinishResponse
+	(*FinishAnswer)(nil),               // 7: node.v1.FinishAnswer
+	(*HoldCursorRequest)(nil),          // 8: node.v1.HoldCursorRequest
+	(*HoldCursorResponse)(nil),         // 9: node.v1.HoldCursorResponse
+	(*AppendResponse)(nil),             // 10: node.v1.AppendResponse
+	(*FetchRequest)(nil),               // 11: node.v1.FetchRequest
+	(*FetchResponse)(nil),              // 12: node.v1.FetchResponse
+	(*Batch)(nil),                      // 13: node.v1.Batch
+	(*PlanBackupRequest)(nil),          // 14: node.v1.PlanBackupRequest
+	(*BackupPlan)(nil),                 // 15: node.v1.BackupPlan
+	(*BackupTopic)(nil),                // 16: node.v1.BackupTopic
+	(*FetchBackupRequest)(nil),         // 17: node.v1.FetchBackupRequest
+	(*FetchBackupResponse)(nil),        // 18: node.v1.FetchBackupResponse
+	(*BackupBatch)(nil),                // 19: node.v1.BackupBatch
+	(*OffsetsRequest)(nil),             // 20: node.v1.OffsetsRequest
+	(*OffsetsResponse)(nil),            // 21: node.v1.OffsetsResponse
+	(*WatchClusterRequest)(nil),        // 22: node.v1.WatchClusterRequest
+	(*ClusterView)(nil),                // 23: node.v1.ClusterView
+	(*Peer)(nil),                       // 24: node.v1.Peer
+	(*JoinRequest)(nil),                // 25: node.v1.JoinRequest
+	(*JoinResponse)(nil),               // 26: node.v1.JoinResponse
+	(*PromiseRequest)(nil),             // 27: node.v1.PromiseRequest
+	(*PromiseResponse)(nil),            // 28: node.v1.PromiseResponse
+	(*StatsRequest)(nil),               // 29: node.v1.StatsRequest
+	(*StatsResponse)(nil),              // 30: node.v1.StatsResponse
+	(*Hold)(nil),                       // 31: node.v1.Hold
+	(*Autopilot)(nil),                  // 32: node.v1.Autopilot
+	(*ServerHealth)(nil),               // 33: node.v1.ServerHealth
+	(*FetchEntriesRequest)(nil),        // 34: node.v1.FetchEntriesRequest
+	(*FetchEntriesResponse)(nil),       // 35: node.v1.FetchEntriesResponse
+	(*Entry)(nil),                      // 36: node.v1.Entry
+	(*FetchCheckpointRequest)(nil),     // 37: node.v1.FetchCheckpointRequest
+	(*FetchCheckpointResponse)(nil),    // 38: node.v1.FetchCheckpointResponse
+	(*ReadIndexRequest)(nil),           // 39: node.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 40: node.v1.ReadIndexResponse
+	(*CompareHashRequest)(nil),         // 41: node.v1.CompareHashRequest
+	(*CompareHashResponse)(nil),        // 42: node.v1.CompareHashResponse
+	(*TransferLeadershipRequest)(nil),  // 43: node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 44: node.v1.TransferLeadershipResponse
+	(*RemovePeerRequest)(nil),          // 45: node.v1.RemovePeerRequest
+	(*RemovePeerResponse)(nil),         // 46: node.v1.RemovePeerResponse
+	(*ListKeysRequest)(nil),            // 47: node.v1.ListKeysRequest
+	(*InstallKeyRequest)(nil),          // 48: node.v1.InstallKeyRequest
+	(*UseKeyRequest)(nil),              // 49: node.v1.UseKeyRequest
+	(*RemoveKeyRequest)(nil),           // 50: node.v1.RemoveKeyRequest
+	(*Keyring)(nil),                    // 51: node.v1.Keyring
+	(*GossipKey)(nil),                  // 52: node.v1.GossipKey
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
-	2,  // 1: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
-	10, // 2: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
-	13, // 3: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
-	13, // 4: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
-	12, // 5: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
-	16, // 6: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
-	21, // 7: node.v1.ClusterView.peers:type_name -> node.v1.Peer
-	21, // 8: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	29, // 9: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	28, // 10: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	30, // 11: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	33, // 12: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	49, // 13: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 14: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	8,  // 15: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	8,  // 16: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	17, // 17: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	8,  // 18: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	8,  // 19: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	17, // 20: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	3,  // 21: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	5,  // 22: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	11, // 23: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	14, // 24: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	19, // 25: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	22, // 26: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	24, // 27: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	26, // 28: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	31, // 29: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	34, // 30: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	36, // 31: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	38, // 32: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	40, // 33: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	42, // 34: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	44, // 35: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	45, // 36: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	46, // 37: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	47, // 38: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	7,  // 39: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	9,  // 40: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	9,  // 41: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	18, // 42: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	9,  // 43: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	9,  // 44: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	18, // 45: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	4,  // 46: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	6,  // 47: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	12, // 48: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	15, // 49: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	20, // 50: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	23, // 51: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	25, // 52: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	27, // 53: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	32, // 54: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	35, // 55: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	37, // 56: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	39, // 57: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	41, // 58: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	43, // 59: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	48, // 60: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	48, // 61: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	48, // 62: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	48, // 63: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	39, // [39:64] is the sub-list for method output_type
-	14, // [14:39] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	7,  // 1: node.v1.FinishResponse.answers:type_name -> node.v1.FinishAnswer
+	2,  // 2: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
+	13, // 3: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
+	16, // 4: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
+	16, // 5: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
+	15, // 6: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
+	19, // 7: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
+	24, // 8: node.v1.ClusterView.peers:type_name -> node.v1.Peer
+	24, // 9: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
+	32, // 10: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	31, // 11: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	33, // 12: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	36, // 13: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	52, // 14: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 15: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	11, // 16: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	11, // 17: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	20, // 18: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	11, // 19: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	11, // 20: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	20, // 21: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	3,  // 22: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	8,  // 23: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	5,  // 24: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	14, // 25: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	17, // 26: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	22, // 27: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	25, // 28: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	27, // 29: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	29, // 30: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	34, // 31: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	37, // 32: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	39, // 33: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	41, // 34: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	43, // 35: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	45, // 36: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	47, // 37: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	48, // 38: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	49, // 39: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	50, // 40: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	10, // 41: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	12, // 42: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	12, // 43: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	21, // 44: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	12, // 45: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	12, // 46: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	21, // 47: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	4,  // 48: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	9,  // 49: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	6,  // 50: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	15, // 51: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	18, // 52: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	23, // 53: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	26, // 54: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	28, // 55: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	30, // 56: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	35, // 57: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	38, // 58: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	40, // 59: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	42, // 60: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	44, // 61: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	46, // 62: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	51, // 63: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	51, // 64: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	51, // 65: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	51, // 66: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	41, // [41:67] is the sub-list for method output_type
+	15, // [15:41] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -3950,16 +4118,16 @@ func file_node_v1_node_proto_init() {
 		return
 	}
 	file_node_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[10].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[17].OneofWrappers = []any{}
-	file_node_v1_node_proto_msgTypes[18].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[13].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[20].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   50,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -36,6 +36,7 @@ const (
 	Node_TopicOffsets_FullMethodName       = "/node.v1.Node/TopicOffsets"
 	Node_EnableTopics_FullMethodName       = "/node.v1.Node/EnableTopics"
 	Node_HoldCursor_FullMethodName         = "/node.v1.Node/HoldCursor"
+	Node_Finish_FullMethodName             = "/node.v1.Node/Finish"
 	Node_PlanBackup_FullMethodName         = "/node.v1.Node/PlanBackup"
 	Node_FetchBackup_FullMethodName        = "/node.v1.Node/FetchBackup"
 	Node_WatchCluster_FullMethodName       = "/node.v1.Node/WatchCluster"
@@ -85,6 +86,8 @@ type NodeClient interface {
 	// long as that stream may go on. It ends with CURSOR_MOVED, or when this node ceases to
 	// lead; the caller then asks the next leader, with done.
 	HoldCursor(ctx context.Context, in *HoldCursorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldCursorResponse], error)
+	// Finish answers several calls of log.v1.Topics.Ack with the action done, each by itself.
+	Finish(ctx context.Context, in *FinishRequest, opts ...grpc.CallOption) (*FinishResponse, error)
 	// PlanBackup fixes what a backup contains: the topics at one position, behind
 	// everything that was acknowledged before the call. It is refused unless the caller
 	// may consume each of them.
@@ -259,6 +262,16 @@ func (c *nodeClient) HoldCursor(ctx context.Context, in *HoldCursorRequest, opts
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Node_HoldCursorClient = grpc.ServerStreamingClient[HoldCursorResponse]
+
+func (c *nodeClient) Finish(ctx context.Context, in *FinishRequest, opts ...grpc.CallOption) (*FinishResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FinishResponse)
+	err := c.cc.Invoke(ctx, Node_Finish_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *nodeClient) PlanBackup(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (*BackupPlan, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -478,6 +491,8 @@ type NodeServer interface {
 	// long as that stream may go on. It ends with CURSOR_MOVED, or when this node ceases to
 	// lead; the caller then asks the next leader, with done.
 	HoldCursor(*HoldCursorRequest, grpc.ServerStreamingServer[HoldCursorResponse]) error
+	// Finish answers several calls of log.v1.Topics.Ack with the action done, each by itself.
+	Finish(context.Context, *FinishRequest) (*FinishResponse, error)
 	// PlanBackup fixes what a backup contains: the topics at one position, behind
 	// everything that was acknowledged before the call. It is refused unless the caller
 	// may consume each of them.
@@ -559,6 +574,9 @@ func (UnimplementedNodeServer) EnableTopics(context.Context, *EnableTopicsReques
 }
 func (UnimplementedNodeServer) HoldCursor(*HoldCursorRequest, grpc.ServerStreamingServer[HoldCursorResponse]) error {
 	return status.Error(codes.Unimplemented, "method HoldCursor not implemented")
+}
+func (UnimplementedNodeServer) Finish(context.Context, *FinishRequest) (*FinishResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Finish not implemented")
 }
 func (UnimplementedNodeServer) PlanBackup(context.Context, *PlanBackupRequest) (*BackupPlan, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanBackup not implemented")
@@ -758,6 +776,24 @@ func _Node_HoldCursor_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Node_HoldCursorServer = grpc.ServerStreamingServer[HoldCursorResponse]
+
+func _Node_Finish_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinishRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServer).Finish(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Node_Finish_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServer).Finish(ctx, req.(*FinishRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _Node_PlanBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PlanBackupRequest)
@@ -1052,6 +1088,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "EnableTopics",
 			Handler:    _Node_EnableTopics_Handler,
+		},
+		{
+			MethodName: "Finish",
+			Handler:    _Node_Finish_Handler,
 		},
 		{
 			MethodName: "PlanBackup",

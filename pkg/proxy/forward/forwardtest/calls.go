@@ -13,7 +13,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// Call is an open call of log.v1.Topics or of HoldCursor, which the test answers by hand.
+// Call is an open call of log.v1.Topics, HoldCursor or Finish, which the test answers by hand.
 type Call struct {
 	grpc.ServerStream
 	request proto.Message

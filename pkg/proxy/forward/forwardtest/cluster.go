@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -119,7 +120,9 @@ func NewCluster(t testing.TB, ids ...string) *Cluster {
 		n := &Node{c: c, id: id, dead: make(chan struct{}), tails: newEnding(), calls: make(chan *Call)}
 		lis := bufconn.Listen(1 << 20)
 		s := grpc.NewServer(grpc.UnknownServiceHandler(n.otherService))
-		nodev1.RegisterNodeServer(s, n)
+		desc := nodev1.Node_ServiceDesc
+		desc.Methods = slices.DeleteFunc(slices.Clone(desc.Methods), func(m grpc.MethodDesc) bool { return m.MethodName == "Finish" })
+		s.RegisterService(&desc, n)
 		go func() { _ = s.Serve(lis) }()
 		conn, err := grpc.NewClient("passthrough:///"+id, grpc.WithTransportCredentials(insecure.NewCredentials()),
 			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }))

@@ -1,0 +1,100 @@
+package consumer
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/lockstep"
+	"github.com/logd-io/logd/pkg/proxy/leader"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+)
+
+// Ack answers Topics.Ack. It changes req.
+func (svc *Service) Ack(ctx context.Context, req *logv1.AckRequest, by *string) (any, error) {
+	principal, err := svc.relay.Principal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if !svc.prepareNext(principal, req) {
+		a, err := svc.ack(ctx, principal, req, by)
+		return a.encoded(), err
+	}
+	return svc.inSession(ctx, principal, func() (answer, error) { return svc.ack(ctx, principal, req, by) })
+}
+
+// AckStream answers Topics.AckStream. A drain ends the stream between two requests.
+func (svc *Service) AckStream(stream grpc.ServerStream) error {
+	ctx := stream.Context()
+	principal, err := svc.relay.Principal(ctx)
+	if err != nil {
+		return err
+	}
+	s, _, err := svc.sessions.Of(ctx, principal)
+	if err != nil {
+		return err
+	}
+	err = lockstep.Serve(svc.relay.Draining(), stream, func(f func()) { svc.relay.Go(f) }, func(req *logv1.AckRequest) error {
+		if err := relay.PastRate(svc.relay.Rates.Call(principal)); err != nil {
+			return relay.WithPushback(ctx, err)
+		}
+		reads, by := svc.prepareNext(principal, req), ""
+		a, err := svc.ack(ctx, principal, req, &by)
+		if relay.NoteServed(ctx, by); err != nil {
+			return err
+		}
+		if reads {
+			svc.hasRead(principal, s, a)
+		}
+		return stream.SendMsg(a.encoded())
+	})
+	if errors.Is(err, context.Canceled) && svc.relay.Draining().Err() != nil {
+		return apierr.Draining{}
+	}
+	return err
+}
+
+// prepareNext returns whether req is to lease further records, and changes it accordingly.
+func (svc *Service) prepareNext(principal string, req *logv1.AckRequest) bool {
+	if req.GetNextRecords() == 0 || svc.cfg.IsMemoryShort() || svc.relay.Rates.MayRead(principal) != nil {
+		req.NextRecords = 0 // the worker's Receive says why
+		return false
+	}
+	if req.GetWorker() == "" {
+		req.Worker = rand.Text() // as in Receive
+	}
+	return true
+}
+
+// ack takes req to the leader, together with other calls if it can. A traced call goes alone, and so keeps its
+// span on the node.
+func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckRequest, by *string) (a answer, _ error) {
+	request, err := proto.Marshal(req)
+	if err != nil {
+		return a, err
+	}
+	isDone := req.GetAction() == logv1.AckAction_ACK_ACTION_UNSPECIFIED || req.GetAction() == logv1.AckAction_ACK_ACTION_DONE
+	shares := isDone && len(req.GetReceipts()) > 0 && len(request) <= groupBytes && svc.relay.Span(ctx) == nil
+	call := svc.call(leader.Repeatable, by)
+	err = call.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		if shares {
+			if a, err = svc.acks.ask(ctx, way{principal, conn}, request); status.Code(err) != codes.Unimplemented {
+				return err
+			}
+		}
+		alone := fetch{method: logv1.Topics_Ack_FullMethodName, req: req}
+		defer alone.reply.Free()
+		if err = alone.attempt(ctx, conn); err == nil {
+			a = alone.take()
+		}
+		return err
+	})
+	return a, err
+}

@@ -1,0 +1,187 @@
+package consumer_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/forward"
+	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// ack starts an Ack that asks for a further record. The returned function waits for the receipt of that record.
+func (w *world) ack(receipt string) func() (string, error) {
+	var resp logv1.AckResponse
+	end := w.start("Ack", &logv1.AckRequest{Receipts: []string{receipt}, NextRecords: 1}, &resp)
+	return func() (string, error) {
+		if err := end(); err != nil {
+			return "", err
+		}
+		return resp.Deliveries[0].Receipt, nil
+	}
+}
+
+// finish is an open call of Node.Finish.
+type finish struct {
+	*forwardtest.Call
+	t    *testing.T
+	acks []*logv1.AckRequest
+}
+
+// nextFinish returns the next call of the node, which must have those receipts.
+func nextFinish(t *testing.T, n *forwardtest.Node, receipts ...string) finish {
+	t.Helper()
+	var req nodev1.FinishRequest
+	f := finish{Call: n.Next(&req), t: t}
+	var got []string
+	for _, raw := range req.Acks {
+		ack := new(logv1.AckRequest)
+		require.NoError(t, proto.Unmarshal(raw, ack))
+		f.acks, got = append(f.acks, ack), append(got, ack.Receipts...)
+	}
+	require.Equal(t, receipts, got)
+	return f
+}
+
+// answer refuses the first acks with errs, and gives each of the others its own receipt back.
+func (f finish) answer(errs ...error) {
+	resp := &nodev1.FinishResponse{Position: 42}
+	for i, ack := range f.acks {
+		var a nodev1.FinishAnswer
+		var err error
+		if i < len(errs) {
+			a.Status, err = proto.Marshal(status.Convert(errs[i]).Proto())
+		} else {
+			a.Response, err = proto.Marshal(&logv1.AckResponse{Deliveries: []*logv1.Delivery{{Receipt: ack.Receipts[0]}}})
+		}
+		require.NoError(f.t, err)
+		resp.Answers = append(resp.Answers, &a)
+	}
+	f.Answer(resp, 0)
+}
+
+func requireReceipt(t *testing.T, want string, end func() (string, error)) {
+	t.Helper()
+	got, err := end()
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}
+
+func TestAcksShareACallAndHaveOutcomesOfTheirOwn(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		a, refused, unknown, b, c := w.ack("a"), w.ack("refused"), w.ack("unknown"), w.ack("b"), w.ack("c")
+		nextFinish(t, w.a, "a").answer()
+		second := nextFinish(t, w.a, "refused", "unknown", "b", "c")
+		require.NotEqual(t, second.acks[2].Worker, second.acks[3].Worker)
+		w.Lead("")
+		second.answer(apierr.QueueNotFound{}, apierr.OutcomeUnknown{})
+		requireReceipt(t, "a", a)
+		requireReceipt(t, "b", b)
+		requireReceipt(t, "c", c)
+		_, err := refused()
+		forwardtest.RequireReason(t, apierr.ReasonQueueNotFound, err)
+		_, err = unknown()
+		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, err)
+		require.EqualValues(t, 42, w.p.Forwarder.Sessions.Shared().Position())
+	})
+}
+
+func TestAnAckKeepsItsWorkerNameAtTheNextLeaderWhichMayLackFinish(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		end := w.ack("a")
+		hanging := nextFinish(t, w.a, "a")
+		w.Lead("b")
+		nextFinish(t, w.b, "a").End(status.Error(codes.Unimplemented, ""))
+		var alone logv1.AckRequest
+		w.b.Next(&alone).Answer(&logv1.AckResponse{Deliveries: delivery(1).Deliveries}, 1)
+		requireReceipt(t, "r", end)
+		require.Equal(t, hanging.acks[0].Worker, alone.Worker)
+		<-hanging.Context().Done()
+	})
+}
+
+func TestAClientThatLeavesEndsNoOtherAck(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		leaving := func(receipt string) func() {
+			ctx, cancel := context.WithCancel(t.Context())
+			(&world{p: w.p, ctx: ctx}).ack(receipt)
+			return func() { cancel(); synctest.Wait() }
+		}
+		first, unsent, sent, stays := leaving("first"), leaving("unsent"), leaving("sent"), w.ack("stays")
+		nextFinish(t, w.a, "first")
+		unsent()
+		first()
+		second := nextFinish(t, w.a, "sent", "stays")
+		sent()
+		second.answer()
+		requireReceipt(t, "stays", stays)
+	})
+}
+
+func TestGroupsAreBoundedInNumberAndBytes(t *testing.T) {
+	for receipt, most := range map[string]int{"r": record.MaxFinishes, strings.Repeat("r", 100<<10): 2} {
+		play(t, nil, func(t *testing.T, w *world) {
+			for range most + 1 {
+				w.ack(receipt)
+			}
+			last := w.ack(receipt)
+			for _, n := range []int{1, most, 1} {
+				nextFinish(t, w.a, slices.Repeat([]string{receipt}, n)...).answer()
+			}
+			requireReceipt(t, receipt, last)
+		})
+	}
+}
+
+func TestAnAckAsksForNoRecordsWhileMemoryIsShort(t *testing.T) {
+	short := func(cfg *forward.Config) { cfg.Consumers.IsMemoryShort = func() bool { return true } }
+	play(t, short, func(t *testing.T, w *world) {
+		end := w.ack("a")
+		call := nextFinish(t, w.a, "a")
+		require.Zero(t, call.acks[0].NextRecords)
+		call.Answer(new(nodev1.FinishResponse), 0)
+		_, err := end()
+		require.ErrorContains(t, err, "0 answers for 1 acks")
+	})
+}
+
+func TestAnAckStreamOutlivesALeaderAndEndsInADrain(t *testing.T) {
+	play(t, nil, func(t *testing.T, w *world) {
+		open := func() logv1.Topics_AckStreamClient {
+			s, err := logv1.NewTopicsClient(w.p.Conn).AckStream(w.ctx)
+			require.NoError(t, err)
+			return s
+		}
+		idle, busy := open(), open()
+		for _, receipt := range []string{"a", "b", "never sent"} {
+			require.NoError(t, busy.Send(&logv1.AckRequest{Receipts: []string{receipt}, NextRecords: 1}))
+		}
+		nextFinish(t, w.a, "a")
+		w.Lead("b")
+		nextFinish(t, w.b, "a").answer()
+		underWay := nextFinish(t, w.b, "b")
+		w.p.Forwarder.Drain()
+		_, err := idle.Recv()
+		forwardtest.RequireReason(t, apierr.ReasonDraining, err)
+		underWay.answer()
+		for _, want := range []string{"a", "b"} {
+			resp, err := busy.Recv()
+			require.NoError(t, err)
+			require.Equal(t, want, resp.Deliveries[0].Receipt)
+		}
+		_, err = busy.Recv()
+		forwardtest.RequireReason(t, apierr.ReasonDraining, err)
+		require.EqualValues(t, 42, w.p.Forwarder.Sessions.Shared().Position())
+	})
+}

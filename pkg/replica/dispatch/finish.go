@@ -1,0 +1,74 @@
+package dispatch
+
+import (
+	"context"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// Finish is a worker's word that records are done, and the answer to it.
+type Finish struct {
+	Queue    record.Consumer
+	Receipts []string
+	Next     int    // how many further records the worker wants
+	Worker   string // optional
+
+	Verdicts []machine.Verdict // as Ack returns them
+	Got      []Delivery
+	Err      error
+
+	marks   []record.Mark
+	applied Proposal
+}
+
+// Finish commits the receipts of several workers at once, leases further records to them without waiting, and sets
+// each answer. It skips those that have an Err already. If it has leased any record, it returns how much of the log
+// the leader shows.
+func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finish) (position record.Position) {
+	for _, f := range all {
+		if f.Err == nil {
+			f.Err = (&Ask{Worker: f.Worker, Max: f.Next}).check("next_records")
+		}
+		if f.Err == nil {
+			f.marks, f.Err = d.parse(ctx, f.Queue, "receipts", f.Receipts...)
+		}
+	}
+	t := d.current.Load()
+	for _, f := range all { // with nothing between them, so that they share an entry
+		if f.Err == nil {
+			f.applied, f.Err = d.raft.Mark(f.marks...)
+		}
+	}
+	for _, f := range all {
+		switch {
+		case f.Err != nil:
+		case d.planted.ConfirmEarly:
+			f.Verdicts = make([]machine.Verdict, len(f.marks))
+		default:
+			verdicts, err := f.applied(ctx)
+			f.Verdicts, f.Err = results(f.Queue, verdicts, err)
+		}
+	}
+	room := answerBytes
+	for _, f := range all {
+		if f.Err == nil && f.Next > 0 && room > 0 && t != nil {
+			p := t.next(ctx, principal, f, room)
+			f.Got, room, position = p.got, room-p.bytes, max(position, p.Topic.Visible)
+		}
+	}
+	return position
+}
+
+// next leases records for f, whose marks are applied. Their entry stands behind all that was confirmed before the
+// call, so it takes the place of ReadIndex. After a failure the worker gets no record, and its Receive says why.
+func (t *term) next(ctx context.Context, principal string, f *Finish, room int) pick {
+	rc := &receiver{t: t, q: t.queue(f.Queue), name: f.Queue, epoch: f.marks[0].Epoch, max: f.Next, room: room}
+	if f.Worker != "" {
+		rc.worker = worker{principal, f.Worker}
+		ctx, rc.stop = context.WithCancelCause(ctx)
+		defer rc.register()()
+	}
+	p, _ := rc.take(ctx)
+	return p
+}
