@@ -10,8 +10,9 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/repair"
+	"github.com/logd-io/logd/pkg/replica/retention"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -23,8 +24,6 @@ const (
 	DefaultAnnounce = 5 * time.Second
 	// DefaultMaxInFlightBytes bounds the batches waiting and proposed.
 	DefaultMaxInFlightBytes = 32 << 20
-	// MaxEntriesInFlight is how many entries are proposed at a time.
-	MaxEntriesInFlight = 4
 	// CheckpointEntries and CheckpointBytes say how far the state machine runs
 	// ahead of the newest checkpoint.
 	CheckpointEntries = 4096
@@ -84,64 +83,17 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// Batch is one produce: Count records that are appended together, in order, or
-// not at all.
-type Batch struct {
-	// Producer is the producer id; all zero means that the batch is not
-	// deduplicated, and that it may be merged with its neighbours.
-	Producer [16]byte
-	// Owner identifies the principal and certificate name the producer id
-	// belongs to; another owner's use of the id is refused.
-	Owner    uint64
-	Epoch    uint32
-	FirstSeq uint64
-	Count    uint32
-	// Key is the request key, all zero for none. A keyed batch has one record.
-	Key [16]byte
-	// Records holds Count times {uvarint length, message}. The replica keeps a
-	// reference until the batch is done; the caller must not change it.
-	Records []byte
-	// Parts take the place of Key and Records, which are for the default topic. Count is the sum of
-	// their counts. Each group of parts is appended or refused by itself.
-	Parts []record.Part
-	// Marks are commits and acknowledgements. A batch with marks has nothing else, and may use the disk's reserve.
-	Marks []record.Mark
-	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an
-	// administrator, with neither a share nor a rate.
-	Creator uint64
-	// Timestamp is the leader's clock, unix ns; it answers "offset at a time".
-	Timestamp int64
-	// Commit, if it is set, takes how the batch was committed. It is the replica's until
-	// the batch is done.
-	Commit *Commit
-}
+// Submit takes and returns these types of package batcher.
+type (
+	Batch      = batcher.Batch
+	Commit     = batcher.Commit
+	Pending    = batcher.Pending
+	Result     = batcher.Result
+	PartResult = batcher.PartResult
+)
 
-// Commit has the times and the entry of a batch that was applied, for traces.
-type Commit struct {
-	Proposed time.Time // when Raft was given its entry
-	Visible  time.Time // when the state machine had applied that, and readers saw it
-	Index    uint64    // of the entry; 0: it was not applied
-	Term     uint64
-	Batches  int // in the entry
-}
-
-// Result says where a batch is in the log. The offsets of a duplicate are those
-// it got the first time.
-type Result struct {
-	FirstOffset record.Offset
-	Count       uint32
-	Duplicate   bool
-	Position    record.Position   // a node that shows it shows the batch
-	Parts       []PartResult      // of a batch with parts, in place of FirstOffset
-	Marks       []machine.Verdict // of a batch with marks
-}
-
-// PartResult says where a part is in its topic, or why it is not.
-type PartResult struct {
-	Offset    record.Offset
-	Duplicate bool  // by its batch's sequence, or by its request key
-	Err       error // a *TopicError, a *dispatch.RefusedError or ErrOutcomeUnknown, the same for a whole group
-}
+// Retain says what the cluster keeps.
+type Retain = retention.Limits
 
 // Peer is one server of the Raft configuration.
 type Peer struct {

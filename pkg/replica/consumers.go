@@ -25,10 +25,10 @@ func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machi
 		return 0, err
 	}
 	e := r.engine.Load()
-	if e == nil || e.detector.doubted() {
+	if e == nil || e.detector.Doubted() {
 		return 0, r.Refusal()
 	}
-	if err := e.room(); err != nil && r.reserve.isSpent() {
+	if err := e.room(); err != nil && r.reserve.IsSpent() {
 		return 0, err
 	}
 	c.Time = r.cfg.Clock().UnixNano()

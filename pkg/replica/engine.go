@@ -11,12 +11,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
+	"github.com/logd-io/logd/pkg/replica/divergence"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/raftlog"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
@@ -28,10 +30,10 @@ type engine struct {
 	raft  *raft.Raft
 	trans *raftnet.Transport
 	fsm   *fsm
-	batch *batcher
+	batch *batcher.Batcher
 	reads *reads
 
-	detector *detector
+	detector *divergence.Detector
 	enabling *rounds.Group[struct{}] // attempts to enable topics
 
 	voters voters // what they answer this node while it leads
@@ -63,14 +65,14 @@ func (r *Replica) startEngine() (err error) {
 	e.reads = newReads(e.readRound, r.older)
 	e.enabling = rounds.New(e.enable)
 	e.voters.requests = make(chan passedOn, 1)
-	e.detector = &detector{e: e, metrics: r.compared, wake: make(chan struct{}, 1)}
+	e.detector = e.newDetector()
 	snaps := r.store.Snapshots()
 	log := r.store.Log()
-	logger := newRaftLog(r.logger, e.stopping.Load)
+	logger := raftlog.New(r.logger, e.stopping.Load)
 	e.fsm = &fsm{
 		log: log, topics: r.topics, cluster: r.cluster, fail: r.store.Fail, moved: e.moved, m: machine.New(),
 		checkpointEntries: r.cfg.CheckpointEntries, checkpointBytes: r.cfg.CheckpointBytes,
-		compared: e.detector.compared, probe: r.probe, settled: e.ready.Load,
+		compared: e.detector.Compared, probe: r.probe, settled: e.ready.Load,
 	}
 	e.fsm.made.Touched = make(map[record.Consumer]struct{})
 	e.fsm.m.Plant(r.probe.planted().machine)
@@ -97,10 +99,10 @@ func (r *Replica) startEngine() (err error) {
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), e.trans.Close())
 	}
-	e.batch = newBatcher(func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) },
-		e.notLeader, r.cfg.MaxInFlightBytes, e.done, e.stop, r.metrics)
-	e.batch.batchAt = log.BatchAt
-	e.batch.bugs, e.batch.next = r.probe.planted(), log.Visible
+	e.batch = batcher.New(batcher.Config{
+		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Log: log,
+		MaxBytes: r.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: r.metrics.batches, Planted: r.probe.planted().batcher,
+	})
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if s, ok := o.Data.(raft.RaftState); ok && r.probe != nil && r.probe.state != nil {
 			r.probe.state(o.Raft, s)
@@ -112,7 +114,7 @@ func (r *Replica) startEngine() (err error) {
 		return false // nothing is sent: the goroutine that wakes looks for itself
 	}))
 	r.engine.Store(e) // before learn looks for the voters
-	for _, f := range []func(){e.batch.propose, e.batch.collect, e.watch, e.maintenance, e.retain, e.handover, e.detector.run, e.follow, e.learn, e.tryLeader} {
+	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.follow, e.learn, e.tryLeader} {
 		e.wg.Add(1)
 		go func() {
 			defer e.wg.Done()
@@ -130,10 +132,10 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Rules: r.rules.net,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
 		Restored: snaps.Flip, Heard: e.heard, Replicates: e.replicates, Install: e.install, Answers: e.reads.answers,
-		Low: r.reserve.low, Full: r.store.Full, Answered: e.voters.heard, Remarks: e.reach.remarks,
+		Low: r.reserve.IsLow, Full: r.store.Full, Answered: e.voters.heard, Remarks: e.reach.remarks,
 	}
 	if r.rules.reserve {
-		opt.Takes = r.reserve.admit
+		opt.Takes = r.reserve.Admit
 	}
 	if r.rules.candidacy {
 		opt.CandidacyDelayed = func() bool { return r.candidacy.isDelayed(time.Now()) }
@@ -243,187 +245,4 @@ func (e *engine) replicates(id string, term uint64) bool {
 		return false // e.raft is not set before engine is
 	}
 	return slices.ContainsFunc(e.peers(), func(p Peer) bool { return p.ID == id })
-}
-
-// maintenanceRetry is how long a checkpoint or a retention that failed, on a full
-// disk for one, waits to be tried again.
-const maintenanceRetry = time.Second
-
-// maintenance takes checkpoints, moves the start of the log and removes what is
-// below it. A fatal fault of the store ends it.
-func (e *engine) maintenance() {
-	tick := time.NewTimer(sweepPeriod)
-	defer tick.Stop()
-	var pace sweeping
-	var again time.Time // when what failed is tried again; zero: nothing failed
-	failures := 0
-	for {
-		select {
-		case <-e.maintain:
-			if !again.IsZero() {
-				continue
-			}
-		case now := <-tick.C:
-			st := e.r.store.Log().Stats()
-			n := 0
-			if st.GoingBytes > 0 {
-				n = pace.due(now, st.Going)
-				if n == 0 && e.r.reserve.low() {
-					n = 1
-				}
-			}
-			for range n {
-				e.r.store.Sweep()
-			}
-			if st.GoingBytes > 0 || !again.IsZero() {
-				tick.Reset(sweepPeriod)
-			} else {
-				tick.Reset(idlePeriod)
-			}
-			if again.IsZero() || now.Before(again) {
-				continue
-			}
-		case <-e.stop:
-			return
-		}
-		err := e.maintained()
-		tick.Reset(sweepPeriod) // there may be something to sweep
-		if err == nil || errors.Is(err, raft.ErrRaftShutdown) {
-			again, failures = time.Time{}, 0
-			continue
-		}
-		again = time.Now().Add(maintenanceRetry)
-		// Once may be a configuration that is committed and not applied.
-		if failures++; failures == 2 {
-			e.r.logger.Warn("no checkpoint taken, or the start of the log not moved", "err", err)
-		}
-	}
-}
-
-// maintained does what is due.
-func (e *engine) maintained() error {
-	var errs []error
-	if e.fsm.checkpointDue() {
-		errs = append(errs, e.checkpoint())
-	}
-	if lowest := e.fsm.lowest(); lowest > 0 {
-		_, err := e.r.store.Retain(uint64(lowest))
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
-}
-
-// checkpoint takes one. It may fail while a configuration is committed but not
-// applied, or the disk is full.
-func (e *engine) checkpoint() error {
-	f := e.raft.Snapshot()
-	endWith(f, e.done)
-	err := f.Error()
-	if err == nil {
-		e.fsm.checkpointed()
-		e.r.metrics.checkpoints.Inc()
-	}
-	return err
-}
-
-// install decides about a checkpoint the leader sent: what we hold
-// is answered here, what we lack is installed with Raft stopped.
-func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state []byte) {
-	term := e.raft.CurrentTerm()
-	resp := &raft.InstallSnapshotResponse{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.r.cfg.ID), Addr: []byte(e.r.cfg.ID)},
-		Term:      term,
-	}
-	switch {
-	case req.Term < term:
-		rpc.Respond(resp, nil)
-		return
-	case req.Term > term:
-		rpc.Respond(nil, fmt.Errorf("term %d is not known here yet", req.Term))
-		return
-	}
-	holds, below, err := e.r.store.Holds(req.LastLogIndex, req.LastLogTerm)
-	switch {
-	case e.r.isRepairable(err):
-		// Whether we hold it cannot be told now. The leader asks again.
-		rpc.Respond(nil, err)
-		return
-	case err != nil:
-		e.r.store.Fail(err)
-	}
-	if e.r.probe.planted().keepTail {
-		holds = holds || req.LastLogIndex <= e.r.store.Log().Last()
-	}
-	if holds || below {
-		resp.Success = true
-		rpc.Respond(resp, nil)
-		return
-	}
-	in, err := e.received(req, state)
-	if err != nil {
-		rpc.Respond(nil, err)
-		return
-	}
-	select {
-	case e.r.installs <- in: // answered never: Raft stops, and the leader sends it again
-	case <-e.trans.Context().Done():
-	}
-}
-
-// received checks a checkpoint before anything is given up for it.
-func (e *engine) received(req *raft.InstallSnapshotRequest, state []byte) (raftstore.Installed, error) {
-	m, err := machine.Decode(state)
-	if err != nil {
-		return raftstore.Installed{}, err
-	}
-	config, err := raftstore.DecodeConfiguration(req.Configuration)
-	if err != nil {
-		return raftstore.Installed{}, err
-	}
-	if m.Applied > req.LastLogIndex || req.LastLogIndex == 0 {
-		return raftstore.Installed{}, fmt.Errorf("%w: it is at entry %d, not %d", machine.ErrMalformed, m.Applied, req.LastLogIndex)
-	}
-	return raftstore.Installed{
-		Index: req.LastLogIndex, Term: req.LastLogTerm, Next: uint64(m.Next), Bytes: m.Bytes,
-		Config: config, ConfigIndex: req.ConfigurationIndex, State: state,
-	}, nil
-}
-
-// reinstall puts a received checkpoint in the place of everything this node has
-// and starts Raft over it.
-func (r *Replica) reinstall(in raftstore.Installed) error {
-	r.life.Lock()
-	defer r.life.Unlock()
-	e := r.engine.Load()
-	if e == nil {
-		return nil
-	}
-	committed := max(e.raft.CommitIndex(), e.fsm.applied.Load())
-	r.stopEngine()
-	holds, below, err := r.store.Holds(in.Index, in.Term)
-	switch {
-	case r.isRepairable(err): // and the leader sends it again
-	case err != nil:
-		return err
-	case holds || below: // it came by AppendEntries meanwhile
-	case in.Index <= committed:
-		return fmt.Errorf("leader's checkpoint at entry %d, term %d: %w", in.Index, in.Term,
-			&commitlog.CommittedError{From: in.Index, Committed: committed})
-	default:
-		switch err := r.guard(func() error {
-			r.replaces(raftstore.Mark{Index: in.Index, Term: in.Term})
-			return r.store.Install(in)
-		}); {
-		case raftstore.IsFull(err):
-			// The leader sends it again, at Raft's pace.
-			r.logger.Warn("checkpoint not installed: the disk is full", "index", in.Index, "err", err)
-		case err != nil:
-			return err
-		default:
-			r.metrics.installs.Inc()
-			r.logger.Info("checkpoint installed", "index", in.Index, "offset", in.Next)
-		}
-	}
-	r.repair.Wake() // if Raft cannot be started, the repair has to know
-	return r.begin()
 }

@@ -1,26 +1,30 @@
 package replica
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/replica/batcher"
+)
+
+// A batch can end with these errors of package batcher.
+type (
+	OverloadedError      = batcher.OverloadedError
+	GapError             = batcher.GapError
+	FencedError          = batcher.FencedError
+	UnknownProducerError = batcher.UnknownProducerError
+	TopicError           = batcher.TopicError
 )
 
 var (
-	// ErrDraining answers Submit while the node hands its leadership on or shuts
-	// down. The batch was certainly not appended.
-	ErrDraining = errors.New("draining")
+	// ErrDraining refuses a call while the node hands its leadership on or shuts down.
+	ErrDraining = batcher.ErrDraining
 
-	// ErrOutcomeUnknown ends a batch that was proposed and whose fate this node
-	// cannot learn any more: leadership was lost or Raft stopped. It may or may
-	// not be appended, so only a batch with a producer id and sequence, or a
-	// request key, may be sent again.
-	ErrOutcomeUnknown = errors.New("outcome unknown")
+	// ErrOutcomeUnknown ends a call whose entry may or may not be committed.
+	ErrOutcomeUnknown = batcher.ErrOutcomeUnknown
 
 	// ErrClosed answers calls on a replica after Close.
 	ErrClosed = errors.New("replica is closed")
@@ -54,14 +58,6 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("not the leader; leader of term %d is %s", e.Term, e.LeaderID)
 }
 
-// OverloadedError refuses a batch because the bytes waiting or in flight would
-// exceed the limit. Nothing was appended.
-type OverloadedError struct{ RetryAfter time.Duration }
-
-func (e *OverloadedError) Error() string {
-	return fmt.Sprintf("too many bytes in flight; retry in %v", e.RetryAfter)
-}
-
 // DiskLowError refuses a batch because no majority of the voters, the leader
 // included, has its disk above the reserve. Nothing was appended.
 type DiskLowError struct {
@@ -82,27 +78,6 @@ func (e *DiskLowError) Error() string {
 	}
 	return msg
 }
-
-// GapError refuses a batch whose first sequence is not the one the state
-// machine expects from its producer, and which it does not remember either.
-type GapError struct{ Want, Got uint64 }
-
-func (e *GapError) Error() string {
-	return fmt.Sprintf("sequence gap: want %d, got %d", e.Want, e.Got)
-}
-
-// FencedError refuses a batch of an older epoch than the producer's current one.
-type FencedError struct{ Epoch uint32 }
-
-func (e *FencedError) Error() string {
-	return fmt.Sprintf("fenced by epoch %d", e.Epoch)
-}
-
-// UnknownProducerError refuses a batch that continues a producer the state
-// machine does not know (any more), or that belongs to another owner.
-type UnknownProducerError struct{}
-
-func (*UnknownProducerError) Error() string { return "unknown producer" }
 
 // BehindError reports that this node's log is not readable up to the asked
 // position yet. Visible is the next offset it will show.
@@ -161,46 +136,4 @@ func (e *FormatError) Error() string {
 		msg += "; no answer from " + strings.Join(e.Silent, ", ")
 	}
 	return msg
-}
-
-// TopicError refuses a group of parts, or a change of a topic. Nothing was appended or changed.
-type TopicError struct {
-	Topic   string
-	Verdict machine.Verdict
-	Part    int // the number, in its batch, of the part that met the refusal
-	// Expected and Next are those of a Conflict. For KeyReused, Next is the offset of a record with the key.
-	Expected, Next record.Offset
-}
-
-// topicError returns the error of a verdict on a change; nil if it is accepted.
-func topicError(name string, v machine.Verdict) error {
-	if v == machine.Accepted {
-		return nil
-	}
-	return cmp.Or[error](mirrorRefusal(name, v), &TopicError{Topic: name, Verdict: v})
-}
-
-func (e *TopicError) Error() string {
-	return fmt.Sprintf("topic %q: %s", e.Topic, cmp.Or(e.Why(), e.Verdict.String()))
-}
-
-// Why returns advice for people, or "" if the verdict says everything.
-func (e *TopicError) Why() string {
-	switch e.Verdict {
-	case machine.Deleted:
-		return "it was deleted within the last hour; logd topic create brings the name back"
-	case machine.NotCreated:
-		return "only an administrator creates topics in this cluster (topics.create), with logd topic create"
-	case machine.InUse:
-		return "a queue sends its dead letters there; delete the queue first"
-	case machine.TooMany:
-		return "the cluster has as many topics as topics.max allows; delete some, or raise it"
-	case machine.TooFast:
-		return "clients have created as many topics as topics.creations_per_minute allows; try again in a minute"
-	case machine.StateFull:
-		return "the cluster's table of topics, cursors and queues is full (1.8 MB); delete some"
-	case machine.ShareFull:
-		return "the topics, cursors and queues of this principal fill a tenth of the cluster's table; delete some, or have an administrator create it"
-	}
-	return ""
 }

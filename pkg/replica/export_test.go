@@ -9,6 +9,8 @@ import (
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/replica/divergence"
+	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
@@ -73,7 +75,7 @@ func (r *Replica) Without(off ...Switch) {
 		case NoRefused:
 			r.rules.net.Refused = false
 		case NoLast:
-			r.reserve.most = 0
+			r.reserve.LastBytes = 0
 		case OlderAnswers:
 			r.older = true
 		case Trusting:
@@ -122,7 +124,7 @@ func (r *Replica) Checkpoint() error {
 		return ErrNotRunning
 	}
 	f := e.raft.Snapshot()
-	endWith(f, e.done)
+	future.EndWith(f, e.done)
 	if err := f.Error(); err != nil {
 		return err
 	}
@@ -184,18 +186,18 @@ func (r *Replica) Compared() (agree, differ, unknown int) {
 		}
 		return int(all[0].GetMetric()[0].GetCounter().GetValue())
 	}
-	return value(r.compared.agree), value(r.compared.differ), value(r.compared.unknown)
+	return value(r.metrics.compared.Agree), value(r.metrics.compared.Differ), value(r.metrics.compared.Unknown)
 }
 
 // Doubted reports whether the node's state is in doubt.
 func (r *Replica) Doubted() bool {
 	e := r.engine.Load()
-	return e != nil && e.detector.doubted()
+	return e != nil && e.detector.Doubted()
 }
 
 // Doubt begins a doubt about an entry that no node remembers.
 func (r *Replica) Doubt() {
-	r.engine.Load().detector.differs(note{1, 1}, "", 0)
+	r.engine.Load().detector.Differs(divergence.Note{Index: 1, Digest: 1}, "", 0)
 }
 
 // HoldApply keeps the state machine from applying anything until release.

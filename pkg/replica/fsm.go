@@ -11,7 +11,9 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/divergence"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -35,10 +37,10 @@ type fsm struct {
 	ckpt     progress         // at the newest checkpoint; guarded by mu
 	pending  progress         // at the checkpoint being taken; guarded by mu
 	applied  atomic.Uint64
-	notes    notes              // guarded by mu
-	seen     []comparison       // of one ApplyBatch, reused; guarded by mu
-	compared func([]comparison) // called when there are any; must not block
-	probe    *probe             // of tests
+	notes    divergence.Notes              // guarded by mu
+	seen     []divergence.Comparison       // of one ApplyBatch, reused; guarded by mu
+	compared func([]divergence.Comparison) // called when there are any; must not block
+	probe    *probe                        // of tests
 }
 
 type progress struct {
@@ -52,13 +54,6 @@ type due struct {
 	retain     bool
 	config     bool
 	announce   bool // it has more than marks and refused batches
-}
-
-// appliedData answers the future of a data entry on the node that proposed it.
-type appliedData struct {
-	outcomes []machine.Outcome
-	term     uint64
-	next     record.Position // behind the entry
 }
 
 // appliedControl answers the future of a control entry.
@@ -102,7 +97,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			}
 			answers[i] = &appliedControl{term: l.Term, verdict: f.made.Change}
 		default:
-			answers[i] = &appliedData{term: l.Term, outcomes: f.made.Outcomes, next: f.m.Next}
+			answers[i] = &batcher.Applied{Term: l.Term, Outcomes: f.made.Outcomes, Next: f.m.Next}
 		}
 		if err != nil {
 			f.fail(err)
@@ -111,9 +106,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 			f.probe.applied(l, f.m, f.made.Outcomes, f.made.Accepted[published:])
 		}
 		if said != nil {
-			f.heard(l.Index, said)
+			f.seen = f.notes.Heard(f.seen, divergence.Note{Index: l.Index, Digest: f.m.Fingerprint()}, said)
 		} else {
-			f.notes.fresh = true
+			f.notes.Applied()
 		}
 	}
 	f.log.SetCommitted(f.m.Applied)
@@ -141,44 +136,25 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	return answers
 }
 
-// comparison is an announced state beside this node's own at the same entry.
-type comparison struct {
-	index          uint64
-	announced, own uint64
-	by             string
-	known          bool // this node remembers its own
-}
-
-// heard compares an announcement, which the entry at index is, and notes the
-// state there; mu is held.
-func (f *fsm) heard(index uint64, a *entry.Announcement) {
-	if a.Index > 0 {
-		own, known := f.notes.find(a.Index)
-		known = known && machine.Comparable(a.Digest)
-		f.seen = append(f.seen, comparison{index: a.Index, announced: a.Digest, own: own, by: a.By, known: known})
-	}
-	f.notes.add(note{index, f.m.Fingerprint()})
-}
-
 // announcement is what a leader has to announce, and whether it is time.
-func (f *fsm) announcement() (newest note, due bool) {
+func (f *fsm) announcement() (newest divergence.Note, due bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.notes.newest(), f.notes.due()
+	return f.notes.Newest(), f.notes.Due()
 }
 
 // want makes an announcement due, and the one that compares it.
 func (f *fsm) want() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.notes.wanted = 2
+	f.notes.Want()
 }
 
 // noted is the state noted at index.
 func (f *fsm) noted(index uint64) (digest uint64, known bool, applied uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	digest, known = f.notes.find(index)
+	digest, known = f.notes.Find(index)
 	return digest, known, f.m.Applied
 }
 
@@ -227,7 +203,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.log.SetCommitted(m.Applied)
 	f.log.SetLowest(max(uint64(m.Lowest), f.log.Start().Offset))
 	f.topics.Load(m)
-	f.m, f.notes = m, notes{}
+	f.m, f.notes = m, divergence.Notes{}
 	f.applied.Store(m.Applied)
 	f.ckpt = progress{index: m.Applied, bytes: m.Bytes, next: m.Next}
 	if f.probe != nil && f.probe.made != nil {

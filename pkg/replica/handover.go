@@ -46,7 +46,7 @@ func (e *engine) handOn(why string, heirs []string) bool {
 // and must not: those above their reserve, if without this node they are a
 // majority.
 func (e *engine) heirs() (ids []string) {
-	if !e.r.rules.reserve || !e.r.reserve.low() {
+	if !e.r.rules.reserve || !e.r.reserve.IsLow() {
 		return nil
 	}
 	v := e.r.View()

@@ -13,6 +13,8 @@ import (
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -32,7 +34,8 @@ func TestNothingIsAppliedAgain(t *testing.T) {
 			f.m.Plant(planted.Machine{ApplyAgain: off})
 			var logs []*raft.Log
 			for i := range uint64(6) {
-				e := proposalOf(Batch{Count: 1, Records: records(fmt.Sprint(i))}).encode()
+				records := simFramed(fmt.Sprint(i))
+				e := append(entry.AppendHeader(entry.BeginData(nil, 1), &entry.Batch{Count: 1}, len(records)), records...)
 				logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Type: raft.LogCommand, Data: e})
 				require.NoError(t, log.Append([]commitlog.Entry{{Index: i + 1, Term: 1, Data: e}}))
 			}
@@ -61,9 +64,9 @@ func TestUnansweredFutures(t *testing.T) {
 	// The channel of proposals has room, so this may be taken by nobody.
 	for range 8 {
 		f := r.Apply([]byte("x"), 0)
-		endWith(f, done)
+		future.EndWith(f, done)
 		require.ErrorIs(t, f.Error(), raft.ErrRaftShutdown)
 	}
-	require.False(t, endWith(r.AddVoter("a", "a", 0, 0), done), "an answer already")
-	require.ErrorIs(t, await(context.Background(), r.Apply(nil, 0), done), raft.ErrRaftShutdown)
+	require.False(t, future.EndWith(r.AddVoter("a", "a", 0, 0), done), "an answer already")
+	require.ErrorIs(t, future.Await(context.Background(), r.Apply(nil, 0), done), raft.ErrRaftShutdown)
 }

@@ -84,11 +84,15 @@ func (e *engine) leaderless() bool {
 }
 
 // voterIDs returns the voters of this node's newest configuration, none before Raft runs.
-func (e *engine) voterIDs() (ids []string) {
+func (e *engine) voterIDs() []string {
 	if e.r.engine.Load() != e {
 		return nil // e.raft is not set before engine is
 	}
-	for _, p := range e.peers() {
+	return votersOf(e.peers())
+}
+
+func votersOf(peers []Peer) (ids []string) {
+	for _, p := range peers {
 		if p.Voter {
 			ids = append(ids, p.ID)
 		}

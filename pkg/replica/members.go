@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
@@ -82,5 +83,5 @@ func (r *Replica) change(ctx context.Context, op, id string, begin func(*engine,
 	if err != nil || f == nil {
 		return err
 	}
-	return e.result(await(ctx, f, e.done), op)
+	return e.result(future.Await(ctx, f, e.done), op)
 }

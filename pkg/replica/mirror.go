@@ -2,10 +2,11 @@ package replica
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -46,22 +47,22 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err := e.room(); err != nil {
 		return err
 	}
-	r.reserve.note(int64(len(data)))
+	r.reserve.Note(int64(len(data)))
 	f := e.raft.Apply(data, 0)
-	if err := e.result(await(ctx, f, e.done), "copy"); err != nil {
+	if err := e.result(future.Await(ctx, f, e.done), "copy"); err != nil {
 		return err
 	}
-	a, ok := f.Response().(*appliedData)
+	a, ok := f.Response().(*batcher.Applied)
 	if !ok {
 		return ErrOutcomeUnknown
 	}
-	for i, o := range a.outcomes {
+	for i, o := range a.Outcomes {
 		switch b := &batches[i]; o.Verdict {
 		case machine.Accepted, machine.Duplicate:
 		case machine.Conflict:
 			return &TopicError{Topic: b.Topic, Verdict: o.Verdict, Expected: b.First, Next: o.Offset}
 		default:
-			return topicError(b.Topic, o.Verdict)
+			return batcher.Refusal(b.Topic, o.Verdict)
 		}
 	}
 	return nil
@@ -73,27 +74,8 @@ func (r *Replica) writer() (*engine, error) {
 	if e == nil {
 		return nil, &NotLeaderError{}
 	}
-	if r.draining.Load() || r.transfers.Load() > 0 || e.detector.doubted() {
+	if r.draining.Load() || r.transfers.Load() > 0 || e.detector.Doubted() {
 		return nil, ErrDraining
 	}
 	return e, nil
-}
-
-// mirrorRefusal returns the error of a verdict about mirrors, or nil for another verdict. It is a
-// *record.InvalidError, which proxies of every version take as final and as certainly not appended.
-func mirrorRefusal(topic string, v machine.Verdict) error {
-	var why string
-	switch v {
-	case machine.Mirrored:
-		why = "is a mirror's copy: write to the source cluster, or take over with logd mirror promote"
-	case machine.Sealed:
-		why = "is sealed, because another cluster takes over: write to that one"
-	case machine.NotFollowing:
-		why = "takes no records of this mirror: the cluster is promoted, or never followed that source"
-	case machine.NotEmpty:
-		why = "has records, or is beyond that offset: only an empty topic can be started, and only forwards"
-	default:
-		return nil
-	}
-	return &record.InvalidError{Field: "topic", Why: fmt.Sprintf("%q %s", topic, why)}
 }

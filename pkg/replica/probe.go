@@ -8,7 +8,6 @@ import (
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -42,10 +41,9 @@ type probe struct {
 // bugs are mistakes to plant.
 type bugs struct {
 	machine     planted.Machine
+	batcher     planted.Batcher
 	noProducers bool // the producer table is not in the checkpoint
 	noRewind    bool // the offset index is left as it is when a checkpoint is restored
-	ackProposed bool // a batch is acknowledged when Raft has taken it
-	early       bool // offsets are what they seemed to become when the batch was proposed
 	readyEarly  bool // a follower is ready without having asked its leader
 	forgetful   bool // a leader counts followers for entries that they did not accept while it stored them
 	keepTail    bool // a checkpoint that conflicts with the log is taken for one it holds
@@ -57,18 +55,4 @@ func (p *probe) planted() bugs {
 		return bugs{}
 	}
 	return p.bugs
-}
-
-// guess is the bug of giving offsets before an entry is applied.
-func (pr *proposal) guess(next record.Offset) {
-	rest := pr.waiting
-	for _, n := range pr.groups {
-		o := machine.Outcome{Verdict: machine.Accepted, Offset: next, Marks: make([]machine.Verdict, len(rest[0].batch.Marks))}
-		for _, p := range rest[:n] {
-			o.Count += p.batch.Count
-		}
-		rest = rest[n:]
-		next += record.Offset(o.Count)
-		pr.guessed = append(pr.guessed, o)
-	}
 }

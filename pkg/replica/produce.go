@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/future"
 )
 
 // Submit queues a batch. Batches of one caller are appended in the order of its
@@ -18,7 +19,7 @@ import (
 // *OverloadedError, *DiskLowError or *record.InvalidError, and the batch then is certainly not
 // appended; everything later comes through the Pending.
 func (r *Replica) Submit(b Batch) (*Pending, error) {
-	if err := checkBatch(&b); err != nil {
+	if err := b.Check(); err != nil {
 		return nil, err
 	}
 	e := r.engine.Load()
@@ -31,10 +32,10 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
-	if err := e.room(); err != nil && (b.Marks == nil || r.reserve.isSpent()) {
+	if err := e.room(); err != nil && (b.Marks == nil || r.reserve.IsSpent()) {
 		return nil, err
 	}
-	if e.detector.doubted() {
+	if e.detector.Doubted() {
 		return nil, ErrDraining // it may be this node that is wrong
 	}
 	if (b.Parts != nil || b.Marks != nil) && !r.topics.IsEnabled() {
@@ -43,8 +44,8 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 		}
 		return nil, ErrTopicsDisabled
 	}
-	r.reserve.note(int64(b.recordBytes() + entry.MarksSize(b.Marks...)))
-	return e.batch.submit(b)
+	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
+	return e.batch.Submit(b)
 }
 
 // OffsetOf is where the record with a request key is, as far as this node has applied the
@@ -55,49 +56,6 @@ func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 		return 0, false
 	}
 	return e.fsm.offsetOf(key)
-}
-
-// checkBatch refuses a batch that nodes could not apply. It counts the records although the
-// server has done so: a wrong count would shift every later offset, on all nodes and for good.
-func checkBatch(b *Batch) error {
-	if b.Marks != nil {
-		return entry.CheckMarks(b.Marks...)
-	}
-	if b.recordBytes() > entry.MaxBatchBytes {
-		return &record.InvalidError{Field: "records", Why: fmt.Sprintf("%d bytes in one batch, more than %d", b.recordBytes(), entry.MaxBatchBytes)}
-	}
-	if b.Key != [16]byte{} && b.Count != 1 {
-		return &record.InvalidError{Field: "request_key", Why: "a keyed batch holds one record"}
-	}
-	if b.FirstSeq+uint64(b.Count) < b.FirstSeq {
-		return &record.InvalidError{Field: "first_sequence", Why: "sequences wrap around"}
-	}
-	if len(b.Parts) == 0 {
-		b.Parts = nil
-		return record.CheckBatch(b.Records, b.Count)
-	}
-	if len(b.Records) > 0 || b.Key != (record.Key{}) {
-		return &record.InvalidError{Field: "parts", Why: "a batch with parts has neither records nor a request key of its own"}
-	}
-	for i := range b.Parts {
-		if p := &b.Parts[i]; !p.Refused {
-			if err := record.CheckBatch(p.Records, p.Count); err != nil {
-				return err
-			}
-		}
-	}
-	return entry.CheckParts(b.Parts, b.Count)
-}
-
-// recordBytes returns the size of all records that the batch brings into the log.
-func (b *Batch) recordBytes() int {
-	size := len(b.Records)
-	for i := range b.Parts {
-		if !b.Parts[i].Refused {
-			size += len(b.Parts[i].Records)
-		}
-	}
-	return size
 }
 
 // visible returns how much of the log this node shows.
@@ -148,7 +106,7 @@ func (r *Replica) Drain(ctx context.Context) error {
 		return nil
 	}
 	wait.Wake(e.changed)
-	return e.batch.drained(ctx)
+	return e.batch.Drained(ctx)
 }
 
 // SetLowest has all topics without an age of their own give up their records below
@@ -159,7 +117,7 @@ func (r *Replica) SetLowest(ctx context.Context, off uint64) error {
 	if e == nil {
 		return ErrNotRunning
 	}
-	return e.result(await(ctx, e.raft.Apply(entry.SetLowest(off), 0), e.done), "set lowest offset")
+	return e.result(future.Await(ctx, e.raft.Apply(entry.SetLowest(off), 0), e.done), "set lowest offset")
 }
 
 // result turns an error of Raft's into one of ours.
@@ -167,7 +125,7 @@ func (e *engine) result(err error, op string) error {
 	switch {
 	case err == nil:
 		return nil
-	case notSent(err):
+	case future.IsNotSent(err):
 		return e.notLeader()
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return ErrDraining

@@ -33,7 +33,7 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 	if e.raft.State() != raft.Leader {
 		return 0, e.notLeader()
 	}
-	if e.detector.doubted() {
+	if e.detector.Doubted() {
 		return 0, ErrDraining // it may be this node that is wrong
 	}
 	index, err := e.reads.rounds.Do(ctx)

@@ -67,6 +67,14 @@ func (e *engine) reachEnd(ctx context.Context) (position record.Position, near b
 	return position, time.Since(asked) <= nearEnough, err
 }
 
+const (
+	// askTimeout bounds one question of a node that starts.
+	askTimeout = 2 * time.Second
+	// firstAsk and lastAsk bound the pause before it asks again.
+	firstAsk = 100 * time.Millisecond
+	lastAsk  = 5 * time.Second
+)
+
 // atOnce is the first time of timers that begin with an attempt. Timers that are due when they
 // are made run on several threads at a time in testing/synctest, where the race detector then
 // crashes (Go 1.26).

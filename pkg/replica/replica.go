@@ -24,6 +24,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/repair"
+	"github.com/logd-io/logd/pkg/replica/reserve"
+	"github.com/logd-io/logd/pkg/replica/retention"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -35,12 +37,12 @@ type Replica struct {
 	store     *raftstore.Store
 	topics    *catalog.Catalog
 	consumers *dispatch.Dispatcher
-	lock      io.Closer // of the data directory
-	rules     rules     // allRules, but for tests
-	reserve   *reserve  // of disk space
-	older     bool      // test switch, see reads
-	trusting  bool      // test switch: retention by age never doubts a clock
-	probe     *probe    // of tests; nil in production
+	lock      io.Closer     // of the data directory
+	rules     rules         // allRules, but for tests
+	reserve   *reserve.Disk // of disk space
+	older     bool          // test switch, see reads
+	trusting  bool          // test switch: retention by age never doubts a clock
+	probe     *probe        // of tests; nil in production
 
 	// life serialises what starts and stops Raft; the fields after it are
 	// guarded by it.
@@ -60,11 +62,10 @@ type Replica struct {
 	draining  atomic.Bool  // Drain was called
 	transfers atomic.Int32 // Transfers under way
 
-	clocks   clocks // of the other nodes
-	keep     keep   // what retention is to leave
+	clocks   retention.Clocks // of the other nodes
+	keep     keep             // what retention is to leave
 	limits   atomic.Pointer[TopicLimits]
 	retained *retentionMetrics
-	compared *detectorMetrics
 
 	fatal     chan struct{} // closed by the first fatal fault
 	fatalErr  error         // written before fatal is closed
@@ -154,12 +155,10 @@ func Open(cfg Config) (_ *Replica, err error) {
 	} else {
 		r.learned = true // a node without state has nothing to forget
 	}
-	r.reserve = &reserve{
-		fs: cfg.FS, dir: cfg.Dir, fixed: uint64(cfg.Reserve), segment: uint64(cfg.SegmentBytes),
-		most: lastRecordBytes, soon: make(chan struct{}, 1), log: r.store.Log(), logger: r.logger, metrics: r.metrics,
-	}
-	r.reserve.look()
-	r.compared = newDetectorMetrics(cfg.Registerer)
+	r.reserve = reserve.New(reserve.Config{
+		FS: cfg.FS, Dir: cfg.Dir, Fixed: uint64(cfg.Reserve), Segment: uint64(cfg.SegmentBytes),
+		Log: r.store.Log(), Logger: r.logger, Registerer: cfg.Registerer,
+	})
 	r.keep.set(cfg.Retain)
 	r.retained = newRetentionMetrics(cfg.Registerer, r)
 	r.publish(r.idleView())
@@ -275,7 +274,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	r.running = true
 	stop := make(chan struct{})
 	var watches sync.WaitGroup
-	watches.Go(func() { r.reserve.run(stop) })
+	watches.Go(func() { r.reserve.Run(stop) })
 	watches.Go(func() { r.watchDisk(stop) })
 	watches.Go(func() { r.votes.Marks.Keep(stop) })
 	var err error

@@ -15,13 +15,13 @@ var plantedBugs = []struct {
 	plant      func(*simOptions)
 }{
 	{"ack on propose", "a batch is acknowledged when Raft has taken it, not when it is committed",
-		[]string{"acknowledged"}, func(o *simOptions) { o.bugs.ackProposed = true }},
+		[]string{"acknowledged"}, func(o *simOptions) { o.bugs.batcher.AckProposed = true }},
 	{"ack before the follower's sync", "one node answers for entries that its disk has not got",
 		[]string{"durable", "opens"}, func(o *simOptions) {
 			o.apart = func(h *simHost) { h.lies = h.id == simID(2, 1) }
 		}},
 	{"offsets when proposed", "a batch gets the offsets that the log seemed to end at when it was proposed",
-		[]string{"acknowledged", "real time"}, func(o *simOptions) { o.bugs.early = true }},
+		[]string{"acknowledged", "real time"}, func(o *simOptions) { o.bugs.batcher.Early = true }},
 	{"new offsets for a duplicate", "a repeat is answered with the offsets it would get now",
 		[]string{"once"}, func(o *simOptions) { o.bugs.machine.NewOffsets = true }},
 	{"no sequence check", "whatever sequence comes is appended",

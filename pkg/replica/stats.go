@@ -6,11 +6,12 @@ import "time"
 func (r *Replica) Stats() Stats {
 	log := r.store.Log()
 	ls := log.Stats()
-	v, disk := r.View(), r.reserve.state.Load()
+	v := r.View()
+	free, reserved, low := r.reserve.State()
 	s := Stats{
 		State: v.State, Term: v.Term, LeaderID: v.LeaderID, Ready: v.Ready, Draining: v.Draining,
 		LastIndex: log.Last(), FirstIndex: log.First(), LastContact: -1,
-		DiskFree: disk.room, DiskReserve: disk.reserve, DiskLow: disk.low,
+		DiskFree: free, DiskReserve: reserved, DiskLow: low,
 		Visible: log.Visible(), Lowest: log.Lowest(), LogBytes: ls.Bytes, Segments: ls.Segments,
 		Damaged: ls.Damaged, Scrub: ls.Scrub,
 	}
@@ -37,6 +38,6 @@ func (r *Replica) Stats() Stats {
 		s.LastContact = time.Since(last)
 	}
 	s.Producers, s.Hash = e.fsm.figures()
-	s.InFlight = e.batch.load()
+	s.InFlight = e.batch.Load()
 	return s
 }

@@ -10,8 +10,10 @@ import (
 
 	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -138,13 +140,13 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	if !r.topics.IsEnabled() {
 		// Enabling cannot be undone, so a change without effect does not enable.
 		if v, void := voidWithoutTopics(&c, r.TopicLimits(), uint64(r.visible()) > r.store.Log().Lowest()); void {
-			return topicError(c.Name, v)
+			return batcher.Refusal(c.Name, v)
 		}
 		if err := r.EnableTopics(ctx); err != nil {
 			return err
 		}
 	}
-	if e.detector.doubted() {
+	if e.detector.Doubted() {
 		return ErrDraining
 	}
 	if c.Op == entry.Create { // the other changes free disk space
@@ -157,7 +159,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	if err != nil {
 		return err
 	}
-	return topicError(c.Name, v)
+	return batcher.Refusal(c.Name, v)
 }
 
 // voidWithoutTopics reports whether c would change nothing in a cluster without topics, and the verdict on it.
@@ -179,7 +181,7 @@ func voidWithoutTopics(c *entry.TopicChange, limits TopicLimits, hasRecords bool
 // control commits a control entry, and returns the state machine's verdict on it.
 func (e *engine) control(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
 	f := e.raft.Apply(data, 0)
-	if err := e.result(await(ctx, f, e.done), op); err != nil {
+	if err := e.result(future.Await(ctx, f, e.done), op); err != nil {
 		return 0, err
 	}
 	a, ok := f.Response().(*appliedControl)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/pkg/replica/future"
 )
 
 // Transfer hands leadership to target, or to the most up-to-date voter that answers
@@ -23,16 +24,11 @@ import (
 func (r *Replica) Transfer(ctx context.Context, target string) error {
 	for giveUp := time.Now().Add(election.Patience); ; {
 		err := r.transfer(ctx, target)
-		again := isJustStarted(err) || target == "" && isHeirGone(err)
+		again := election.IsJustStarted(err) || target == "" && isHeirGone(err)
 		if !again || time.Now().After(giveUp) || wait.Sleep(ctx, r.cfg.Heartbeat/4) != nil {
 			return err
 		}
 	}
-}
-
-// isJustStarted reports whether err is the answer of a peer that neither votes nor leads yet.
-func isJustStarted(err error) bool {
-	return err != nil && strings.Contains(err.Error(), election.JustStarted)
 }
 
 // isHeirGone reports whether Raft could not tell the chosen voter to take over.
@@ -56,7 +52,7 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 		return ErrNoOtherVoter
 	}
 	asked := time.Now()
-	if err := e.batch.drained(ctx); err != nil {
+	if err := e.batch.Drained(ctx); err != nil {
 		return fmt.Errorf("drain before transfer: %w", err)
 	}
 	// Under load a majority has just answered, and need not be heard again; but if the drain
@@ -70,7 +66,7 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 		return err
 	}
 	f := e.raft.LeadershipTransferToServer(raft.ServerID(heir), raft.ServerAddress(heir))
-	if err = await(ctx, f, e.done); err == nil {
+	if err = future.Await(ctx, f, e.done); err == nil {
 		e.awaitDeposed(ctx, v.Term)
 	}
 	switch {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/future"
 )
 
 // View is the cluster as this node sees it now.
@@ -100,7 +101,7 @@ func (e *engine) sample() View {
 		break
 	}
 	v.IsLeader = v.State == StateLeader && v.LeaderID == e.r.cfg.ID && e.lead.Load() == v.Term
-	v.Ready = e.isReady(v.IsLeader) && !e.detector.doubted()
+	v.Ready = e.isReady(v.IsLeader) && !e.detector.Doubted()
 	v.Peers, v.Unreached = e.peers(), e.reach.unreached()
 	return v
 }
@@ -124,7 +125,7 @@ func (e *engine) peers() []Peer {
 // very first of these entries gives the cluster its uuid; the others must agree.
 func (e *engine) announce() {
 	f := e.raft.Apply(entry.GiveTo(e.r.cluster), 0)
-	endWith(f, e.done)
+	future.EndWith(f, e.done)
 	e.wg.Add(1) // watch holds the group, so it is not being waited out yet
 	go func() {
 		defer e.wg.Done()

@@ -126,7 +126,7 @@ func (v *voters) stand(id string, limit time.Duration) (low, answers bool) {
 // As long as no voter is known to be low, no produce is refused, whichever nodes are down: that
 // is Raft's affair. Once one is low, a voter that does not answer does not count.
 func (e *engine) room() error {
-	self := e.r.reserve.low()
+	self := e.r.reserve.IsLow()
 	if !e.r.rules.reserve || !self && !e.voters.anyLow.Load() {
 		return nil
 	}

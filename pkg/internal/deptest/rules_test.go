@@ -52,7 +52,16 @@ var may = deptest.May{
 	{Package: "pkg/replica/election", Imports: []string{"pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/raftnet", Imports: []string{"pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/raftstore"}},
 	{Package: "pkg/replica/repair", Imports: []string{"pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
+	{Package: "pkg/replica/future"},
+	{Package: "pkg/replica/raftlog", Imports: []string{"pkg/replica/election"}},
+	{Package: "pkg/replica/retention", Imports: []string{"pkg/commitlog"}},
+	{Package: "pkg/replica/divergence", Imports: []string{"pkg/replica/datadir", "pkg/replica/entry", "pkg/replica/machine"}},
+	{Package: "pkg/replica/reserve", Imports: []string{"pkg/replica/batcher", "pkg/replica/entry", "pkg/replica/raftnet", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
+	{Package: "pkg/replica/batcher", Imports: []string{
+		"pkg/record", "pkg/replica/dispatch", "pkg/replica/entry", "pkg/replica/future", "pkg/replica/machine", "pkg/commitlog", "internal/planted",
+	}},
 	{Package: "pkg/replica", Imports: []string{
+		"pkg/replica/batcher", "pkg/replica/divergence", "pkg/replica/future", "pkg/replica/raftlog", "pkg/replica/reserve", "pkg/replica/retention",
 		"pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/replica/machine", "pkg/replica/raftnet",
 		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch",
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs", "internal/planted",

@@ -8,6 +8,7 @@ package election
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -284,4 +285,9 @@ func (v *Votes) GiveUp(marks map[string]raftstore.Mark, said map[string]Answer) 
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.term = max(v.term, lost.Term) // another entry may not get the term and index of a lost one
+}
+
+// IsJustStarted reports whether err is the answer of a peer that neither votes nor leads yet.
+func IsJustStarted(err error) bool {
+	return err != nil && strings.Contains(err.Error(), JustStarted)
 }

@@ -1,4 +1,4 @@
-package replica
+package divergence
 
 // answer is what a voter said of its state at an entry. A voter that does not
 // remember it will not say more of that entry later.

@@ -1,4 +1,4 @@
-package replica
+package divergence
 
 import (
 	"testing"
@@ -46,55 +46,58 @@ func TestRule(t *testing.T) {
 }
 
 func TestNotes(t *testing.T) {
-	var s notes
-	require.False(t, s.due())
-	require.Equal(t, note{}, s.newest())
+	var s Notes
+	require.False(t, s.Due())
+	require.Equal(t, Note{}, s.Newest())
 	s.fresh = true
-	require.True(t, s.due())
+	require.True(t, s.Due())
 	for i := uint64(1); i <= 3*keptNotes; i++ {
-		s.add(note{i, i * 10})
-		require.Equal(t, note{i, i * 10}, s.newest())
+		s.add(Note{i, i * 10})
+		require.Equal(t, Note{i, i * 10}, s.Newest())
 		for k := uint64(1); k <= i; k++ {
-			digest, ok := s.find(k)
+			digest, ok := s.Find(k)
 			require.Equal(t, i-k < keptNotes, ok, "%d of %d", k, i)
 			if ok {
 				require.Equal(t, k*10, digest)
 			}
 		}
 		// The first of them owes its own comparison, and then all is said.
-		require.Equal(t, i == 1, s.due(), i)
+		require.Equal(t, i == 1, s.Due(), i)
 	}
-	_, ok := s.find(0)
+	_, ok := s.Find(0)
 	require.False(t, ok)
 }
 
 // Where nodes of two versions meet, neither has anything to say of the other.
 func TestFingerprintsOfTwoVersionsAreNotCompared(t *testing.T) {
-	f := &fsm{m: machine.New()}
-	f.heard(5, &entry.Announcement{})
-	require.Empty(t, f.seen)
-	own, ok := f.notes.find(5)
+	var s Notes
+	var seen []Comparison
+	heard := func(index uint64, a *entry.Announcement) {
+		seen = s.Heard(seen, Note{index, machine.New().Fingerprint()}, a)
+	}
+	heard(5, &entry.Announcement{})
+	require.Empty(t, seen)
+	own, ok := s.Find(5)
 	require.True(t, ok)
 	require.True(t, machine.Comparable(own))
-	f.heard(6, &entry.Announcement{Index: 5, Digest: own ^ 3})
-	f.heard(7, &entry.Announcement{Index: 5, Digest: own ^ 1<<8})
-	f.heard(8, &entry.Announcement{Index: 4, Digest: own})
-	require.Equal(t, []comparison{
+	heard(6, &entry.Announcement{Index: 5, Digest: own ^ 3})
+	heard(7, &entry.Announcement{Index: 5, Digest: own ^ 1<<8})
+	heard(8, &entry.Announcement{Index: 4, Digest: own})
+	require.Equal(t, []Comparison{
 		{index: 5, announced: own ^ 3, own: own},
 		{index: 5, announced: own ^ 1<<8, own: own, known: true},
 		{index: 4, announced: own},
-	}, f.seen)
+	}, seen)
 }
 
 // A doubt ends when another leader's state at a later entry is this node's. One's
 // own word, at whatever entry, and another's at an earlier one, say nothing.
 func TestWhatEndsADoubt(t *testing.T) {
 	const me, other = "n1.00000001", "n2.00000002"
-	e := &engine{r: &Replica{cfg: Config{ID: me}, logger: hclog.NewNullLogger()}, changed: make(chan struct{}, 1)}
-	d := &detector{e: e, metrics: newDetectorMetrics(nil), wake: make(chan struct{}, 1)}
+	d := New(Config{ID: me, Logger: hclog.NewNullLogger(), Metrics: NewMetrics(nil)})
 	said := func(index uint64, by string, announced uint64, known bool) bool {
-		d.compared([]comparison{{index: index, announced: announced, own: 7, by: by, known: known}})
-		return d.doubted()
+		d.Compared([]Comparison{{index: index, announced: announced, own: 7, by: by, known: known}})
+		return d.Doubted()
 	}
 	require.False(t, said(10, other, 7, true))
 	require.True(t, said(20, other, 8, true))
@@ -106,8 +109,8 @@ func TestWhatEndsADoubt(t *testing.T) {
 	require.Equal(t, uint64(20), d.doubt.index)
 	require.True(t, said(50, other, 9, true))
 	require.Equal(t, uint64(50), d.doubt.index, "the newest is asked about")
-	d.differs(note{50, 7}, other, 9)
-	d.differs(note{45, 7}, other, 9)
+	d.Differs(Note{50, 7}, other, 9)
+	d.Differs(Note{45, 7}, other, 9)
 	require.Equal(t, map[string]answer{other: {known: true, digest: 9}}, d.doubt.answers)
 	require.False(t, said(60, other, 7, true))
 }

@@ -1,4 +1,5 @@
-package replica
+// Package reserve keeps a node from filling its disk (I22 in replica's DESIGN.md).
+package reserve
 
 import (
 	"sync/atomic"
@@ -6,9 +7,11 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -26,10 +29,21 @@ const (
 	// lastRecordBytes is what a bare node still takes of records: the entries in
 	// flight when its disk filled up, twice, and so whatever else stands behind
 	// them in the log.
-	lastRecordBytes = 2 * MaxEntriesInFlight * entry.MaxBatchBytes
+	lastRecordBytes = 2 * batcher.MaxEntriesInFlight * entry.MaxBatchBytes
 )
 
-// reserve watches the room on this node's disk, so that a full one is met before
+// Config says which disk to watch.
+type Config struct {
+	FS         vfs.FS
+	Dir        string
+	Fixed      uint64 // the reserve; 0: it follows from the sizes of segments, log and disk
+	Segment    uint64 // bytes
+	Log        *commitlog.Log
+	Logger     hclog.Logger
+	Registerer prometheus.Registerer // may be nil
+}
+
+// Disk watches the room on this node's disk, so that a full one is met before
 // it happens. Three steps, each left an eighth of the reserve above where it was
 // entered:
 //
@@ -46,21 +60,46 @@ const (
 //
 // Room is what the filesystem has free and what the log has preallocated: the
 // latter is the log's whatever happens.
-type reserve struct {
-	fs      vfs.FS
-	dir     string
-	fixed   uint64 // the reserve; 0: reserveOf
-	segment uint64
-	log     *commitlog.Log
-	logger  hclog.Logger
-	metrics *metrics
+type Disk struct {
+	cfg         Config
+	diskFree    prometheus.Gauge
+	diskReserve prometheus.Gauge
+	diskLow     prometheus.Gauge
 
-	state   atomic.Pointer[diskState] // written by look alone
-	most    int64                     // lastRecordBytes, but for tests
-	taken   atomic.Int64              // bytes of records taken since the node is bare
-	since   atomic.Int64              // bytes of records taken since it was last looked for them
-	soon    chan struct{}             // room for one: look now
-	unknown bool                      // the last look failed; of look
+	state atomic.Pointer[diskState] // written by look alone
+	taken atomic.Int64              // bytes of records taken since the node is bare
+	since atomic.Int64              // bytes of records taken since it was last looked for them
+	soon  chan struct{}             // room for one: look now
+	// LastBytes is how many bytes of records a bare node still takes. It may be changed before Run.
+	LastBytes int64
+	unknown   bool // the last look failed; of look
+}
+
+// New returns a Disk after a first look.
+func New(cfg Config) *Disk {
+	d := &Disk{
+		cfg: cfg, LastBytes: lastRecordBytes, soon: make(chan struct{}, 1),
+		diskFree: prometheus.NewGauge(prometheus.GaugeOpts{
+			Namespace: "logd", Subsystem: "replica", Name: "disk_free_bytes", Help: "Bytes that may still be written to the data directory, preallocated ones included.",
+		}),
+		diskReserve: prometheus.NewGauge(prometheus.GaugeOpts{
+			Namespace: "logd", Subsystem: "replica", Name: "disk_reserve_bytes", Help: "Bytes below which this node counts as low on disk.",
+		}),
+		diskLow: prometheus.NewGauge(prometheus.GaugeOpts{
+			Namespace: "logd", Subsystem: "replica", Name: "disk_low", Help: "1 while this node is below its reserve of disk space.",
+		}),
+	}
+	if cfg.Registerer != nil {
+		cfg.Registerer.MustRegister(d.diskFree, d.diskReserve, d.diskLow)
+	}
+	d.look()
+	return d
+}
+
+// State returns the free bytes and the reserve at the last look, and IsLow.
+func (d *Disk) State() (room, reserve uint64, low bool) {
+	s := d.state.Load()
+	return s.room, s.reserve, s.low
 }
 
 // diskState is what one look found. It is immutable.
@@ -77,8 +116,8 @@ func reserveOf(room, used, segment uint64) uint64 {
 	return max(min(max(usualReserve, 4*segment), (room+used)/4), segment+leastReserve)
 }
 
-// run looks at the disk until stop is closed.
-func (d *reserve) run(stop <-chan struct{}) {
+// Run looks at the disk until stop is closed.
+func (d *Disk) Run(stop <-chan struct{}) {
 	ticks := time.NewTicker(reservePeriod)
 	defer ticks.Stop()
 	for {
@@ -95,25 +134,25 @@ func (d *reserve) run(stop <-chan struct{}) {
 
 // look measures the room and says what changed. When it cannot be measured the
 // last state stands: what a full disk does then is met at the write.
-func (d *reserve) look() {
+func (d *Disk) look() {
 	was := d.state.Load()
 	if was == nil {
 		was = &diskState{}
 		d.state.Store(was)
 	}
-	free, err := d.fs.Free(d.dir)
+	free, err := d.cfg.FS.Free(d.cfg.Dir)
 	if err != nil {
 		if !d.unknown {
-			d.logger.Warn("the free space of the disk is unknown", "dir", d.dir, "err", err)
+			d.cfg.Logger.Warn("the free space of the disk is unknown", "dir", d.cfg.Dir, "err", err)
 		}
 		d.unknown = true
 		return
 	}
 	d.unknown = false
-	st := d.log.Stats()
-	now := &diskState{room: free + uint64(st.Unused), reserve: d.fixed}
+	st := d.cfg.Log.Stats()
+	now := &diskState{room: free + uint64(st.Unused), reserve: d.cfg.Fixed}
 	if now.reserve == 0 {
-		now.reserve = reserveOf(now.room, uint64(max(st.Bytes-st.Unused, 0)), d.segment)
+		now.reserve = reserveOf(now.room, uint64(max(st.Bytes-st.Unused, 0)), d.cfg.Segment)
 	}
 	below := func(was bool, bound uint64) bool {
 		if was {
@@ -127,29 +166,29 @@ func (d *reserve) look() {
 		d.taken.Store(0)
 	}
 	d.state.Store(now)
-	d.metrics.diskFree.Set(float64(now.room))
-	d.metrics.diskReserve.Set(float64(now.reserve))
-	d.metrics.diskLow.Set(0)
+	d.diskFree.Set(float64(now.room))
+	d.diskReserve.Set(float64(now.reserve))
+	d.diskLow.Set(0)
 	if now.low {
-		d.metrics.diskLow.Set(1)
+		d.diskLow.Set(1)
 	}
 	if now.low == was.low && now.bare == was.bare {
 		return
 	}
-	args := []any{"dir", d.dir, "free", now.room, "reserve", now.reserve}
+	args := []any{"dir", d.cfg.Dir, "free", now.room, "reserve", now.reserve}
 	switch {
 	case now.bare:
-		d.logger.Error("disk almost full: this node takes no more records; free space on it", args...)
+		d.cfg.Logger.Error("disk almost full: this node takes no more records; free space on it", args...)
 	case now.low:
-		d.logger.Warn("disk below its reserve: records are refused when a majority of nodes is; free space on it", args...)
+		d.cfg.Logger.Warn("disk below its reserve: records are refused when a majority of nodes is; free space on it", args...)
 	default:
-		d.logger.Info("disk above its reserve again", args...)
+		d.cfg.Logger.Info("disk above its reserve again", args...)
 	}
 }
 
-// note has the disk looked at once so much was taken that the reserve could be gone by the
+// Note has the disk looked at once so much was taken that the reserve could be gone by the
 // next look. It does not wait for it.
-func (d *reserve) note(size int64) {
+func (d *Disk) Note(size int64) {
 	if n := d.since.Add(size); uint64(n) < d.state.Load().reserve/reservePart {
 		return
 	}
@@ -160,31 +199,31 @@ func (d *reserve) note(size int64) {
 	}
 }
 
-// low reports that this node is below its reserve.
-func (d *reserve) low() bool { return d.state.Load().low }
+// IsLow reports that this node is below its reserve.
+func (d *Disk) IsLow() bool { return d.state.Load().low }
 
-// isSpent reports whether this node has no room even for the entries of consumers.
-func (d *reserve) isSpent() bool {
+// IsSpent reports whether this node has no room even for the entries of consumers.
+func (d *Disk) IsSpent() bool {
 	s := d.state.Load()
 	return s.room < s.reserve/8
 }
 
-// admit refuses entries with records while this node is bare. Those that it has
+// Admit refuses entries with records while this node is bare. Those that it has
 // already cost nothing.
-func (d *reserve) admit(entries []*raft.Log) error {
-	last := d.log.Last()
+func (d *Disk) Admit(entries []*raft.Log) error {
+	last := d.cfg.Log.Last()
 	var size int64
 	for _, e := range entries {
 		if e.Index > last && raftnet.HasRecords(e) {
 			size += int64(len(e.Data))
 		}
 	}
-	d.note(size)
+	d.Note(size)
 	if !d.state.Load().bare {
 		return nil
 	}
 	// One goroutine a peer asks; only one of the peers leads.
-	if size > 0 && d.taken.Add(size) > d.most {
+	if size > 0 && d.taken.Add(size) > d.LastBytes {
 		d.taken.Add(-size)
 		return raftnet.ErrRefused
 	}

@@ -1,4 +1,4 @@
-package replica
+package raftlog
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ func TestRaftLogIsPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		stopping := false
-		l := newRaftLog(hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Info}), func() bool { return stopping }).Named("raft")
+		l := New(hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Info}), func() bool { return stopping }).Named("raft")
 		lines := func() []string {
 			defer out.Reset()
 			return strings.SplitAfter(strings.TrimSuffix(out.String(), "\n"), "\n")

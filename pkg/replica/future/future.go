@@ -1,4 +1,5 @@
-package replica
+// Package future waits for the futures of hashicorp/raft, also for those that Raft forgets (I13 in replica's DESIGN.md).
+package future
 
 import (
 	"context"
@@ -8,14 +9,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// endWith makes a future of hashicorp/raft end with raft.ErrRaftShutdown when
+// EndWith makes a future of hashicorp/raft end with raft.ErrRaftShutdown when
 // done is closed. By itself a future that Raft had not answered when it shut
 // down never ends, and its waiter with it. The library has the channel for this
 // (deferError.ShutdownCh, exported in an unexported struct) but sets it on some
 // futures only. It must be called before Error, which alone reads the field.
 //
 // It reports false for a future that is an answer already: nothing was enqueued.
-func endWith(f raft.Future, done chan struct{}) bool {
+func EndWith(f raft.Future, done chan struct{}) bool {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
 		return false
@@ -28,11 +29,11 @@ func endWith(f raft.Future, done chan struct{}) bool {
 	return true
 }
 
-// await waits for a future until ctx ends or Raft is gone. What ctx's end leaves
+// Await waits for a future until ctx ends or Raft is gone. What ctx's end leaves
 // behind has an unknown outcome.
-func await(ctx context.Context, f raft.Future, raftGone <-chan struct{}) error {
+func Await(ctx context.Context, f raft.Future, raftGone <-chan struct{}) error {
 	end := make(chan struct{})
-	if !endWith(f, end) {
+	if !EndWith(f, end) {
 		return f.Error()
 	}
 	answered := make(chan struct{})
@@ -56,7 +57,7 @@ func await(ctx context.Context, f raft.Future, raftGone <-chan struct{}) error {
 	return err
 }
 
-// notSent reports whether err means that Raft never took the entry.
-func notSent(err error) bool {
+// IsNotSent reports whether err means that Raft never took the entry.
+func IsNotSent(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout)
 }

@@ -1,4 +1,4 @@
-package replica
+package batcher
 
 import (
 	"encoding/binary"
@@ -119,5 +119,19 @@ func (pr *proposal) decide(outcomes []machine.Outcome, next record.Position) {
 			base += record.Offset(p.batch.Count)
 		}
 		rest = rest[n:]
+	}
+}
+
+// guess is the bug of giving offsets before an entry is applied.
+func (pr *proposal) guess(next record.Offset) {
+	rest := pr.waiting
+	for _, n := range pr.groups {
+		o := machine.Outcome{Verdict: machine.Accepted, Offset: next, Marks: make([]machine.Verdict, len(rest[0].batch.Marks))}
+		for _, p := range rest[:n] {
+			o.Count += p.batch.Count
+		}
+		rest = rest[n:]
+		next += record.Offset(o.Count)
+		pr.guessed = append(pr.guessed, o)
 	}
 }

@@ -1,4 +1,4 @@
-package replica
+package batcher
 
 import (
 	"sync"
@@ -49,19 +49,18 @@ func (f *slowFuture) Error() error {
 }
 
 func (f *slowFuture) Response() any {
-	return &appliedData{outcomes: make([]machine.Outcome, MaxEntriesInFlight)}
+	return &Applied{Outcomes: make([]machine.Outcome, MaxEntriesInFlight)}
 }
 func (f *slowFuture) Index() uint64 { return 1 }
 
 // batching runs test in virtual time with a batcher whose entries take so long.
-func batching(t *testing.T, takes time.Duration, test func(t *testing.T, b *batcher, s *slowCommit)) {
+func batching(t *testing.T, takes time.Duration, test func(t *testing.T, b *Batcher, s *slowCommit)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slowCommit{takes: takes}
 		stop := make(chan struct{})
-		b := newBatcher(s.apply, func() error { return raft.ErrNotLeader }, 1<<30, make(chan struct{}), stop, newMetrics(nil))
+		b := New(Config{Apply: s.apply, NotLeader: func() error { return raft.ErrNotLeader }, MaxBytes: 1 << 30, Stop: stop, Metrics: NewMetrics(nil)})
 		var running sync.WaitGroup
-		running.Go(b.propose)
-		running.Go(b.collect)
+		running.Go(b.Run)
 		defer running.Wait()
 		defer close(stop)
 		test(t, b, s)
@@ -69,9 +68,9 @@ func batching(t *testing.T, takes time.Duration, test func(t *testing.T, b *batc
 }
 
 // produceOne submits a batch and returns how long its answer took.
-func produceOne(t *testing.T, b *batcher, value string) time.Duration {
+func produceOne(t *testing.T, b *Batcher, value string) time.Duration {
 	began := time.Now()
-	p, err := b.submit(Batch{Count: 1, Records: records(value)})
+	p, err := b.Submit(Batch{Count: 1, Records: records(value)})
 	require.NoError(t, err)
 	<-p.done
 	return time.Since(began)
@@ -80,7 +79,7 @@ func produceOne(t *testing.T, b *batcher, value string) time.Duration {
 // Producers that send again when they are answered share one entry after the other: none
 // waits for the entries of others behind its own.
 func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
-	batching(t, 4*time.Millisecond, func(t *testing.T, b *batcher, s *slowCommit) {
+	batching(t, 4*time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		const producers, rounds = 64, 20
 		var all sync.WaitGroup
 		for i := range producers {
@@ -100,7 +99,7 @@ func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
 
 // An entry that is full gains nothing by waiting.
 func TestFullEntriesAreInFlightTogether(t *testing.T) {
-	batching(t, 4*time.Millisecond, func(t *testing.T, b *batcher, s *slowCommit) {
+	batching(t, 4*time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		var all sync.WaitGroup
 		for range 3 * MaxEntriesInFlight {
 			all.Go(func() { produceOne(t, b, string(make([]byte, entry.FullBytes))) })
@@ -114,7 +113,7 @@ func TestFullEntriesAreInFlightTogether(t *testing.T) {
 // longer than a quarter of a commit, and a millisecond at most; the next does not wait at all.
 func TestALoneRecordHardlyWaits(t *testing.T) {
 	for _, takes := range []time.Duration{800 * time.Microsecond, 4 * time.Millisecond, 100 * time.Millisecond} {
-		batching(t, takes, func(t *testing.T, b *batcher, s *slowCommit) {
+		batching(t, takes, func(t *testing.T, b *Batcher, s *slowCommit) {
 			require.Equal(t, takes, produceOne(t, b, "first"), "nothing to wait for")
 			require.Equal(t, takes, produceOne(t, b, "second"), "all who were answered are there")
 			var crowd sync.WaitGroup

@@ -1,21 +1,27 @@
-package replica
+package batcher
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // records frames messages as a producer does.
-var records = simFramed
+func records(messages ...string) (b []byte) {
+	for _, m := range messages {
+		b = record.AppendToBatch(b, []byte(m))
+	}
+	return b
+}
 
 func proposalOf(batches ...Batch) *proposal {
-	b := newBatcher(nil, nil, 1<<30, nil, nil, newMetrics(nil))
+	b := New(Config{MaxBytes: 1 << 30, Metrics: NewMetrics(nil)})
 	for _, x := range batches {
-		p, err := b.submit(x)
+		p, err := b.Submit(x)
 		if err != nil {
 			panic(err)
 		}
@@ -71,9 +77,9 @@ func TestAnonymousNeighboursAreMerged(t *testing.T) {
 func TestEntryStaysBelowItsLimitUnlessOneBatchIsLarger(t *testing.T) {
 	big := Batch{Count: 1, Records: records(string(make([]byte, entry.FullBytes/2)))}
 	huge := Batch{Count: 1, Records: records(string(make([]byte, entry.FullBytes*2)))}
-	b := newBatcher(nil, nil, 1<<30, nil, nil, newMetrics(nil))
+	b := New(Config{MaxBytes: 1 << 30, Metrics: NewMetrics(nil)})
 	for _, x := range []Batch{big, big, big, huge, big} {
-		_, err := b.submit(x)
+		_, err := b.Submit(x)
 		require.NoError(t, err)
 	}
 	var sizes []int

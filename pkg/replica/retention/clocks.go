@@ -1,4 +1,4 @@
-package replica
+package retention
 
 import (
 	"fmt"
@@ -21,16 +21,15 @@ func (g reading) between(now time.Time) (least, most time.Duration) {
 	return g.clock.Add(time.Since(g.received)).Sub(now), g.clock.Add(time.Since(g.sent)).Sub(now)
 }
 
-// clocks are the newest readings of the other nodes' clocks.
-type clocks struct {
+// Clocks are the newest readings of the other nodes' clocks.
+type Clocks struct {
 	mu   sync.Mutex
 	byID map[string]reading // guarded by mu
 }
 
-// NoteClock takes note of what node id said its clock was, when it was asked at
+// Note takes note of what node id said its clock was, when it was asked at
 // sent and had answered at received. Both must be of time.Now.
-func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
-	c := &r.clocks
+func (c *Clocks) Note(id string, clock, sent, received time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.byID == nil {
@@ -44,20 +43,16 @@ func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
 	c.byID[id] = reading{clock, sent, received}
 }
 
-// agree reports whether the clocks of a majority of voters, this node's own among
+// Agree reports whether the clocks of a majority of voters, this node's own among
 // them, are certainly within clockTolerance of now.
-func (c *clocks) agree(self string, peers []Peer, now time.Time) bool {
+func (c *Clocks) Agree(self string, voters []string, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	voters, agreeing := 0, 0
-	for _, p := range peers {
-		if !p.Voter {
-			continue
-		}
-		voters++
-		g, ok := c.byID[p.ID]
+	agreeing := 0
+	for _, id := range voters {
+		g, ok := c.byID[id]
 		switch {
-		case p.ID == self:
+		case id == self:
 			agreeing++
 		case ok && time.Since(g.received) <= clockAge:
 			if least, most := g.between(now); least >= -clockTolerance && most <= clockTolerance {
@@ -65,24 +60,24 @@ func (c *clocks) agree(self string, peers []Peer, now time.Time) bool {
 			}
 		}
 	}
-	return voters > 0 && 2*agreeing > voters
+	return 2*agreeing > len(voters)
 }
 
-// differences says how the voters' clocks differ from now, for the operator.
-func (c *clocks) differences(self string, peers []Peer, now time.Time) (all []string) {
+// Differences says how the voters' clocks differ from now, for the operator.
+func (c *Clocks) Differences(self string, voters []string, now time.Time) (all []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, p := range peers {
-		if !p.Voter || p.ID == self {
+	for _, id := range voters {
+		if id == self {
 			continue
 		}
-		g, ok := c.byID[p.ID]
+		g, ok := c.byID[id]
 		if !ok || time.Since(g.received) > clockAge {
-			all = append(all, p.ID+": unknown")
+			all = append(all, id+": unknown")
 			continue
 		}
 		least, most := g.between(now)
-		all = append(all, fmt.Sprintf("%s: %v", p.ID, ((least+most)/2).Round(time.Millisecond)))
+		all = append(all, fmt.Sprintf("%s: %v", id, ((least+most)/2).Round(time.Millisecond)))
 	}
 	return all
 }

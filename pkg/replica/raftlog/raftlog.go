@@ -1,4 +1,6 @@
-package replica
+// Package raftlog limits the lines that hashicorp/raft logs, which may go to the disk of the records. Raft would
+// complain half a million times about a peer that is down for a day, and about its own stop.
+package raftlog
 
 import (
 	"fmt"
@@ -7,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 // How many lines of one kind Raft logs: in a row, and then one in so long.
@@ -17,16 +21,14 @@ const (
 	raftLogKinds = 256
 )
 
-// raftLog is the way of Raft's own lines to the log, which may be on the disk that
-// records are on. A peer that is down for a day would be complained about half a
-// million times, and a node that is stopped complains about its own stop.
 type raftLog struct {
 	hclog.Logger
 	stopping func() bool
 	pace     *raftPace
 }
 
-func newRaftLog(to hclog.Logger, stopping func() bool) *raftLog {
+// New returns a logger for Raft. While stopping returns true, all lines have the level debug.
+func New(to hclog.Logger, stopping func() bool) hclog.Logger {
 	return &raftLog{Logger: to, stopping: stopping, pace: &raftPace{kinds: map[raftLine]*raftWindow{}}}
 }
 
@@ -78,7 +80,7 @@ func (l *raftLog) line(level hclog.Level, msg string, args []any) {
 // hasJustStarted returns whether a line is about a peer that does not vote yet.
 func hasJustStarted(args []any) bool {
 	for i := 0; i+1 < len(args); i += 2 {
-		if err, ok := args[i+1].(error); ok && args[i] == "error" && isJustStarted(err) {
+		if err, ok := args[i+1].(error); ok && args[i] == "error" && election.IsJustStarted(err) {
 			return true
 		}
 	}

@@ -1,4 +1,5 @@
-package replica
+// Package batcher packs the batches of many producers into Raft entries, and tells each its outcome.
+package batcher
 
 import (
 	"context"
@@ -8,9 +9,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -18,7 +21,29 @@ import (
 // the entries in flight have been synced and replicated.
 const retryAfter = 50 * time.Millisecond
 
-// batcher is group commit. One goroutine (propose) packs the waiting batches into
+// MaxEntriesInFlight is how many entries are proposed at a time.
+const MaxEntriesInFlight = 4
+
+// Config connects a Batcher with one run of Raft.
+type Config struct {
+	Apply     func(payload []byte) raft.ApplyFuture // its response is an *Applied
+	NotLeader func() error                          // returns the error for a batch that was certainly not appended
+	Log       *commitlog.Log
+	MaxBytes  int64           // of the batches that wait or are in flight
+	Done      chan struct{}   // closed when Raft is gone; ends its unanswered futures
+	Stop      <-chan struct{} // closed after Done
+	Metrics   *Metrics
+	Planted   planted.Batcher
+}
+
+// Applied is the state machine's response to an entry of batches.
+type Applied struct {
+	Outcomes []machine.Outcome
+	Term     uint64
+	Next     record.Position // behind the entry
+}
+
+// Batcher is group commit. One goroutine (propose) packs the waiting batches into
 // entries and proposes them in order; another (collect) waits for the entries, in the
 // same order.
 //
@@ -28,14 +53,8 @@ const retryAfter = 50 * time.Millisecond
 // are in flight. A smaller one gathers batches until nothing is in flight, and then until
 // the producers that were just answered have had time to send again: otherwise these would
 // wait for the commit of the others, and the others for theirs (see landed).
-type batcher struct {
-	apply    func(payload []byte) raft.ApplyFuture
-	notLead  func() error // the error for what was certainly not appended
-	batchAt  func(position uint64) (commitlog.Applied, error)
-	maxBytes int64
-	metrics  *metrics
-	bugs     bugs          // of tests
-	next     func() uint64 // for bugs: where the log seems to end
+type Batcher struct {
+	cfg Config
 
 	mu     sync.Mutex
 	queue  []*Pending    // waiting, in Submit's order; guarded by mu
@@ -50,23 +69,24 @@ type batcher struct {
 	work   chan struct{}  // capacity 1: "an entry may be due"
 	slots  chan struct{}  // capacity: entries in flight
 	flight chan *proposal // capacity: entries in flight, so sending never blocks
-	done   chan struct{}  // closed when Raft is gone; ends its unanswered futures
-	stop   chan struct{}  // closed after done
 }
 
-func newBatcher(apply func([]byte) raft.ApplyFuture, notLead func() error, maxBytes int64, done, stop chan struct{}, m *metrics) *batcher {
-	return &batcher{
-		apply: apply, notLead: notLead, maxBytes: maxBytes, metrics: m,
-		work:   make(chan struct{}, 1),
-		slots:  make(chan struct{}, MaxEntriesInFlight),
-		flight: make(chan *proposal, MaxEntriesInFlight),
-		done:   done,
-		stop:   stop,
+// New returns a Batcher, which proposes nothing before Run.
+func New(cfg Config) *Batcher {
+	return &Batcher{
+		cfg: cfg, work: make(chan struct{}, 1),
+		slots: make(chan struct{}, MaxEntriesInFlight), flight: make(chan *proposal, MaxEntriesInFlight),
 	}
 }
 
-// submit queues a batch. It never waits.
-func (b *batcher) submit(batch Batch) (*Pending, error) {
+// Run blocks until Config.Stop is closed, and every batch has its outcome.
+func (b *Batcher) Run() {
+	go b.propose() // collect waits for its end
+	b.collect()
+}
+
+// Submit queues a batch. It never waits.
+func (b *Batcher) Submit(batch Batch) (*Pending, error) {
 	p := &Pending{
 		batch: batch,
 		born:  time.Now(),
@@ -79,14 +99,14 @@ func (b *batcher) submit(batch Batch) (*Pending, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
-		return nil, b.notLead()
+		return nil, b.cfg.NotLeader()
 	}
-	if b.bytes > 0 && b.bytes+p.size > b.maxBytes {
-		b.metrics.overloaded.Inc()
+	if b.bytes > 0 && b.bytes+p.size > b.cfg.MaxBytes {
+		b.cfg.Metrics.overloaded.Inc()
 		return nil, &OverloadedError{RetryAfter: retryAfter}
 	}
 	b.bytes += p.size
-	b.metrics.inFlight.Set(float64(b.bytes))
+	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
 	b.queue = append(b.queue, p)
 	b.queued += p.size
 	if len(b.queue) == 1 || len(b.queue) == b.gather.full || b.queued >= entry.FullBytes {
@@ -111,7 +131,7 @@ const (
 )
 
 // wake has propose look whether an entry is due.
-func (b *batcher) wake() {
+func (b *Batcher) wake() {
 	select {
 	case b.work <- struct{}{}:
 	default:
@@ -120,7 +140,7 @@ func (b *batcher) wake() {
 
 // due returns whether the next entry is to be proposed. If it is not, but will be without
 // another call of submit or landed, after is the time until then.
-func (b *batcher) due() (due bool, after time.Duration) {
+func (b *Batcher) due() (due bool, after time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -140,7 +160,7 @@ func (b *batcher) due() (due bool, after time.Duration) {
 // landed counts an entry that is no longer in flight, and whose batches are about to be
 // answered. The next entry waits a quarter of the time that this one took for as many batches
 // again. If less than half of them come, the following entries do not wait.
-func (b *batcher) landed(batches int) {
+func (b *Batcher) landed(batches int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.flying--
@@ -164,7 +184,7 @@ func (b *batcher) landed(batches int) {
 }
 
 // propose runs until stop is closed.
-func (b *batcher) propose() {
+func (b *Batcher) propose() {
 	defer close(b.flight)
 	gathered := time.NewTimer(longestGather)
 	defer gathered.Stop()
@@ -172,7 +192,7 @@ func (b *batcher) propose() {
 		select {
 		case <-b.work:
 		case <-gathered.C:
-		case <-b.stop:
+		case <-b.cfg.Stop:
 			b.close()
 			return
 		}
@@ -186,7 +206,7 @@ func (b *batcher) propose() {
 			}
 			select {
 			case b.slots <- struct{}{}: // a slot first: what comes meanwhile fills the entry
-			case <-b.stop:
+			case <-b.cfg.Stop:
 				b.close()
 				return
 			}
@@ -196,14 +216,14 @@ func (b *batcher) propose() {
 				break
 			}
 			payload := pr.encode()
-			b.metrics.entryBytes.Observe(float64(len(payload)))
-			if b.bugs.early || b.bugs.ackProposed {
-				pr.guess(record.Offset(b.next()))
+			b.cfg.Metrics.entryBytes.Observe(float64(len(payload)))
+			if b.cfg.Planted.Early || b.cfg.Planted.AckProposed {
+				pr.guess(record.Offset(b.cfg.Log.Visible()))
 			}
 			pr.proposing()
-			pr.future = b.apply(payload)
-			pr.taken = endWith(pr.future, b.done)
-			if pr.acked = b.bugs.ackProposed && pr.taken; pr.acked {
+			pr.future = b.cfg.Apply(payload)
+			pr.taken = future.EndWith(pr.future, b.cfg.Done)
+			if pr.acked = b.cfg.Planted.AckProposed && pr.taken; pr.acked {
 				pr.decide(pr.guessed, 0)
 			}
 			b.flight <- pr
@@ -212,7 +232,7 @@ func (b *batcher) propose() {
 }
 
 // collect runs until propose has ended and every proposal is decided.
-func (b *batcher) collect() {
+func (b *Batcher) collect() {
 	for pr := range b.flight {
 		err := pr.future.Error()
 		<-b.slots
@@ -227,25 +247,25 @@ func (b *batcher) collect() {
 			continue
 		}
 		if err == nil {
-			if a, ok := pr.future.Response().(*appliedData); ok {
-				if b.bugs.early {
-					a.outcomes = pr.guessed
+			if a, ok := pr.future.Response().(*Applied); ok {
+				if b.cfg.Planted.Early {
+					a.Outcomes = pr.guessed
 				}
-				pr.committed(pr.future.Index(), a.term)
-				b.locate(a.outcomes)
-				pr.decide(a.outcomes, a.next)
-				b.metrics.count(pr)
+				pr.committed(pr.future.Index(), a.Term)
+				b.locate(a.Outcomes)
+				pr.decide(a.Outcomes, a.Next)
+				b.cfg.Metrics.count(pr)
 				continue
 			}
 		}
 		switch {
-		case notSent(err), errors.Is(err, raft.ErrRaftShutdown) && !pr.taken:
-			err = b.notLead()
+		case future.IsNotSent(err), errors.Is(err, raft.ErrRaftShutdown) && !pr.taken:
+			err = b.cfg.NotLeader()
 		case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 			err = ErrDraining
 		default:
 			err = ErrOutcomeUnknown
-			b.metrics.unknown.Add(float64(len(pr.waiting)))
+			b.cfg.Metrics.unknown.Add(float64(len(pr.waiting)))
 		}
 		for _, p := range pr.waiting {
 			p.fail(err)
@@ -254,7 +274,7 @@ func (b *batcher) collect() {
 }
 
 // close refuses further batches and ends those that wait: none was proposed.
-func (b *batcher) close() {
+func (b *Batcher) close() {
 	b.mu.Lock()
 	b.closed = true
 	queue := b.queue
@@ -262,23 +282,23 @@ func (b *batcher) close() {
 	b.mu.Unlock()
 	for _, p := range queue {
 		b.release(p.size)
-		p.fail(b.notLead())
+		p.fail(b.cfg.NotLeader())
 	}
 }
 
-func (b *batcher) release(size int64) {
+func (b *Batcher) release(size int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.bytes -= size
-	b.metrics.inFlight.Set(float64(b.bytes))
+	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
 	if b.bytes == 0 && b.idle != nil {
 		close(b.idle)
 		b.idle = nil
 	}
 }
 
-// drained waits until no batch waits or is in flight.
-func (b *batcher) drained(ctx context.Context) error {
+// Drained waits until no batch waits or is in flight.
+func (b *Batcher) Drained(ctx context.Context) error {
 	b.mu.Lock()
 	if b.bytes == 0 {
 		b.mu.Unlock()
@@ -297,7 +317,8 @@ func (b *batcher) drained(ctx context.Context) error {
 	}
 }
 
-func (b *batcher) load() int64 {
+// Load returns the bytes of the batches that wait or are in flight.
+func (b *Batcher) Load() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.bytes
@@ -305,13 +326,13 @@ func (b *batcher) load() int64 {
 
 // locate turns the repeated parts among outcomes into duplicates, by looking their offsets up in the index.
 // A part stays Repeated if retention or damage has taken its record of the index.
-func (b *batcher) locate(outcomes []machine.Outcome) {
+func (b *Batcher) locate(outcomes []machine.Outcome) {
 	for _, o := range outcomes {
 		for i, p := range o.Parts {
 			if p.Verdict != machine.Repeated {
 				continue
 			}
-			if a, err := b.batchAt(uint64(p.Position)); err == nil && a.FirstOffset == uint64(p.Position) {
+			if a, err := b.cfg.Log.BatchAt(uint64(p.Position)); err == nil && a.FirstOffset == uint64(p.Position) {
 				o.Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: record.Offset(a.Link.Offset)}
 			}
 		}
@@ -320,7 +341,7 @@ func (b *batcher) locate(outcomes []machine.Outcome) {
 
 // take removes the batches of the next entry from the queue: as many as fit,
 // at least one. It returns nil if none waits.
-func (b *batcher) take() *proposal {
+func (b *Batcher) take() *proposal {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.queue) == 0 {

@@ -1,6 +1,10 @@
 package replica
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
 
 // retentionMetrics are the handles of retention; the rest is looked up when it
 // is asked for.
@@ -48,4 +52,15 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 	gauge("removing_bytes", "What is below the start of the log and not removed yet.", func() float64 { return float64(log.Stats().GoingBytes) })
 	gauge("oldest_record_age_seconds", "Age of the oldest readable record, by this node's clock and its leader's stamp.", r.oldest)
 	return m
+}
+
+// oldest is the age of the oldest readable batch in seconds, by this node's
+// clock; 0 when there is none.
+func (r *Replica) oldest() float64 {
+	log := r.store.Log()
+	stamp, ok := log.TimeAt(log.Lowest())
+	if !ok {
+		return 0
+	}
+	return max(r.cfg.Clock().Sub(time.Unix(0, stamp)), 0).Seconds()
 }

@@ -1,0 +1,113 @@
+package batcher
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+var (
+	// ErrDraining answers Submit while the node hands its leadership on or shuts
+	// down. The batch was certainly not appended.
+	ErrDraining = errors.New("draining")
+
+	// ErrOutcomeUnknown ends a batch that was proposed and whose fate this node
+	// cannot learn any more: leadership was lost or Raft stopped. It may or may
+	// not be appended, so only a batch with a producer id and sequence, or a
+	// request key, may be sent again.
+	ErrOutcomeUnknown = errors.New("outcome unknown")
+)
+
+// OverloadedError refuses a batch because the bytes waiting or in flight would
+// exceed the limit. Nothing was appended.
+type OverloadedError struct{ RetryAfter time.Duration }
+
+func (e *OverloadedError) Error() string {
+	return fmt.Sprintf("too many bytes in flight; retry in %v", e.RetryAfter)
+}
+
+// GapError refuses a batch whose first sequence is not the one the state
+// machine expects from its producer, and which it does not remember either.
+type GapError struct{ Want, Got uint64 }
+
+func (e *GapError) Error() string {
+	return fmt.Sprintf("sequence gap: want %d, got %d", e.Want, e.Got)
+}
+
+// FencedError refuses a batch of an older epoch than the producer's current one.
+type FencedError struct{ Epoch uint32 }
+
+func (e *FencedError) Error() string {
+	return fmt.Sprintf("fenced by epoch %d", e.Epoch)
+}
+
+// UnknownProducerError refuses a batch that continues a producer the state
+// machine does not know (any more), or that belongs to another owner.
+type UnknownProducerError struct{}
+
+func (*UnknownProducerError) Error() string { return "unknown producer" }
+
+// TopicError refuses a group of parts, or a change of a topic. Nothing was appended or changed.
+type TopicError struct {
+	Topic   string
+	Verdict machine.Verdict
+	Part    int // the number, in its batch, of the part that met the refusal
+	// Expected and Next are those of a Conflict. For KeyReused, Next is the offset of a record with the key.
+	Expected, Next record.Offset
+}
+
+// Refusal returns the error of a verdict on a change; nil if it is accepted.
+func Refusal(name string, v machine.Verdict) error {
+	if v == machine.Accepted {
+		return nil
+	}
+	return cmp.Or[error](mirrorRefusal(name, v), &TopicError{Topic: name, Verdict: v})
+}
+
+func (e *TopicError) Error() string {
+	return fmt.Sprintf("topic %q: %s", e.Topic, cmp.Or(e.Why(), e.Verdict.String()))
+}
+
+// Why returns advice for people, or "" if the verdict says everything.
+func (e *TopicError) Why() string {
+	switch e.Verdict {
+	case machine.Deleted:
+		return "it was deleted within the last hour; logd topic create brings the name back"
+	case machine.NotCreated:
+		return "only an administrator creates topics in this cluster (topics.create), with logd topic create"
+	case machine.InUse:
+		return "a queue sends its dead letters there; delete the queue first"
+	case machine.TooMany:
+		return "the cluster has as many topics as topics.max allows; delete some, or raise it"
+	case machine.TooFast:
+		return "clients have created as many topics as topics.creations_per_minute allows; try again in a minute"
+	case machine.StateFull:
+		return "the cluster's table of topics, cursors and queues is full (1.8 MB); delete some"
+	case machine.ShareFull:
+		return "the topics, cursors and queues of this principal fill a tenth of the cluster's table; delete some, or have an administrator create it"
+	}
+	return ""
+}
+
+// mirrorRefusal returns the error of a verdict about mirrors, or nil for another verdict. It is a
+// *record.InvalidError, which proxies of every version take as final and as certainly not appended.
+func mirrorRefusal(topic string, v machine.Verdict) error {
+	var why string
+	switch v {
+	case machine.Mirrored:
+		why = "is a mirror's copy: write to the source cluster, or take over with logd mirror promote"
+	case machine.Sealed:
+		why = "is sealed, because another cluster takes over: write to that one"
+	case machine.NotFollowing:
+		why = "takes no records of this mirror: the cluster is promoted, or never followed that source"
+	case machine.NotEmpty:
+		why = "has records, or is beyond that offset: only an empty topic can be started, and only forwards"
+	default:
+		return nil
+	}
+	return &record.InvalidError{Field: "topic", Why: fmt.Sprintf("%q %s", topic, why)}
+}

@@ -1,0 +1,78 @@
+package batcher
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// Metrics are shared by the batchers that a node has one after the other.
+type Metrics struct {
+	inFlight   prometheus.Gauge
+	entryBytes prometheus.Histogram
+	batchSize  prometheus.Histogram
+	seconds    prometheus.Histogram
+	accepted   prometheus.Counter
+	duplicate  prometheus.Counter
+	refused    prometheus.Counter
+	unknown    prometheus.Counter
+	overloaded prometheus.Counter
+}
+
+// NewMetrics registers them with reg, unless that is nil.
+func NewMetrics(reg prometheus.Registerer) *Metrics {
+	batches := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Namespace: "logd", Subsystem: "replica", Name: "batches_total", Help: "Batches this node proposed, by the state machine's verdict.",
+	}, []string{"verdict"})
+	m := &Metrics{
+		inFlight: prometheus.NewGauge(prometheus.GaugeOpts{
+			Namespace: "logd", Subsystem: "replica", Name: "in_flight_bytes", Help: "Bytes of batches waiting or proposed.",
+		}),
+		entryBytes: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Namespace: "logd", Subsystem: "replica", Name: "entry_bytes",
+			Help: "Size of proposed entries.", Buckets: prometheus.ExponentialBuckets(256, 4, 7),
+		}),
+		batchSize: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Namespace: "logd", Subsystem: "replica", Name: "batch_records",
+			Help: "Records of a batch that this node proposed.", Buckets: prometheus.ExponentialBuckets(1, 4, 8),
+		}),
+		seconds: prometheus.NewHistogram(prometheus.HistogramOpts{
+			Namespace: "logd", Subsystem: "replica", Name: "append_seconds",
+			Help:    "From taking a batch to its outcome: waiting, replicated, applied.",
+			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15), // 0.5 ms to 8 s
+		}),
+		accepted:  batches.WithLabelValues("accepted"),
+		duplicate: batches.WithLabelValues("duplicate"),
+		refused:   batches.WithLabelValues("refused"),
+		unknown: prometheus.NewCounter(prometheus.CounterOpts{
+			Namespace: "logd", Subsystem: "replica", Name: "unknown_outcomes_total", Help: "Batches whose fate this node could not learn.",
+		}),
+		overloaded: prometheus.NewCounter(prometheus.CounterOpts{
+			Namespace: "logd", Subsystem: "replica", Name: "overloaded_total", Help: "Batches refused by the limit of bytes in flight.",
+		}),
+	}
+	if reg != nil {
+		reg.MustRegister(m.inFlight, m.entryBytes, m.batchSize, m.seconds, batches, m.unknown, m.overloaded)
+	}
+	return m
+}
+
+// count counts an applied proposal's verdicts.
+func (m *Metrics) count(pr *proposal) {
+	now := time.Now()
+	for _, p := range pr.waiting {
+		if p.batch.Marks != nil {
+			continue
+		}
+		m.batchSize.Observe(float64(p.batch.Count))
+		m.seconds.Observe(now.Sub(p.born).Seconds())
+		switch {
+		case p.err != nil:
+			m.refused.Inc()
+		case p.res.Duplicate:
+			m.duplicate.Inc()
+		default:
+			m.accepted.Inc()
+		}
+	}
+}

@@ -1,0 +1,276 @@
+// Package divergence finds a node whose state differs from that of the majority (I17 in replica's DESIGN.md).
+package divergence
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+const (
+	// askTimeout bounds one question to a voter.
+	askTimeout = 2 * time.Second
+	// firstAsk and lastAsk bound the pause between two rounds of questions.
+	firstAsk = 100 * time.Millisecond
+	lastAsk  = 5 * time.Second
+)
+
+// Config connects a Detector with one run of Raft.
+type Config struct {
+	ID    string
+	Every time.Duration // between two calls of Announce; not positive: never
+	// Announce puts this node's state into the log, if it leads.
+	Announce func(context.Context)
+	// Compare tells another node this one's digest at an entry, and returns that node's. It may be nil.
+	Compare func(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error)
+	// Diverged ends this node. heir is a voter of the majority, or "".
+	Diverged func(ctx context.Context, err *datadir.DivergenceError, heir string)
+	Voters   func() []string
+	Leader   func() string
+	Changed  chan struct{}   // woken when a doubt begins or ends
+	Stop     <-chan struct{} // ends Run
+	Logger   hclog.Logger
+	Metrics  *Metrics
+}
+
+// New returns a Detector without a doubt.
+func New(cfg Config) *Detector { return &Detector{cfg: cfg, wake: make(chan struct{}, 1)} }
+
+// Detector finds a state machine that is not what the others are. The leader
+// announces its state; each node compares it with its own. One that differs from
+// the leader, or from a node that asks it, is in doubt: until a majority of voters
+// has said what is right it takes no batches and is not ready.
+type Detector struct {
+	cfg  Config
+	wake chan struct{} // capacity 1: "there is a doubt"
+
+	mu    sync.Mutex
+	doubt *doubt // nil: none; guarded by mu
+}
+
+// doubt is a difference that is being looked into; guarded by detector.mu.
+type doubt struct {
+	index, own uint64
+	answers    map[string]answer // of the other nodes, by id
+	tried      bool              // a whole round of questions did not decide it
+	settled    bool              // no more can be learned at this entry
+}
+
+// Doubted reports whether this node may be the one that is wrong.
+func (d *Detector) Doubted() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.doubt != nil
+}
+
+// Differs begins a doubt about the state at an entry, or about a newer one. by
+// is the node that said so, with its digest; "" if an announcement did.
+func (d *Detector) Differs(at Note, by string, digest uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.doubt == nil || at.Index > d.doubt.index {
+		if d.doubt == nil {
+			d.cfg.Logger.Warn("state differs; asking the voters", "node", d.cfg.ID, "index", at.Index, "by", by)
+		}
+		d.doubt = &doubt{index: at.Index, own: at.Digest, answers: make(map[string]answer)}
+		d.cfg.Metrics.doubted.Set(1)
+	}
+	if by != "" && d.doubt.index == at.Index {
+		d.doubt.answers[by] = answer{known: true, digest: digest}
+		d.doubt.settled = false
+	}
+	wait.Wake(d.wake)
+	wait.Wake(d.cfg.Changed)
+}
+
+// agrees ends a doubt about an earlier entry: at a later one this node is as
+// another that leads.
+func (d *Detector) agrees(index uint64) {
+	d.cfg.Metrics.agreed.Set(float64(index))
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.doubt != nil && index > d.doubt.index {
+		d.end("a later announcement agrees")
+	}
+}
+
+// renew puts a newer entry in the place of one that the voters could not decide, be
+// it that too few remember it or that one is away. Who leads hears no other
+// announcement than its own: nothing else would end a doubt whose cause is gone, nor
+// move the leadership.
+func (d *Detector) renew(at Note) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.doubt == nil || !d.doubt.tried || at.Index <= d.doubt.index {
+		return
+	}
+	d.doubt = &doubt{index: at.Index, own: at.Digest, answers: make(map[string]answer)}
+	wait.Wake(d.wake)
+}
+
+// end ends the doubt; mu is held.
+func (d *Detector) end(why string) {
+	d.cfg.Logger.Info("state is not in doubt any more", "node", d.cfg.ID, "index", d.doubt.index, "why", why)
+	d.doubt = nil
+	d.cfg.Metrics.doubted.Set(0)
+	wait.Wake(d.cfg.Changed)
+}
+
+// Compared takes what a batch of entries said; it must not block.
+func (d *Detector) Compared(seen []Comparison) {
+	for _, c := range seen {
+		switch {
+		case !c.known:
+			d.cfg.Metrics.Unknown.Inc()
+		case c.own != c.announced:
+			d.cfg.Metrics.Differ.Inc()
+			d.Differs(Note{c.index, c.own}, "", 0)
+		default:
+			d.cfg.Metrics.Agree.Inc()
+			if c.by != d.cfg.ID {
+				d.agrees(c.index)
+			} else { // by our own word we always agree
+				d.renew(Note{c.index, c.own})
+			}
+		}
+	}
+}
+
+// Run announces while this node leads, and asks while it is in doubt.
+func (d *Detector) Run() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	var announce <-chan time.Time // nil: never
+	if d.cfg.Every > 0 {
+		tick := time.NewTicker(d.cfg.Every)
+		defer tick.Stop()
+		announce = tick.C
+	}
+	var work sync.WaitGroup // the questions under way
+	defer work.Wait()
+	defer cancel()
+	retry := time.NewTimer(lastAsk)
+	defer retry.Stop()
+	pause := time.Duration(0)
+	asked := make(chan uint64, 1) // capacity 1: the one round under way, at that entry, has ended
+	asking := false
+	for {
+		select {
+		case <-announce:
+			d.cfg.Announce(ctx)
+			continue
+		case <-d.wake:
+			pause = 0
+		case <-retry.C:
+		case index := <-asked:
+			asking = false
+			if d.judge(ctx, index) {
+				return
+			}
+			pause = min(max(2*pause, firstAsk), lastAsk)
+			retry.Reset(pause)
+			continue
+		case <-d.cfg.Stop:
+			return
+		}
+		if q, ok := d.question(); ok && !asking {
+			asking = true
+			work.Go(func() {
+				d.ask(ctx, q)
+				asked <- q.at.Index
+			})
+		}
+	}
+}
+
+// question is a doubt on its way to the voters that have not answered.
+type question struct {
+	at Note
+	to []string
+}
+
+// question returns what to ask next. The leader is asked again and again: a node that is asked
+// makes the log say how things stand now, once it leads, though nothing is written.
+func (d *Detector) question() (q question, ok bool) {
+	voters := d.cfg.Voters()
+	leader := d.cfg.Leader()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.doubt == nil {
+		return q, false
+	}
+	q.at = Note{d.doubt.index, d.doubt.own}
+	for _, id := range voters {
+		if _, answered := d.doubt.answers[id]; id != d.cfg.ID && (!answered || id == leader) {
+			q.to = append(q.to, id)
+		}
+	}
+	// With no voter left to ask there is still a ruling to give, once.
+	return q, !d.doubt.settled || len(q.to) > 0
+}
+
+// ask puts the question to all at once. Who is asked learns of the difference.
+func (d *Detector) ask(ctx context.Context, q question) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, id := range q.to {
+		if d.cfg.Compare == nil {
+			break
+		}
+		wg.Go(func() {
+			known, digest, err := d.cfg.Compare(ctx, id, q.at.Index, q.at.Digest)
+			if err != nil {
+				return // it is away or has not come so far; it is asked again
+			}
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			if known = known && machine.Comparable(digest); d.doubt == nil || d.doubt.index != q.at.Index {
+				return
+			}
+			if known || !d.doubt.answers[id].known { // what it once said counts
+				d.doubt.answers[id] = answer{known, digest}
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// judge looks at the answers, after a round of questions about the entry at index. It
+// reports true when this node has ended itself.
+func (d *Detector) judge(ctx context.Context, index uint64) bool {
+	voters := d.cfg.Voters()
+	d.mu.Lock()
+	if d.doubt == nil {
+		d.mu.Unlock()
+		return false
+	}
+	ruling, majority, votes := rule(d.cfg.ID, d.doubt.own, voters, d.doubt.answers)
+	err := &datadir.DivergenceError{Node: d.cfg.ID, Index: d.doubt.index, Own: d.doubt.own, Majority: majority, Votes: votes, Voters: len(voters)}
+	var heir string // a voter that is right
+	for _, id := range voters {
+		if a := d.doubt.answers[id]; a.known && a.digest == majority && votes > 0 {
+			heir = id
+			break
+		}
+	}
+	d.doubt.tried = d.doubt.tried || d.doubt.index == index
+	switch ruling {
+	case rulingInnocent:
+		d.end("a majority of voters agrees")
+	case rulingUndecided:
+		d.doubt.settled = true // the next announcement decides, or is asked about
+	}
+	d.mu.Unlock()
+	if ruling != rulingGuilty && ruling != rulingNobody {
+		return false
+	}
+	d.cfg.Diverged(ctx, err, heir)
+	return true
+}

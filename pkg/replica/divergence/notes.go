@@ -1,0 +1,80 @@
+package divergence
+
+import (
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// keptNotes is how many announced entries a node remembers its state at.
+const keptNotes = 64
+
+// Note is what the state machine was just after an announcement was applied.
+type Note struct{ Index, Digest uint64 }
+
+// Notes are the newest ones, oldest overwritten first, and what is known of what
+// came since. They are no part of the machine: a node that starts, or takes over
+// a checkpoint, has none of what lies before.
+type Notes struct {
+	ring  [keptNotes]Note
+	n     uint64 // noted so far
+	fresh bool   // something was applied since the newest
+	owed  bool   // and before it: its digest has not been announced yet
+
+	wanted int // announcements that a node in doubt waits for
+}
+
+// Newest returns the last note, or a zero one.
+func (s *Notes) Newest() Note {
+	if s.n == 0 {
+		return Note{}
+	}
+	return s.ring[(s.n-1)%keptNotes]
+}
+
+// Find returns the digest at an entry, if there is a note of it.
+func (s *Notes) Find(index uint64) (digest uint64, ok bool) {
+	for i := range min(s.n, keptNotes) {
+		if n := s.ring[(s.n-1-i)%keptNotes]; n.Index == index {
+			return n.Digest, true
+		}
+	}
+	return 0, false
+}
+
+// add notes the state at an announcement.
+func (s *Notes) add(n Note) {
+	s.ring[s.n%keptNotes] = n
+	s.n++
+	s.owed, s.fresh = s.fresh, false
+	s.wanted = max(s.wanted-1, 0)
+}
+
+// Due reports whether an announcement has something to say: entries were applied
+// since the newest, or those before it have not been compared. An idle log is
+// announced twice and then no more, but to a node in doubt.
+func (s *Notes) Due() bool { return s.fresh || s.owed || s.wanted > 0 }
+
+// Applied notes that an entry other than an announcement was applied.
+func (s *Notes) Applied() { s.fresh = true }
+
+// Want makes an announcement due, and the one that compares it.
+func (s *Notes) Want() { s.wanted = 2 }
+
+// Comparison is an announced state beside this node's own at the same entry.
+type Comparison struct {
+	index          uint64
+	announced, own uint64
+	by             string
+	known          bool // this node remembers its own
+}
+
+// Heard notes this node's state at the entry of a. It returns seen with the comparison that a brings, if any.
+func (s *Notes) Heard(seen []Comparison, at Note, a *entry.Announcement) []Comparison {
+	if a.Index > 0 {
+		own, known := s.Find(a.Index)
+		known = known && machine.Comparable(a.Digest)
+		seen = append(seen, Comparison{index: a.Index, announced: a.Digest, own: own, by: a.By, known: known})
+	}
+	s.add(at)
+	return seen
+}

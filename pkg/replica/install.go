@@ -1,0 +1,113 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// install decides about a checkpoint the leader sent: what we hold
+// is answered here, what we lack is installed with Raft stopped.
+func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state []byte) {
+	term := e.raft.CurrentTerm()
+	resp := &raft.InstallSnapshotResponse{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.r.cfg.ID), Addr: []byte(e.r.cfg.ID)},
+		Term:      term,
+	}
+	switch {
+	case req.Term < term:
+		rpc.Respond(resp, nil)
+		return
+	case req.Term > term:
+		rpc.Respond(nil, fmt.Errorf("term %d is not known here yet", req.Term))
+		return
+	}
+	holds, below, err := e.r.store.Holds(req.LastLogIndex, req.LastLogTerm)
+	switch {
+	case e.r.isRepairable(err):
+		// Whether we hold it cannot be told now. The leader asks again.
+		rpc.Respond(nil, err)
+		return
+	case err != nil:
+		e.r.store.Fail(err)
+	}
+	if e.r.probe.planted().keepTail {
+		holds = holds || req.LastLogIndex <= e.r.store.Log().Last()
+	}
+	if holds || below {
+		resp.Success = true
+		rpc.Respond(resp, nil)
+		return
+	}
+	in, err := e.received(req, state)
+	if err != nil {
+		rpc.Respond(nil, err)
+		return
+	}
+	select {
+	case e.r.installs <- in: // answered never: Raft stops, and the leader sends it again
+	case <-e.trans.Context().Done():
+	}
+}
+
+// received checks a checkpoint before anything is given up for it.
+func (e *engine) received(req *raft.InstallSnapshotRequest, state []byte) (raftstore.Installed, error) {
+	m, err := machine.Decode(state)
+	if err != nil {
+		return raftstore.Installed{}, err
+	}
+	config, err := raftstore.DecodeConfiguration(req.Configuration)
+	if err != nil {
+		return raftstore.Installed{}, err
+	}
+	if m.Applied > req.LastLogIndex || req.LastLogIndex == 0 {
+		return raftstore.Installed{}, fmt.Errorf("%w: it is at entry %d, not %d", machine.ErrMalformed, m.Applied, req.LastLogIndex)
+	}
+	return raftstore.Installed{
+		Index: req.LastLogIndex, Term: req.LastLogTerm, Next: uint64(m.Next), Bytes: m.Bytes,
+		Config: config, ConfigIndex: req.ConfigurationIndex, State: state,
+	}, nil
+}
+
+// reinstall puts a received checkpoint in the place of everything this node has
+// and starts Raft over it.
+func (r *Replica) reinstall(in raftstore.Installed) error {
+	r.life.Lock()
+	defer r.life.Unlock()
+	e := r.engine.Load()
+	if e == nil {
+		return nil
+	}
+	committed := max(e.raft.CommitIndex(), e.fsm.applied.Load())
+	r.stopEngine()
+	holds, below, err := r.store.Holds(in.Index, in.Term)
+	switch {
+	case r.isRepairable(err): // and the leader sends it again
+	case err != nil:
+		return err
+	case holds || below: // it came by AppendEntries meanwhile
+	case in.Index <= committed:
+		return fmt.Errorf("leader's checkpoint at entry %d, term %d: %w", in.Index, in.Term,
+			&commitlog.CommittedError{From: in.Index, Committed: committed})
+	default:
+		switch err := r.guard(func() error {
+			r.replaces(raftstore.Mark{Index: in.Index, Term: in.Term})
+			return r.store.Install(in)
+		}); {
+		case raftstore.IsFull(err):
+			// The leader sends it again, at Raft's pace.
+			r.logger.Warn("checkpoint not installed: the disk is full", "index", in.Index, "err", err)
+		case err != nil:
+			return err
+		default:
+			r.metrics.installs.Inc()
+			r.logger.Info("checkpoint installed", "index", in.Index, "offset", in.Next)
+		}
+	}
+	r.repair.Wake() // if Raft cannot be started, the repair has to know
+	return r.begin()
+}

@@ -1,0 +1,95 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/logd-io/logd/pkg/replica/future"
+	"github.com/logd-io/logd/pkg/replica/retention"
+)
+
+// idlePeriod is how often maintenance looks for segments to remove while there are none.
+const idlePeriod = 5 * time.Second
+
+// maintenanceRetry is how long a checkpoint or a retention that failed, on a full
+// disk for one, waits to be tried again.
+const maintenanceRetry = time.Second
+
+// maintenance takes checkpoints, moves the start of the log and removes what is
+// below it. A fatal fault of the store ends it.
+func (e *engine) maintenance() {
+	tick := time.NewTimer(retention.SweepPeriod)
+	defer tick.Stop()
+	var pace retention.Sweeping
+	var again time.Time // when what failed is tried again; zero: nothing failed
+	failures := 0
+	for {
+		select {
+		case <-e.maintain:
+			if !again.IsZero() {
+				continue
+			}
+		case now := <-tick.C:
+			st := e.r.store.Log().Stats()
+			n := 0
+			if st.GoingBytes > 0 {
+				n = pace.Due(now, st.Going)
+				if n == 0 && e.r.reserve.IsLow() {
+					n = 1
+				}
+			}
+			for range n {
+				e.r.store.Sweep()
+			}
+			if st.GoingBytes > 0 || !again.IsZero() {
+				tick.Reset(retention.SweepPeriod)
+			} else {
+				tick.Reset(idlePeriod)
+			}
+			if again.IsZero() || now.Before(again) {
+				continue
+			}
+		case <-e.stop:
+			return
+		}
+		err := e.maintained()
+		tick.Reset(retention.SweepPeriod) // there may be something to sweep
+		if err == nil || errors.Is(err, raft.ErrRaftShutdown) {
+			again, failures = time.Time{}, 0
+			continue
+		}
+		again = time.Now().Add(maintenanceRetry)
+		// Once may be a configuration that is committed and not applied.
+		if failures++; failures == 2 {
+			e.r.logger.Warn("no checkpoint taken, or the start of the log not moved", "err", err)
+		}
+	}
+}
+
+// maintained does what is due.
+func (e *engine) maintained() error {
+	var errs []error
+	if e.fsm.checkpointDue() {
+		errs = append(errs, e.checkpoint())
+	}
+	if lowest := e.fsm.lowest(); lowest > 0 {
+		_, err := e.r.store.Retain(uint64(lowest))
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// checkpoint takes one. It may fail while a configuration is committed but not
+// applied, or the disk is full.
+func (e *engine) checkpoint() error {
+	f := e.raft.Snapshot()
+	future.EndWith(f, e.done)
+	err := f.Error()
+	if err == nil {
+		e.fsm.checkpointed()
+		e.r.metrics.checkpoints.Inc()
+	}
+	return err
+}
