@@ -39,7 +39,7 @@ var (
 	receives     = []Action{Receive}
 	acks         = []Action{Ack}
 	manages      = []Action{Manage}
-	either       = append([]Action{Produce, Admin}, consumeParts...)
+	either       = slices.Concat(consumeParts, []Action{Produce, Admin}) // a refusal names the first
 	creates      = []Action{Produce, Admin}
 	joins        = []Action{Join}
 	operates     = []Action{Admin}
