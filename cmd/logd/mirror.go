@@ -64,6 +64,7 @@ func runMirror(ctx context.Context, conf config.MirrorFile, build telemetry.Buil
 	if err != nil {
 		return err
 	}
+	defer cli.PaceGC()()
 	return cli.Serve(ctx, env, cli.Service{Title: "logd mirror running!", Process: p, Facts: []cli.Fact{
 		{Name: "Version", Value: build.String()},
 		{Name: "Source", Value: strings.Join(conf.Mirror.From.Addresses, ", ")},

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A node or a proxy uses little memory but allocates much. With Go's default, it would collect a few MiB of
+// Each of our servers uses little memory but allocates much. With Go's default, it would collect a few MiB of
 // garbage dozens of times a second, which takes an eighth of its CPU time. While it allocates
 // much, PaceGC lets gcSlack bytes of garbage accumulate, or as much as is live if that is more,
 // as by default.

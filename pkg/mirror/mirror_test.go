@@ -23,6 +23,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -153,6 +154,25 @@ func TestATakeoverUnderLoadLosesNothingAndTheWayBackCopiesOnlyTheRest(t *testing
 		require.NoError(t, err)
 		require.NoError(t, differ(a, b, "default", "jobs", "new"))
 	}
+}
+
+// With its own old age, the first cluster would drop records that the second has promised to keep.
+func TestTheWayBackTakesTheAgeOfTheNewSource(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	_, err := a.Topic("orders").Create(ctx, time.Hour)
+	require.NoError(t, err)
+	a.produce("orders", 1)
+	once(a, b)
+	_, err = between(a, b).Promote(ctx, "", false)
+	require.NoError(t, err)
+	_, err = b.Topic("orders").SetRetention(ctx, 0)
+	require.NoError(t, err)
+	b.produce("orders", 1)
+	once(b, a)
+	back, err := a.Topic("orders").Describe(ctx)
+	require.NoError(t, err)
+	require.Zero(t, back.GetRetainSeconds())
+	require.NoError(t, differ(a, b, "orders"))
 }
 
 // stall runs a mirror whose rate lets one message through.
@@ -356,6 +376,8 @@ func TestThePolicyBoundsAMirror(t *testing.T) {
 		return &nodev1.MirrorChangeRequest{ClusterId: d.GetClusterId(), Change: entry.ChangeMirror(c)}
 	}
 	isDenied(node.ChangeCopies(ctx, request(entry.MirrorChange{Op: entry.SkipGap, Bindings: []entry.Binding{{Name: "secret", SourceID: 1}}})))
+	cursor := entry.CopiedConsumer{SourceID: 1, Progress: entry.Progress{Consumer: record.Consumer{Topic: "open", Name: "c"}}}
+	isDenied(node.ChangeCopies(ctx, request(entry.MirrorChange{Op: entry.Bind, Consumers: []entry.CopiedConsumer{cursor}})))
 	isDenied(node.ChangeLink(ctx, request(entry.MirrorChange{Op: entry.Seal})))
 	_, err = node.ChangeCopies(ctx, request(entry.MirrorChange{Op: entry.Seal}))
 	require.Equal(t, codes.InvalidArgument, status.Code(err))

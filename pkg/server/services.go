@@ -8,6 +8,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
 // The service descriptions are the generated ones; the methods records go through
@@ -85,9 +86,12 @@ func frameMethod(full string, h frameHandler) grpc.MethodHandler {
 func plainMethod(h grpc.MethodHandler) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, dec func(any) error, chain grpc.UnaryServerInterceptor) (any, error) {
 		return h(srv, ctx, func(v any) error {
-			in := new(frame)
+			in := &frame{borrows: true}
 			if err := dec(in); err != nil {
 				return err
+			}
+			if in.pooled != nil {
+				defer buffers.Pool.Put(in.pooled) // decoding copies
 			}
 			return in.decode(v.(proto.Message))
 		}, chain)

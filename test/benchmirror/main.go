@@ -44,7 +44,7 @@ func main() {
 		Name: "benchmirror", About: "Measures a mirror between two clusters of three nodes, all on this machine.", Settings: &b.Settings,
 		Figures: []benchkit.Figure{
 			{Name: "small", Run: func(ctx context.Context) error { return b.between(ctx, speed{b.Rounds, 100, 200_000}.measure) }},
-			{Name: "large", Run: func(ctx context.Context) error { return b.between(ctx, speed{b.Rounds, 16 << 10, 4000}.measure) }},
+			{Name: "large", Run: func(ctx context.Context) error { return b.between(ctx, speed{b.Rounds, 16 << 10, 12_000}.measure) }},
 			{Name: "topics", Extra: true, Run: func(ctx context.Context) error { return b.between(ctx, manyTopics) }},
 		},
 	}

@@ -32,12 +32,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		// Connections are made anew all the time, so that each step is met by some.
 		o.NodeConfig += "limits { connection_age = \"1s\" }\n"
 	})
-	gateway, err := w.AddProxy("")
-	require.NoError(t, err)
-	g := w.Cert(gateway.Name)
-	listener := filepath.Join(t.TempDir(), "listener.hcl")
-	replaceFile(t, listener, fmt.Sprintf("listener {\n  tls {\n    ca_file = %q\n    cert_file = %q\n    key_file = %q\n  }\n}\n", g.CA, g.Cert, g.Key))
-	gateway.Args = append(gateway.Args, "-config", listener)
+	gateway := w.addGateway("")
 	require.NoError(t, w.Start())
 	require.NoError(t, w.Ready(w.ctx))
 	tr := w.load()
@@ -250,4 +245,16 @@ func replaceFile(t *testing.T, path, text string) {
 	t.Helper()
 	require.NoError(t, os.WriteFile(path+".new", []byte(text), 0o600))
 	require.NoError(t, os.Rename(path+".new", path))
+}
+
+// addGateway adds a proxy with a TLS listener and those settings.
+func (w *world) addGateway(settings string) *harness.Proxy {
+	t := w.t
+	gateway, err := w.AddProxy(settings)
+	require.NoError(t, err)
+	g := w.Cert(gateway.Name)
+	listener := filepath.Join(t.TempDir(), "listener.hcl")
+	replaceFile(t, listener, fmt.Sprintf("listener {\n  tls {\n    ca_file = %q\n    cert_file = %q\n    key_file = %q\n  }\n}\n", g.CA, g.Cert, g.Key))
+	gateway.Args = append(gateway.Args, "-config", listener)
+	return gateway
 }

@@ -242,6 +242,9 @@ func (d *mirrorDesk) happen(what string) {
 		d.produce("orders.eu")
 		require.NoError(d.t, d.mirror.Start())
 		d.b.logs(d.mirror, "dropped the offsets 3 to 5")
+		out, err := exec.CommandContext(d.b.ctx, filepath.Join(bin, "logd"), "mirror", "skip", "-config", d.dir+"/mirror.hcl", "orders.eu").CombinedOutput()
+		require.Error(d.t, err)
+		require.Contains(d.t, string(out), "confirm with -yes")
 	case "lose":
 		require.NoError(d.t, d.a.Nodes[0].Kill())
 	case "return":

@@ -16,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
@@ -105,7 +107,7 @@ func (z *zoo) members() (map[string]string, error) {
 	}
 	defer c.Close()
 	var names []string
-	if _, err := c.Children(z.ctx, zooPath, func(name string) { names = append(names, name) }); err != nil {
+	if _, err := c.Children(z.ctx, z.place.Path, func(name string) { names = append(names, name) }); err != nil {
 		return nil, err
 	}
 	found := map[string]string{}
@@ -113,7 +115,7 @@ func (z *zoo) members() (map[string]string, error) {
 		if !memberName.MatchString(name) {
 			return nil, fmt.Errorf("%q is no member's name", name)
 		}
-		data, err := c.Get(z.ctx, zooPath+"/"+name)
+		data, err := c.Get(z.ctx, z.place.Path+"/"+name)
 		if errors.Is(err, zk.ErrNoNode) {
 			continue
 		}
@@ -275,4 +277,32 @@ func TestSystemZooKeeperTLS(t *testing.T) {
 		CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key,
 	})
 	require.Error(t, err, "its certificate is for another host")
+}
+
+// A client that knows only ZooKeeper finds a proxy that takes its writes, until that proxy stops.
+func TestSystemZooKeeperHasAGateway(t *testing.T) {
+	z := prepareZoo(t, false)
+	z.place.Path = "/discovery/test/logproxy"
+	gateway := z.addGateway(fmt.Sprintf("register \"zookeeper\" {\n  servers = [%q]\n  path = %q\n}\n", z.server.Addr, z.place.Path))
+	require.NoError(t, z.server.Start())
+	require.NoError(t, z.Start())
+	var found map[string]string
+	z.until("the proxy is registered", func() (err error) {
+		if found, err = z.members(); err == nil && len(found) != 1 {
+			err = fmt.Errorf("registered are %v", found)
+		}
+		return err
+	})
+	source, err := tlsconf.Load(z.Cert("client"))
+	require.NoError(t, err)
+	c, err := client.Dial(values(found)[0], source.Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, gateway.Name))
+	require.NoError(t, err)
+	defer c.Close()
+	_, err = c.Produce(z.ctx, &logv1.Record{Value: []byte("found")})
+	require.NoError(t, err)
+
+	require.NoError(t, gateway.Stop(z.ctx))
+	found, err = z.members()
+	require.NoError(t, err)
+	require.Empty(t, found)
 }
