@@ -61,7 +61,7 @@ agent -config /etc/logd -log-level debug`,
 				load := func() (config.Node, error) { return config.LoadNode(from) }
 				a, err := openAgent(ctx, conf, load, build, env)
 				if err != nil && ctx.Err() != nil {
-					return nil //nolint:nilerr // it was told to stop during the start
+					return nil // it was told to stop during the start
 				}
 				if err == nil {
 					defer cli.PaceGC()()

@@ -14,8 +14,8 @@ import (
 // as by default.
 const (
 	gcSlack  = 16 << 20
-	gcMost   = 400      // percent
-	gcBusy   = 1 << 20  // allocating more than this in gcEvery counts as much
+	gcMost   = 400     // percent
+	gcBusy   = 1 << 20 // allocating more than this in gcEvery counts as much
 	gcEvery  = time.Second
 	gcAsEver = 100
 )

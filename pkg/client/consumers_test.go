@@ -205,6 +205,19 @@ func TestWorkGetsItsNextRecordWithTheAcknowledgement(t *testing.T) {
 	})
 }
 
+func TestWorkTakesNoRecordLongAfterItsEnd(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, func(context.Context) error { return nil })
+		s.answer(delivery("a", 1))
+		s.answer(nil) // a proxy holds the acknowledgement
+		s.stop()
+		stopped := time.Now()
+		require.Zero(s, s.ack(ackDone, ackOK).GetNextRecords())
+		require.Less(s, time.Since(stopped), time.Second)
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
 func TestAckAndReceiveRepeatsUnderOneName(t *testing.T) {
 	play(t, func(s *scene) {
 		go func() {

@@ -75,6 +75,10 @@ func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Conte
 // may have, and hold up acknowledgements.
 const maxPolling = 64
 
+// lateAnswer is how long after the end of Work's context a record that is on its way is still handled. Dropping it
+// would cost it an attempt.
+const lateAnswer = 250 * time.Millisecond
+
 // pool is the state of one call of Work.
 type pool struct {
 	queue   *Queue
@@ -118,8 +122,7 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 		return nil, nil
 	default:
 	}
-	// An answer that is on its way when ctx ends is still handled. Dropping it would cost the record an attempt.
-	calling, cancel := outlast(ctx, 250*time.Millisecond)
+	calling, cancel := outlast(ctx, lateAnswer)
 	defer cancel()
 	again := p.reporting(func(err error) bool { return ctx.Err() == nil && isWorthWaiting(err) })
 	opt := ReceiveOptions{Worker: worker, Wait: longPoll}
@@ -157,19 +160,26 @@ func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]
 	case failure != nil:
 		req.Action, req.Reason, req.DelayMs = logv1.AckAction_ACK_ACTION_RETRY, failure.Error(), millis(p.opt.delay(d.GetAttempt()))
 	case ctx.Err() == nil:
-		req.NextRecords, req.Worker = 1, worker
+		if got, ok := p.finish(ctx, req.GetReceipts(), worker); ok {
+			return got, nil
+		}
 	}
-	calling, cancel := outlast(ctx, lastCallTime)
+	ctx, cancel := outlast(ctx, lastCallTime)
 	defer cancel()
-	again := p.reporting(func(err error) bool {
-		req.NextRecords = 0 // ctx may end before the repeat; Receive gets the record of a lost answer
-		return isTransient(err)
-	})
-	res, err := p.queue.send(calling, again, req)
-	if err != nil {
+	if _, err := p.queue.send(ctx, p.reporting(isTransient), req); err != nil {
 		return nil, fmt.Errorf("acknowledging offset %d: %w", j.offset, err)
 	}
-	return res.GetDeliveries(), nil
+	return nil, nil
+}
+
+// finish tries once to finish a record and to get the next one. If the answer is lost, the worker's Receive gets that
+// record.
+func (p *pool) finish(ctx context.Context, receipts []string, worker string) (_ []*logv1.Delivery, ok bool) {
+	ctx, cancel := outlast(ctx, lateAnswer)
+	defer cancel()
+	req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts, NextRecords: 1, Worker: worker}
+	res, err := p.queue.send(ctx, func(error) bool { return false }, req)
+	return res.GetDeliveries(), err == nil
 }
 
 // run returns the result of fn, and keeps the lease until then.

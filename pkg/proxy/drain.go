@@ -159,8 +159,10 @@ func (e *endings) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 		e.open.enter()
 		defer e.open.leave()
 		switch info.FullMethod {
-		case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName, logv1.Topics_AckStream_FullMethodName:
+		case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName:
 			return handler(srv, ss)
+		case logv1.Topics_AckStream_FullMethodName:
+			return handler(srv, repeatable{ss, &e.open})
 		}
 	}
 	ctx, cancel := context.WithCancelCause(ss.Context())
@@ -179,3 +181,15 @@ type ending struct {
 }
 
 func (e ending) Context() context.Context { return e.ctx }
+
+// repeatable is a stream whose requests the client may repeat, so a drain does not wait until it reads the answers.
+type repeatable struct {
+	grpc.ServerStream
+	open *underway
+}
+
+func (r repeatable) SendMsg(m any) error {
+	r.open.leave()
+	defer r.open.enter()
+	return r.ServerStream.SendMsg(m)
+}

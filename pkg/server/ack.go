@@ -65,7 +65,7 @@ func (s *Server) ackStream(stream grpc.ServerStream) error {
 		}
 		return snd.send(out)
 	}
-	return s.supervise(snd, apierr.OutcomeUnknown{}, func(why error) bool { end(why); return false },
+	return s.supervise(snd, apierr.OutcomeUnknown{}, func(why error) bool { end(why); return true },
 		func() error { return lockstep.Serve(stop, stream, s.helpers.Go, answer) })
 }
 

@@ -10,37 +10,32 @@ import (
 )
 
 // Serve passes each request of stream to answer. It returns nil when the client has closed its side, and otherwise
-// the first error. When stop ends, it returns the cause, but never in the middle of an answer.
+// the first error. When stop ends, it returns the cause, but never in the middle of an answer. It holds one
+// request at a time.
 //
 // spawn has to start a goroutine, which ends when the stream's handler has returned.
 func Serve[Req any](stop context.Context, stream grpc.ServerStream, spawn func(func()), answer func(*Req) error) error {
-	requests, ended := make(chan *Req), make(chan error, 1)
+	wanted, received := make(chan *Req, 1), make(chan error, 1)
+	defer close(wanted)
 	spawn(func() { // only the end of the stream interrupts RecvMsg
-		for {
-			req := new(Req)
-			if err := stream.RecvMsg(req); err != nil {
-				ended <- err
-				return
-			}
-			select {
-			case requests <- req:
-			case <-stream.Context().Done():
-				ended <- stream.Context().Err()
-				return
-			}
+		for req := range wanted {
+			received <- stream.RecvMsg(req)
 		}
 	})
 	for stop.Err() == nil {
+		req := new(Req)
+		wanted <- req
 		select {
-		case req := <-requests:
-			if err := answer(req); err != nil {
-				return err
-			}
-		case err := <-ended:
+		case err := <-received:
 			if errors.Is(err, io.EOF) {
 				return nil
 			}
-			return err
+			if err == nil {
+				err = answer(req)
+			}
+			if err != nil {
+				return err
+			}
 		case <-stop.Done():
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -82,6 +83,7 @@ func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckReq
 	}
 	isDone := req.GetAction() == logv1.AckAction_ACK_ACTION_UNSPECIFIED || req.GetAction() == logv1.AckAction_ACK_ACTION_DONE
 	shares := isDone && len(req.GetReceipts()) > 0 && len(request) <= groupBytes && svc.relay.Span(ctx) == nil
+	req.Reset() // decoded, it can take ten times the bytes
 	call := svc.call(leader.Repeatable, by)
 	err = call.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if shares {
@@ -89,7 +91,7 @@ func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckReq
 				return err
 			}
 		}
-		alone := fetch{method: logv1.Topics_Ack_FullMethodName, req: req}
+		alone := fetch{method: logv1.Topics_Ack_FullMethodName, req: &relay.Encoded{Data: mem.BufferSlice{mem.SliceBuffer(request)}}}
 		defer alone.reply.Free()
 		if err = alone.attempt(ctx, conn); err == nil {
 			a = alone.take()

@@ -1025,7 +1025,8 @@ type AckRequest struct {
 	// Done only: lease up to so many further records, at most 500, which saves a call of
 	// Receive. Ack never waits for them. After an answer without any, call Receive.
 	NextRecords uint32 `protobuf:"varint,7,opt,name=next_records,json=nextRecords,proto3" json:"next_records,omitempty"`
-	// With next_records, as in ReceiveRequest.
+	// With next_records, as in ReceiveRequest: a name that still holds other records gets those
+	// again. To fetch ahead, use a new name or none.
 	Worker        string `protobuf:"bytes,8,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
