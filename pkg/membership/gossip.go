@@ -81,6 +81,7 @@ type Gossip struct {
 	retryJoin  []string
 	snapshot   string   // file that keeps the members; empty: none
 	remembered []string // host:port of the members in snapshot at the start
+	moved      bool     // snapshot had this member at another address
 	bound      string
 	own        string // ip:port that this member announces
 	log        hclog.Logger
@@ -182,7 +183,7 @@ func open(cfg Config, tune func(*Gossip)) (_ *Gossip, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("advertise address: %w", err)
 	}
-	remembered, err := openSnapshot(cfg.SnapshotPath, net.JoinHostPort(ownIP.String(), strconv.Itoa(ownPort)), logger)
+	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, net.JoinHostPort(ownIP.String(), strconv.Itoa(ownPort)), logger)
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +195,7 @@ func open(cfg Config, tune func(*Gossip)) (_ *Gossip, err error) {
 		id: cfg.ID, role: cfg.Role, retryJoin: slices.Clone(cfg.RetryJoin), answered: make(map[string]bool), snapshot: cfg.SnapshotPath, remembered: remembered,
 		bound: net.JoinHostPort(bind.IP.String(), strconv.Itoa(port)),
 		own:   net.JoinHostPort(ownIP.String(), strconv.Itoa(ownPort)),
-		ask:   cfg.Ask, gone: cfg.Gone,
+		ask:   cfg.Ask, gone: cfg.Gone, moved: moved,
 		log: logger, lines: lines, reg: cfg.Registerer, metrics: m, transport: tr, names: cfg.Names, ring: ring,
 		events:  make(chan serf.Event, 512), // room for a burst while pump is not scheduled
 		dirty:   make(chan struct{}, 1),
@@ -239,7 +240,12 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 	ml.Logger, ml.LogOutput = std, nil
 	ml.BindPort = port // also the port of join addresses without one
 	ml.AdvertiseAddr, ml.AdvertisePort = adv.host, adv.port
-	if cfg.Role != RoleProxy { // a proxy learns of changes from the nodes, and may idle
+	if cfg.Role == RoleProxy {
+		// A proxy learns of changes from the nodes, so it probes rarely. But if all nodes have moved, no member
+		// confirms its suspicions, and it accepts a new address only once the old one is dead. So neither a
+		// failed probe nor a missing confirmation makes it wait longer.
+		ml.SuspicionMult, ml.SuspicionMaxTimeoutMult, ml.AwarenessMaxMultiplier = 3, 1, 1
+	} else {
 		ml.GossipInterval = 50 * time.Millisecond
 		ml.ProbeInterval = 200 * time.Millisecond
 		ml.ProbeTimeout = 100 * time.Millisecond

@@ -71,6 +71,10 @@ func (g *Gossip) keepPlace(ctx context.Context) {
 	tick := time.NewTimer(0)
 	<-tick.C
 	defer tick.Stop()
+	if g.moved { // a member that suspects the old address already makes no claim of it
+		until = time.Now().Add(introduceFor)
+		tick.Reset(introduceEvery)
+	}
 	var asked lastAnswer
 	for {
 		select {

@@ -31,14 +31,14 @@ const (
 // openSnapshot returns the addresses of the members in the file, the newest last. It leaves out
 // own, the address of this member, which the file may have under an old id. Damaged lines are
 // logged and skipped, since the file only holds hints. An error means that the file cannot be
-// written.
-func openSnapshot(path, own string, logger hclog.Logger) (remembered []string, err error) {
+// written. moved says that the file has this id at another address.
+func openSnapshot(path, id, own string, logger hclog.Logger) (remembered []string, moved bool, err error) {
 	if path == "" {
-		return nil, nil
+		return nil, false, nil
 	}
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("gossip snapshot: %w", err)
+		return nil, false, fmt.Errorf("gossip snapshot: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	text, err := io.ReadAll(io.LimitReader(f, maxSnapshotBytes+1))
@@ -47,14 +47,15 @@ func openSnapshot(path, own string, logger hclog.Logger) (remembered []string, e
 	}
 	if err != nil {
 		logger.Warn("the gossip snapshot cannot be read and is emptied; members are found by retry_join alone", "file", path, "err", err)
-		return nil, f.Truncate(0)
+		return nil, false, f.Truncate(0)
 	}
 	remembered, bad := readSnapshot(text, own)
 	if bad > 0 {
 		logger.Warn("the gossip snapshot was damaged or cut short; going on with the rest of it",
 			"file", path, "lines_left_out", bad, "members", len(remembered))
 	}
-	return remembered, nil
+	self := "alive: " + id + " "
+	return remembered, strings.Contains(string(text), self) && !strings.Contains(string(text), self+own+"\n"), nil
 }
 
 // keepSnapshot writes the file whenever members have changed. Serf's own snapshot does not serve:
