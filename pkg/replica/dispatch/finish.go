@@ -23,7 +23,7 @@ type Finish struct {
 }
 
 // Finish commits the receipts of several workers at once, leases further records to them without waiting, and sets
-// each answer. It skips those that have an Err already. If it has leased any record, it returns how much of the log
+// each answer. It skips a Finish whose Err is set. If it has leased any record, it returns how much of the log
 // the leader shows.
 func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finish) (position record.Position) {
 	for _, f := range all {

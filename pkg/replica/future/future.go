@@ -1,4 +1,4 @@
-// Package future waits for the futures of hashicorp/raft, also for those that Raft forgets (I13 in replica's DESIGN.md).
+// Package future waits for the futures of hashicorp/raft, and ends the wait if Raft forgets one (I13 in replica's DESIGN.md).
 package future
 
 import (
