@@ -11,12 +11,13 @@ import (
 // Each of our servers uses little memory but allocates much. With Go's default, it would collect a few MiB of
 // garbage dozens of times a second, which takes an eighth of its CPU time. While it allocates
 // much, PaceGC lets gcSlack bytes of garbage accumulate, or as much as is live if that is more,
-// as by default.
+// as by default. A short pause between two bursts does not end that.
 const (
 	gcSlack  = 16 << 20
 	gcMost   = 400     // percent
 	gcBusy   = 1 << 20 // allocating more than this in gcEvery counts as much
 	gcEvery  = time.Second
+	gcLinger = 10 // so many times gcEvery without much allocation end the slack
 	gcAsEver = 100
 )
 
@@ -32,19 +33,17 @@ func PaceGC() (stop func()) {
 		defer close(done)
 		tick := time.NewTicker(gcEvery)
 		defer tick.Stop()
-		before, _ := heap()
+		var pace gcPace
 		for set := gcAsEver; ; {
 			select {
 			case <-tick.C:
 			case <-ctx.Done():
 				return
 			}
-			allocated, live := heap()
-			if percent := gcPercent(allocated-before, live); percent != set {
+			if percent := pace.percent(heap()); percent != set {
 				set = percent
 				debug.SetGCPercent(percent)
 			}
-			before = allocated
 		}
 	}()
 	return func() {
@@ -60,12 +59,23 @@ func heap() (allocated, live uint64) {
 	return sample[0].Value.Uint64(), sample[1].Value.Uint64()
 }
 
-// gcPercent returns the value for GOGC after allocated bytes in gcEvery, with live bytes at the
-// last collection. It is rounded, since each change stops the world.
-func gcPercent(allocated, live uint64) int {
-	if allocated < gcBusy {
+// gcPace is what PaceGC remembers from one look at the heap to the next.
+type gcPace struct {
+	allocated uint64 // at the last look; 0: there was none, and the program's start is no load
+	linger    int    // for so many looks the slack stays
+}
+
+// percent returns the value for GOGC, given the results of heap. It is rounded, since each change
+// stops the world.
+func (p *gcPace) percent(allocated, live uint64) int {
+	if p.allocated > 0 && allocated-p.allocated >= gcBusy {
+		p.linger = gcLinger
+	}
+	p.allocated = allocated
+	if p.linger == 0 {
 		return gcAsEver
 	}
+	p.linger--
 	percent := min(gcSlack*100/max(live, 1), gcMost)
 	return max(int(percent)/50*50, gcAsEver)
 }

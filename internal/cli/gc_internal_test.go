@@ -8,11 +8,22 @@ import (
 
 func TestGarbageWaitsOnlyWhileItIsMuchAndCheap(t *testing.T) {
 	const mib = 1 << 20
-	require.Equal(t, 100, gcPercent(0, 3*mib), "idle")
-	require.Equal(t, 100, gcPercent(mib/2, 3*mib))
-	require.Equal(t, 400, gcPercent(mib, 0), "no collection yet")
-	require.Equal(t, 400, gcPercent(200*mib, 3*mib))
-	require.Equal(t, 250, gcPercent(200*mib, 6*mib))
-	require.Equal(t, 100, gcPercent(200*mib, 12*mib))
-	require.Equal(t, 100, gcPercent(200*mib, 1000*mib), "never less than Go's own")
+	var pace gcPace
+	var total uint64
+	after := func(allocated, live uint64) int {
+		total += allocated
+		return pace.percent(total, live)
+	}
+	require.Equal(t, 100, after(8*mib, 3*mib), "the program's start")
+	require.Equal(t, 100, after(0, 3*mib), "idle")
+	require.Equal(t, 100, after(mib/2, 3*mib))
+	require.Equal(t, 400, after(mib, 0), "no collection yet")
+	require.Equal(t, 400, after(200*mib, 3*mib))
+	require.Equal(t, 250, after(200*mib, 6*mib))
+	require.Equal(t, 100, after(200*mib, 12*mib))
+	require.Equal(t, 100, after(200*mib, 1000*mib), "never less than Go's own")
+	for range gcLinger - 1 {
+		require.Equal(t, 400, after(0, 3*mib), "a pause between two bursts")
+	}
+	require.Equal(t, 100, after(0, 3*mib), "idle again")
 }

@@ -254,6 +254,7 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 	// A dead member may come back at another address at once. Two processes with one id are told
 	// apart in moved.go, not by the address.
 	ml.DeadNodeReclaimTime = time.Millisecond
+	ml.EnableCompression = false // it allocates 64 KiB for each packet; members read both forms
 	ml.Label = cfg.Label
 	ml.Keyring = g.ring
 	c.KeyringFile = cfg.KeyringPath
