@@ -5,6 +5,7 @@ import (
 	"math"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -22,25 +23,27 @@ import (
 )
 
 func TestConsume(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a", "b", "c")
-	c.Lead("a")
-	c.Fill(10)
-	p := forwardtest.NewProxy(t, c, nil)
-	for i := range uint64(10) {
-		var hdr metadata.MD
-		resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{Offset: i}, grpc.Header(&hdr))
-		require.NoError(t, err)
-		want := &logv1.ConsumeResponse{Record: &logv1.Record{Value: []byte(fmt.Sprint("v", i)), Offset: i}}
-		require.True(t, proto.Equal(want, resp), "%v", resp)
-		require.Equal(t, []string{forwardtest.ClusterID + ":10"}, hdr["logd-position"]) // the first read asked the leader
-	}
-	require.Len(t, c.Nodes["a"].Fetches, 1, "the question where the log ends")
-	require.EqualValues(t, uint64(math.MaxUint64), c.Nodes["a"].Fetches[0].MinPosition)
-	require.Len(t, c.Nodes["b"].Fetches, 5)
-	require.Len(t, c.Nodes["c"].Fetches, 5)
-	require.EqualValues(t, 1, p.Metric("session_asks_total"))
-	require.Equal(t, []string{"local"}, c.Nodes["b"].Metadata[0]["logd-original-principal"])
-	require.Equal(t, []string{forwardtest.ClusterID}, c.Nodes["b"].Metadata[0]["logd-cluster"])
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b", "c")
+		c.Lead("a")
+		c.Fill(10)
+		p := forwardtest.NewProxy(t, c, nil)
+		for i := range uint64(10) {
+			var hdr metadata.MD
+			resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{Offset: i}, grpc.Header(&hdr))
+			require.NoError(t, err)
+			want := &logv1.ConsumeResponse{Record: &logv1.Record{Value: []byte(fmt.Sprint("v", i)), Offset: i}}
+			require.True(t, proto.Equal(want, resp), "%v", resp)
+			require.Equal(t, []string{forwardtest.ClusterID + ":10"}, hdr["logd-position"]) // the first read asked the leader
+		}
+		require.Len(t, c.Nodes["a"].Fetches, 1, "the question where the log ends")
+		require.EqualValues(t, uint64(math.MaxUint64), c.Nodes["a"].Fetches[0].MinPosition)
+		require.Len(t, c.Nodes["b"].Fetches, 5)
+		require.Len(t, c.Nodes["c"].Fetches, 5)
+		require.EqualValues(t, 1, p.Metric("session_asks_total"))
+		require.Equal(t, []string{"local"}, c.Nodes["b"].Metadata[0]["logd-original-principal"])
+		require.Equal(t, []string{forwardtest.ClusterID}, c.Nodes["b"].Metadata[0]["logd-cluster"])
+	})
 }
 
 // An offset that a client writes into its record does not reach consumers: the offset of the
@@ -85,7 +88,7 @@ func TestConsumeElsewhere(t *testing.T) {
 			n.OnFetch = func(*nodev1.FetchRequest) error { return status.Error(codes.DataLoss, "") }
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		forwardtest.Run(t, name, func(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a", "b", "c")
 			c.Lead("a")
 			c.Fill(5)
@@ -101,48 +104,52 @@ func TestConsumeElsewhere(t *testing.T) {
 
 // A node with one damaged range goes on serving the others, and no client sees an error.
 func TestADamagedRangeIsReadElsewhere(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a", "b", "c")
-	c.Lead("a")
-	c.Fill(10)
-	for _, id := range []string{"b", "c"} {
-		c.Nodes[id].OnFetch = func(req *nodev1.FetchRequest) error {
-			if req.GetOffset() < 5 {
-				return apierr.Corrupt{}
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b", "c")
+		c.Lead("a")
+		c.Fill(10)
+		for _, id := range []string{"b", "c"} {
+			c.Nodes[id].OnFetch = func(req *nodev1.FetchRequest) error {
+				if req.GetOffset() < 5 {
+					return apierr.Corrupt{}
+				}
+				return nil
 			}
-			return nil
 		}
-	}
-	p := forwardtest.NewProxy(t, c, nil)
-	for i := range uint64(10) {
-		resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{Offset: i})
+		p := forwardtest.NewProxy(t, c, nil)
+		for i := range uint64(10) {
+			resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{Offset: i})
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprint("v", i), string(resp.GetRecord().GetValue()))
+		}
+		s, err := p.ConsumeStream(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{})
 		require.NoError(t, err)
-		require.Equal(t, fmt.Sprint("v", i), string(resp.GetRecord().GetValue()))
-	}
-	s, err := p.ConsumeStream(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{})
-	require.NoError(t, err)
-	forwardtest.Expect(t, s, 0, 10)
-	_, failed := p.Hints.All()
-	require.Empty(t, failed, "the nodes need not rest")
+		forwardtest.Expect(t, s, 0, 10)
+		_, failed := p.Hints.All()
+		require.Empty(t, failed, "the nodes need not rest")
+	})
 }
 
 func TestConsumeWaitsForANode(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a")
-	c.Lead("a")
-	c.Fill(1)
-	p := forwardtest.NewProxy(t, c, nil)
-	_, err := p.Consume(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{})
-	require.NoError(t, err)
-	c.Nodes["a"].Kill()
-	got := make(chan error, 1)
-	ctx := forwardtest.Context(t, 20*time.Second)
-	go func() { _, err := p.Consume(ctx, &logv1.ConsumeRequest{}); got <- err }()
-	require.Eventually(t, func() bool { _, failed := p.Hints.All(); return len(failed) > 0 }, 10*time.Second, time.Millisecond)
-	c.Nodes["a"].Revive()
-	require.NoError(t, <-got)
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a")
+		c.Lead("a")
+		c.Fill(1)
+		p := forwardtest.NewProxy(t, c, nil)
+		_, err := p.Consume(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{})
+		require.NoError(t, err)
+		c.Nodes["a"].Kill()
+		got := make(chan error, 1)
+		ctx := forwardtest.Context(t, 20*time.Second)
+		go func() { _, err := p.Consume(ctx, &logv1.ConsumeRequest{}); got <- err }()
+		require.Eventually(t, func() bool { _, failed := p.Hints.All(); return len(failed) > 0 }, 10*time.Second, time.Millisecond)
+		c.Nodes["a"].Revive()
+		require.NoError(t, <-got)
 
-	c.Nodes["a"].Kill()
-	_, err = p.Consume(forwardtest.Context(t, 3*time.Second), &logv1.ConsumeRequest{})
-	forwardtest.RequireReason(t, apierr.ReasonNotRead, err)
+		c.Nodes["a"].Kill()
+		_, err = p.Consume(forwardtest.Context(t, 3*time.Second), &logv1.ConsumeRequest{})
+		forwardtest.RequireReason(t, apierr.ReasonNotRead, err)
+	})
 }
 
 func TestGetOffsets(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -31,6 +32,12 @@ func fetched(c *forwardtest.Cluster) (asked, now int) {
 		now += int(n.InFlight())
 	}
 	return asked, now
+}
+
+// untilOpen waits until n fetches are open. A fetch ends a moment after its last tail has left.
+func untilOpen(t *testing.T, c *forwardtest.Cluster, n int) {
+	t.Helper()
+	require.Eventually(t, func() bool { _, now := fetched(c); return now == n }, 20*time.Second, time.Millisecond)
 }
 
 // reading returns the node that streams are read from.
@@ -67,6 +74,12 @@ func tailFrom(t *testing.T, p *forwardtest.Proxy, ctx context.Context, offset ui
 	_, err = s.Header()
 	require.NoError(t, err)
 	return s
+}
+
+// narrow returns p with a connection of its own, on which little can be on its way to a tail that does not
+// read. gRPC would otherwise widen the window at moments of its choice.
+func narrow(p *forwardtest.Proxy) *forwardtest.Proxy {
+	return &forwardtest.Proxy{LogClient: logv1.NewLogClient(p.Dial(grpc.WithStaticStreamWindowSize(64 << 10)))}
 }
 
 // cut ends the streams of n, and waits until the proxy has noticed.
@@ -120,7 +133,7 @@ func TestTailsShareOneFetch(t *testing.T) {
 		_, err := s.Recv()
 		require.Equal(t, codes.Canceled, status.Code(err))
 	}
-	require.Eventually(t, func() bool { _, now := fetched(c); return now == 0 }, 20*time.Second, time.Millisecond)
+	untilOpen(t, c, 0)
 	for _, metric := range []string{"tails", "tails_sharing", "tail_fetches", "tail_ring_bytes"} {
 		until(t, p, metric, 0)
 	}
@@ -199,68 +212,68 @@ func TestTailsMeet(t *testing.T) {
 // reads again it gets every record, by a fetch of its own, and shares one again at the end.
 // (DESIGN.md R3, R5)
 func TestSlowTailGoesOnAlone(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a")
-	c.Lead("a")
-	const size, share = 20 << 10, 400 << 10
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.ShareBytes, cfg.Consume.StallTimeout = share, unhurried })
-	ctx := forwardtest.Context(t, 60*time.Second)
-	slow := p
-	slow.LogClient = logv1.NewLogClient(p.Dial())
-	deaf := tailFrom(t, slow, ctx, 0)
-	p.LogClient = logv1.NewLogClient(p.Conn)
-	var quick []stream
-	for range 5 {
-		quick = append(quick, tailFrom(t, p, ctx, 0))
-	}
-	until(t, p, "tails_sharing", 6)
-	const rounds, n = 50, 5 // a round fits into what is kept
-	for round := range rounds {
-		c.FillBig(n, size)
-		for _, s := range quick {
-			expectBig(t, s, round*n, n, size)
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a")
+		c.Lead("a")
+		const size, share = 20 << 10, 400 << 10
+		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.ShareBytes = share })
+		ctx := forwardtest.Context(t, 60*time.Second)
+		deaf := tailFrom(t, narrow(p), ctx, 0)
+		var quick []stream
+		for range 5 {
+			quick = append(quick, tailFrom(t, p, ctx, 0))
 		}
-		require.LessOrEqual(t, p.Metric("tail_ring_bytes"), float64(share+64<<10+2*size))
-	}
-	require.Greater(t, rounds*n*size, 10*share)
-	_, now := fetched(c)
-	require.Equal(t, 1, now)
-	expectBig(t, deaf, 0, rounds*n, size)
-	require.EqualValues(t, 1, p.Metric("tail_falls_behind_total"))
-	until(t, p, "tails_sharing", 6)
-	asked, now := fetched(c)
-	require.Equal(t, []int{2, 1}, []int{asked, now}, "it fetched for itself once, and shares again")
-	c.FillBig(1, size)
-	for _, s := range append(quick, deaf) {
-		expectBig(t, s, rounds*n, 1, size)
-	}
+		until(t, p, "tails_sharing", 6)
+		const rounds, n = 50, 5 // a round fits into what is kept
+		for round := range rounds {
+			c.FillBig(n, size)
+			for _, s := range quick {
+				expectBig(t, s, round*n, n, size)
+			}
+			synctest.Wait() // the deaf tail has sent all that it can
+			require.LessOrEqual(t, p.Metric("tail_ring_bytes"), float64(share+64<<10+2*size))
+		}
+		require.Greater(t, rounds*n*size, 10*share)
+		_, now := fetched(c)
+		require.Equal(t, 1, now)
+		expectBig(t, deaf, 0, rounds*n, size)
+		require.EqualValues(t, 1, p.Metric("tail_falls_behind_total"))
+		until(t, p, "tails_sharing", 6)
+		untilOpen(t, c, 1)
+		asked, _ := fetched(c)
+		require.Equal(t, 2, asked, "it fetched for itself once, and shares again")
+		c.FillBig(1, size)
+		for _, s := range append(quick, deaf) {
+			expectBig(t, s, rounds*n, 1, size)
+		}
+	})
 }
 
 // Each tail that does not read holds a bounded number of bytes, since no fetch runs ahead of
 // its readers.
 func TestDeafTailsAskForNothing(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a")
-	c.Lead("a")
-	const size = 100 << 10
-	c.FillBig(210, size)
-	p := forwardtest.NewProxy(t, c, nil)
-	sent := make(chan struct{}, 1000) // room for every batch there is
-	a := c.Nodes["a"]
-	a.Set(func() { a.OnBatch = func(b *nodev1.Batch) *nodev1.Batch { sent <- struct{}{}; return b } })
-	var deaf []stream
-	for range 5 {
-		deaf = append(deaf, tailFrom(t, p, forwardtest.Context(t, 60*time.Second), 0))
-	}
-	until(t, p, "tails_sharing", 5)
-	// Time for a fetch that does not wait for its readers to show.
-	settled := time.NewTimer(500 * time.Millisecond)
-	defer settled.Stop()
-	<-settled.C
-	// Of the 30 batches of 700 KiB: the one in hand, and what the windows take.
-	require.Less(t, len(sent), 20)
-	require.Less(t, p.Metric("tail_ring_bytes"), float64(5<<20))
-	for _, s := range deaf {
-		expectBig(t, s, 0, 20, size)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a")
+		c.Lead("a")
+		const size = 100 << 10
+		c.FillBig(210, size)
+		p := forwardtest.NewProxy(t, c, nil)
+		sent := make(chan struct{}, 1000) // room for every batch there is
+		a := c.Nodes["a"]
+		a.Set(func() { a.OnBatch = func(b *nodev1.Batch) *nodev1.Batch { sent <- struct{}{}; return b } })
+		var deaf []stream
+		for range 5 {
+			deaf = append(deaf, tailFrom(t, narrow(p), forwardtest.Context(t, 60*time.Second), 0))
+		}
+		until(t, p, "tails_sharing", 5)
+		time.Sleep(5 * time.Second) // time for a fetch that does not wait for its readers to show
+		// Of the 30 batches of 700 KiB: the one in hand, and what the windows take.
+		require.Less(t, len(sent), 20)
+		require.Less(t, p.Metric("tail_ring_bytes"), float64(5<<20))
+		for _, s := range deaf {
+			expectBig(t, s, 0, 20, size)
+		}
+	})
 }
 
 // If the node of a shared fetch fails, the fetch goes on at another node, once for all tails. A
@@ -314,10 +327,7 @@ func TestRevokedTailsEnd(t *testing.T) {
 	for range 5 {
 		streams = append(streams, tailFrom(t, p, forwardtest.Context(t, 60*time.Second), 0))
 	}
-	main := p.LogClient
-	p.LogClient = logv1.NewLogClient(p.Dial())
-	deaf := tailFrom(t, p, forwardtest.Context(t, 60*time.Second), 0)
-	p.LogClient = main
+	deaf := tailFrom(t, narrow(p), forwardtest.Context(t, 60*time.Second), 0)
 	until(t, p, "tails_sharing", 6)
 	c.FillBig(30, size)
 	for _, s := range streams {
@@ -382,7 +392,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a")
 			c.Lead("a")
 			c.Fill(5)
-			p := forwardtest.NewProxy(t, c, nil)
+			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
 			a := c.Nodes["a"]
 			asked, answer := make(chan struct{}, 100), make(chan struct{}) // room for all that are asked
 			a.Set(func() {
@@ -400,8 +410,8 @@ func TestVerdictsAreNotShared(t *testing.T) {
 			_, err := x.Recv()
 			forwardtest.RequireReason(t, tc.told, err)
 			<-asked // y asks for itself, and finds one that knows
-			a.Set(func() { a.OnFetch = nil })
 			c.Fill(10)
+			a.Set(func() { a.OnFetch = nil })
 			forwardtest.Expect(t, y, 10, 5)
 		})
 	}
@@ -413,7 +423,7 @@ func TestVerdictsAreNoOlderThanTheStream(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
 	c.Fill(5)
-	p := forwardtest.NewProxy(t, c, nil)
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
 	a := c.Nodes["a"]
 	asked, answer := make(chan struct{}, 1), make(chan struct{}) // x's fetch
 	a.Set(func() {
@@ -445,7 +455,7 @@ func TestDeliveredRecordsAreGone(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a")
 			c.Lead("a")
 			c.Fill(10)
-			p := forwardtest.NewProxy(t, c, nil)
+			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
 			s := tailFrom(t, p, forwardtest.Context(t, 20*time.Second), 0)
 			forwardtest.Expect(t, s, 0, 10)
 			a := c.Nodes["a"]

@@ -3,6 +3,7 @@ package consume_test
 import (
 	"math"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -21,38 +22,40 @@ func linear(offset uint64) *logv1.ConsumeRequest {
 // A client's linearizable read goes to one follower and to no other node: the follower asks the
 // leader, the proxy does not.
 func TestLinearizableConsume(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a", "b", "c")
-	c.Lead("a")
-	c.Fill(10)
-	p := forwardtest.NewProxy(t, c, nil)
-	for i := range uint64(10) {
-		resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), linear(i))
-		require.NoError(t, err)
-		require.Equal(t, i, resp.Record.Offset)
-	}
-	_, err := p.Consume(forwardtest.Context(t, 5*time.Second), linear(10))
-	forwardtest.RequireReason(t, apierr.ReasonOutOfRange, err)
-	require.Empty(t, c.Nodes["a"].Fetches, "a follower that asked the leader may say where the log ends")
-	for _, id := range []string{"b", "c"} {
-		for _, f := range c.Nodes[id].Fetches {
-			require.True(t, f.Linearizable)
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b", "c")
+		c.Lead("a")
+		c.Fill(10)
+		p := forwardtest.NewProxy(t, c, nil)
+		for i := range uint64(10) {
+			resp, err := p.Consume(forwardtest.Context(t, 5*time.Second), linear(i))
+			require.NoError(t, err)
+			require.Equal(t, i, resp.Record.Offset)
 		}
-	}
-	require.EqualValues(t, 11, p.Metric("linearizable_reads_total"))
+		_, err := p.Consume(forwardtest.Context(t, 5*time.Second), linear(10))
+		forwardtest.RequireReason(t, apierr.ReasonOutOfRange, err)
+		require.Empty(t, c.Nodes["a"].Fetches, "a follower that asked the leader may say where the log ends")
+		for _, id := range []string{"b", "c"} {
+			for _, f := range c.Nodes[id].Fetches {
+				require.True(t, f.Linearizable)
+			}
+		}
+		require.EqualValues(t, 11, p.Metric("linearizable_reads_total"))
 
-	// The session's other reads do not see an older log.
-	require.Zero(t, p.Metric("session_asks_total"))
-	before := len(c.Nodes["b"].Fetches)
-	_, err = p.Consume(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{})
-	require.NoError(t, err)
-	require.Zero(t, p.Metric("session_asks_total"))
-	f := c.Nodes["b"].Fetches
-	if len(f) == before {
-		f = c.Nodes["c"].Fetches
-	}
-	last := f[len(f)-1]
-	require.False(t, last.Linearizable)
-	require.Equal(t, uint64(10), last.MinPosition)
+		// The session's other reads do not see an older log.
+		require.Zero(t, p.Metric("session_asks_total"))
+		before := len(c.Nodes["b"].Fetches)
+		_, err = p.Consume(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{})
+		require.NoError(t, err)
+		require.Zero(t, p.Metric("session_asks_total"))
+		f := c.Nodes["b"].Fetches
+		if len(f) == before {
+			f = c.Nodes["c"].Fetches
+		}
+		last := f[len(f)-1]
+		require.False(t, last.Linearizable)
+		require.Equal(t, uint64(10), last.MinPosition)
+	})
 }
 
 // A follower that is behind what the leader said is passed over. So is one that has lost its

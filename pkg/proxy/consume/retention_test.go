@@ -2,6 +2,7 @@ package consume_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -30,36 +31,34 @@ func requireTooOld(t *testing.T, err error, offset, lowest uint64) {
 // on the word of the leader. It neither skips the removed records nor looks for them for ever.
 // A new stream from the lowest offset works.
 func TestStreamThatRetentionOvertook(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a", "b", "c")
-	c.Lead("a")
-	c.Fill(20)
-	p := forwardtest.NewProxy(t, c, nil)
-	s, err := p.ConsumeStream(forwardtest.Context(t, 30*time.Second), &logv1.ConsumeRequest{})
-	require.NoError(t, err)
-	forwardtest.Expect(t, s, 0, 20)
-	for _, n := range c.Nodes {
-		n.Freeze() // nothing comes through while the log moves on
-		n.Set(func() { n.OnBatch = nil })
-	}
-	for _, n := range c.Nodes {
-		n.Kill()
-	}
-	c.Fill(20)
-	c.Mu.Lock()
-	c.Lowest = 30
-	c.Mu.Unlock()
-	for _, n := range c.Nodes {
-		n.Thaw()
-		n.Revive()
-	}
-	resp, err := s.Recv()
-	require.Nil(t, resp, "records 20 to 29 are gone, and 30 does not follow 19")
-	requireTooOld(t, err, 20, 30)
-	require.Zero(t, p.Metric("stream_resume_failed_total"))
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b", "c")
+		c.Lead("a")
+		c.Fill(20)
+		p := forwardtest.NewProxy(t, c, nil)
+		s, err := p.ConsumeStream(forwardtest.Context(t, 30*time.Second), &logv1.ConsumeRequest{})
+		require.NoError(t, err)
+		forwardtest.Expect(t, s, 0, 20)
+		for _, n := range c.Nodes {
+			n.Kill()
+		}
+		synctest.Wait() // the fetch has ended before the log moves on
+		c.Fill(20)
+		c.Mu.Lock()
+		c.Lowest = 30
+		c.Mu.Unlock()
+		for _, n := range c.Nodes {
+			n.Revive()
+		}
+		resp, err := s.Recv()
+		require.Nil(t, resp, "records 20 to 29 are gone, and 30 does not follow 19")
+		requireTooOld(t, err, 20, 30)
+		require.Zero(t, p.Metric("stream_resume_failed_total"))
 
-	s, err = p.ConsumeStream(forwardtest.Context(t, 20*time.Second), &logv1.ConsumeRequest{Offset: 30})
-	require.NoError(t, err)
-	forwardtest.Expect(t, s, 30, 10)
+		s, err = p.ConsumeStream(forwardtest.Context(t, 20*time.Second), &logv1.ConsumeRequest{Offset: 30})
+		require.NoError(t, err)
+		forwardtest.Expect(t, s, 30, 10)
+	})
 }
 
 // A follower that has removed more than the leader does not end a stream: only the leader does.

@@ -21,21 +21,23 @@ import (
 )
 
 func TestConsumeStream(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a", "b")
-	c.Lead("a")
-	p := forwardtest.NewProxy(t, c, nil)
-	s, err := p.ConsumeStream(forwardtest.Context(t, 20*time.Second), &logv1.ConsumeRequest{})
-	require.NoError(t, err)
-	_, err = s.Header() // at once, on an empty log
-	require.NoError(t, err)
-	c.Fill(100)
-	forwardtest.Expect(t, s, 0, 100)
-	c.Fill(1)
-	forwardtest.Expect(t, s, 100, 1)
-	s, err = p.ConsumeStream(forwardtest.Context(t, 20*time.Second), &logv1.ConsumeRequest{Offset: 44})
-	require.NoError(t, err)
-	forwardtest.Expect(t, s, 44, 57)
-	require.Zero(t, p.Metric("stream_resumes_total"))
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b")
+		c.Lead("a")
+		p := forwardtest.NewProxy(t, c, nil)
+		s, err := p.ConsumeStream(forwardtest.Context(t, 20*time.Second), &logv1.ConsumeRequest{})
+		require.NoError(t, err)
+		_, err = s.Header() // at once, on an empty log
+		require.NoError(t, err)
+		c.Fill(100)
+		forwardtest.Expect(t, s, 0, 100)
+		c.Fill(1)
+		forwardtest.Expect(t, s, 100, 1)
+		s, err = p.ConsumeStream(forwardtest.Context(t, 20*time.Second), &logv1.ConsumeRequest{Offset: 44})
+		require.NoError(t, err)
+		forwardtest.Expect(t, s, 44, 57)
+		require.Zero(t, p.Metric("stream_resumes_total"))
+	})
 }
 
 // A stream outlives its nodes, at each point of a batch. (DESIGN.md R1; P8)
@@ -50,7 +52,7 @@ func TestConsumeStreamResumes(t *testing.T) {
 			n.Set(func() { n.OnBatch = func(*nodev1.Batch) *nodev1.Batch { return nil } })
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
+		forwardtest.Run(t, name, func(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a", "b", "c")
 			c.Lead("a")
 			c.Fill(20)
@@ -60,15 +62,8 @@ func TestConsumeStreamResumes(t *testing.T) {
 			forwardtest.Expect(t, s, 1, 19)
 			at := 20
 			for range 6 {
-				var on *forwardtest.Node
-				require.Eventually(t, func() bool { // on a busy machine it may be on the move by itself
-					for _, n := range c.Nodes {
-						if n.InFlight() > 0 {
-							on = n
-						}
-					}
-					return on != nil
-				}, 10*time.Second, time.Millisecond)
+				synctest.Wait()
+				on := reading(c)
 				hurt(on)
 				if name == "the node sends no heartbeat" {
 					require.Eventually(t, func() bool { return on.InFlight() == 0 }, 10*time.Second, time.Millisecond)
@@ -99,7 +94,7 @@ func TestPlantedWrongResumeIsCaught(t *testing.T) {
 		"more records than counted":  func(b *nodev1.Batch) *nodev1.Batch { b.Count--; return b },
 		"a cut record":               func(b *nodev1.Batch) *nodev1.Batch { b.Records = b.Records[:len(b.Records)-1]; return b },
 	} {
-		t.Run(name, func(t *testing.T) {
+		forwardtest.Run(t, name, func(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a", "b")
 			c.Lead("a")
 			c.Fill(21)
@@ -127,25 +122,27 @@ func TestPlantedWrongResumeIsCaught(t *testing.T) {
 }
 
 func TestConsumeStreamSpreadsAndReleases(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a", "b", "c")
-	c.Lead("a")
-	c.Fill(3)
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
-		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-			return metadata.ValueFromIncomingContext(ctx, "who")[0], nil // streams of one would share a fetch
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a", "b", "c")
+		c.Lead("a")
+		c.Fill(3)
+		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
+			cfg.Relay.Principal = func(ctx context.Context) (string, error) {
+				return metadata.ValueFromIncomingContext(ctx, "who")[0], nil // streams of one would share a fetch
+			}
+		})
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		for i := range 4 {
+			s, err := p.ConsumeStream(metadata.AppendToOutgoingContext(ctx, "who", strconv.Itoa(i)), &logv1.ConsumeRequest{})
+			require.NoError(t, err)
+			forwardtest.Expect(t, s, 0, 3)
 		}
+		require.EqualValues(t, 2, c.Nodes["b"].InFlight())
+		require.EqualValues(t, 2, c.Nodes["c"].InFlight())
+		cancel() // goes upstream
+		require.Eventually(t, func() bool { return c.Nodes["b"].InFlight()+c.Nodes["c"].InFlight() == 0 }, 10*time.Second, time.Millisecond)
 	})
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	for i := range 4 {
-		s, err := p.ConsumeStream(metadata.AppendToOutgoingContext(ctx, "who", strconv.Itoa(i)), &logv1.ConsumeRequest{})
-		require.NoError(t, err)
-		forwardtest.Expect(t, s, 0, 3)
-	}
-	require.EqualValues(t, 2, c.Nodes["b"].InFlight())
-	require.EqualValues(t, 2, c.Nodes["c"].InFlight())
-	cancel() // goes upstream
-	require.Eventually(t, func() bool { return c.Nodes["b"].InFlight()+c.Nodes["c"].InFlight() == 0 }, 10*time.Second, time.Millisecond)
 }
 
 // A client that does not read makes no node read for it, however long that lasts, and its

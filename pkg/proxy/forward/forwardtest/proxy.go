@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -59,8 +60,8 @@ type Proxy struct {
 	Hints     *Hints
 	Registry  *prometheus.Registry
 	Stop      func()
-	Conn      *grpc.ClientConn        // LogClient's
-	Dial      func() *grpc.ClientConn // opens another connection
+	Conn      *grpc.ClientConn                          // LogClient's
+	Dial      func(...grpc.DialOption) *grpc.ClientConn // opens another connection
 }
 
 // NewProxy returns a proxy before c, with the default settings after edit, which may be nil. It
@@ -82,9 +83,9 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	fwd.Register(s)
 	go func() { _ = s.Serve(&addressed{Listener: lis}) }()
 	var conns []*grpc.ClientConn
-	p.Dial = func() *grpc.ClientConn {
-		conn, err := grpc.NewClient("passthrough:///proxy", grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }))
+	p.Dial = func(opts ...grpc.DialOption) *grpc.ClientConn {
+		conn, err := grpc.NewClient("passthrough:///proxy", append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }))...)
 		require.NoError(t, err)
 		conns = append(conns, conn)
 		return conn
@@ -148,6 +149,11 @@ func Context(t testing.TB, d time.Duration, kv ...string) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return metadata.AppendToOutgoingContext(ctx, kv...)
+}
+
+// Run runs a subtest in virtual time, where a busy machine makes no timeout pass.
+func Run(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
 // Request returns the request to produce a record with value v.
