@@ -192,7 +192,7 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 		require.Equal(t, last[key], n, key)
 		last[key]++
 	}
-	require.Zero(t, p.Metric("produce_records_held"))
+	awaitHeld(t, p, 0)
 	require.Zero(t, p.Metric("produce_bytes_held"))
 	t.Logf("%d records in %d batches, %v resent, %v duplicates", len(told.at), len(c.Batches), p.Metric("batches_resent_total"), p.Metric("batches_duplicate_total"))
 }

@@ -36,14 +36,14 @@ func TestHoldUntilALeaderIsElected(t *testing.T) {
 }
 
 func TestHoldEnds(t *testing.T) {
-	t.Run("never sent", func(t *testing.T) {
+	forwardtest.Run(t, "never sent", func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = 50 * time.Millisecond })
 		_, err := p.Produce(forwardtest.Context(t, 20*time.Second), forwardtest.Request("x"))
 		forwardtest.RequireReason(t, apierr.ReasonNotSent, err)
 		require.Equal(t, codes.Unavailable, status.Code(err))
 	})
-	t.Run("sent", func(t *testing.T) {
+	forwardtest.Run(t, "sent", func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		c.Nodes["a"].OnAcked = func(*nodev1.AppendRequest) error { c.Lead(""); return forwardtest.ErrCut }
@@ -52,7 +52,7 @@ func TestHoldEnds(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, err)
 		require.Equal(t, codes.Aborted, status.Code(err))
 	})
-	t.Run("refused by every leader", func(t *testing.T) {
+	forwardtest.Run(t, "refused by every leader", func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { return apierr.Draining{} }
@@ -61,7 +61,7 @@ func TestHoldEnds(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonNotSent, err)
 		require.Empty(t, c.Values())
 	})
-	t.Run("refused as too much", func(t *testing.T) {
+	forwardtest.Run(t, "refused as too much", func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error {
@@ -76,7 +76,7 @@ func TestHoldEnds(t *testing.T) {
 		require.Equal(t, "produce_rate", info.Metadata[apierr.KeyLimit], "whose doing it is")
 		require.Equal(t, []string{"250"}, trailer["grpc-retry-pushback-ms"])
 	})
-	t.Run("though the deposed leader still acknowledged", func(t *testing.T) {
+	forwardtest.Run(t, "though the deposed leader still acknowledged", func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = 200 * time.Millisecond })
@@ -96,7 +96,7 @@ func TestHoldEnds(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonNotSent, <-forwardtest.ProduceAsync(t, p, "third"))
 		require.Equal(t, []string{"first"}, c.Values())
 	})
-	t.Run("before the client's deadline", func(t *testing.T) {
+	forwardtest.Run(t, "before the client's deadline", func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		p := forwardtest.NewProxy(t, c, nil)
 		_, err := p.Produce(forwardtest.Context(t, 3*time.Second), forwardtest.Request("x"))
@@ -164,7 +164,7 @@ func TestFrozenBatchesAreCounted(t *testing.T) {
 		"appended, of a stream": {stream: true},
 		"refused in the end":    {silent: true},
 	} {
-		t.Run(name, func(t *testing.T) {
+		forwardtest.Run(t, name, func(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a")
 			c.Lead("a")
 			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = 50 * time.Millisecond })
@@ -261,6 +261,7 @@ func TestBatchOfVeryManyRecords(t *testing.T) {
 	const n = 40_000
 	c := forwardtest.NewCluster(t, "a")
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
+		patient(cfg)
 		cfg.Produce.HoldRecords, cfg.Produce.StreamRecords, cfg.Produce.StreamBytes = 4*n, n, 64<<20
 	})
 	s, err := p.ProduceStream(forwardtest.Context(t, 30*time.Second))

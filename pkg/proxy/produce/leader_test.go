@@ -46,9 +46,6 @@ func TestLeaderDeath(t *testing.T) {
 			_, err := p.Produce(forwardtest.Context(t, 20*time.Second), forwardtest.Request("first"))
 			require.NoError(t, err)
 			n := c.Nodes["a"]
-			n.Mu.Lock()
-			before := n.Appends
-			n.Mu.Unlock()
 			if strings.HasPrefix(name, "before") {
 				tc(c, n)
 			} else {
@@ -62,9 +59,7 @@ func TestLeaderDeath(t *testing.T) {
 				}
 				close(got)
 			}()
-			if !strings.HasPrefix(name, "before") {
-				require.Eventually(t, func() bool { n.Mu.Lock(); defer n.Mu.Unlock(); return n.Appends > before }, 10*time.Second, time.Millisecond)
-			}
+			require.Eventually(t, func() bool { c.Mu.Lock(); defer c.Mu.Unlock(); return c.Leader == "b" }, 10*time.Second, time.Millisecond)
 			c.Publish()
 			offset, ok := <-got
 			require.True(t, ok)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -139,31 +140,33 @@ func TestIdleStreamCloses(t *testing.T) {
 }
 
 func TestAppendersAreBounded(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a")
-	c.Lead("a")
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
-		cfg.Produce.MaxAppenders = 3
-		cfg.Produce.IdleTimeout = 300 * time.Millisecond
-		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-			v := metadata.ValueFromIncomingContext(ctx, "who")
-			if len(v) == 0 {
-				return "", apierr.Unauthenticated{Why: "nobody"}
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a")
+		c.Lead("a")
+		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
+			cfg.Produce.MaxAppenders = 3
+			cfg.Produce.IdleTimeout = 300 * time.Millisecond
+			cfg.Relay.Principal = func(ctx context.Context) (string, error) {
+				v := metadata.ValueFromIncomingContext(ctx, "who")
+				if len(v) == 0 {
+					return "", apierr.Unauthenticated{Why: "nobody"}
+				}
+				return v[0], nil
 			}
-			return v[0], nil
+		})
+		for i := range 3 {
+			_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "who", strconv.Itoa(i)), forwardtest.Request("x"))
+			require.NoError(t, err)
 		}
+		_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "who", "one too many"), forwardtest.Request("x"))
+		forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
+		require.Eventually(t, func() bool {
+			_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "who", "later"), forwardtest.Request("x"))
+			return err == nil
+		}, 10*time.Second, 5*time.Millisecond)
+		_, err = p.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request("x"))
+		require.Equal(t, codes.Unauthenticated, status.Code(err))
 	})
-	for i := range 3 {
-		_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "who", strconv.Itoa(i)), forwardtest.Request("x"))
-		require.NoError(t, err)
-	}
-	_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "who", "one too many"), forwardtest.Request("x"))
-	forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
-	require.Eventually(t, func() bool {
-		_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "who", "later"), forwardtest.Request("x"))
-		return err == nil
-	}, 10*time.Second, 5*time.Millisecond)
-	_, err = p.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request("x"))
-	require.Equal(t, codes.Unauthenticated, status.Code(err))
 }
 
 func TestCloseEndsWhatIsHeld(t *testing.T) {
@@ -201,31 +204,33 @@ func TestEndStreams(t *testing.T) {
 
 // Records that are still held when streams are ended get what is known as their outcome.
 func TestEndStreamsEndsWhatIsHeld(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a")
-	p := forwardtest.NewProxy(t, c, nil)
-	start := func() (<-chan error, logv1.Log_ProduceStreamClient) {
-		s, err := p.ProduceStream(forwardtest.Context(t, 20*time.Second))
-		require.NoError(t, err)
-		require.NoError(t, s.Send(forwardtest.Request("stream")))
-		return forwardtest.ProduceAsync(t, p, "unary"), s
-	}
-	never, neverStream := start()
-	require.Eventually(t, func() bool { return p.Metric("produce_records_held") == 2 }, 10*time.Second, time.Millisecond)
-	p.Forwarder.EndStreams()
-	forwardtest.RequireReason(t, apierr.ReasonNotSent, <-never)
-	_, err := neverStream.Recv()
-	forwardtest.RequireReason(t, apierr.ReasonDraining, err)
-	require.Empty(t, c.Values())
+	synctest.Test(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a")
+		p := forwardtest.NewProxy(t, c, nil)
+		start := func() (<-chan error, logv1.Log_ProduceStreamClient) {
+			s, err := p.ProduceStream(forwardtest.Context(t, 20*time.Second))
+			require.NoError(t, err)
+			require.NoError(t, s.Send(forwardtest.Request("stream")))
+			return forwardtest.ProduceAsync(t, p, "unary"), s
+		}
+		never, neverStream := start()
+		require.Eventually(t, func() bool { return p.Metric("produce_records_held") == 2 }, 10*time.Second, time.Millisecond)
+		p.Forwarder.EndStreams()
+		forwardtest.RequireReason(t, apierr.ReasonNotSent, <-never)
+		_, err := neverStream.Recv()
+		forwardtest.RequireReason(t, apierr.ReasonDraining, err)
+		require.Empty(t, c.Values())
 
-	c = forwardtest.NewCluster(t, "a")
-	c.Lead("a")
-	p = forwardtest.NewProxy(t, c, nil)
-	c.Nodes["a"].Freeze()
-	taken, takenStream := start()
-	require.Eventually(t, func() bool { return p.Metric("produce_records_held") == 2 }, 10*time.Second, time.Millisecond)
-	require.Eventually(t, func() bool { return c.Nodes["a"].InFlight() > 0 }, 10*time.Second, time.Millisecond)
-	p.Forwarder.EndStreams()
-	forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, <-taken)
-	_, err = takenStream.Recv()
-	forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, err)
+		c = forwardtest.NewCluster(t, "a")
+		c.Lead("a")
+		p = forwardtest.NewProxy(t, c, nil)
+		c.Nodes["a"].Freeze()
+		taken, takenStream := start()
+		require.Eventually(t, func() bool { return p.Metric("produce_records_held") == 2 }, 10*time.Second, time.Millisecond)
+		synctest.Wait() // both are sent
+		p.Forwarder.EndStreams()
+		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, <-taken)
+		_, err = takenStream.Recv()
+		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, err)
+	})
 }

@@ -54,6 +54,7 @@ func TestProduceBatchesWhatIsWaiting(t *testing.T) {
 		require.NoError(t, s.Send(forwardtest.Request(strconv.Itoa(i))))
 	}
 	require.NoError(t, s.CloseSend())
+	awaitHeld(t, p, n)
 	c.Nodes["a"].Thaw()
 	for i := range n {
 		resp, err := s.Recv()
