@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"os"
@@ -144,6 +145,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	n := startNode(t, ca)
 	c := conf(t, ca, n)
 	c.DataDir = filepath.Join(t.TempDir(), "data")
+	c.Listener.Address = testutil.Loopback(c.DataDir) + ":0"
 
 	p, err := proxy.Open(c, proxy.Deps{})
 	require.NoError(t, err)
@@ -322,7 +324,12 @@ func TestListenerWithTLS(t *testing.T) {
 	} {
 		require.Equal(t, codes.Unavailable, status.Code(echo(creds)), what)
 	}
-	require.GreaterOrEqual(t, r.gauge(t, "logproxy_handshakes_failed_total"), 4.0)
+	testutil.Eventually(t, bound, func() error { // a client gets its alert before the proxy counts
+		if n := r.gauge(t, "logproxy_handshakes_failed_total"); n < 4 {
+			return fmt.Errorf("%v handshakes have failed", n)
+		}
+		return nil
+	})
 	require.Empty(t, n.calls)
 }
 

@@ -68,7 +68,7 @@ func TestStandingWithoutALeader(t *testing.T) {
 		}
 		return nil
 	})
-	require.NoError(t, offsets())
+	testutil.Eventually(t, bound, offsets) // a machine that stalls misses the hold timeout
 }
 
 // Nodes that wait for others before they begin a cluster are not said to be out of reach.

@@ -59,6 +59,7 @@ func slowAndHugeRequestsEnd(w world) {
 	s, hasty := w.start(), w.start(func(c *config.Proxy) { c.Limits.HandshakeTimeout = 100 * time.Millisecond })
 	var live answer
 	testutil.Eventually(w, bound, func() (err error) { live, err = hasty.send("GET", at, "", asEvents); return err })
+	live.next("id: -1 ")
 	for _, conn := range []net.Conn{hasty.say("P"), hasty.say(head), hasty.say(head + "Content-Length: 2\r\n\r\nx"), hasty.say("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")} {
 		_, err := io.Copy(io.Discard, conn)
 		require.NotErrorIs(w, err, os.ErrDeadlineExceeded)
@@ -76,7 +77,6 @@ func slowAndHugeRequestsEnd(w world) {
 	require.Contains(w, readAll(w.T, cut), " 400 ")
 
 	s.post(at, "a").has(200, `"offset":0`)
-	live.next("id: -1 ")
 	live.next("id: -1@")
 	live.next(`id: 0@.*"a"`) // a tail outlasts the time of a request
 }
