@@ -80,9 +80,9 @@ func TestWatchClusterIsQuiet(t *testing.T) {
 	}
 	require.Equal(t, []uint64{0, 3, 6}, got)
 
+	began := time.Now()
 	w, err = r.proxy().WatchCluster(ctxOf(t), &nodev1.WatchClusterRequest{HeartbeatMs: 50})
 	require.NoError(t, err)
-	began := time.Now()
 	for range 5 {
 		_, err = w.Recv()
 		require.NoError(t, err)

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
+	"io"
 	"net"
 	"testing"
 	"time"
@@ -48,9 +49,24 @@ func TestDispatchByALPN(t *testing.T) {
 	r := start(t, func(c *server.Config) { c.HandshakeTimeout = 200 * time.Millisecond })
 	src := r.ca.Source(t, tlsconf.RoleStorage, "n2")
 
-	conn := r.shaken(src.Client(tlsconf.ALPNRaft, tlsconf.RoleStorage, "n1"))
+	var conn *tls.Conn
+	var got raftConn
+	heard := make(chan string, 1)
+	// A client's handshake ends first, so the server's may still run out of time.
+	testutil.Eventually(t, testBound, func() error {
+		conn = r.shaken(src.Client(tlsconf.ALPNRaft, tlsconf.RoleStorage, "n1"))
+		go func() {
+			text, _ := io.ReadAll(io.LimitReader(conn, 4))
+			heard <- string(text)
+		}()
+		select {
+		case got = <-r.raft:
+			return nil
+		case <-heard:
+			return errors.Join(errors.New("the server has closed the connection"), conn.Close())
+		}
+	})
 	defer func() { require.NoError(t, conn.Close()) }()
-	got := <-r.raft
 	defer func() { require.NoError(t, got.Close()) }()
 	require.Equal(t, "n2", got.name)
 	// The dispatched connection is whole, and no deadline of the handshake hits it.
@@ -64,9 +80,7 @@ func TestDispatchByALPN(t *testing.T) {
 	r.end()
 	_, err = got.Write([]byte("back"))
 	require.NoError(t, err)
-	_, err = conn.Read(buf)
-	require.NoError(t, err)
-	require.Equal(t, "back", string(buf))
+	require.Equal(t, "back", <-heard)
 }
 
 // gRPC clears the deadline of what it accepted once the handshake has returned.

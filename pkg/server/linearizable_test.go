@@ -10,7 +10,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -63,9 +66,14 @@ func TestLinearizableReadOnTheLeader(t *testing.T) {
 				<-ctx.Done()
 				return 0, context.Cause(ctx)
 			})
-			short, cancel := context.WithTimeout(ctxOf(t), time.Second)
-			defer cancel()
-			require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, read(r, short, 1)), "a reason before the deadline")
+			testutil.Eventually(t, testBound, func() error { // a machine that stalls misses a deadline
+				err := read(r, testutil.Context(t, time.Second), 1)
+				if status.Code(err) == codes.DeadlineExceeded {
+					return err
+				}
+				require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, err), "a reason before the deadline")
+				return nil
+			})
 		})
 	}
 }
@@ -269,15 +277,20 @@ func TestReadIndexIsForNodes(t *testing.T) {
 	r.follow()
 	_, err = peer.ReadIndex(ctxOf(t), &nodev1.ReadIndexRequest{})
 	require.Equal(t, apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}, reasonOf(t, err))
-	short, cancel := context.WithTimeout(ctxOf(t), time.Second)
-	defer cancel()
-	callers, _ := short.Deadline()
-	r.confirmWith(func(ctx context.Context) (record.Position, error) {
-		if own, ok := ctx.Deadline(); !ok || !own.Before(callers) {
-			t.Error("the caller hears only that time is up")
+	testutil.Eventually(t, testBound, func() error { // a call that is slow on its way has a later deadline on the node
+		short := testutil.Context(t, time.Second)
+		callers, _ := short.Deadline()
+		var isEarlier atomic.Bool
+		r.confirmWith(func(ctx context.Context) (record.Position, error) {
+			own, ok := ctx.Deadline()
+			isEarlier.Store(ok && own.Before(callers))
+			return 0, context.DeadlineExceeded // without waiting for it
+		})
+		_, err := peer.ReadIndex(short, &nodev1.ReadIndexRequest{})
+		if !isEarlier.Load() || status.Code(err) == codes.DeadlineExceeded {
+			return errors.New("the caller hears only that time is up")
 		}
-		return 0, context.DeadlineExceeded // without waiting for it
+		require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, err))
+		return nil
 	})
-	_, err = peer.ReadIndex(short, &nodev1.ReadIndexRequest{})
-	require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, err))
 }

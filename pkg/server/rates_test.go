@@ -180,19 +180,18 @@ func TestProduceRateOfStreams(t *testing.T) {
 // refused, and with it what is behind it: there is no gap, and the same sequence is
 // taken later.
 func TestProduceRateLeavesNoGap(t *testing.T) {
-	r, reg := rated(t, throttle.Rates{Produce: mib})
+	r, reg := rated(t, throttle.Rates{Produce: 1024})
 	stream := r.append()
 	require.NoError(t, stream.Send(batch(0, large, large, large)))
 	_, err := stream.Recv()
 	require.NoError(t, err)
-	_ = stream.Send(batch(3, large, large, large)) // two seconds too early
+	_ = stream.Send(batch(3, large, large, large)) // half an hour too early
 	_ = stream.Send(batch(6, "small"))
 	_, err = stream.Recv()
-	again := requireOverloaded(t, err)
+	requireOverloaded(t, err)
 	require.Equal(t, 1, r.count(), "nor is the small one behind it submitted")
 	require.EqualValues(t, 1, throttled(t, reg, "produce_rate", "refused"))
-	timer := time.NewTimer(again)
-	<-timer.C
+	r.srv.SetRates(throttle.Rates{Produce: 2048}) // a new rate has a new burst
 	stream = r.append()
 	for _, b := range []*nodev1.AppendRequest{batch(3, large, large, large), batch(6, "small")} {
 		require.NoError(t, stream.Send(b))
@@ -206,7 +205,7 @@ func TestProduceRateLeavesNoGap(t *testing.T) {
 // nothing; single reads are refused meanwhile, and others read on.
 func TestConsumeRate(t *testing.T) {
 	const records = 7
-	r, reg := rated(t, throttle.Rates{Consume: mib})
+	r, reg := rated(t, throttle.Rates{Consume: 1})
 	for range records {
 		r.put(large)
 	}
@@ -218,12 +217,13 @@ func TestConsumeRate(t *testing.T) {
 		resp, err := fetch.Recv()
 		require.NoError(t, err)
 		if len(resp.GetBatches()) == 0 {
-			if beats++; beats == 1 {
+			if beats++; beats == 3 {
 				_, err = proxied.Fetch(ctxOf(t), &nodev1.FetchRequest{})
 				requireOverloaded(t, err)
 				require.ErrorContains(t, err, "consume_rate")
 				_, err = r.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MaxBytes: 3 * mib})
 				require.NoError(t, err)
+				r.srv.SetRates(throttle.Rates{Consume: 2 * mib})
 			}
 		}
 		for _, b := range resp.GetBatches() {
@@ -231,7 +231,7 @@ func TestConsumeRate(t *testing.T) {
 			next += uint64(b.GetCount())
 		}
 	}
-	require.Greater(t, beats, 2, "some 3 MiB more than there was in store")
+	require.Greater(t, beats, 2, "it waits for a higher rate")
 	require.Positive(t, throttled(t, reg, "consume_rate", "waited"))
 
 	begun := time.Now()

@@ -144,6 +144,7 @@ func TestADeposedLeaderDeniesNoOffset(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := start(t)
 			r.put("0", "1")
 			r.confirmWith(func(context.Context) (record.Position, error) {

@@ -160,7 +160,7 @@ func TestAReusedRequestIDOnAnAppendStream(t *testing.T) {
 	s, err := r.proxy().Append(ctxOf(t))
 	require.NoError(t, err)
 	for i, b := range []*nodev1.AppendRequest{batch(0, "one", key), batch(1, "two", nil), batch(2, "three", key), batch(3, "four", nil)} {
-		require.NoError(t, s.Send(b))
+		_ = s.Send(b) // the refusal may have ended the stream
 		if i == 0 {
 			_, err := s.Recv() // it is in the log
 			require.NoError(t, err)

@@ -181,7 +181,7 @@ func sendParts(t *testing.T, s appendStream, seq uint64, parts ...*nodev1.Part) 
 	for _, p := range parts {
 		req.Count += p.Count
 	}
-	require.NoError(t, s.Send(req))
+	_ = s.Send(req) // Recv has the error
 	return call(s.Recv())
 }
 
