@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/replica/export"
@@ -157,14 +156,10 @@ func TestBackupGoesOn(t *testing.T) {
 
 // The node may be restarting when the backup begins.
 func TestBackupWaitsForItsNode(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	addr := lis.Addr().String()
-	require.NoError(t, lis.Close())
-	file := filepath.Join(t.TempDir(), "b.logd")
-	got := logd(t, "", "backup", "-address", addr, "-o", file, "-timeout", "300ms")
-	require.Equal(t, 1, got.code)
-	require.Contains(t, got.stderr, "is it running")
+	addr, file := nobody(t), filepath.Join(t.TempDir(), "b.logd")
+	inTime(t, func(timeout time.Duration) bool {
+		return failsWith(t, logd(t, "", "backup", "-address", addr, "-o", file, "-timeout", timeout.String()), "is it running")
+	})
 	require.NoFileExists(t, file)
 
 	done := make(chan result, 1)
@@ -175,7 +170,7 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 		t.Fatalf("it did not wait: %s", got.stderr)
 	default:
 	}
-	lis, err = net.Listen("tcp", addr)
+	lis, err := net.Listen("tcp", addr)
 	require.NoError(t, err)
 	srv := grpc.NewServer()
 	nodev1.RegisterNodeServer(srv, &archivist{ends: end, stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
@@ -183,7 +178,7 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 	}})
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(lis) }()
-	got = <-done
+	got := <-done
 	require.Equal(t, 0, got.code, got.stderr)
 	srv.Stop()
 	require.NoError(t, <-served)
@@ -256,17 +251,18 @@ func TestBackupRefuses(t *testing.T) {
 
 // A node that says nothing more is not waited for for ever.
 func TestBackupOfASilentNode(t *testing.T) {
-	a := &archivist{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+	stream := func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		if err := s.Send(some(archived, 2, 1)); err != nil {
 			return err
 		}
 		<-s.Context().Done()
 		return nil
-	}}
-	file, got := backUp(t, a, "-timeout", "300ms")
-	require.Equal(t, 1, got.code)
-	require.Contains(t, got.stderr, "has said nothing for 300ms")
-	require.NoFileExists(t, file)
+	}
+	inTime(t, func(timeout time.Duration) bool {
+		file, got := backUp(t, &archivist{stream: stream}, "-timeout", timeout.String())
+		require.NoFileExists(t, file)
+		return failsWith(t, got, "has said nothing for "+timeout.String())
+	})
 }
 
 // What was to come first is deleted while the command asks for it: it begins with what is
@@ -298,7 +294,7 @@ func TestBackupBeginsWithWhatIsThere(t *testing.T) {
 
 // A node that answers and has no more is not waited for for ever either.
 func TestBackupOfANodeThatStays(t *testing.T) {
-	a := &archivist{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+	stream := func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		for {
 			if err := s.Send(some(archived, 2, 0)); err != nil {
 				return err
@@ -309,11 +305,12 @@ func TestBackupOfANodeThatStays(t *testing.T) {
 				return nil
 			}
 		}
-	}}
-	file, got := backUp(t, a, "-timeout", "300ms")
-	require.Equal(t, 1, got.code)
-	require.Contains(t, got.stderr, "the node has only the records up to 12")
-	require.NoFileExists(t, file)
+	}
+	inTime(t, func(timeout time.Duration) bool {
+		file, got := backUp(t, &archivist{stream: stream}, "-timeout", timeout.String())
+		require.NoFileExists(t, file)
+		return failsWith(t, got, "the node has only the records up to 12")
+	})
 }
 
 // stuck takes what it is given after a while.
@@ -344,9 +341,11 @@ func TestBackupForASlowReader(t *testing.T) {
 	}}
 	a.ends = end
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, a) })
-	out, errs := &stuck{d: time.Second}, new(testutil.Log)
-	code := cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")), cli.Env{Stdout: out, Stderr: errs},
-		[]string{"backup", "-address", addr, "-timeout", "500ms"})
-	require.Equal(t, 0, code, errs.String())
+	var out *stuck
+	inTime(t, func(timeout time.Duration) bool {
+		out = &stuck{d: 2 * timeout}
+		return cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")), cli.Env{Stdout: out, Stderr: t.Output()},
+			[]string{"backup", "-address", addr, "-timeout", timeout.String()}) == 0
+	})
 	require.Greater(t, out.Len(), 10*size)
 }

@@ -46,10 +46,9 @@ func TestBench(t *testing.T) {
 		})
 	}
 	for name, args := range map[string][]string{
-		"to the end":  {"consume", "-readers", "2"},
-		"so many":     {"consume", "-readers", "3", "-n", "1000"},
-		"following":   {"consume", "-readers", "2", "-follow", "-from", "earliest", "-n", "1000"},
-		"for so long": {"consume", "-readers", "2", "-follow", "-from", "earliest", "-for", "1s"},
+		"to the end": {"consume", "-readers", "2"},
+		"so many":    {"consume", "-readers", "3", "-n", "1000"},
+		"following":  {"consume", "-readers", "2", "-follow", "-from", "earliest", "-n", "1000"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := measured(t, append(args, "-address", addr)...)
@@ -57,6 +56,14 @@ func TestBench(t *testing.T) {
 			require.InEpsilon(t, s.PerSecond*1024, s.BytesPerSecond, 0.001)
 		})
 	}
+	t.Run("for so long", func(t *testing.T) {
+		var s summary
+		inTime(t, func(length time.Duration) bool {
+			s = measured(t, "consume", "-readers", "2", "-follow", "-from", "earliest", "-for", length.String(), "-address", addr)
+			return s.Records == 1000
+		})
+		require.InEpsilon(t, s.PerSecond*1024, s.BytesPerSecond, 0.001)
+	})
 }
 
 func TestBenchSaysWhatFailed(t *testing.T) {

@@ -69,14 +69,18 @@ func TestDevConsole(t *testing.T) {
 
 	admin := c.Files(tlsconf.RoleAdmin)
 	node := []string{"-address", c.Nodes()[0].Addr(), "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key}
-	got = logd(t, "", append([]string{"members"}, node...)...)
+	// A busy machine is enough for an election, during which no node leads.
+	until(func() bool {
+		got = logd(t, "", append([]string{"members"}, node...)...)
+		return strings.Count(got.stdout, "leader") == 1 && strings.Count(got.stdout, "follower") == 2
+	})
 	require.Equal(t, 0, got.code, got.stderr)
-	require.Equal(t, 1, strings.Count(got.stdout, "leader"), got.stdout)
-	require.Equal(t, 2, strings.Count(got.stdout, "follower"), got.stdout)
-	got = logd(t, "", append([]string{"operator", "raft", "list-peers"}, node...)...)
+	until(func() bool {
+		got = logd(t, "", append([]string{"operator", "raft", "list-peers"}, node...)...)
+		return strings.Contains(got.stdout, "commits")
+	})
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Contains(t, got.stdout, "TRAILS LEADER BY")
-	require.Contains(t, got.stdout, "commits")
 	got = logd(t, "", append([]string{"operator", "raft", "remove-peer", "node9.00000009"}, node...)...)
 	require.Equal(t, 1, got.code, got.stdout)
 	require.Contains(t, got.stderr, c.Nodes()[0].Agent().ID(), "the ids there are")

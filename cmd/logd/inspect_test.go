@@ -41,8 +41,8 @@ func runNode(t *testing.T, home string, cluster string, voters []string, use fun
 	if voters != nil {
 		require.NoError(t, r.Bootstrap(ctx, cluster, append([]string{id}, voters...)))
 	}
-	for !r.View().IsLeader && len(voters) == 0 {
-		<-r.Changes()
+	if len(voters) == 0 {
+		require.Eventually(t, func() bool { return r.View().IsLeader }, patience, time.Millisecond)
 	}
 	if use != nil {
 		use(r)

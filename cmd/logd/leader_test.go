@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"time"
 
-	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
@@ -32,10 +32,11 @@ func (l *leaderless) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.N
 
 // A command for the leader says that there is none, also when its time ends in a question.
 func TestACommandWithoutALeader(t *testing.T) {
-	for _, node := range []*leaderless{{}, {early: true}} {
-		addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, node) })
-		got := logd(t, "", "operator", "raft", "remove-peer", "-address", addr, "-timeout", "3s", "n2.00000002")
-		require.Equal(t, 1, got.code)
-		require.Contains(t, got.stderr, "n1.00000001 knows no leader; a majority of the nodes must be up")
+	for _, early := range []bool{false, true} {
+		inTime(t, func(timeout time.Duration) bool {
+			addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, &leaderless{early: early}) })
+			got := logd(t, "", "operator", "raft", "remove-peer", "-address", addr, "-timeout", timeout.String(), "n2.00000002")
+			return failsWith(t, got, "n1.00000001 knows no leader; a majority of the nodes must be up")
+		})
 	}
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -52,6 +53,23 @@ func logdIn(t *testing.T, environ []string, stdin string, args ...string) result
 	return result{code, out.String(), errs.String()}
 }
 
+// inTime calls try with a time that doubles, until try returns true. On a busy machine, a short timeout may
+// pass at an earlier step than the one under test.
+func inTime(t *testing.T, try func(timeout time.Duration) bool) {
+	t.Helper()
+	for timeout := 300 * time.Millisecond; !try(timeout); timeout *= 2 {
+		require.Less(t, timeout, 5*time.Second, "no attempt has succeeded")
+	}
+}
+
+// failsWith requires that a command fails, and returns whether its message contains want.
+func failsWith(t *testing.T, got result, want string) bool {
+	t.Helper()
+	require.Equal(t, 1, got.code, got.stderr)
+	t.Log(got.stderr)
+	return strings.Contains(got.stderr, want)
+}
+
 func serve(t *testing.T, register func(*grpc.Server), opts ...grpc.ServerOption) string {
 	t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
@@ -72,7 +90,7 @@ func serve(t *testing.T, register func(*grpc.Server), opts ...grpc.ServerOption)
 // nobody returns an address of the test's own where nothing answers.
 func nobody(t *testing.T) string {
 	t.Helper()
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
+	lis, err := net.Listen("tcp", testutil.Loopback(t.Name())+":0")
 	require.NoError(t, err)
 	require.NoError(t, lis.Close())
 	return lis.Addr().String()

@@ -142,6 +142,7 @@ func TestANodeThatIsBackWithoutItsData(t *testing.T) {
 
 // A person who tries the command out, to see what it is, loses no node by that.
 func TestLeaveSaysWhichNodeGoes(t *testing.T) {
+	t.Parallel()
 	const id = "n1.00000001"
 	ca := tlstest.NewCA(t, "test")
 	conf := ca.Source(t, tlsconf.RoleStorage, "n1").Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin)
@@ -149,19 +150,19 @@ func TestLeaveSaysWhichNodeGoes(t *testing.T) {
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &member{view: view}) }, grpc.Creds(credentials.NewTLS(conf)))
 	view.Peers[0].RpcAddr = addr
 	admin := ca.Files(t, tlsconf.RoleAdmin, "ops")
+	interrupted, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
 	leave := func(ctx context.Context, terminal bool, args ...string) (said string) {
-		var out, errs bytes.Buffer
-		env := cli.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs, Interactive: terminal, Environ: []string{
+		out := hookedOutput(func(text string) error { said += text; interrupt(); return nil })
+		env := cli.Env{Stdin: strings.NewReader(""), Stdout: out, Stderr: out, Interactive: terminal, Environ: []string{
 			"LOGD_ADDR=" + addr, "LOGD_CACERT=" + admin.CA, "LOGD_CERT=" + admin.Cert, "LOGD_KEY=" + admin.Key,
 		}}
 		code := cli.Main(ctx, "logd", "1", commands(telemetry.Build{}), env, append([]string{"leave"}, args...))
 		require.Equal(t, 1, code, "there is no other node")
-		return out.String() + errs.String()
+		return said
 	}
 	const goes, warns = "is the only voter", id + ", at "
-	ctx, cancel := context.WithTimeout(t.Context(), regretFor/2)
-	defer cancel()
-	said := leave(ctx, true)
+	said := leave(interrupted, true) // at its first line
 	require.Contains(t, said, warns)
 	require.Contains(t, said, "nothing was changed")
 	require.NotContains(t, said, goes)

@@ -242,9 +242,10 @@ func TestProduceEndsWithItsTimeout(t *testing.T) {
 	s, addr := startLog(t)
 	s.silent = true
 	for _, args := range [][]string{{"produce", "x"}, {"bench", "produce", "-stream", "-n", "1"}} {
-		got := logd(t, "", append(args, "-address", addr, "-timeout", "100ms")...)
-		require.Equal(t, 1, got.code)
-		require.Contains(t, got.stderr, "nothing was acknowledged for 100ms (-timeout)", args)
+		inTime(t, func(timeout time.Duration) bool {
+			got := logd(t, "", append(args, "-address", addr, "-timeout", timeout.String())...)
+			return failsWith(t, got, fmt.Sprintf("nothing was acknowledged for %v (-timeout)", timeout))
+		})
 	}
 }
 

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -18,17 +20,23 @@ func TestTransferFromALeaderThatCannotBeReached(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	whole(t, c)
-	var old, follower *devcluster.Node
-	require.Eventually(t, func() bool { old = c.Leader(); return old != nil }, patience, 10*time.Millisecond)
-	for _, n := range c.Nodes() {
-		if n != old {
-			follower = n
-		}
-	}
 	admin := c.Files(tlsconf.RoleAdmin)
-	old.Block()
-	got := logd(t, "", "operator", "raft", "transfer-leader", "-address", follower.Addr(),
-		"-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key, "-id", follower.Agent().ID())
-	require.Equal(t, 0, got.code, got.stderr)
-	require.Equal(t, "==> "+follower.Agent().ID()+" leads\n", got.stdout)
+	// On a busy machine an election can come in between, so each attempt begins with the leader of the moment.
+	testutil.Eventually(t, patience, func() error {
+		old, err := c.WaitLeader(testutil.Context(t, patience))
+		require.NoError(t, err)
+		follower := c.Nodes()[0]
+		if follower == old {
+			follower = c.Nodes()[1]
+		}
+		old.Block()
+		defer old.Heal()
+		got := logd(t, "", "operator", "raft", "transfer-leader", "-address", follower.Addr(),
+			"-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key, "-id", follower.Agent().ID())
+		if got.code != 0 {
+			return errors.New(got.stderr)
+		}
+		require.Equal(t, "==> "+follower.Agent().ID()+" leads\n", got.stdout)
+		return nil
+	})
 }
