@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
@@ -160,11 +162,11 @@ func (w *world) dial(n *node, role tlsconf.Role) *grpc.ClientConn {
 // asked: a busy machine is enough for an election.
 func (w *world) produce(value string, nodes ...*node) (offset uint64) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
-	defer cancel()
+	ctx := metadata.AppendToOutgoingContext(testutil.Context(w.t, patience), "logd-request-id", fmt.Sprint(rand.Uint64()))
 	testutil.Eventually(w.t, patience, func() error {
 		resp, err := w.client(leaderOf(w.t, nodes...)).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(value)}})
-		if apierr.ReasonOf(err) == apierr.ReasonNotLeader {
+		switch apierr.ReasonOf(err) {
+		case apierr.ReasonNotLeader, apierr.ReasonOutcomeUnknown, apierr.ReasonDraining:
 			return err
 		}
 		require.NoError(w.t, err)
@@ -390,18 +392,20 @@ func TestWipedNodeIsRefusedUntilItsOldIDIsRemoved(t *testing.T) {
 	old := victim.ID()
 	name := strings.SplitN(old, ".", 2)[0]
 	victim.crash()
+	rest := slices.DeleteFunc(nodes, func(n *node) bool { return n == victim })
 	require.NoError(t, os.RemoveAll(filepath.Join(w.dir, name)))
 
 	back := w.start(w.config(name, 3))
 	require.NotEqual(t, old, back.ID())
+	var why string
 	testutil.Eventually(t, patience, func() error {
-		if why := back.NotReady(); !strings.Contains(strings.Join(why, " "), "is in the configuration as "+old) {
-			return fmt.Errorf("not refused by name: %q", why)
+		leader, why = leaderOf(t, rest...), strings.Join(back.NotReady(), " ")
+		if !strings.Contains(why, "logd operator raft remove-peer "+old+" -address "+leader.Addr()) {
+			return fmt.Errorf("no command that works as it is: %q", why)
 		}
 		return nil
 	})
-	why := strings.Join(back.NotReady(), " ")
-	require.Contains(t, why, "logd operator raft remove-peer "+old+" -address "+leader.Addr(), "a command that works as it is")
+	require.Contains(t, why, "is in the configuration as "+old)
 	require.NotContains(t, why, "rpc error")
 	for _, p := range leader.View().Peers {
 		require.NotEqual(t, back.ID(), p.ID)

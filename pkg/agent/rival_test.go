@@ -2,6 +2,7 @@ package agent_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,11 +20,14 @@ import (
 )
 
 // copied gives the configuration of a node whose data directory was copied to another
-// machine. The node must not run.
+// machine. A node that runs may rename a file meanwhile, and then the copy begins again.
 func (w *world) copied(c config.Node) config.Node {
 	w.t.Helper()
 	c.DataDir = filepath.Join(w.t.TempDir(), "copy")
-	require.NoError(w.t, os.CopyFS(c.DataDir, os.DirFS(filepath.Join(w.dir, c.Name))))
+	testutil.Eventually(w.t, patience, func() error {
+		require.NoError(w.t, os.RemoveAll(c.DataDir))
+		return os.CopyFS(c.DataDir, os.DirFS(filepath.Join(w.dir, c.Name)))
+	})
 	return elsewhere(c)
 }
 
@@ -84,10 +88,18 @@ func TestACopyEnds(t *testing.T) {
 		n.until("ready", ready)
 	})
 	t.Run("the copy starts first", func(t *testing.T) {
-		w := newWorld(t)
-		c := w.alone()
-		copied := w.looking(w.copied(c))
-		n := w.start(c)
+		var copied, n *node
+		testutil.Eventually(t, patience, func() error {
+			w := newWorld(t)
+			c := w.alone()
+			copied = w.looking(w.copied(c))
+			began := time.Now()
+			n = w.start(c)
+			if took := time.Since(began); took > time.Second {
+				return fmt.Errorf("the copy looks for two seconds, and the node took %v to start", took)
+			}
+			return nil
+		})
 		conflicts(t, copied)
 		n.until("ready", ready)
 	})
@@ -154,7 +166,9 @@ func TestAKilledNodeMoves(t *testing.T) {
 // In a cluster of three the directories of the leader and of a follower are copied. The
 // copies end, also while another node restarts, and no other node leads.
 func TestCopiesInACluster(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
+	w.heartbeat = 5 * time.Second // a busy machine causes no election
 	configs := map[string]config.Node{}
 	var nodes []*node
 	for _, name := range []string{"n1", "n2", "n3"} {
