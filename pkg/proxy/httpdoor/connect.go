@@ -62,6 +62,14 @@ func isRPCType(r *http.Request) bool {
 	return false
 }
 
+// isGRPC returns whether gRPC's own server would have taken the request, had it been the first on
+// its connection.
+func (x *exchange) isGRPC() bool {
+	kind := x.r.Header.Get("Content-Type")
+	return x.r.ProtoMajor == 2 && x.conn.Caller != "" && x.door.cfg.Services.Has(x.r.URL.Path) &&
+		strings.HasPrefix(kind, "application/grpc") && !strings.HasPrefix(kind, "application/grpc-web")
+}
+
 // rpc returns the handler of the method with that full name.
 func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 	limit := d.cfg.MaxMessageBytes
@@ -70,18 +78,25 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 		connect.WithReadMaxBytes(maxJSONBytes), connect.WithCompressMinBytes(compressFrom),
 	)
 	var h http.Handler
-	if method.IsStreamingServer() {
+	switch {
+	case method.IsStreamingClient():
+		h = connect.NewBidiStreamHandler(name, duplexRPC, options)
+	case method.IsStreamingServer():
 		h = connect.NewServerStreamHandler(name, streamRPC, options)
-	} else {
+	default:
 		h = connect.NewUnaryHandler(name, d.unaryRPC, options)
 	}
 	return func(x *exchange, ctx context.Context) error {
 		switch {
 		case x.r.Method != http.MethodPost:
 			return x.wrongMethod(http.MethodPost)
+		case method.IsStreamingClient() && x.isGRPC():
+			x.keepReading()
+			h.ServeHTTP(x.w, x.r.WithContext(context.WithValue(ctx, exchangeKey{}, x)))
+			return nil
 		case method.IsStreamingClient():
 			x.w.Header().Set("Connection", "close") // or the server would wait for the end of the stream
-			return status.Errorf(codes.Unimplemented, "%s is a client stream, which Connect and gRPC-Web lack here: use ProduceBatch or Ack, or gRPC on an HTTP/2 connection of its own", method.Name())
+			return status.Errorf(codes.Unimplemented, "%s is a client stream, which Connect and gRPC-Web lack here: use ProduceBatch or Ack, or gRPC over HTTP/2", method.Name())
 		case !isRPCType(x.r):
 			return invalidAs(http.StatusUnsupportedMediaType, "send Content-Type application/json or application/proto, for a stream application/connect+json, or use gRPC-Web in its binary form")
 		}
@@ -121,6 +136,35 @@ func streamRPC(ctx context.Context, req *connect.Request[encoded], out *connect.
 		Message: func(message []byte) error { return out.Send(new(encoded(message))) },
 	})
 	addMetadata(out.ResponseTrailer(), trailer)
+	if err != nil {
+		return connectError(err)
+	}
+	return nil
+}
+
+// duplexRPC serves a client stream. Its service ends it in a drain, after the last answers.
+func duplexRPC(ctx context.Context, both *connect.BidiStream[encoded, encoded]) error {
+	x := ctx.Value(exchangeKey{}).(*exchange)
+	trailer, err := x.door.cfg.Services.Stream(ctx, both.Spec().Procedure, inproc.Source{
+		Next: func() ([]byte, error) {
+			request, err := both.Receive()
+			if errors.Is(err, io.EOF) {
+				return nil, io.EOF
+			} else if err != nil {
+				return nil, status.Error(codes.Code(connect.CodeOf(err)), err.Error())
+			}
+			return *request, nil
+		},
+		Stop: func() { _ = x.r.Body.Close() }, // never fails on HTTP/2
+	}, inproc.Sink{
+		Header: func(md metadata.MD) error {
+			addMetadata(both.ResponseHeader(), md)
+			return both.Send(nil)
+		},
+		Message: func(message []byte) error { return both.Send(new(encoded(message))) },
+		Abort:   x.abort,
+	})
+	addMetadata(both.ResponseTrailer(), trailer)
 	if err != nil {
 		return connectError(err)
 	}

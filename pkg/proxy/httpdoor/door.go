@@ -18,6 +18,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/reflection"
 
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
@@ -68,7 +69,7 @@ type Door struct {
 	close    context.CancelFunc
 }
 
-// New returns a Door. It starts no goroutine.
+// New returns a Door, and adds gRPC's reflection to cfg.Services. It starts no goroutine.
 func New(cfg Config) (*Door, error) {
 	d := &Door{cfg: cfg, timeout: 3 * cfg.HeaderTimeout, bodies: budget{each: maxBodiesBytes, of: map[string]int{}}}
 	if cfg.TLS {
@@ -84,14 +85,18 @@ func New(cfg Config) (*Door, error) {
 	if err := cfg.Registerer.Register(d.refused); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
+	reflection.Register(cfg.Services) // for gRPC on a connection that began with another request
 	d.closed, d.close = context.WithCancel(context.Background())
 	d.draining, d.drain = context.WithCancel(d.closed)
 	d.arrivals = &arrivals{conns: make(chan net.Conn), closed: d.draining.Done(), close: d.drain}
 	d.mux = sync.OnceValue(d.newMux)
 	d.server = &http.Server{
-		Handler:           http.HandlerFunc(d.serve),
-		Protocols:         new(http.Protocols),
-		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: cfg.MaxStreams, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerConnection: 256 << 10},
+		Handler:   http.HandlerFunc(d.serve),
+		Protocols: new(http.Protocols),
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: cfg.MaxStreams, MaxReadFrameSize: 16 << 10,
+			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: connWindowBytes,
+		},
 		MaxHeaderBytes:    cfg.MaxHeaderBytes,
 		ReadHeaderTimeout: cfg.HeaderTimeout, ReadTimeout: d.timeout, IdleTimeout: 2 * d.timeout,
 		ErrorLog:    cfg.Logger.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Debug}), // clients cause these lines

@@ -96,7 +96,7 @@ func (x *exchange) perform(ctx context.Context, method string, req proto.Message
 // stream makes a call that answers with a stream.
 func (x *exchange) stream(ctx context.Context, method string, req []byte, sink inproc.Sink) (metadata.MD, error) {
 	sink.Abort = x.abort
-	trailer, err := x.door.cfg.Services.Stream(ctx, method, req, sink)
+	trailer, err := x.door.cfg.Services.Stream(ctx, method, inproc.Single(req), sink)
 	return trailer, explain(ctx, err)
 }
 

@@ -91,7 +91,7 @@ func (x *exchange) checkHost() error {
 	if x.r.Host == "" || name == "localhost" { // HTTP/1.0 needs no host, and every browser sends one
 		return nil
 	}
-	if _, err := netip.ParseAddr(name); err == nil || x.door.cfg.IsOwnHost(name) {
+	if _, err := netip.ParseAddr(name); err == nil || x.door.cfg.IsOwnHost(name) || x.isGRPC() {
 		return nil
 	}
 	return apierr.PermissionDenied{Why: fmt.Sprintf("this proxy does not answer to the name %.100q: use localhost or an IP address, or add the name to listener { hosts }", name)}
@@ -107,10 +107,10 @@ func (x *exchange) checkOrigin() error {
 	return apierr.PermissionDenied{Why: "a page of another origin may not call this proxy: add its origin to listener { origins }"}
 }
 
-// checkHeader refuses a request without the required header, unless our own page sends it.
+// checkHeader refuses a request without the required header, unless our own page or a gRPC client sends it.
 func (x *exchange) checkHeader() error {
 	name := x.door.cfg.RequireHeader
-	if name == "" || x.r.Header.Get(name) != "" || x.isForIndex() || x.r.Header.Get("Sec-Fetch-Site") == "same-origin" {
+	if name == "" || x.r.Header.Get(name) != "" || x.isForIndex() || x.r.Header.Get("Sec-Fetch-Site") == "same-origin" || x.isGRPC() {
 		return nil
 	}
 	return apierr.PermissionDenied{Why: fmt.Sprintf("this proxy requires the header %s, with any value", name)}

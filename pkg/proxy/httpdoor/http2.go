@@ -5,6 +5,13 @@ import (
 	"time"
 )
 
+// A client may send so much before a handler reads it. A client stream that is held back keeps its
+// share, so a connection has room for many.
+const (
+	streamWindowBytes = 128 << 10
+	connWindowBytes   = 3 << 20
+)
+
 // timedStream is the answer on an HTTP/2 stream. A client can stall one stream while it reads the
 // connection, so each write has a deadline of its own. Between writes there is none, since a
 // deadline ends even an idle stream.
@@ -40,4 +47,9 @@ func (x *exchange) abort() {
 	} else {
 		x.conn.Abort()
 	}
+}
+
+// keepReading lifts the time limit from the body of an HTTP/2 request.
+func (x *exchange) keepReading() {
+	_ = http.NewResponseController(x.w.(timedStream).ResponseWriter).SetReadDeadline(time.Time{}) // never fails on HTTP/2
 }

@@ -44,6 +44,8 @@ func TestDoor(t *testing.T) {
 		"queues":                    queuesShare,
 		"gRPC with both protocols":  grpcWorksForClientsThatOfferBoth,
 		"HTTP2":                     routesWorkOverHTTP2,
+		"gRPC after HTTP":           grpcFollowsHTTP,
+		"lasting client streams":    clientStreamsOutlastRequests,
 		"slow HTTP2":                slowHTTP2Ends,
 		"no node":                   withoutANode,
 		"connect":                   connectClientsWork,

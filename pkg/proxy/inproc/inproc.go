@@ -7,6 +7,7 @@ package inproc
 import (
 	"context"
 	"maps"
+	"path"
 	"slices"
 	"sync"
 	"time"
@@ -39,6 +40,8 @@ type method struct {
 	service any
 	unary   grpc.MethodHandler
 	stream  grpc.StreamHandler
+
+	isClientStream bool
 }
 
 // New returns a Server without services.
@@ -50,12 +53,27 @@ func (s *Server) RegisterService(desc *grpc.ServiceDesc, service any) {
 		s.methods["/"+desc.ServiceName+"/"+m.MethodName] = method{service: service, unary: m.Handler}
 	}
 	for _, m := range desc.Streams {
-		s.methods["/"+desc.ServiceName+"/"+m.StreamName] = method{service: service, stream: m.Handler}
+		s.methods["/"+desc.ServiceName+"/"+m.StreamName] = method{service: service, stream: m.Handler, isClientStream: m.ClientStreams}
 	}
 }
 
 // Methods returns the full names of all methods, sorted.
 func (s *Server) Methods() []string { return slices.Sorted(maps.Keys(s.methods)) }
+
+// Has returns whether a method has that full name.
+func (s *Server) Has(name string) bool {
+	_, ok := s.methods[name]
+	return ok
+}
+
+// GetServiceInfo returns the names of the services, which is all that gRPC's reflection needs.
+func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo {
+	services := map[string]grpc.ServiceInfo{}
+	for name := range s.methods {
+		services[path.Dir(name)[1:]] = grpc.ServiceInfo{}
+	}
+	return services
+}
 
 // Reply is the answer to a unary call. A call that failed has metadata too.
 type Reply struct {

@@ -26,9 +26,26 @@ type Sink struct {
 	Abort func()
 }
 
-// Stream calls the method with that full name, which takes one request and answers with a stream.
-// It blocks until the stream ends, and returns the trailer. The error is a status.
-func (s *Server) Stream(ctx context.Context, name string, request []byte, sink Sink) (metadata.MD, error) {
+// Source gives the requests of a stream. Next runs as the functions of a Sink do, and beside them.
+type Source struct {
+	Next func() ([]byte, error) // the error is a status, or io.EOF after the last request
+	// Stop makes Next return, also one that is about to begin. Stream calls it if the stream ends
+	// while its handler waits for a request.
+	Stop func()
+}
+
+// Single returns the Source of one request.
+func Single(request []byte) Source {
+	var end error
+	return Source{Stop: func() {}, Next: func() (next []byte, err error) {
+		next, err, request, end = request, end, nil, io.EOF
+		return next, err
+	}}
+}
+
+// Stream calls the method with that full name, which answers with a stream. It blocks until the
+// stream ends, and returns the trailer. The error is a status.
+func (s *Server) Stream(ctx context.Context, name string, source Source, sink Sink) (metadata.MD, error) {
 	m := s.methods[name]
 	if m.stream == nil {
 		return nil, unknown(name)
@@ -39,7 +56,7 @@ func (s *Server) Stream(ctx context.Context, name string, request []byte, sink S
 		}
 		return nil
 	}
-	info := &grpc.StreamServerInfo{FullMethod: name, IsServerStream: true}
+	info := &grpc.StreamServerInfo{FullMethod: name, IsClientStream: m.isClientStream, IsServerStream: true}
 	for _, outer := range slices.Backward(s.cfg.Stream) {
 		inner := handler
 		handler = func(service any, ss grpc.ServerStream) error { return outer(service, ss, info, inner) }
@@ -48,7 +65,7 @@ func (s *Server) Stream(ctx context.Context, name string, request []byte, sink S
 	err := s.observe(grpc.NewContextWithServerTransportStream(ctx, c), name, func(ctx context.Context) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		ss := &stream{server: s, ctx: ctx, call: c, request: request, sink: sink}
+		ss := &stream{server: s, ctx: ctx, call: c, source: source, sink: sink}
 		defer ss.end()
 		return handler(m.service, ss)
 	})
@@ -58,16 +75,17 @@ func (s *Server) Stream(ctx context.Context, name string, request []byte, sink S
 
 // stream is the grpc.ServerStream of a call of Stream.
 type stream struct {
-	server   *Server
-	ctx      context.Context //nolint:containedctx // what Context returns
-	call     *call
-	request  []byte
-	received bool // the handler has the request
+	server *Server
+	ctx    context.Context //nolint:containedctx // what Context returns
+	call   *call
+
+	receiving sync.Mutex // held while the source runs
+	source    Source
 
 	mu    sync.Mutex // held while the sink runs
 	sink  Sink
 	begun bool // the sink has the header; guarded by mu
-	ended bool // guarded by mu
+	ended bool // written under both mutexes
 }
 
 func (s *stream) Context() context.Context       { return s.ctx }
@@ -75,11 +93,16 @@ func (s *stream) SetHeader(md metadata.MD) error { return s.call.SetHeader(md) }
 func (s *stream) SetTrailer(md metadata.MD)      { _ = s.call.SetTrailer(md) } // never fails
 
 func (s *stream) RecvMsg(into any) error {
-	if s.received {
-		return io.EOF
+	s.receiving.Lock()
+	defer s.receiving.Unlock()
+	if s.ended {
+		return asStatus(context.Canceled)
 	}
-	s.received = true
-	return s.server.decode(s.request, into)
+	request, err := s.source.Next()
+	if err != nil {
+		return err
+	}
+	return s.server.decode(request, into)
 }
 
 func (s *stream) SendHeader(md metadata.MD) error {
@@ -115,8 +138,13 @@ func (s *stream) begin() error {
 	return s.sink.Header(header)
 }
 
-// end returns when the sink runs no more.
+// end returns when the source and the sink run no more.
 func (s *stream) end() {
+	if !s.receiving.TryLock() {
+		s.source.Stop()
+		s.receiving.Lock()
+	}
+	defer s.receiving.Unlock()
 	if !s.mu.TryLock() {
 		s.sink.Abort()
 		s.mu.Lock()

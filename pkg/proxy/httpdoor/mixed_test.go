@@ -1,0 +1,111 @@
+package httpdoor_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/stretchr/testify/require"
+	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// The tests here use one connection as a load balancer does: an HTTP request comes first, and gRPC follows.
+
+type produceStream = *connect.BidiStreamForClient[logv1.TopicProduceRequest, logv1.ProduceResponse]
+
+func (s site) produceStream(ctx context.Context, protocol connect.ClientOption) produceStream {
+	return connect.NewClient[logv1.TopicProduceRequest, logv1.ProduceResponse](s.client, s.url+logv1.Topics_ProduceStream_FullMethodName, protocol).CallBidiStream(ctx)
+}
+
+// produceOn sends a record, and returns its offset.
+func produceOn(stream produceStream, topic string, size int) (uint64, error) {
+	if err := stream.Send(&logv1.TopicProduceRequest{Topic: topic, Record: &logv1.Record{Value: make([]byte, size)}}); err != nil && !errors.Is(err, io.EOF) {
+		return 0, err
+	}
+	resp, err := stream.Receive()
+	return resp.GetOffset(), err
+}
+
+// renamed sends requests under the name of a load balancer.
+type renamed struct{ http.RoundTripper }
+
+func (r renamed) RoundTrip(req *http.Request) (*http.Response, error) {
+	req.Host = "balancer.example"
+	return r.RoundTripper.RoundTrip(req)
+}
+
+func grpcFollowsHTTP(w world) {
+	s, ctx := w.offeringBoth(w.start(secure, func(c *config.Proxy) { c.Listener.RequireHeader = "Logd-Client" })), testutil.Context(w, bound)
+	s.get("/").has(200)
+	s.client = &http.Client{Transport: renamed{s.client.Transport}}
+
+	ended, open := s.produceStream(ctx, connect.WithGRPC()), s.produceStream(ctx, connect.WithGRPC())
+	for i, stream := range []produceStream{ended, open, ended} {
+		offset, err := produceOn(stream, "mixed", 300_000)
+		require.NoError(w, err)
+		require.EqualValues(w, i, offset)
+	}
+	require.NoError(w, ended.CloseRequest())
+	_, err := ended.Receive()
+	require.ErrorIs(w, err, io.EOF)
+	require.NotEmpty(w, ended.ResponseTrailer().Get("logd-position"))
+	require.NoError(w, ended.CloseResponse())
+
+	for topic, size := range map[string]int{"no name": 1, "mixed": 1_500_000} {
+		refused := s.produceStream(ctx, connect.WithGRPC())
+		_, err = produceOn(refused, topic, size)
+		require.Equal(w, connect.CodeInvalidArgument, connect.CodeOf(err), err)
+		require.NoError(w, errors.Join(refused.CloseRequest(), refused.CloseResponse()))
+	}
+
+	reflects := connect.NewClient[reflectionv1.ServerReflectionRequest, reflectionv1.ServerReflectionResponse](
+		s.client, s.url+reflectionv1.ServerReflection_ServerReflectionInfo_FullMethodName, connect.WithGRPC()).CallClientStream(ctx)
+	require.NoError(w, reflects.Send(&reflectionv1.ServerReflectionRequest{MessageRequest: new(reflectionv1.ServerReflectionRequest_ListServices)}))
+	services, err := reflects.CloseAndReceive()
+	require.NoError(w, err)
+	require.Contains(w, services.Msg.String(), `"log.v1.Topics"`)
+	s.shows("/metrics", "logproxy_connections 1")
+
+	// The guards spare only what gRPC's server would take.
+	s.post("/v1/topics/mixed/records", "x", "Content-Type: application/grpc", "Logd-Client: 1").has(403, "hosts")
+	s.post("/log.v1.Topics/Produce", `{"topic":"mixed"}`, asJSON, "Logd-Client: 1").has(403, "hosts")
+
+	require.NoError(w, s.Drain(ctx))
+	_, err = open.Receive()
+	require.Equal(w, connect.CodeUnavailable, connect.CodeOf(err))
+	require.ErrorContains(w, err, "shutting down")
+	require.NoError(w, errors.Join(open.CloseRequest(), open.CloseResponse()))
+}
+
+func clientStreamsOutlastRequests(w world) {
+	hasty, ctx := w.start(secure, func(c *config.Proxy) { c.Limits.HandshakeTimeout = 250 * time.Millisecond }), testutil.Context(w, bound)
+	// A machine that stalls makes an attempt fail.
+	testutil.Eventually(w, bound/2, func() error {
+		s := w.offeringBoth(hasty)
+		if _, err := s.send("GET", "/", ""); err != nil {
+			return err
+		}
+		stream := s.produceStream(ctx, connect.WithGRPC())
+		defer func() { _ = errors.Join(stream.CloseRequest(), stream.CloseResponse()) }()
+		if _, err := produceOn(stream, "lasting", 1); err != nil {
+			return err
+		}
+		never, unwritten := io.Pipe()
+		defer unwritten.Close()
+		later, err := s.client.Post(s.url+"/v1/topics/lasting/records", "", never)
+		if err != nil {
+			return err
+		}
+		defer later.Body.Close()
+		require.Equal(w, http.StatusRequestTimeout, later.StatusCode)
+		_, err = produceOn(stream, "lasting", 1)
+		return err
+	})
+}
