@@ -10,6 +10,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
@@ -19,6 +20,10 @@ const (
 	maxListed = 1000
 	// maxRetainSeconds is a hundred years.
 	maxRetainSeconds = 100 * 365 * 24 * 60 * 60
+	// A call that meets a damaged index looks again so often, and for so long. The node rebuilds a file
+	// of the index within seconds, and a proxy waits ten by default.
+	repairPause    = 100 * time.Millisecond
+	repairPatience = 8 * time.Second
 )
 
 // topicsServer answers the methods of log.v1.Topics that carry no records. It is a type of its own
@@ -50,7 +55,7 @@ func (t *topicsServer) ListTopics(ctx context.Context, req *logv1.ListTopicsRequ
 		if resp.More = len(resp.Topics) == limit; resp.More {
 			break
 		}
-		described, err := s.describeTopic(topic)
+		described, err := s.describeRepaired(ctx, topic)
 		if err != nil {
 			return nil, err
 		}
@@ -79,7 +84,7 @@ func (t *topicsServer) CreateTopic(ctx context.Context, req *logv1.CreateTopicRe
 	if err := s.replica.CreateTopic(ctx, name, age, by.creator(record.Part{Topic: name})); err != nil {
 		return nil, err
 	}
-	return s.describeChanged(name)
+	return s.describeChanged(ctx, name)
 }
 
 // SetTopic changes how long a topic keeps its records.
@@ -103,7 +108,7 @@ func (t *topicsServer) SetTopic(ctx context.Context, req *logv1.SetTopicRequest)
 	if err != nil {
 		return nil, err
 	}
-	return s.describeChanged(name)
+	return s.describeChanged(ctx, name)
 }
 
 // DeleteTopic deletes a topic. The answer names the topic that holds most disk space, if the caller may
@@ -141,15 +146,35 @@ func ageOf(seconds uint64) (time.Duration, error) {
 }
 
 // describeChanged returns a topic that this node has just created or set, unless it is deleted by now.
-func (s *Server) describeChanged(name string) (*logv1.Topic, error) {
+// No other error tells the caller that the change was refused.
+func (s *Server) describeChanged(ctx context.Context, name string) (described *logv1.Topic, _ error) {
 	t, err := s.topics.Find(name)
+	if err == nil {
+		described, err = s.describeRepaired(ctx, t)
+	}
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
 		return nil, apierr.TopicNotFound{Topic: name}
 	case err != nil:
 		return nil, settled(err)
 	}
-	return s.describeTopic(t)
+	return described, nil
+}
+
+// describeRepaired is describeTopic that waits for the repair of a damaged index. Only the leader
+// describes topics, so the caller cannot turn to another node, as a reader does.
+func (s *Server) describeRepaired(ctx context.Context, t catalog.Topic) (*logv1.Topic, error) {
+	for giveUp := time.Now().Add(repairPatience); ; {
+		described, err := s.describeTopic(t)
+		if !errors.As(err, new(*commitlog.CorruptError)) || time.Now().After(giveUp) {
+			return described, err
+		}
+		pause, cancel := context.WithTimeout(ctx, repairPause)
+		<-pause.Done()
+		if cancel(); ctx.Err() != nil {
+			return nil, err
+		}
+	}
 }
 
 func (s *Server) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
