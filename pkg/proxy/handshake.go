@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"time"
@@ -18,6 +19,10 @@ import (
 
 // preface is what an HTTP/2 client says first (RFC 9113, 3.4).
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+
+// useHTTPS answers a plaintext request on a listener with TLS.
+const useHTTPS = "HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\n\r\n" +
+	`{"code":"invalid_argument","reason":"INVALID","message":"this listener has TLS: use https://"}` + "\n"
 
 // greeting is the handshake that finds out which protocol a client speaks. It succeeds for gRPC,
 // and returns a *speaksHTTP for the HTTP door.
@@ -68,6 +73,9 @@ func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	}
 	secure := tls.Server(raw, conf)
 	if err := secure.Handshake(); err != nil {
+		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && g.http && plain.Conn != nil && beginsMethod(plain.RecordHeader[:]) && !strings.HasPrefix(preface, string(plain.RecordHeader[:])) {
+			_, _ = io.WriteString(raw, useHTTPS) // the handshake has failed anyway
+		}
 		return nil, nil, err
 	}
 	info := credentials.TLSInfo{State: secure.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
@@ -100,11 +108,14 @@ func (g greeting) expectPreface(conn net.Conn) (net.Conn, error) {
 	switch {
 	case string(said) == preface:
 		return &again{conn, said}, nil
-	case g.http && 'A' <= said[0] && said[0] <= 'Z': // a method begins
+	case g.http && beginsMethod(said):
 		return nil, &speaksHTTP{conn: &again{conn, said}}
 	}
 	return nil, fmt.Errorf("this is not HTTP/2: %q", said)
 }
+
+// beginsMethod returns whether the first bytes of a connection can be those of an HTTP method.
+func beginsMethod(said []byte) bool { return 'A' <= said[0] && said[0] <= 'Z' }
 
 // again is a connection whose first bytes are read twice.
 type again struct {

@@ -44,6 +44,9 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 	if x.r.Header["Logd-Done"] != nil || x.r.Header["Logd-Receipt"] != nil {
 		x.params.refuse("done", "belongs in the query, not in a header")
 	}
+	if x.r.Header["Logd-Expected-Offset"] != nil {
+		x.params.refuse("expected_offset", "belongs in the query, not in a header")
+	}
 	rec, err := recordOfHeaders(x.r.Header)
 	if err != nil {
 		return err
@@ -73,7 +76,7 @@ func (x *exchange) appendLines(ctx context.Context, expected *uint64, done strin
 	if err != nil {
 		return err
 	}
-	batches, err := cutBatches(text)
+	batches, err := x.door.cutBatches(text)
 	if err != nil {
 		return err
 	}
@@ -139,7 +142,7 @@ type batch struct {
 }
 
 // cutBatches returns the records of JSON lines in batches. It skips empty lines.
-func cutBatches(text []byte) ([]*batch, error) {
+func (d *Door) cutBatches(text []byte) ([]*batch, error) {
 	const form = `a line looks like {"value":"...","key":"...","headers":{"name":"..."}}`
 	b := new(batch)
 	batches, number, count := []*batch{b}, 0, 0
@@ -148,24 +151,27 @@ func cutBatches(text []byte) ([]*batch, error) {
 		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))); len(line) == 0 { // joined files have a mark each
 			continue
 		}
-		if bytes.Count(line, []byte{','}) > record.MaxProduceBatch { // each costs the record a byte, and the parser a hundred
-			return nil, tooLarge(fmt.Sprintf("the record of line %d", number), record.MaxProduceBatch)
-		}
-		rec, err := parseRecord(line)
+		var encoded []byte
+		var size int
+		err := d.decoding.run(line, func() error {
+			rec, err := parseRecord(line)
+			if err != nil {
+				return apierr.Invalid{Field: fmt.Sprintf("line %d", number), Why: fmt.Sprintf("%v; %s", err, form)}
+			}
+			if size = proto.Size(rec) + record.Overhead; size > record.MaxProduceBatch {
+				return tooLarge(fmt.Sprintf("the record of line %d", number), record.MaxProduceBatch-record.Overhead)
+			}
+			encoded, err = proto.Marshal(&logv1.TopicRecords{Records: []*logv1.Record{rec}})
+			return err
+		})
 		if err != nil {
-			return nil, apierr.Invalid{Field: fmt.Sprintf("line %d", number), Why: fmt.Sprintf("%v; %s", err, form)}
-		}
-		size := proto.Size(rec) + record.Overhead
-		if size > record.MaxProduceBatch {
-			return nil, tooLarge(fmt.Sprintf("the record of line %d", number), record.MaxProduceBatch-record.Overhead)
+			return nil, err
 		}
 		if b.count == batchLines || b.size+size > record.MaxProduceBatch {
 			b = new(batch)
 			batches = append(batches, b)
 		}
-		if b.records, err = (proto.MarshalOptions{}).MarshalAppend(b.records, &logv1.TopicRecords{Records: []*logv1.Record{rec}}); err != nil {
-			return nil, err
-		}
+		b.records = append(b.records, encoded...)
 		b.count, b.size, count = b.count+1, b.size+size, count+1
 	}
 	switch {

@@ -72,11 +72,9 @@ func (c counted) Read(b []byte) (int, error) {
 // readBody returns the whole body, which may have limit bytes.
 func (x *exchange) readBody(limit int) ([]byte, error) {
 	if x.r.ContentLength > int64(limit) {
-		x.discardBody()
 		return nil, tooLarge("the body", limit)
 	}
 	if err := x.door.cfg.Admit(x.r.URL.Path); err != nil {
-		x.discardBody()
 		return nil, err
 	}
 	body, err := io.ReadAll(io.LimitReader(counted{x}, int64(limit)+1))
@@ -94,7 +92,7 @@ func (x *exchange) readBody(limit int) ([]byte, error) {
 }
 
 // discardBody reads a refused body of moderate size. Many clients write all before they read, and
-// would see a broken connection in place of the answer.
+// would see a broken connection or a reset stream in place of the answer.
 func (x *exchange) discardBody() {
 	if x.r.Header.Get("Expect") == "" && x.r.ContentLength <= 2*maxLinesBytes {
 		_, _ = io.CopyN(io.Discard, x.r.Body, x.r.ContentLength) // the refusal stands anyway
@@ -120,10 +118,12 @@ func (x *exchange) readJSON(v any) error {
 	if err != nil || len(bytes.TrimSpace(body)) == 0 {
 		return err
 	}
-	if err := decodeJSON(body, v); err != nil {
-		return apierr.Invalid{Field: "body", Why: err.Error()}
-	}
-	return nil
+	return x.door.decoding.run(body, func() error {
+		if err := decodeJSON(body, v); err != nil {
+			return apierr.Invalid{Field: "body", Why: err.Error()}
+		}
+		return nil
+	})
 }
 
 // decodeJSON decodes text, which must be one value without unknown fields, into v.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"path"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/grpc/codes"
@@ -19,6 +20,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"github.com/logd-io/logd/internal/textfile"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 
@@ -31,7 +33,7 @@ type exchangeKey struct{}
 func (d *Door) addRPCs(mux *http.ServeMux) {
 	errs := connect.NewErrorWriter()
 	fail := func(x *exchange, err error) {
-		if x.r.Method != http.MethodPost || !isRPCType(x.r) {
+		if x.r.Method != http.MethodPost || !isRPCType(x.r) || problemOf(err).status == http.StatusUnsupportedMediaType {
 			x.fail(err)
 			return
 		}
@@ -62,6 +64,12 @@ func isRPCType(r *http.Request) bool {
 	return false
 }
 
+// isUnaryType returns whether r has the Content-Type of a unary Connect call.
+func isUnaryType(r *http.Request) bool {
+	kind := strings.ToLower(r.Header.Get("Content-Type"))
+	return strings.HasPrefix(kind, "application/json") || strings.HasPrefix(kind, "application/proto")
+}
+
 // isGRPC returns whether gRPC's own server would have taken the request, had it been the first on
 // its connection.
 func (x *exchange) isGRPC() bool {
@@ -72,9 +80,8 @@ func (x *exchange) isGRPC() bool {
 
 // rpc returns the handler of the method with that full name.
 func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
-	limit := d.cfg.MaxMessageBytes
 	options := connect.WithHandlerOptions(
-		connect.WithCodec(codec{"proto", method, limit}), connect.WithCodec(codec{"json", method, limit}), connect.WithCodec(codec{"json; charset=utf-8", method, limit}),
+		connect.WithCodec(codec{"proto", method, d}), connect.WithCodec(codec{"json", method, d}), connect.WithCodec(codec{"json; charset=utf-8", method, d}),
 		connect.WithReadMaxBytes(maxJSONBytes), connect.WithCompressMinBytes(compressFrom),
 	)
 	var h http.Handler
@@ -91,7 +98,7 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 		case x.r.Method != http.MethodPost:
 			return x.wrongMethod(http.MethodPost)
 		case method.IsStreamingClient() && x.isGRPC():
-			x.keepReading()
+			x.setReadDeadline(time.Time{})
 			h.ServeHTTP(x.w, x.r.WithContext(context.WithValue(ctx, exchangeKey{}, x)))
 			return nil
 		case method.IsStreamingClient():
@@ -99,6 +106,9 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 			return status.Errorf(codes.Unimplemented, "%s is a client stream, which Connect and gRPC-Web lack here: use ProduceBatch or Ack, or gRPC over HTTP/2", method.Name())
 		case !isRPCType(x.r):
 			return invalidAs(http.StatusUnsupportedMediaType, "send Content-Type application/json or application/proto, for a stream application/connect+json, or use gRPC-Web in its binary form")
+		case method.IsStreamingServer() && isUnaryType(x.r):
+			return invalidAs(http.StatusUnsupportedMediaType, "%s is a stream: send application/connect+json with Connect's framing, "+
+				"or GET /v1/topics/{topic}/records with Accept: text/event-stream", method.Name())
 		}
 		body, err := x.readBody(maxJSONBytes)
 		if err != nil {
@@ -198,7 +208,7 @@ type encoded []byte
 type codec struct {
 	name   string // "proto", or a name of JSON
 	method protoreflect.MethodDescriptor
-	limit  int // bytes of an encoded request
+	door   *Door
 }
 
 func (c codec) Name() string { return c.name }
@@ -218,19 +228,34 @@ func (c codec) Marshal(v any) ([]byte, error) {
 	return protojson.Marshal(m)
 }
 
-// Unmarshal refuses an unknown field in JSON, which may be a misspelt condition.
 func (c codec) Unmarshal(data []byte, v any) (err error) {
 	message := v.(*encoded)
 	if c.name == "proto" {
 		*message = bytes.Clone(data) // connect-go uses data again
 	} else {
-		m := dynamicpb.NewMessage(c.method.Input())
-		if err = protojson.Unmarshal(data, m); err == nil {
-			*message, err = proto.MarshalOptions{Deterministic: true}.Marshal(m)
-		}
+		*message, err = c.fromJSON(data)
 	}
-	if len(*message) > c.limit {
-		return tooLarge("the request", c.limit)
+	if limit := c.door.cfg.MaxMessageBytes; len(*message) > limit {
+		return tooLarge("the request", limit)
 	}
 	return err
+}
+
+// fromJSON refuses an unknown field, which may be a misspelt condition.
+func (c codec) fromJSON(text []byte) (message encoded, err error) {
+	if text, err = textfile.UTF8(text); err != nil {
+		return nil, err
+	}
+	kind, err := protoregistry.GlobalTypes.FindMessageByName(c.method.Input().FullName()) // a dynamic message takes more memory
+	if err != nil {
+		return nil, err
+	}
+	err = c.door.decoding.run(text, func() (err error) {
+		m := kind.New().Interface()
+		if err = protojson.Unmarshal(text, m); err == nil {
+			message, err = proto.MarshalOptions{Deterministic: true}.Marshal(m)
+		}
+		return err
+	})
+	return message, err
 }

@@ -61,6 +61,7 @@ type Door struct {
 	mux      func() *http.ServeMux // made for the first request: many proxies never get one
 	origins  http.CrossOriginProtection
 	bodies   budget
+	decoding decoding
 	refused  *prometheus.CounterVec // by guard
 
 	draining context.Context //nolint:containedctx // over once Drain was called

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
@@ -23,6 +24,9 @@ func (Caller) AuthType() string { return "http" }
 // A handler answers a request that has passed the guards, or returns the error to answer with.
 type handler func(*exchange, context.Context) error
 
+// refusedBodyTime is how long a request that a guard has refused may take to send its body.
+const refusedBodyTime = time.Second
+
 var errRevoked = apierr.Unauthenticated{Why: "the token was revoked"}
 
 // guarded returns h behind the guards. fail writes the errors of both.
@@ -36,6 +40,7 @@ func (d *Door) guarded(h handler, fail func(*exchange, error)) http.HandlerFunc 
 		header.Set("Content-Security-Policy", "sandbox; default-src 'none'; frame-ancestors 'none'")
 		header.Set("Cross-Origin-Resource-Policy", "same-origin")
 		if err := x.guard(r.Context(), h); err != nil {
+			x.discardBody()
 			fail(x, err)
 		}
 	}
@@ -82,6 +87,7 @@ func (x *exchange) refuse(guard string, err error) error {
 	x.door.refused.WithLabelValues(guard).Inc()
 	x.door.cfg.Logger.Debug("request refused", "remote", x.r.RemoteAddr, "err", err)
 	x.w.Header().Set("Connection", "close")
+	x.setReadDeadline(time.Now().Add(min(refusedBodyTime, x.door.timeout)))
 	return err
 }
 

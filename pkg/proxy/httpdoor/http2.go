@@ -49,7 +49,11 @@ func (x *exchange) abort() {
 	}
 }
 
-// keepReading lifts the time limit from the body of an HTTP/2 request.
-func (x *exchange) keepReading() {
-	_ = http.NewResponseController(x.w.(timedStream).ResponseWriter).SetReadDeadline(time.Time{}) // never fails on HTTP/2
+// setReadDeadline changes the time limit of the request's body. The zero time lifts it.
+func (x *exchange) setReadDeadline(t time.Time) {
+	w := x.w
+	if s, ok := w.(timedStream); ok {
+		w = s.ResponseWriter
+	}
+	_ = http.NewResponseController(w).SetReadDeadline(t) // fails only when the client has gone
 }
