@@ -97,15 +97,16 @@ func clientStreamsOutlastRequests(w world) {
 		if _, err := produceOn(stream, "lasting", 1); err != nil {
 			return err
 		}
-		never, unwritten := io.Pipe()
-		defer unwritten.Close()
-		later, err := s.client.Post(s.url+"/v1/topics/lasting/records", "", never)
-		if err != nil {
-			return err
+		for range 2 { // so the stream is twice as old as a request may be
+			never, unwritten := io.Pipe()
+			later, err := s.client.Post(s.url+"/v1/topics/lasting/records", "", never)
+			if err != nil {
+				return err
+			}
+			require.NoError(w, errors.Join(unwritten.Close(), later.Body.Close()))
+			require.Equal(w, http.StatusRequestTimeout, later.StatusCode)
 		}
-		defer later.Body.Close()
-		require.Equal(w, http.StatusRequestTimeout, later.StatusCode)
-		_, err = produceOn(stream, "lasting", 1)
+		_, err := produceOn(stream, "lasting", 1)
 		return err
 	})
 }
