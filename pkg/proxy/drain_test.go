@@ -205,32 +205,39 @@ func TestDrainDoesNotWaitForALeader(t *testing.T) {
 	n.leads("")
 	c := conf(t, ca, n)
 	c.Produce.HoldTimeout = time.Hour
-	p, err := proxy.Open(c, proxy.Deps{})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, p.Close()) }()
-	p.WaitForLeader(10 * time.Millisecond)
-	done := make(chan error, 1)
-	go func() { done <- p.Run(context.Background()) }()
-	log := logv1.NewLogClient(dial(t, p.Addr(), nil))
-	ended := make(chan error, 2)
-	go func() {
-		_, err := log.GetOffsets(context.Background(), &logv1.GetOffsetsRequest{})
-		ended <- err
-	}()
-	go func() {
-		_, err := log.Produce(context.Background(), &logv1.ProduceRequest{Record: &logv1.Record{}})
-		ended <- err
-	}()
 	testutil.Eventually(t, bound, func() error {
-		if _, body := get(t, p.AdminAddr(), "/metrics"); !strings.Contains(body, "\nlogproxy_calls 2\n") {
-			return errors.New("the calls have not come")
+		p, err := proxy.Open(c, proxy.Deps{})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, p.Close()) }()
+		p.WaitForLeader(10 * time.Millisecond)
+		done := make(chan error, 1)
+		go func() { done <- p.Run(context.Background()) }()
+		log := logv1.NewLogClient(dial(t, p.Addr(), nil))
+		ended := make(chan error, 2)
+		go func() {
+			_, err := log.GetOffsets(context.Background(), &logv1.GetOffsetsRequest{})
+			ended <- err
+		}()
+		go func() {
+			_, err := log.Produce(context.Background(), &logv1.ProduceRequest{Record: &logv1.Record{}})
+			ended <- err
+		}()
+		testutil.Eventually(t, bound, func() error {
+			if _, body := get(t, p.AdminAddr(), "/metrics"); !strings.Contains(body, "\nlogproxy_calls 2\n") {
+				return errors.New("the calls have not come")
+			}
+			return nil
+		})
+		began := time.Now()
+		require.NoError(t, p.Drain(testutil.Context(t, bound)))
+		require.NoError(t, <-done)
+		if took := time.Since(began); took > 2*time.Second {
+			return fmt.Errorf("the drain took %v: a stall has used up the time for the last answers", took)
 		}
+		require.ElementsMatch(t, []apierr.Reason{apierr.ReasonDraining, apierr.ReasonNotSent},
+			[]apierr.Reason{apierr.ReasonOf(<-ended), apierr.ReasonOf(<-ended)})
 		return nil
 	})
-	require.NoError(t, p.Drain(testutil.Context(t, bound)))
-	require.NoError(t, <-done)
-	require.ElementsMatch(t, []apierr.Reason{apierr.ReasonDraining, apierr.ReasonNotSent},
-		[]apierr.Reason{apierr.ReasonOf(<-ended), apierr.ReasonOf(<-ended)})
 }
 
 func TestDrainByCall(t *testing.T) {

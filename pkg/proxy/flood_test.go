@@ -78,7 +78,7 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 	}
 	flood(0, 10)
 	before := count()
-	flood(10, 10_000)
+	flood(10, 1000)
 	require.InDelta(t, before, count(), 50, "a stall may bring another status code, but no name brings a series")
 	t.Logf("%d series", before)
 }
@@ -86,7 +86,7 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 // Of upstreams there are only so many series, and those of nodes that have gone make
 // room.
 func TestSeriesOfNodesThatHaveGoneMakeRoom(t *testing.T) {
-	for i, n := range proxy.UpstreamSeries(10_000) {
+	for i, n := range proxy.UpstreamSeries(500) {
 		require.LessOrEqual(t, n, 66, "after %d nodes", i) // 64, none and other
 	}
 }

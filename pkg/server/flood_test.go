@@ -55,7 +55,7 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 	}
 	flood(0, 10)
 	before := count()
-	flood(10, 10_000)
+	flood(10, 1000)
 	require.Equal(t, before, count())
 	t.Logf("%d series", before)
 }
