@@ -241,6 +241,7 @@ func (w *world) three() []*node {
 }
 
 func TestFourthNodeIsTakenInAndPromoted(t *testing.T) {
+	t.Parallel() // most of its time is the wait for a stable node
 	w := newWorld(t)
 	nodes := w.three()
 	off := w.produce("before it came", nodes...)
