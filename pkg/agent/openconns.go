@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -27,6 +30,7 @@ type openConns struct {
 type openConn struct {
 	*grpc.ClientConn
 	addr string
+	made time.Time
 }
 
 // get returns a connection to a node. It stays open until drop or Close.
@@ -54,7 +58,7 @@ func (k *openConns) get(id, addr string) (*openConn, error) {
 		_ = c.Close()
 		delete(k.conns, other)
 	}
-	c = &openConn{conn, addr}
+	c = &openConn{conn, addr, time.Now()}
 	k.conns[id] = c
 	return c, nil
 }
@@ -83,16 +87,25 @@ func (k *openConns) Close() error {
 	return errors.Join(errs...)
 }
 
-// ask calls a node on the connection that is kept for it.
-func (a *Agent) ask(ctx context.Context, id string, f func(context.Context, nodev1.NodeClient) error) error {
-	conn, err := a.conns.get(id, a.address(id))
+// call calls a node on the connection that is kept for it. A caller that gives up early leaves a new
+// connection open: otherwise impatient callers would end every handshake with a distant node.
+func (k *openConns) call(ctx context.Context, id, addr string, f func(context.Context, nodev1.NodeClient) error) error {
+	conn, err := k.get(id, addr)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	if err = f(ctx, nodev1.NewNodeClient(conn)); err != nil {
-		a.conns.drop(id, conn)
+	err = f(ctx, nodev1.NewNodeClient(conn))
+	code := status.Code(err)
+	gaveUp := code == codes.DeadlineExceeded || code == codes.Canceled
+	if err != nil && (!gaveUp || time.Since(conn.made) >= peerTimeout) {
+		k.drop(id, conn)
 	}
 	return err
+}
+
+// ask calls the node with that id.
+func (a *Agent) ask(ctx context.Context, id string, f func(context.Context, nodev1.NodeClient) error) error {
+	return a.conns.call(ctx, id, a.address(id), f)
 }
