@@ -76,6 +76,7 @@ type Agent struct {
 	gossip    *membership.Gossip
 	book      *addressBook
 	server    *server.Server
+	readers   server.Readers
 	listener  net.Listener
 	admin     *telemetry.Admin
 	page      *adminpage.Page
@@ -249,6 +250,7 @@ func (a *Agent) openReplica() (err error) {
 		ReadIndex:        a.readIndex,
 		TopicLimits:      topicLimits(a.cfg.Topics),
 		FormatOf:         a.formatOf,
+		HasReaders:       a.readers.Any,
 		Clock:            a.deps.Clock,
 		Dial:             a.dialRaft,
 		Source:           source{a},
@@ -294,6 +296,7 @@ func (a *Agent) openServer() (err error) {
 		Hold:                 a.hold.tell,
 		Replica:              submitter{a.replica},
 		Log:                  a.replica.Log(),
+		Readers:              &a.readers,
 		Declared:             a.declaredAge,
 		Promises:             a.boot,
 		Keyring:              keyring{a.gossip},

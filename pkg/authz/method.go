@@ -120,6 +120,9 @@ func Audited(method string) bool {
 	return rules[method].object == everything && len(a) == 1 && (a[0] == Admin || a[0] == Join)
 }
 
+// Reads returns whether the method with that full name hands out records to a reader.
+func Reads(method string) bool { return slices.Equal(rules[method].actions, reads) }
+
 // public lists the services that every role may call. They reveal nothing that needs protection.
 var public = []string{
 	"/grpc.health.v1.Health/",

@@ -76,6 +76,9 @@ type Config struct {
 	// ReadIndex asks the node with that id, which leads, for its ReadIndex. A follower
 	// is not ready before it has an answer. Nil: it does not ask.
 	ReadIndex func(ctx context.Context, leader string) (record.Position, error)
+	// HasReaders reports whether clients read from this node. While no follower has readers, they
+	// learn of a commit up to 10 ms later. Nil: always.
+	HasReaders func() bool
 	// Clock tells how old records are; nil: the system's. It may jump.
 	Clock func() time.Time
 

@@ -132,7 +132,7 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Rules: r.rules.net,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
 		Restored: snaps.Flip, Heard: e.heard, Replicates: e.replicates, Install: e.install, Answers: e.reads.answers,
-		Low: r.reserve.IsLow, Full: r.store.Full, Answered: e.voters.heard, Remarks: e.reach.remarks,
+		Low: r.reserve.IsLow, Full: r.store.Full, Answered: e.voters.heard, Remarks: e.remarks,
 	}
 	if r.rules.reserve {
 		opt.Takes = r.reserve.Admit

@@ -96,6 +96,43 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 	})
 }
 
+// While no follower has readers, the next entry tells of a commit. Followers still show the last record soon.
+func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var read atomic.Bool
+		c := newCluster(t, func(cfg *replica.Config) { cfg.HasReaders = read.Load })
+		var sent atomic.Int64
+		c.made = func(_ string, r *replica.Replica) { r.OnAppend(func() { sent.Add(1) }) }
+		c.boot(3)
+		s := fill(c, 20)
+		l := s.leader()
+		const records = 100
+		requests := func(shownAfter time.Duration) int64 {
+			before := sent.Load()
+			for range records {
+				time.Sleep(2 * time.Millisecond)
+				p, err := l.r.Submit(one("a record"))
+				require.NoError(t, err)
+				_, err = p.Result()
+				require.NoError(t, err)
+			}
+			time.Sleep(shownAfter)
+			synctest.Wait()
+			for _, f := range s.followers() {
+				require.Equal(t, l.r.Log().Visible(), f.r.Log().Visible())
+			}
+			return sent.Load() - before
+		}
+		unread := requests(10 * time.Millisecond)
+		read.Store(true)
+		require.Greater(t, requests(time.Millisecond), unread+records*3/2, "one more for each record and follower")
+		read.Store(false)
+		time.Sleep(10 * time.Second)
+		require.InDelta(t, unread, requests(10*time.Millisecond), records/4)
+		s.close()
+	})
+}
+
 // slowConn takes its time for each write.
 type slowConn struct {
 	net.Conn

@@ -29,15 +29,19 @@ const (
 
 // reach is what a follower tells its leader in the answers to it.
 type reach struct {
-	encoded atomic.Pointer[[]byte]
+	encoded    atomic.Pointer[[]byte]
+	hasReaders atomic.Bool // at the last answer
 
 	mu   sync.Mutex
 	said raftnet.Remarks // guarded by mu
 }
 
-// remarks returns them as the answers carry them.
-func (s *reach) remarks() []byte {
-	if b := s.encoded.Load(); b != nil {
+// remarks returns what this node tells its leader, as the answers carry it.
+func (e *engine) remarks() []byte {
+	if has := e.r.cfg.HasReaders == nil || e.r.cfg.HasReaders(); has != e.reach.hasReaders.Swap(has) {
+		e.reach.tell(func(r *raftnet.Remarks) { r.HasReaders = e.reach.hasReaders.Load() })
+	}
+	if b := e.reach.encoded.Load(); b != nil {
 		return *b
 	}
 	return nil

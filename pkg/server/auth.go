@@ -187,6 +187,9 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 		return nil, err
 	}
 	ctx = known
+	if s.cfg.Readers.begin(info.FullMethod) {
+		defer s.cfg.Readers.end()
+	}
 	resp, err = next(ctx, req)
 	if err != nil {
 		return nil, s.status(info.FullMethod, callerOf(ctx).redact(err))
@@ -216,6 +219,9 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 		return err
 	}
 	ctx = known
+	if s.cfg.Readers.begin(info.FullMethod) {
+		defer s.cfg.Readers.end()
+	}
 	ss = &callerStream{ServerStream: ss, ctx: ctx}
 	if authz.Public(info.FullMethod) {
 		return s.untilStop(func() error { return next(srv, ss) })

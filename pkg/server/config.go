@@ -153,6 +153,8 @@ type Config struct {
 	// Answers asks another node whether it is there. nil: no node is asked before a
 	// removal.
 	Answers func(ctx context.Context, id string) error
+	// Readers counts the calls that read. Nil: they are not counted.
+	Readers *Readers
 	// RaftConn takes over an authenticated logd-raft/1 connection from the
 	// holder of a storage certificate with that name. It must not block.
 	RaftConn func(conn net.Conn, name string)

@@ -10,11 +10,14 @@ const (
 	// announceAfter is how long a commit waits for entries that would tell followers of it. An idle Go
 	// process has no shorter timer.
 	announceAfter = time.Millisecond
-	// announceLate is that time for a commit that shows readers nothing new.
+	// announceLate is that time for a commit that no reader on a follower waits for.
 	announceLate = 10 * time.Millisecond
 	// After eagerAfter commits in a row have waited in vain, the next eagerFor do not wait.
 	eagerAfter = 2
 	eagerFor   = 16
+	// readersFor is for how many times Options.Fresh a follower's remark on its readers counts. Several
+	// heartbeats fall into that time.
+	readersFor = 10
 )
 
 // pace decides when a leader announces a commit. A busy leader saves the request, and the readers of a
@@ -61,21 +64,24 @@ func (c *pace) expired() {
 }
 
 // Committed tells the transport that the commit index of this node, which leads, has moved. isAwaited says
-// that readers on followers may wait for the entries.
+// that the entries show readers something new.
 func (t *Transport) Committed(isAwaited bool) {
 	if p := t.push; p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.pace.committed(isAwaited)
+		p.pace.committed(isAwaited && time.Now().Before(p.readUntil))
 		p.announceSoon()
 	}
 }
 
-// reached notes whether a request reached a follower. A follower that ended has forgotten the
-// commit index, and is told it again when it is back.
-func (p *pusher) reached(id string, ok bool) {
+// reached notes whether a request reached a follower, and whether the follower has readers. A follower
+// that ended has forgotten the commit index, and is told it again when it is back.
+func (p *pusher) reached(id string, ok, hasReaders bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if hasReaders {
+		p.readUntil = time.Now().Add(readersFor * p.counts)
+	}
 	f := p.followers[id]
 	switch {
 	case f == nil:

@@ -10,7 +10,7 @@ import (
 
 func TestACommitWaitsOnlyWhileEntriesFollowClosely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := &Transport{push: new(pusher)}
+		tr := &Transport{push: &pusher{readUntil: time.Now().Add(time.Hour)}}
 		locked := func(f func(*pace)) {
 			tr.push.mu.Lock()
 			defer tr.push.mu.Unlock()

@@ -87,8 +87,14 @@ func (t *Transport) admit(conn *trackedConn, certName string) error {
 	if err != nil {
 		return err
 	}
+	// The library allocates 256 KiB for a connection. One that a follower only tries ends before that.
+	first := make([]byte, 1)
+	if _, err := io.ReadFull(conn, first); err != nil {
+		_ = conn.Close() // nothing was asked, so nothing is refused
+		return nil       //nolint:nilerr // likewise
+	}
 	select {
-	case p.in <- &servedConn{conn}:
+	case p.in <- &servedConn{conn, first}:
 		return nil
 	case <-p.ctx.Done():
 		return errTransportClosed
@@ -98,7 +104,20 @@ func (t *Transport) admit(conn *trackedConn, certName string) error {
 // servedConn is a connection under its peer's NetworkTransport. It sets the
 // deadline of each write; a connection may be idle between RPCs as long as it
 // likes, since peers keep a few for the next election.
-type servedConn struct{ *trackedConn }
+type servedConn struct {
+	*trackedConn
+	unread []byte // taken from the connection already
+}
+
+// Read returns the unread bytes first.
+func (c *servedConn) Read(b []byte) (int, error) {
+	if len(c.unread) == 0 {
+		return c.trackedConn.Read(b)
+	}
+	n := copy(b, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
+}
 
 // Write writes under a deadline of its own.
 func (c *servedConn) Write(b []byte) (int, error) {

@@ -34,6 +34,7 @@ type pusher struct {
 	storing   []*raft.Log          // commands of one term; guarded by mu
 	followers map[string]*follower // by id; guarded by mu
 	pace      pace                 // guarded by mu
+	readUntil time.Time            // until then, a follower is taken to have readers; guarded by mu
 }
 
 // follower is what a follower has said in one term of this leader. All of it is guarded by

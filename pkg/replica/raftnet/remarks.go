@@ -18,17 +18,20 @@ import (
 //	!<id>                       this node cannot connect to that one
 //	to:<term>:<number>:<id>     the leader of that term is asked to hand leadership to that
 //	                            node, "" for any; the number tells one request from the next
+//	read                        clients read from this node
 //	low                         this node is below its reserve; it comes last
 const (
 	remarkMark      = "\x00"
 	remarkUnreached = "!"
 	remarkTransfer  = "to:"
+	remarkReaders   = "read"
 )
 
 // Remarks are what a follower tells its leader, besides the state of its disk.
 type Remarks struct {
-	Unreached []string         // voters that it cannot connect to
-	Transfer  *TransferRequest // nil: it asks for none
+	Unreached  []string         // voters that it cannot connect to
+	Transfer   *TransferRequest // nil: it asks for none
+	HasReaders bool             // clients read from it
 }
 
 // TransferRequest asks the leader of a term to hand leadership on.
@@ -46,21 +49,23 @@ func (r Remarks) Encode() []byte {
 	if t := r.Transfer; t != nil {
 		b = fmt.Appendf(b, "%s%s%d:%d:%s", remarkMark, remarkTransfer, t.Term, t.Number, t.Target)
 	}
+	if r.HasReaders {
+		b = append(b, remarkMark+remarkReaders...)
+	}
 	return b
 }
 
 // ReadRemarks returns the remarks in the address of an answer's header. It passes over what it
 // does not know.
 func ReadRemarks(addr []byte) (r Remarks) {
-	if bytes.IndexByte(addr, 0) < 0 {
-		return r
-	}
-	parts := bytes.Split(addr, []byte(remarkMark))
-	for _, part := range parts[1:] {
+	_, remarks, _ := bytes.Cut(addr, []byte(remarkMark))
+	for part := range bytes.SplitSeq(remarks, []byte(remarkMark)) {
 		if id, ok := bytes.CutPrefix(part, []byte(remarkUnreached)); ok && len(r.Unreached) < maxPeers {
 			r.Unreached = append(r.Unreached, string(id))
 		} else if text, ok := bytes.CutPrefix(part, []byte(remarkTransfer)); ok {
 			r.Transfer = readTransfer(text)
+		} else if string(part) == remarkReaders {
+			r.HasReaders = true
 		}
 	}
 	return r

@@ -189,7 +189,7 @@ func (t *Transport) appendOnce(id raft.ServerID, addr raft.ServerAddress, req *r
 		t.opt.Answered(string(id), req, resp, err)
 	}
 	if t.push != nil {
-		t.push.reached(string(id), err == nil)
+		t.push.reached(string(id), err == nil, err == nil && ReadRemarks(resp.Addr).HasReaders)
 	}
 	return err
 }

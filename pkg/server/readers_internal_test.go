@@ -1,0 +1,27 @@
+package server
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAReaderCountsDuringItsCallAndAMinuteLonger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r Readers
+		require.False(t, r.begin("/node.v1.Node/WatchCluster"))
+		require.False(t, r.begin("/log.v1.Log/Produce"))
+		require.False(t, r.Any())
+
+		require.True(t, r.begin("/node.v1.Node/FetchTopicStream"))
+		time.Sleep(time.Hour)
+		require.True(t, r.Any())
+		r.end()
+		time.Sleep(readersLinger - time.Second)
+		require.True(t, r.Any())
+		time.Sleep(time.Second)
+		require.False(t, r.Any())
+	})
+}
