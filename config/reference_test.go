@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -24,37 +25,33 @@ const referencePage = "../docs/ops/configuration.md"
 // referenceHead has ~ for `.
 const referenceHead = `# Every setting
 
-Generated from the programs' structs: ~go test ./config -run TestReference -update~. [examples/hcl](../../examples/hcl) has complete files.
+~go test ./config -run TestReference -update~ generates this page. [examples/hcl](../../examples/hcl) has complete files.
 
-| | |
-|---|---|
-| files | HCL, or JSON with the same names, in UTF-8 or UTF-16. ~-config~ may be repeated, and may name a directory, of which ~*.hcl~ and ~*.json~ are read in lexical order |
-| order | a flag beats the environment, which beats files, which beat the defaults. A later file beats an earlier one |
-| values | durations like "10s", sizes like "64MiB" |
-| variables | ~ports.rpc~ of a node is ~LOGD_PORTS_RPC~, ~listener.address~ of a proxy is ~LOGPROXY_LISTENER_ADDRESS~. Commas separate lists. Spaces, line ends and quotes around a value do not count |
-| commands | ~LOGD_ADDR~ stands for ~-address~, ~LOGD_CACERT~, ~LOGD_CERT~ and ~LOGD_KEY~ for the files of TLS, and ~LOGD_ADMIN_ADDR~ (nodes) and ~LOGPROXY_ADMIN_ADDRESS~ (proxies) for ~-admin~ |
-| check | ~logd validate~ and ~logproxy validate~ read the files, the environment, and what the files name, unless ~-no-files~ is given. ~-show~ prints each setting in force and its source |
-| reload | ~logd reload~, ~logproxy reload~ and SIGHUP take the settings marked ↻ and the files of certificates and the acl: all, or nothing if something does not load or another setting has changed. ~logd_config_last_reload_successful~ and ~logproxy_config_last_reload_successful~ show the result |
+- **Files** are HCL or JSON, in UTF-8 or UTF-16. ~-config~ may be repeated, and may name a directory, whose ~*.hcl~ and ~*.json~ are read in lexical order.
+- **Variables** are named after the setting: ~LOGD_PORTS_RPC~, ~LOGPROXY_LISTENER_ADDRESS~. Commas separate lists. Spaces and quotes around a value are ignored.
+- **Flags** beat variables, variables beat files, and later files beat earlier ones. ~logd validate -show~ and ~logproxy validate -show~ print each value and its source.
+- **A reload** (~logd reload~, ~logproxy reload~ or SIGHUP) applies certificates, the acl and the settings marked ↻. It applies nothing if a file does not load or another setting has changed.
+- **Commands** read ~LOGD_ADDR~ for ~-address~; ~LOGD_CACERT~, ~LOGD_CERT~ and ~LOGD_KEY~ for TLS; and ~LOGD_ADMIN_ADDR~ or ~LOGPROXY_ADMIN_ADDRESS~ for ~-admin~.
+
+Each subheading is a block, as in ~ports { rpc = 8400 }~. Defaults are in parentheses.
 `
 
 func TestReference(t *testing.T) {
-	docs := comments(t)
 	node, proxy := config.DefaultNode(), config.DefaultProxy()
 	proxy.Discovery = []config.Discovery{{}} // so that its settings are listed
 	node.Register, proxy.Register = []config.Register{{}}, []config.Register{{}}
 	node.Declared = []config.Topic{{}}
-	var b strings.Builder
-	b.WriteString(strings.ReplaceAll(referenceHead, "~", "`"))
-	listed := map[reflect.Type]string{}
-	describe(t, &b, docs, "logd", reflect.ValueOf(node), listed)
-	describe(t, &b, docs, "logproxy", reflect.ValueOf(proxy), listed)
-	describe(t, &b, docs, "logd mirror", reflect.ValueOf(config.DefaultMirror()), listed)
+	r := &reference{t: t, docs: comments(t), described: map[reflect.Type]string{}, ofNode: map[string]bool{}}
+	r.WriteString(strings.ReplaceAll(referenceHead, "~", "`"))
+	r.describe("logd", reflect.ValueOf(node))
+	r.describe("logproxy", reflect.ValueOf(proxy))
+	r.describe("logd mirror", reflect.ValueOf(config.DefaultMirror()))
 	if *update {
-		require.NoError(t, os.WriteFile(referencePage, []byte(b.String()), 0o644))
+		require.NoError(t, os.WriteFile(referencePage, []byte(r.String()), 0o644))
 	}
 	page, err := os.ReadFile(referencePage)
 	require.NoError(t, err)
-	require.Equal(t, b.String(), string(page), "go test ./config -run TestReference -update writes it anew")
+	require.Equal(t, r.String(), string(page), "go test ./config -run TestReference -update writes it anew")
 }
 
 // comments are those of the package's structs ("Node") and their fields ("Node.Name").
@@ -94,38 +91,66 @@ func line(c *ast.CommentGroup) string {
 	return strings.Join(strings.Fields(string(new(comment.Printer).Text(p.Parse(text)))), " ")
 }
 
-// describe writes the settings of a program, then those of its blocks. listed has the block that
-// describes each type, so that a type is described once.
-func describe(t *testing.T, b *strings.Builder, docs map[string]string, program string, v reflect.Value, listed map[reflect.Type]string) {
-	t.Helper()
-	fmt.Fprintf(b, "\n## %s\n", program)
-	table(t, b, docs, v)
-	blocks(t, b, docs, v, "", "", listed)
+// reference is the page while it is written.
+type reference struct {
+	strings.Builder
+	t         *testing.T
+	docs      map[string]string
+	program   string
+	described map[reflect.Type]string // the path of the section for each type, which is described once
+	ofNode    map[string]bool         // the path and line of each setting of logd
 }
 
-func blocks(t *testing.T, b *strings.Builder, docs map[string]string, v reflect.Value, open, end string, listed map[reflect.Type]string) {
-	t.Helper()
+// describe writes the settings of a program, then those of its blocks.
+func (r *reference) describe(program string, v reflect.Value) {
+	r.program = program
+	fmt.Fprintf(r, "\n## %s\n", program)
+	r.section("", v)
+}
+
+// section lists the settings of the block at path, and then writes a section for each block in it
+// that the page has not described yet.
+func (r *reference) section(path string, v reflect.Value) {
+	r.WriteString("\n")
+	r.settings(path, v)
+	var inner []block
+	for _, b := range blocks(path, v) {
+		if first, ok := r.described[b.value.Type()]; ok {
+			fmt.Fprintf(r, "- `%s`: a block with [these settings](#%s).\n", strings.TrimPrefix(b.path, path+"."), strings.ReplaceAll(first, ".", ""))
+			continue
+		}
+		r.described[b.value.Type()] = b.path
+		inner = append(inner, b)
+	}
+	for _, b := range inner {
+		fmt.Fprintf(r, "\n### `%s`\n\n%s\n", b.path, about(r.t, r.docs, b.value.Type()))
+		r.section(b.path, b.value)
+	}
+}
+
+type block struct {
+	path  string
+	value reflect.Value
+}
+
+// blocks returns the blocks in v. A block without settings is replaced by the blocks in it.
+func blocks(path string, v reflect.Value) (all []block) {
 	for i := range v.NumField() {
 		name, kind, _ := strings.Cut(v.Type().Field(i).Tag.Get("hcl"), ",")
 		if kind != "block" {
 			continue
 		}
-		inner, head := v.Field(i), open+name+" { "
-		if inner.Kind() == reflect.Slice {
-			inner, head = inner.Index(0), open+name+" \"…\" { "
+		b := block{strings.TrimPrefix(path+"."+name, "."), v.Field(i)}
+		if b.value.Kind() == reflect.Slice {
+			b.value = b.value.Index(0)
 		}
-		block := fmt.Sprintf("`%s…%s }`", head, end)
-		if same, ok := listed[inner.Type()]; ok {
-			fmt.Fprintf(b, "\n### %s\n\nThe settings of %s of logd.\n", block, same)
-			continue
+		if hasSettings(b.value) {
+			all = append(all, b)
+		} else {
+			all = append(all, blocks(b.path, b.value)...)
 		}
-		if settings(inner) > 0 {
-			listed[inner.Type()] = block
-			fmt.Fprintf(b, "\n### %s\n\n%s\n", block, about(t, docs, inner.Type()))
-			table(t, b, docs, inner)
-		}
-		blocks(t, b, docs, inner, head, end+" }", listed)
 	}
+	return all
 }
 
 // about is what a block is for: its comment without the Go name it begins with.
@@ -145,34 +170,57 @@ func about(t *testing.T, docs map[string]string, typ reflect.Type) string {
 	return text
 }
 
-func settings(v reflect.Value) (n int) {
+func hasSettings(v reflect.Value) bool {
 	for i := range v.NumField() {
 		if tag := v.Type().Field(i).Tag.Get("hcl"); strings.HasSuffix(tag, ",optional") || strings.HasSuffix(tag, ",label") {
-			n++
+			return true
 		}
 	}
-	return n
+	return false
 }
 
-func table(t *testing.T, b *strings.Builder, docs map[string]string, v reflect.Value) {
-	t.Helper()
-	b.WriteString("\n| setting | default | |\n|---|---|---|\n")
+// ofKind begins the comment of a setting that only blocks with one label have.
+var ofKind = regexp.MustCompile(`^Of ("\w+"): `)
+
+// settings writes a line for each setting in v. Those that logd has too share one line.
+func (r *reference) settings(path string, v reflect.Value) {
+	var same []string
+	group := ""
 	for i := range v.NumField() {
 		f := v.Type().Field(i)
 		name, kind, _ := strings.Cut(f.Tag.Get("hcl"), ",")
 		if kind != "optional" && kind != "label" {
 			continue
 		}
-		text := docs[v.Type().Name()+"."+f.Name]
-		require.True(t, strings.HasSuffix(text, "."), "the comment of %s.%s is no sentence: operators read it", v.Type().Name(), f.Name)
+		text := r.docs[v.Type().Name()+"."+f.Name]
+		require.True(r.t, strings.HasSuffix(text, "."), "the comment of %s.%s is no sentence: operators read it", v.Type().Name(), f.Name)
 		show := "`" + name + "`"
 		if kind == "label" {
-			show = "the label"
+			show = "The block's label"
+		} else if value := written(v.Field(i)); value != "" {
+			show += " (" + value + ")"
 		}
 		if f.Tag.Get("reload") != "" {
 			show += " ↻"
 		}
-		fmt.Fprintf(b, "| %s | %s | %s |\n", show, written(v.Field(i)), strings.NewReplacer("|", "\\|", "<", "&lt;").Replace(text))
+		indent := ""
+		if m := ofKind.FindStringSubmatch(text); m != nil {
+			if m[1] != group {
+				group = m[1]
+				fmt.Fprintf(r, "- For %s:\n", group)
+			}
+			indent, text = "  ", text[len(m[0]):]
+		}
+		line := fmt.Sprintf("%s- %s: %s\n", indent, show, strings.ReplaceAll(text, "<", "&lt;"))
+		if r.ofNode[path+line] {
+			same = append(same, "`"+name+"`")
+			continue
+		}
+		r.ofNode[path+line] = r.program == "logd"
+		r.WriteString(line)
+	}
+	if len(same) > 0 {
+		fmt.Fprintf(r, "- %s: as for logd.\n", strings.Join(same, ", "))
 	}
 }
 
