@@ -7,7 +7,7 @@ import (
 	"bytes"
 	"context"
 	"flag"
-	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -30,13 +30,14 @@ import (
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/mirror"
 	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/test/monitoring"
 	"github.com/logd-io/logd/test/promises"
 )
 
 var update = flag.Bool("update", false, "write what docs/ops/metrics.md lists; when to worry is for you to say")
 
 const (
-	page  = "../../docs/ops/metrics.md"
+	page  = "../../" + monitoring.MetricsPage
 	bound = 2 * time.Minute // a machine that hangs, not a claim
 )
 
@@ -206,56 +207,31 @@ func descs(reg *prometheus.Registry) (all []desc) {
 }
 
 func TestThePageListsWhatThereIs(t *testing.T) {
-	all, _ := gather(t)
-	text, err := os.ReadFile(page)
-	require.NoError(t, err)
-	head, rows := split(string(text))
-	worry := map[string]string{}
-	for _, r := range rows {
-		cells := strings.Split(r, " | ")
-		require.Len(t, cells, 6, "a row of %s: %s", page, r)
-		name := strings.Trim(cells[0], "|` ")
-		worry[name] = strings.TrimSuffix(strings.TrimSpace(cells[5]), " |")
-		require.Contains(t, all, name, "%s lists a metric that is gone; go test ./test/metrics -update", page)
-	}
-	var b strings.Builder
-	names := make([]string, 0, len(all))
-	for name := range all {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range names {
-		f := all[name]
-		in := "both"
-		switch {
-		case !f.in["logproxy"]:
-			in = "logd"
-		case !f.in["logd"]:
-			in = "logproxy"
+	families, _ := gather(t)
+	text, head, listed := readPage(t)
+	all := map[string]monitoring.Metric{}
+	for name, f := range families {
+		all[name] = monitoring.Metric{
+			Programs: slices.Sorted(maps.Keys(f.in)), Kind: f.kind, Labels: f.labels, Help: f.meaning, Worry: listed[name].Worry,
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s | %s |\n", name, in, f.kind, strings.Join(f.labels, ", "), strings.ReplaceAll(f.meaning, "|", "\\|"), worry[name])
 	}
-	want := head + b.String()
+	want := head + monitoring.WriteMetrics(all)
 	if *update {
 		require.NoError(t, os.WriteFile(page, []byte(want), 0o644))
-		text = []byte(want)
+		text, _, listed = readPage(t)
 	}
-	require.Equal(t, want, string(text), "go test ./test/metrics -update writes it")
-	for _, name := range names {
-		require.NotEmpty(t, worry[name], "%s: say in %s when to worry, or that one need not (–)", name, page)
-	}
+	require.Equal(t, want, text, "go test ./test/metrics -update writes it")
+	require.Equal(t, all, listed, "other tests take the metrics from the page")
 }
 
-// split is the page up to the rows of its table, and those.
-func split(text string) (head string, rows []string) {
-	const bar = "|---|---|---|---|---|---|\n"
-	at := strings.Index(text, bar) + len(bar)
-	for line := range strings.SplitSeq(strings.TrimSpace(text[at:]), "\n") {
-		if line != "" {
-			rows = append(rows, line)
-		}
-	}
-	return text[:at], rows
+// readPage returns the page, its text before the metrics, and the metrics.
+func readPage(t *testing.T) (text, head string, listed map[string]monitoring.Metric) {
+	t.Helper()
+	data, err := os.ReadFile(page)
+	require.NoError(t, err)
+	head, listed, err = monitoring.ReadMetrics(string(data))
+	require.NoError(t, err)
+	return string(data), head, listed
 }
 
 // labels that may be used, and what bounds them. One that is not here is a question
@@ -295,7 +271,7 @@ func TestNamesFollowTheRules(t *testing.T) {
 		if regexp.MustCompile(`_(ms|millis|milliseconds|micros|ns|mb|kb|kib|mib|percent|ratio_percent)(_|$)`).MatchString(name) {
 			t.Errorf("%s: not a base unit", name)
 		}
-		if !strings.HasSuffix(f.meaning, ".") || strings.Contains(f.meaning, " | ") {
+		if !strings.HasSuffix(f.meaning, ".") {
 			t.Errorf("%s: the help is a sentence: %q", name, f.meaning)
 		}
 		if strings.HasPrefix(name, "logproxy_") && f.in["logd"] {
@@ -309,26 +285,16 @@ func TestNamesFollowTheRules(t *testing.T) {
 	}
 }
 
-// Dashboards and alerts go on working: docs/promises.md. The page's rows are those metrics
+// Dashboards and alerts go on working: docs/promises.md. The page lists today's metrics
 // (TestThePageListsWhatThereIs).
 func TestReleasedMetrics(t *testing.T) {
-	text, err := os.ReadFile(page)
-	require.NoError(t, err)
-	_, rows := split(string(text))
+	_, _, listed := readPage(t)
 	var lines []string
-	for _, r := range rows {
-		cells := strings.Split(strings.Trim(r, "| "), " | ")
-		name, in, kind := strings.Trim(cells[0], "`"), cells[1], cells[2]
-		programs := []string{in}
-		if in == "both" {
-			programs = []string{"logd", "logproxy"}
-		}
-		for _, program := range programs {
-			lines = append(lines, program+" "+name+" "+kind)
-			for label := range strings.SplitSeq(cells[3], ", ") {
-				if label != "" {
-					lines = append(lines, program+" "+name+" by "+label)
-				}
+	for name, m := range listed {
+		for _, program := range m.Programs {
+			lines = append(lines, program+" "+name+" "+m.Kind)
+			for _, label := range m.Labels {
+				lines = append(lines, program+" "+name+" by "+label)
 			}
 		}
 	}

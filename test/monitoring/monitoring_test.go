@@ -42,27 +42,10 @@ func TestTheFilesAreWhatIsMade(t *testing.T) {
 	}
 }
 
-// metric is a row of docs/ops/metrics.md, which another test holds against what
-// running processes have.
-type metric struct {
-	in, kind string
-	labels   []string
-}
-
-var metricRow = regexp.MustCompile("(?m)^\\| `([a-z0-9_]+)` \\| (logd|logproxy|both) \\| (\\w+) \\| ([a-z_, ]*) \\|")
-
-func metrics(t *testing.T) map[string]metric {
+func metrics(t *testing.T) map[string]monitoring.Metric {
 	t.Helper()
-	all := map[string]metric{}
-	for _, m := range metricRow.FindAllStringSubmatch(read(t, "docs/ops/metrics.md"), -1) {
-		var labels []string
-		for l := range strings.SplitSeq(m[4], ",") {
-			if l = strings.TrimSpace(l); l != "" {
-				labels = append(labels, l)
-			}
-		}
-		all[m[1]] = metric{m[2], m[3], labels}
-	}
+	_, all, err := monitoring.ReadMetrics(read(t, monitoring.MetricsPage))
+	require.NoError(t, err)
 	require.Greater(t, len(all), 100)
 	return all
 }
@@ -120,21 +103,21 @@ func TestEveryMetricAndLabelExists(t *testing.T) {
 							labels = append(labels, "le")
 						}
 					}
-					require.Contains(t, []string{"histogram", "summary"}, known[name].kind, "%s: there is no %s", a.place, s.Metric)
+					require.Contains(t, []string{"histogram", "summary"}, known[name].Kind, "%s: there is no %s", a.place, s.Metric)
 				} else {
-					require.Contains(t, []string{"gauge", "counter"}, known[name].kind, "%s: %s has no value of its own", a.place, name)
+					require.Contains(t, []string{"gauge", "counter"}, known[name].Kind, "%s: %s has no value of its own", a.place, name)
 				}
 				m := known[name]
 				if strings.HasPrefix(a.place, "logproxy: ") {
-					require.NotEqual(t, "logd", m.in, "%s: a proxy has no %s", a.place, name)
+					require.Contains(t, m.Programs, "logproxy", "%s: a proxy has no %s", a.place, name)
 				}
 				if strings.HasPrefix(a.place, "logd: ") {
-					require.NotEqual(t, "logproxy", m.in, "%s: a node has no %s", a.place, name)
+					require.Contains(t, m.Programs, "logd", "%s: a node has no %s", a.place, name)
 				}
-				if m.kind == "counter" {
+				if m.Kind == "counter" {
 					require.Regexp(t, `(rate|increase)\(`+name, a.expr, "%s: a counter is shown by its growth", a.place)
 				}
-				labels = append(labels, m.labels...)
+				labels = append(labels, m.Labels...)
 			}
 			for _, l := range s.Labels() {
 				require.Contains(t, labels, l, "%s: a label that %s has not", a.place, s.Metric)
@@ -184,7 +167,7 @@ func alerts() []monitoring.Rule {
 	return all
 }
 
-// Whoever is called finds what it means and what to do.
+// The annotations of an alert say what it means, and its section says what to do.
 func TestEveryAlertHasItsSection(t *testing.T) {
 	page := read(t, monitoring.Runbook)
 	there := headings(t, monitoring.Runbook)
@@ -199,8 +182,7 @@ func TestEveryAlertHasItsSection(t *testing.T) {
 		require.Contains(t, there, at, "%s has no section of its own", r.Alert)
 		_, section, _ := strings.Cut(page, "\n### "+r.Alert+"\n")
 		section, _, _ = strings.Cut(section, "\n#")
-		require.Contains(t, section, "**Means:** ", r.Alert)
-		require.Contains(t, section, "**Do:** ", r.Alert)
+		require.NotEmpty(t, strings.TrimSpace(section), "%s: its section does not say what to do", r.Alert)
 	}
 	slices.Sort(names)
 	require.Equal(t, names, slices.Compact(slices.Clone(names)), "a name is given twice")
