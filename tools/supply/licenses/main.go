@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -43,20 +44,19 @@ func run(out io.Writer, dir string, packages []string) error {
 		return err
 	}
 	var errs []error
-	fmt.Fprint(out, "| module | licence |\n|---|---|\n")
-	for _, path := range slices.Sorted(func(yield func(string) bool) {
-		for p := range mods {
-			if !yield(p) {
-				return
-			}
-		}
-	}) {
+	under := map[string][]string{} // modules by their licences
+	for _, path := range slices.Sorted(maps.Keys(mods)) {
 		ids, err := licenses(mods[path])
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", path, err))
 			continue
 		}
-		fmt.Fprintf(out, "| %s | %s |\n", path, strings.Join(ids, ", "))
+		all := strings.Join(ids, ", ")
+		under[all] = append(under[all], path)
+	}
+	fmt.Fprint(out, "| modules | licence |\n|---|---|\n")
+	for _, ids := range slices.Sorted(maps.Keys(under)) {
+		fmt.Fprintf(out, "| %s | %s |\n", strings.Join(under[ids], ", "), ids)
 	}
 	return errors.Join(errs...)
 }
