@@ -259,7 +259,7 @@ func (w *world) load() *traffic { return w.loadOf(w.proxy, "") }
 func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
 	w.create(topics...)
 	tr := &traffic{w: w, Load: &harness.Load{Producers: 16, Topics: topics}, ended: make(chan struct{}), tailed: make(chan error, 1)}
-	if testing.Short() {
+	if testing.Short() || raceEnabled {
 		tr.Pace = tr.pace
 	}
 	conns := []grpc.ClientConnInterface{w.naiveTo(p), w.naiveTo(p), w.naiveTo(p), w.naiveTo(p)}
