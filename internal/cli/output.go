@@ -101,9 +101,9 @@ type Fact struct{ Name, Value string }
 
 // WriteFacts writes the block of facts at the start of a process.
 //
-// \t==> logd agent running!
-// \t         Version: dev
-// \t        Node ID: n1.0a1b2c3d
+//	==> logd agent running!
+//	         Version: dev
+//	        Node ID: n1.0a1b2c3d
 func WriteFacts(w io.Writer, title string, facts []Fact) error {
 	width := 0
 	for _, f := range facts {

@@ -10,7 +10,7 @@ import (
 
 // VerifyMain runs the tests of a package and fails if a goroutine outlives them.
 //
-// \tfunc TestMain(m *testing.M) { testutil.VerifyMain(m) }
+//	func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 func VerifyMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
 		// The signal package keeps these goroutines until the process ends.

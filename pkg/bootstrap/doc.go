@@ -9,11 +9,11 @@
 //
 // Invariants:
 //
-// \tI1  A node makes one promise, ever. The promise is on disk before another
-// \t    node hears of it. The initiator makes its own promise first.
-// \tI2  Only the initiator of a promise bootstraps, exactly that list under
-// \t    exactly that uuid, and only after every server on the list has promised.
-// \tI3  A node with state makes no promise and does not bootstrap.
+//	I1  A node makes one promise, ever. The promise is on disk before another
+//	    node hears of it. The initiator makes its own promise first.
+//	I2  Only the initiator of a promise bootstraps, exactly that list under
+//	    exactly that uuid, and only after every server on the list has promised.
+//	I3  A node with state makes no promise and does not bootstrap.
 //
 // From I1 and I2 follows: two bootstraps that share a server are the same one.
 //

@@ -16,10 +16,10 @@ const MaxStateBytes = 4 << 20
 
 // A checkpoint file, little endian:
 //
-// \tmagic 8B | flags u32 (1: reset) | configuration bytes u32 | state bytes u32
-// \t| index u64 | term u64 | next offset u64 | log bytes u64 | configuration index u64
-// \t| body crc32c u32 | header crc32c u32, of all before it
-// \t| configuration (as hashicorp/raft encodes it) | state
+//	magic 8B | flags u32 (1: reset) | configuration bytes u32 | state bytes u32
+//	| index u64 | term u64 | next offset u64 | log bytes u64 | configuration index u64
+//	| body crc32c u32 | header crc32c u32, of all before it
+//	| configuration (as hashicorp/raft encodes it) | state
 //
 // Its name is `<index, 20 digits>-<term>.ckp`. The checkpoint at which the log starts has a
 // second copy with the suffix .copy, since no other node can be brought up from this one without

@@ -21,10 +21,10 @@ import (
 // The file with Raft's three small values has two slots, which are written in turn. So the slot
 // that is not being written is always valid.
 //
-// \tbyte 0     slot 0, 512 bytes
-// \tbyte 4096  slot 1, 512 bytes
-// \tslot   magic u32 | crc32c u32 of what follows | sequence u64 | pairs u8
-// \t       | pairs × {key length u8, key, value length u8, value} | zeros
+//	byte 0     slot 0, 512 bytes
+//	byte 4096  slot 1, 512 bytes
+//	slot   magic u32 | crc32c u32 of what follows | sequence u64 | pairs u8
+//	       | pairs × {key length u8, key, value length u8, value} | zeros
 //
 // A slot is one sector, which a disk writes completely or not at all. A slot that does not verify
 // is therefore damaged, not half written, and is refused: to use the older slot instead could

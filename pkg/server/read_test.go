@@ -72,7 +72,7 @@ func TestFetchIsSlicedToTheOffset(t *testing.T) {
 	}
 }
 
-// The end of the log, by by is asked. proxy.md, "End of the log".
+// What a node says of the end of the log depends on whether it leads.
 func TestEndOfTheLog(t *testing.T) {
 	const end = 2
 	read := map[string]func(*rig, uint64) error{
@@ -129,7 +129,7 @@ func TestEndOfTheLog(t *testing.T) {
 }
 
 // A leader that was deposed and does not know it yet denies no offset: its successor
-// may have it. proxy.md, "End of the log": the leader says OUT_OF_RANGE, nobody else.
+// may have it. Only the leader says OUT_OF_RANGE.
 func TestADeposedLeaderDeniesNoOffset(t *testing.T) {
 	for name, read := range map[string]func(*rig) error{
 		"Consume": func(r *rig) error {

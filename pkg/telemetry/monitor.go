@@ -238,10 +238,12 @@ func (w *watch) update() {
 // monitor answers GET /api/monitor with the new lines of the log, until the client goes or the
 // server stops.
 //
-// \tlog_level  trace, debug, info (the default), warn or error, whatever the process's own level
+//	log_level  trace, debug, info (the default), warn or error, whatever the process's own level
+//
 // is
-// \tformat     text or json; by default, as in the process's own log
-// \tname       only the logger with that name, and those below it
+//
+//	format     text or json; by default, as in the process's own log
+//	name       only the logger with that name, and those below it
 func (a *Admin) monitor(l *Logger) http.HandlerFunc {
 	return func(rw http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()

@@ -3,7 +3,7 @@
 //
 // The identity is a SPIFFE URI in the certificate:
 //
-// \tspiffe://<cluster>/<role>/<name>
+//	spiffe://<cluster>/<role>/<name>
 //
 // Gossip, addresses and DNS names do not count. A certificate without such a URI belongs to a
 // plain client whose name is the CN.

@@ -9,10 +9,10 @@ import (
 // Requests and answers are records in ZooKeeper's jute encoding. Integers have four or eight
 // bytes, big endian. Strings, byte strings and lists begin with their length in four bytes.
 //
-// \tconnect:  len | protocol 4 | last zxid 8 | timeout ms 4 | session 8 | password | read-only 1
-// \tanswer:   len | protocol 4 | timeout ms 4 | session 8 | password | read-only 1
-// \trequest:  len | xid 4 | op 4 | body
-// \tanswer:   len | xid 4 | zxid 8 | error 4 | body
+//	connect:  len | protocol 4 | last zxid 8 | timeout ms 4 | session 8 | password | read-only 1
+//	answer:   len | protocol 4 | timeout ms 4 | session 8 | password | read-only 1
+//	request:  len | xid 4 | op 4 | body
+//	answer:   len | xid 4 | zxid 8 | error 4 | body
 //
 // See zookeeper.jute and org.apache.zookeeper.ZooDefs in Apache ZooKeeper 3.8.
 

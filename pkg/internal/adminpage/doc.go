@@ -2,10 +2,10 @@
 // streams that feed it. It shows the state of the process, the cluster, recent events, and the
 // end of the log.
 //
-// \tGET /            the page, which is complete without JavaScript
-// \tGET /assets/...  its style, script and icon, embedded
-// \tGET /api/events  server-sent events: the status once a second, and new events
-// \tGET /api/tail    server-sent events: the newest records, if the program offers them
+//	GET /            the page, which is complete without JavaScript
+//	GET /assets/...  its style, script and icon, embedded
+//	GET /api/events  server-sent events: the status once a second, and new events
+//	GET /api/tail    server-sent events: the newest records, if the program offers them
 //
 // Invariants: the page changes nothing. Its memory does not grow with the number of viewers.
 // Everything that comes from a cluster or a record reaches the browser as text.

@@ -212,9 +212,9 @@ func message(b []byte, kind string, id uint64, v any) ([]byte, error) {
 
 // events answers /api/events until the client goes or the process stops.
 //
-// \tpage=1   send the view of the page instead of the status
-// \tafter=N  begin with the events above that id, instead of the newest few.
-// \t         A Last-Event-ID header takes precedence.
+//	page=1   send the view of the page instead of the status
+//	after=N  begin with the events above that id, instead of the newest few.
+//	         A Last-Event-ID header takes precedence.
 func (p *Page) events(w http.ResponseWriter, r *http.Request) {
 	kind, look := "status", func() any { return p.cfg.Status() }
 	if r.URL.Query().Get("page") != "" {
