@@ -125,7 +125,7 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 	if err := s.verifyOffsets(m); err != nil && !reported(err) {
 		return err
 	}
-	for topic := uint64(1); topic <= topics; topic++ {
+	for _, topic := range m.ids() {
 		if err := s.verifyTopic(m, topic); err != nil && !reported(err) {
 			return err
 		}

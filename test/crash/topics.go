@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -12,11 +13,36 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-const topics = 5
+const (
+	topics = 5
+	life   = 5 // entries after which a topic with an even number is deleted
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func end(b commitlog.Applied) uint64 { return b.FirstOffset + uint64(b.Count) }
+
+// idOf returns the id that the topic with that number has at an entry. A name that returns after its
+// deletion has a new id, and the batches of the old one stay in the log.
+func idOf(number, index uint64) uint64 {
+	if number%2 == 1 {
+		return number
+	}
+	return number + (index+number)/life*topics
+}
+
+// ids returns the topics that a reader may ask for, the deleted ones too.
+func (m *model) ids() (ids []uint64) {
+	for id := range uint64(topics) {
+		ids = append(ids, id+1)
+	}
+	for _, b := range m.batches {
+		if b.Link.Topic > topics && !slices.Contains(ids, b.Link.Topic) {
+			ids = append(ids, b.Link.Topic)
+		}
+	}
+	return ids
+}
 
 // chain returns the head of a topic, as a state machine has it.
 func (m *model) chain(topic uint64) commitlog.Chain {
@@ -24,6 +50,9 @@ func (m *model) chain(topic uint64) commitlog.Chain {
 		if b.Link.Topic == topic {
 			return commitlog.Chain{Topic: topic, End: end(b), Next: b.Link.Offset + uint64(b.Count), Bytes: b.Link.Bytes + uint64(b.Len)}
 		}
+	}
+	if topic > topics {
+		return commitlog.Chain{Topic: topic}
 	}
 	return commitlog.Chain{Topic: topic, End: m.origin, Next: m.origin / topics, Bytes: m.origin}
 }
@@ -40,7 +69,7 @@ func (m *model) apply(e commitlog.Entry, linked bool) {
 		b := commitlog.Applied{FirstOffset: m.visible, Count: 1 + (uint32(e.Index)+p)%3, Index: e.Index, Pos: 4 + p*size, Len: size, Timestamp: e.AppendedAt}
 		if linked {
 			sum := crc32.Checksum(e.Data[b.Pos:][:b.Len], castagnoli)
-			c := m.chain(1 + uint64(min(sum%topics, sum>>16%topics))) // topic 1 is busy, topic 5 rare
+			c := m.chain(idOf(1+uint64(min(sum%topics, sum>>16%topics)), e.Index)) // topic 1 is busy, topic 5 rare
 			b.Link = commitlog.Link{Topic: c.Topic, Offset: c.Next, Previous: c.End, Bytes: c.Bytes, CRC: sum}
 		}
 		m.batches, m.visible = append(m.batches, b), end(b)
@@ -83,8 +112,8 @@ func (s *session) verifyTopic(m *model, topic uint64) error {
 // verifyIndex reads the log by position and by topic. No read may meet a damaged index.
 func (s *session) verifyIndex(m *model) error {
 	err := s.verifyOffsets(m)
-	for topic := uint64(1); topic <= topics && err == nil; topic++ {
-		err = s.verifyTopic(m, topic)
+	for _, topic := range m.ids() {
+		err = cmp.Or(err, s.verifyTopic(m, topic))
 	}
 	if d := s.log.DamagedOffsets(); err == nil && len(d) > 0 {
 		return fmt.Errorf("the offset index is damaged: %s", d[0].Reason)
