@@ -178,7 +178,7 @@ type Skipped struct {
 }
 
 // Skip has the copies that match and have a gap go on at the source's lowest offset, if confirm returns nil. Offsets
-// have no holes, so these copies give up their records.
+// have no holes, so these copies give up their records. It returns the gaps with an error if a copy has not caught up.
 func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func([]Skipped) error) (gaps []Skipped, _ error) {
 	if err := patterns.Check(); err != nil {
 		return nil, err
@@ -208,5 +208,13 @@ func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func
 		}
 	}
 	// The source's lowest offset moves on, so the copy begins before a running mirror would notice.
-	return gaps, m.run(ctx, &task{isHurried: true, hasLink: true, rate: m.cfg.Rate})
+	if err := m.run(ctx, &task{isHurried: true, hasLink: true, rate: m.cfg.Rate}); err != nil {
+		return gaps, err
+	}
+	for _, t := range m.last.Load().Topics {
+		if t.State == Gap && patterns.Match(t.Name) {
+			return gaps, fmt.Errorf("a new gap has opened meanwhile, so repeat the command: %s", t.Problem)
+		}
+	}
+	return gaps, nil
 }

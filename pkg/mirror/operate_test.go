@@ -1,0 +1,155 @@
+package mirror
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+)
+
+func agree([]Skipped) error { return nil }
+
+// lose appends three records to each topic, and has the site drop them with all older ones.
+func (s *site) lose(topics ...string) {
+	s.t.Helper()
+	for _, name := range topics {
+		s.produce(name, 3)
+	}
+	s.expire(topics...)
+}
+
+func TestASkipTouchesOnlyItsTopicsAndKeepsTheirConsumers(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	for _, name := range []string{"orders", "other", "whole"} {
+		a.produce(name, 2)
+	}
+	_, err := a.Topic("orders").Cursor("billing").Rewind(ctx, 1)
+	require.NoError(t, err)
+	once(a, b)
+	a.lose("orders", "other")
+	a.produce("orders", 1)
+
+	_, err = between(a, b).Skip(ctx, []string{"whole", "absent"}, agree)
+	require.ErrorContains(t, err, "no copy of whole, absent has a gap")
+	gaps, err := between(a, b).Skip(ctx, []string{"orders", "whole"}, agree)
+	require.NoError(t, err)
+	require.Equal(t, []Skipped{{"orders", 0, 2, 5}}, gaps)
+	require.NoError(t, differ(a, b, "orders", "whole"), "with no mirror running")
+	kept, err := b.records("other")
+	require.NoError(t, err)
+	require.Len(t, kept, 2)
+
+	s, err := between(a, b).Promote(ctx, "", true)
+	require.NoError(t, err)
+	require.False(t, s.IsComplete())
+	require.EqualValues(t, 3, topicOf(s, "other").LagRecords)
+	next, err := b.Topic("orders").Cursor("billing").Next(ctx, "", 0)
+	require.NoError(t, err)
+	require.Equal(t, []uint64{5, 4}, []uint64{next.GetRecord().GetOffset(), next.GetSkipped()})
+	_, err = between(a, b).Skip(ctx, []string{"other"}, agree)
+	require.ErrorContains(t, err, "has a gap", "a promoted target gives up nothing")
+}
+
+func TestASkipFailsIfTheSourceDropsMoreWhileTheOperatorDecides(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("orders", 2)
+	once(a, b)
+	a.lose("orders")
+	gaps, err := between(a, b).Skip(ctx, []string{"orders"}, func([]Skipped) error {
+		a.lose("orders")
+		return nil
+	})
+	require.ErrorContains(t, err, "offsets 5 to 7")
+	require.Equal(t, []Skipped{{"orders", 0, 2, 5}}, gaps)
+	a.produce("orders", 1)
+	_, err = between(a, b).Skip(ctx, []string{"orders"}, agree)
+	require.NoError(t, err)
+	require.NoError(t, differ(a, b, "orders"))
+}
+
+func TestTheWayBackAfterAForcedTakeoverReplacesTheTopicsThatDiffer(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	giveUp := func(s *site) {
+		t.Helper()
+		mail := s.Topic("orders").Queue("mail")
+		got, err := mail.Receive(ctx, client.ReceiveOptions{})
+		require.NoError(t, err)
+		_, err = mail.GiveUp(ctx, "", got[0].GetReceipt())
+		require.NoError(t, err)
+	}
+	a.produce("orders", 3)
+	a.produce("bills", 1)
+	giveUp(a)
+	once(a, b)
+	a.produce("bills", 1)
+	giveUp(a)
+	blind := between(a, b)
+	blind.source.given = nil
+	_, err := blind.Promote(ctx, "", true)
+	require.NoError(t, err)
+	b.produce("bills", 2)
+	_, err = between(a, b).Seal(ctx)
+	require.NoError(t, err)
+
+	err = between(b, a).Follow(ctx)
+	require.ErrorContains(t, err, `topic "bills": the record at offset 1`)
+	require.ErrorContains(t, err, `topic "orders.dead": the record at offset 1`)
+	require.NoError(t, a.Topic("orders").Queue("mail").Delete(ctx))
+	for _, name := range []string{"bills", "orders.dead"} {
+		_, err = a.Topic(name).Delete(ctx)
+		require.NoError(t, err)
+	}
+	once(b, a)
+	_, err = between(b, a).Promote(ctx, "", false)
+	require.NoError(t, err)
+	require.NoError(t, differ(a, b, "orders", "orders.dead", "bills"))
+	mail, err := a.Topic("orders").Queue("mail").Describe(ctx)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, mail.GetFirstOpen(), "the record whose dead letter was deleted is open again")
+}
+
+// policed returns a site whose administrator has those rules, and a client that may produce and consume.
+func policed(t *testing.T, rules string) (*site, *client.Client) {
+	t.Helper()
+	policy := filepath.Join(t.TempDir(), "policy.csv")
+	const others = "p, node1, *, join\np, proxy1, *, impersonate\np, proxy1, *, produce\np, proxy1, *, consume\np, client, *, produce\np, client, *, consume\n"
+	require.NoError(t, os.WriteFile(policy, []byte(others+rules), 0o600))
+	s := newSite(t, func(n *config.Node) { n.ACL.Policy = policy })
+	return s, clustertest.Dial(t, s.cluster)
+}
+
+// The rules are those that docs/ops/mirror.md names.
+func TestTheLeastRightsCopyCursorsAndQueues(t *testing.T) {
+	t.Parallel()
+	ctx := testutil.Context(t, bound)
+	a, before := policed(t, "p, admin, orders*, consume.read\n")
+	b, after := policed(t, "p, admin, *, consume.read\np, admin, *, produce\np, admin, *, admin\n")
+	for i := range 2 {
+		_, err := before.Topic("orders").Produce(ctx, sample(i))
+		require.NoError(t, err)
+	}
+	_, err := before.Topic("orders").Cursor("billing").Rewind(ctx, 1)
+	require.NoError(t, err)
+	_, err = before.Topic("orders").Queue("mail").EnsureAt(ctx, 1, nil)
+	require.NoError(t, err)
+	require.Empty(t, once(a, b, "orders").Problems)
+
+	_, err = between(a, b).Promote(ctx, "", false)
+	require.ErrorIs(t, err, ErrIncomplete, "sealing takes admin on * in the source")
+	require.ErrorContains(t, err, "PermissionDenied")
+	_, err = between(a, b).Promote(ctx, "", true)
+	require.NoError(t, err)
+	next, err := after.Topic("orders").Cursor("billing").Next(ctx, "", 0)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, next.GetRecord().GetOffset())
+	got, err := after.Topic("orders").Queue("mail").Receive(ctx, client.ReceiveOptions{Max: 2})
+	require.NoError(t, err)
+	require.Len(t, got, 1)
+	require.EqualValues(t, 1, got[0].GetRecord().GetOffset())
+}
