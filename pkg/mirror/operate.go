@@ -32,6 +32,9 @@ func (m *Mirror) look(ctx context.Context, peer string) (*comparison, error) {
 		silent = fmt.Errorf("%s belongs to cluster %s", m.source.address, m.source.id)
 	}
 	link, err := choose(target, peer, entry.Follow, entry.Promote)
+	if _, none := choose(target, "", entry.Follow); err != nil && silent == nil && none == nil {
+		err = fmt.Errorf("%w, which answers at %s; if it has replaced a lost source, status and promote take that source as -cluster", err, m.source.address)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the target follows %w", err)
 	}

@@ -153,3 +153,17 @@ func TestTheLeastRightsCopyCursorsAndQueues(t *testing.T) {
 	require.Len(t, got, 1)
 	require.EqualValues(t, 1, got[0].GetRecord().GetOffset())
 }
+
+func TestALostSourceIsNamedWhenAnotherClusterHasItsAddress(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("orders", 2)
+	lost, other := once(a, b).Source, newSite(t)
+	_, err := between(other, b).Promote(ctx, "", true)
+	require.ErrorContains(t, err, lost)
+	require.ErrorContains(t, err, "-cluster")
+	s, err := between(other, b).Promote(ctx, lost, true)
+	require.NoError(t, err)
+	require.False(t, s.IsComplete())
+	require.EqualValues(t, 1, *topicOf(s, "orders").LastCopied)
+	other.produce("orders", 1) // it is not sealed
+}
