@@ -69,6 +69,8 @@ const (
 	sayAgain = time.Minute
 	// killedTime is how long the failures of killed commands may take to reach the leader.
 	killedTime = 2 * time.Second
+	// echoTime is how long further signals count as the first. timeout(1) sends its signal to the process and to its group.
+	echoTime = 100 * time.Millisecond
 )
 
 var (
@@ -143,7 +145,7 @@ func (w *worker) untilSecondSignal(conn io.Closer) (_ context.Context, release f
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		if _, ok := <-signals; ok {
+		if awaitFirstSignal(signals) {
 			w.say("finishing the running commands; a second signal kills them")
 		}
 		if _, ok := <-signals; ok {
@@ -159,6 +161,19 @@ func (w *worker) untilSecondSignal(conn io.Closer) (_ context.Context, release f
 		watcher.Wait()
 		kill(nil)
 	}
+}
+
+// awaitFirstSignal takes a signal and those that follow within echoTime. It returns false if signals is closed first.
+func awaitFirstSignal(signals <-chan os.Signal) bool {
+	_, ok := <-signals
+	for over := time.After(echoTime); ok; {
+		select {
+		case _, ok = <-signals:
+		case <-over:
+			return true
+		}
+	}
+	return false
 }
 
 // handle runs the command for a record. While the command cannot be started, handle keeps the record and

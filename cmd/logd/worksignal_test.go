@@ -1,0 +1,25 @@
+package main
+
+import (
+	"os"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestWorkTakesTheTwoSignalsOfTimeoutAsOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		signals := make(chan os.Signal, 2) // 2: as in work
+		for _, at := range []time.Duration{time.Hour, time.Hour + time.Millisecond} {
+			time.AfterFunc(at, func() { signals <- syscall.SIGTERM })
+		}
+		time.AfterFunc(time.Hour+time.Second, func() { signals <- syscall.SIGINT })
+		require.True(t, awaitFirstSignal(signals))
+		require.Equal(t, syscall.SIGINT, <-signals)
+		close(signals)
+		require.False(t, awaitFirstSignal(signals))
+	})
+}
