@@ -37,7 +37,8 @@ type Call struct {
 	// hold timeout, each time that it loses one.
 	Patient bool
 
-	unsure bool
+	unsure  bool
+	damaged time.Time // when the first attempt began that met damaged data
 }
 
 // Attempt asks one leader. Its ctx ends when another node leads, and when it returns.
@@ -93,7 +94,7 @@ func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error 
 			if err == nil {
 				return nil
 			}
-			if err := c.refusal(table.Leader, err); err != nil {
+			if err := c.refusal(table.Leader, err); err != nil && !c.awaitsRepair(err, began) {
 				return err
 			}
 			if c.unsure = c.unsure || c.Kind != Read && isUnknown(err); c.unsure && c.Kind == Once {
@@ -163,6 +164,18 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 		return info.Err()
 	}
 	return nil
+}
+
+// awaitsRepair returns whether the call goes on although the attempt that began then has ended with err.
+// A leader with damaged data repairs it or hands over within seconds, and no other node can answer.
+func (c *Call) awaitsRepair(err error, began time.Time) bool {
+	if c.Kind == Once || status.Code(err) != codes.DataLoss {
+		return false
+	}
+	if c.damaged.IsZero() {
+		c.damaged = began
+	}
+	return time.Since(c.damaged) < c.Relay.HoldTimeout/2
 }
 
 // rest waits for a newer table. If table has a leader, a pause is enough. It returns false if the

@@ -3,6 +3,7 @@ package manage_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,12 +95,14 @@ func list(topics ...*logv1.Topic) proto.Message { return &logv1.ListTopicsRespon
 func TestAnswersOfTheLeader(t *testing.T) {
 	cut, exists, unknown, empty := forwardtest.ErrCut, apierr.TopicExists{Topic: "t"}, apierr.OutcomeUnknown{}, &logv1.Topic{Name: "t"}
 	busy, denied := apierr.Overloaded{RetryAfter: time.Second}, apierr.PermissionDenied{Why: "no"}
+	damaged := apierr.Corrupt{}.GRPCStatus().Err()
 	for name, tc := range map[string]struct {
 		verb   string
 		script []any
 		want   error
 	}{
 		"a list is repeated":                   {"list", []any{cut, apierr.Behind{}, list()}, nil},
+		"a leader repairs its data":            {"list", []any{damaged, damaged, list()}, nil},
 		"an old leader":                        {"list", []any{status.Error(codes.Unimplemented, "")}, relay.NoTopics("a")},
 		"a topic that exists":                  {"create", []any{apierr.NotLeader{}, exists}, exists},
 		"a repeat finds its own topic":         {"create", []any{unknown, busy, exists, cut, exists, list(empty)}, nil},
@@ -122,6 +125,15 @@ func TestAnswersOfTheLeader(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDamageThatStaysIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, began := newWorld(t), time.Now()
+		w.lead("a", slices.Repeat([]any{apierr.Corrupt{}}, 1000)...)
+		require.Equal(t, codes.DataLoss, status.Code(w.call(t.Context(), "list")))
+		require.GreaterOrEqual(t, time.Since(began), w.relay.HoldTimeout/2)
+	})
 }
 
 func TestCallIsHeldThroughAFailover(t *testing.T) {
