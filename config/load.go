@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -140,23 +139,33 @@ func (l *loader) parse(name string) hcl.Body {
 	return file.Body
 }
 
-// isForeign returns whether a file is for the other program, judging by names at the top level
-// that only one program knows. It then reports only that.
+// isForeign returns whether a file is for another program, judging by names at the top level
+// that only one of the two knows. It then reports only that.
 func (l *loader) isForeign(body hcl.Body, target reflect.Value) bool {
-	program, other := "logproxy", reflect.ValueOf(Proxy{})
-	if target.Type() == other.Type() {
-		program, other = "logd", reflect.ValueOf(Node{})
+	var most []hcl.Range
+	var program, commands string
+	for _, p := range []struct {
+		settings          any
+		program, commands string
+	}{
+		{Node{}, "logd", "logd validate and logd agent"},
+		{Proxy{}, "logproxy", "logproxy validate and logproxy agent"},
+		{MirrorFile{}, "a mirror", "logd validate and logd mirror"},
+	} {
+		other := reflect.ValueOf(p.settings)
+		if theirs := only(body, other, target); len(theirs) > max(len(only(body, target, other)), len(most)) {
+			most, program, commands = theirs, p.program, p.commands
+		}
 	}
-	theirs := only(body, other, target)
-	if len(theirs) <= len(only(body, target, other)) {
+	if most == nil {
 		return false
 	}
 	l.partial = true
 	l.problems = append(l.problems, diagnosed("", &hcl.Diagnostic{
 		Severity: hcl.DiagError,
 		Summary:  "This is a configuration of " + program,
-		Detail:   fmt.Sprintf("It is for %[1]s validate and %[1]s agent.", program),
-		Subject:  &theirs[0],
+		Detail:   "It is for " + commands + ".",
+		Subject:  &most[0],
 	}))
 	return true
 }

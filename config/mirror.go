@@ -63,6 +63,30 @@ func LoadMirror(from From, shared TLS) (MirrorFile, error) {
 	return c, l.verdict(c.Validate())
 }
 
+// IsMirror returns whether the files of from are a mirror's: at their top level, they have a mirror block and no
+// more of a node's settings than such blocks.
+func IsMirror(from From) bool {
+	l, mirror, node := newLoader(), reflect.ValueOf(MirrorFile{}), reflect.ValueOf(Node{})
+	var blocks, others int
+	for _, path := range from.Paths {
+		files, _ := l.expand(path) // loading reports the problems
+		for _, file := range files {
+			if body := l.parse(file); body != nil {
+				blocks, others = blocks+len(only(body, mirror, node)), others+len(only(body, node, mirror))
+			}
+		}
+	}
+	return blocks > 0 && blocks >= others
+}
+
+// MirrorTypos does the same as NodeTypos for a mirror.
+func MirrorTypos(environ []string) []Typo {
+	return typos(environ, nodePrefix, reflect.ValueOf(MirrorFile{}))
+}
+
+// Settings returns every setting of the mirror, in the order of the reference.
+func (c *MirrorFile) Settings() []Setting { return settings(reflect.ValueOf(c).Elem(), "", c.origins) }
+
 // Validate returns all problems as an *Error, or nil. A cluster may be missing, since some commands need only one.
 func (c *MirrorFile) Validate() error {
 	v, m := &verdict{origins: c.origins}, &c.Mirror

@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/validate"
 	"github.com/logd-io/logd/pkg/mirror"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
@@ -102,8 +103,34 @@ func bindMirror(fs *flag.FlagSet, env cli.Env, more map[string]string) *mirrorFl
 	return f
 }
 
+// loadMirror loads a configuration, with the certificate of the environment for a cluster that has none.
+func loadMirror(from config.From) (config.MirrorFile, error) {
+	env := cli.Env{Environ: from.Environ}
+	return config.LoadMirror(from, config.TLS{CAFile: env.Getenv("LOGD_CACERT"), CertFile: env.Getenv("LOGD_CERT"), KeyFile: env.Getenv("LOGD_KEY")})
+}
+
+// mirrors describes the configuration of a mirror.
+func mirrors() validate.Kind {
+	return validate.Kind{
+		Is:    config.IsMirror,
+		Typos: config.MirrorTypos,
+		Check: func(from config.From, files bool) error {
+			conf, err := loadMirror(from)
+			if err != nil {
+				return err
+			}
+			return mirror.Check(conf, files)
+		},
+		Settings: func(from config.From) ([]config.Setting, error) {
+			conf, err := loadMirror(from)
+			return conf.Settings(), err
+		},
+	}
+}
+
 func (f *mirrorFlags) load(n mirrorNeeds) (config.MirrorFile, error) {
-	conf, err := config.LoadMirror(f.from, config.TLS{CAFile: f.env.Getenv("LOGD_CACERT"), CertFile: f.env.Getenv("LOGD_CERT"), KeyFile: f.env.Getenv("LOGD_KEY")})
+	mirrors().WarnOfTypos(f.env)
+	conf, err := loadMirror(f.from)
 	switch {
 	case err != nil:
 	case n&needsSource != 0 && len(conf.Mirror.From.Addresses) == 0:

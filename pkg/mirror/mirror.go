@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -33,10 +34,7 @@ func Open(file config.MirrorFile, log hclog.Logger) (*Mirror, error) {
 	cfg := file.Mirror
 	m := &Mirror{cfg: cfg, log: log, events: events.New(), period: time.Second}
 	m.last.Store(&Status{State: "starting", Topics: []TopicStatus{}, Problems: []string{"the mirror has not compared the clusters yet"}, At: time.Now()})
-	var found config.Findings
-	if err := entry.Patterns(cfg.Topics).Check(); err != nil {
-		found = append(found, config.Finding{Path: "mirror.topics", Err: err})
-	}
+	found := checkPatterns(cfg)
 	open := func(role, path string, end config.MirrorCluster, holder named.Holder) cluster {
 		c := cluster{role: role, given: end.Addresses, patience: cfg.Timeout}
 		if len(c.given) > 0 {
@@ -49,6 +47,31 @@ func Open(file config.MirrorFile, log hclog.Logger) (*Mirror, error) {
 	m.source = open("source", "mirror.from.tls", cfg.From, named.Holder{Role: tlsconf.RoleAdmin})
 	m.target = open("target", "mirror.to.tls", cfg.To, named.Holder{Role: tlsconf.RoleAdmin})
 	return m, file.Found(found)
+}
+
+func checkPatterns(cfg config.Mirror) config.Findings {
+	if err := entry.Patterns(cfg.Topics).Check(); err != nil {
+		return config.Findings{{Path: "mirror.topics", Err: err}}
+	}
+	return nil
+}
+
+// Check returns why a mirror could not start with a loaded configuration, as a *config.Error. It connects to no
+// cluster, and reads the certificates only if files is set.
+func Check(file config.MirrorFile, files bool) error {
+	found := checkPatterns(file.Mirror)
+	missing := errors.New("required: the host:port RPC addresses of nodes")
+	if len(file.Mirror.From.Addresses) == 0 {
+		found = append(found, config.Finding{Path: "mirror.from.addresses", Err: missing})
+	}
+	if len(file.Mirror.To.Addresses) == 0 {
+		found = append(found, config.Finding{Path: "mirror.to.addresses", Err: missing})
+	}
+	if found != nil || !files {
+		return file.Found(found)
+	}
+	_, err := Open(file, hclog.NewNullLogger())
+	return err
 }
 
 // Close ends the connections.

@@ -29,6 +29,21 @@ type Kind struct {
 	// Doubts returns warnings about the files of a valid configuration that are probably not
 	// meant that way; may be nil.
 	Doubts func(from config.From) []string
+
+	// Others are further kinds that the same command checks. Each has an Is, and needs no texts.
+	Others []Kind
+	// Is returns whether the files are of this kind.
+	Is func(from config.From) bool
+}
+
+// of returns the kind of a configuration: the first of k.Others that has it, or else k.
+func (k Kind) of(from config.From) Kind {
+	for _, other := range k.Others {
+		if other.Is(from) {
+			return other
+		}
+	}
+	return k
 }
 
 // Command returns the validate command for k.
@@ -48,6 +63,7 @@ func Command(k Kind) cli.Command {
 					return cli.Usagef("at least one path is needed")
 				}
 				from := config.From{Paths: args, Environ: env.Environ}
+				k := k.of(from)
 				if *show {
 					settings, err := k.Settings(from)
 					if err != nil {
