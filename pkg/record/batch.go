@@ -130,8 +130,13 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 	return out, nil
 }
 
+// redriveRoom is the most by which a record grows on its way back from the dead letters: the timestamp that the log
+// gave it, and HeaderOnlyQueue with its three tags and lengths.
+const redriveRoom = stampSize + 3*3 + len(HeaderOnlyQueue) + 2*MaxTopicName + 1
+
+// checkSized is inspect for a record of at most limit bytes. A dead letter that is sent back may have redriveRoom more.
 func checkSized(rec []byte, limit int) (facts, error) {
-	if len(rec) > limit {
+	if over := len(rec) - limit; over > redriveRoom || over > 0 && Header(rec, HeaderOnlyQueue) == nil {
 		return facts{}, fmt.Errorf("record of %d bytes, at most %d", len(rec), limit)
 	}
 	return inspect(rec)
