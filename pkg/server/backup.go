@@ -22,8 +22,8 @@ const (
 )
 
 // PlanBackup returns the topics at one position, behind everything acknowledged before the call. The log
-// shows whole entries only, so that position cuts no atomic batch. The cursors and queues are read first, so
-// the backup has the output and the dead letter of every record that they have finished.
+// shows whole entries only, so that position cuts no atomic batch. The cursors and queues are those of the
+// same entry, so the backup has the output or the dead letter of a record if and only if they have finished it.
 func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
 	by, name := callerOf(ctx), req.GetTopic()
 	if name != "" { // first, so that only a caller with the right learns whether the topic exists
@@ -34,13 +34,8 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 	if err := s.reader.catchUp(ctx, waitOf(req.GetWaitMs())); err != nil {
 		return nil, err
 	}
-	before, err := s.topics.List()
-	if err != nil {
-		return nil, err
-	}
-	consumers := s.topics.Consumers()
 	oldest := s.log.Lowest() // before the topics' lowest offsets, which lie at or above it
-	topics, err := s.topics.List()
+	topics, consumers, err := s.topics.Moment(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +60,7 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 	if _, err := s.permitBackup(by, plan); err != nil {
 		return nil, err
 	}
-	planConsumers(plan, name, before, consumers, topics)
+	planConsumers(plan, name, consumers, topics)
 	return plan, nil
 }
 
@@ -73,29 +68,18 @@ func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
 	return &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), RetainNanos: int64(t.Age)}
 }
 
-// planConsumers adds the consumers of the topic only, or of all topics, to the plan. The caller has read them
-// between the lists before and after. The plan leaves out those whose topic was created or deleted meanwhile:
-// their offsets may be of an earlier topic with that name.
-func planConsumers(plan *nodev1.BackupPlan, only string, before []catalog.Topic, consumers []*machine.Consumer, after []catalog.Topic) {
-	find := func(list []catalog.Topic, name string) *catalog.Topic {
-		if i, ok := slices.BinarySearchFunc(list, name, func(t catalog.Topic, name string) int { return cmp.Compare(t.Name, name) }); ok {
-			return &list[i]
-		}
-		return nil
-	}
+// planConsumers adds the consumers of the topic only, or of all topics, to the plan.
+func planConsumers(plan *nodev1.BackupPlan, only string, consumers []*machine.Consumer, topics []catalog.Topic) {
 	for _, c := range consumers {
-		was, is := find(before, c.Topic), find(after, c.Topic)
-		if only != "" && c.Topic != only || was == nil || is == nil || was.ID != is.ID {
+		if only != "" && c.Topic != only {
 			continue
 		}
-		if c.Queue {
-			dead := find(after, c.Topic+record.DeadSuffix)
-			if dead == nil { // so the queue was deleted too
-				continue
-			}
-			if only != "" {
-				plan.DeadLetters = backupTopic(dead, dead.Next)
-			}
+		i, hasDead := slices.BinarySearchFunc(topics, c.Topic+record.DeadSuffix, func(t catalog.Topic, name string) int { return cmp.Compare(t.Name, name) })
+		switch {
+		case c.Queue && !hasDead: // only in a mirror's target, until the mirror has made that copy again
+			continue
+		case c.Queue && only != "":
+			plan.DeadLetters = backupTopic(&topics[i], topics[i].Next)
 		}
 		plan.Consumers = append(plan.Consumers, c.Append(nil))
 	}

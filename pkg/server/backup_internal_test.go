@@ -12,17 +12,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-func TestBackupLeavesOutConsumersOfTopicsThatChangedMeanwhile(t *testing.T) {
-	topic := func(name string, id uint64) catalog.Topic {
-		return catalog.Topic{Topic: machine.Topic{Name: name, ID: id}}
+func TestBackupLeavesOutAQueueThatAnImportWouldRefuse(t *testing.T) {
+	consumer := func(queue bool) *machine.Consumer {
+		return &machine.Consumer{Progress: entry.Progress{Consumer: record.Consumer{Topic: "copy", Name: "c", Queue: queue}}}
 	}
-	consumer := func(topic string, queue bool) *machine.Consumer {
-		return &machine.Consumer{Progress: entry.Progress{Consumer: record.Consumer{Topic: topic, Name: "c", Queue: queue}}}
-	}
-	plan, kept := new(nodev1.BackupPlan), consumer("stays", false)
-	planConsumers(plan, "",
-		[]catalog.Topic{topic("back", 2), topic("gone", 3), topic("stays", 4), topic("stays.dead", 5)},
-		[]*machine.Consumer{consumer("back", false), consumer("gone", false), consumer("new", false), kept, consumer("stays", true)},
-		[]catalog.Topic{topic("back", 6), topic("new", 8), topic("stays", 4)})
+	plan, kept := new(nodev1.BackupPlan), consumer(false)
+	planConsumers(plan, "", []*machine.Consumer{kept, consumer(true)}, []catalog.Topic{{Topic: machine.Topic{Name: "copy"}}})
 	require.Equal(t, [][]byte{kept.Append(nil)}, plan.GetConsumers())
 }

@@ -76,6 +76,8 @@ type Catalog struct {
 	written           []*slot // by the staged batches
 	changes           uint64  // summary.Changes, as of the last ShowConsumers
 	changed           signal  // by a Load, and with changes
+	isApplying        bool    // from Stage to ShowConsumers, the consumers may be older than the topics
+	shown             signal  // when isApplying ends
 	closed            bool
 }
 
@@ -168,7 +170,17 @@ func (c *Catalog) at(name string, visible record.Position) (Topic, error) {
 // List returns all topics of one moment, by name, or ErrRestoring.
 func (c *Catalog) List() ([]Topic, error) {
 	c.mu.RLock()
+	list, err := c.list()
+	c.mu.RUnlock()
+	return c.complete(list), err
+}
+
+// list returns the topics for complete; mu is held.
+func (c *Catalog) list() ([]Topic, error) {
 	visible, err := c.visible()
+	if err != nil {
+		return nil, err
+	}
 	list := make([]Topic, 1, len(c.slots)+1)
 	list[0], _ = c.at(record.DefaultTopic, visible)
 	for name := range c.slots {
@@ -176,9 +188,13 @@ func (c *Catalog) List() ([]Topic, error) {
 			list = append(list, t)
 		}
 	}
-	c.mu.RUnlock()
-	if err != nil {
-		return nil, err
+	return list, nil
+}
+
+// complete sorts a list, and adds what only the log knows.
+func (c *Catalog) complete(list []Topic) []Topic {
+	if list == nil {
+		return nil
 	}
 	if t := &list[0]; t.LastWrite == 0 && t.HasRecords() {
 		if newest, err := c.log.BatchAt(uint64(t.End) - 1); err == nil {
@@ -186,7 +202,7 @@ func (c *Catalog) List() ([]Topic, error) {
 		}
 	}
 	slices.SortFunc(list, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
-	return list, nil
+	return list
 }
 
 // Wait blocks until the record of t at offset is readable, and returns the topic as it is then. It returns

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -25,6 +26,8 @@ func (c *Catalog) ShowConsumers(m *machine.Machine, names map[record.Consumer]st
 	}
 	c.showChanges()
 	c.version.Store(m.Applied)
+	c.isApplying = false
+	c.shown.fire()
 }
 
 // loadConsumers replaces all consumers with those of m; mu is held.
@@ -96,13 +99,41 @@ func (c *Catalog) Consumer(name record.Consumer) (Reading, error) {
 // Consumers returns all cursors and queues of one moment, sorted. They are immutable.
 func (c *Catalog) Consumers() []*machine.Consumer {
 	c.mu.RLock()
+	list := c.listConsumers()
+	c.mu.RUnlock()
+	return sorted(list)
+}
+
+// listConsumers returns all consumers in any order; mu is held.
+func (c *Catalog) listConsumers() []*machine.Consumer {
 	list := make([]*machine.Consumer, 0, len(c.consumers))
 	for _, s := range c.consumers {
 		list = append(list, s.state)
 	}
-	c.mu.RUnlock()
+	return list
+}
+
+func sorted(list []*machine.Consumer) []*machine.Consumer {
 	slices.SortFunc(list, func(a, b *machine.Consumer) int { return a.Compare(b.Consumer) })
 	return list
+}
+
+// Moment is List and Consumers behind the same entry: an input is finished if and only if its output is in a
+// topic. It waits while entries are being applied.
+func (c *Catalog) Moment(ctx context.Context) ([]Topic, []*machine.Consumer, error) {
+	c.mu.Lock()
+	for c.isApplying {
+		shown := c.shown.next()
+		c.mu.Unlock()
+		if err := await(ctx, shown); err != nil {
+			return nil, nil, err
+		}
+		c.mu.Lock()
+	}
+	topics, err := c.list()
+	consumers := c.listConsumers()
+	c.mu.Unlock()
+	return c.complete(topics), sorted(consumers), err
 }
 
 // Lag is how far a consumer is behind its topic.

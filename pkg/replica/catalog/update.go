@@ -56,6 +56,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 func (c *Catalog) Stage(m *machine.Machine, u Update) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.isApplying = true
 	c.stage(m, u)
 }
 
