@@ -283,7 +283,8 @@ func TestSystemZooKeeperTLS(t *testing.T) {
 func TestSystemZooKeeperHasAGateway(t *testing.T) {
 	z := prepareZoo(t, false)
 	z.place.Path = "/discovery/test/logproxy"
-	gateway := z.addGateway(fmt.Sprintf("register \"zookeeper\" {\n  servers = [%q]\n  path = %q\n}\n", z.server.Addr, z.place.Path))
+	gateway := z.addGateway(fmt.Sprintf("register \"zookeeper\" {\n  servers = [%q]\n  path = %q\n  user = %q\n  password = %q\n}\n",
+		z.server.Addr, z.place.Path, z.place.User, z.place.Password)) // the nodes' user may own the parents of the path
 	require.NoError(t, z.server.Start())
 	require.NoError(t, z.Start())
 	var found map[string]string
