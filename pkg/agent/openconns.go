@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -97,8 +95,8 @@ func (k *openConns) call(ctx context.Context, id, addr string, f func(context.Co
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	err = f(ctx, nodev1.NewNodeClient(conn))
-	code := status.Code(err)
-	gaveUp := code == codes.DeadlineExceeded || code == codes.Canceled
+	deadline, _ := ctx.Deadline()
+	gaveUp := ctx.Err() != nil || !time.Now().Before(deadline) // gRPC may notice the deadline before ctx does
 	if err != nil && (!gaveUp || time.Since(conn.made) >= peerTimeout) {
 		k.drop(id, conn)
 	}
