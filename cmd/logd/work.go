@@ -69,8 +69,6 @@ const (
 	sayAgain = time.Minute
 	// killedTime is how long the failures of killed commands may take to reach the leader.
 	killedTime = 2 * time.Second
-	// echoTime is how long further signals count as the first. timeout(1) sends its signal to the process and to its group.
-	echoTime = 100 * time.Millisecond
 )
 
 var (
@@ -163,13 +161,15 @@ func (w *worker) untilSecondSignal(conn io.Closer) (_ context.Context, release f
 	}
 }
 
-// awaitFirstSignal takes a signal and those that follow within echoTime. It returns false if signals is closed first.
+// awaitFirstSignal takes a signal and those that follow within cli.EchoTime. It returns false if signals is closed first.
 func awaitFirstSignal(signals <-chan os.Signal) bool {
 	_, ok := <-signals
-	for over := time.After(echoTime); ok; {
+	over := time.NewTimer(cli.EchoTime)
+	defer over.Stop()
+	for ok {
 		select {
 		case _, ok = <-signals:
-		case <-over:
+		case <-over.C:
 			return true
 		}
 	}

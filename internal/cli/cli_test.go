@@ -375,6 +375,32 @@ func TestFirstSignalEndsTheContext(t *testing.T) {
 	}
 }
 
+// timeout(1) sends its signal twice. The command drains, and a later signal ends it.
+func TestAnEchoOfTheFirstSignalEndsNothing(t *testing.T) {
+	if os.Getenv(stopping) != "" {
+		ctx, stop := cli.Signals(t.Context())
+		defer stop()
+		fmt.Println("running")
+		<-ctx.Done()
+		select {} // in a drain that hangs
+	}
+	c := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
+	c.Env = append(os.Environ(), stopping+"=1")
+	out, err := c.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, c.Start())
+	_, err = bufio.NewReader(out).ReadString('\n')
+	require.NoError(t, err)
+
+	began := time.Now()
+	ended := make(chan error, 1) // 1: Wait's result
+	go func() { ended <- c.Wait() }()
+	require.NoError(t, c.Process.Signal(syscall.SIGTERM))
+	require.Eventually(t, func() bool { return c.Process.Signal(syscall.SIGTERM) != nil }, time.Minute, time.Millisecond)
+	require.ErrorContains(t, <-ended, "terminated")
+	require.GreaterOrEqual(t, time.Since(began), cli.EchoTime)
+}
+
 // stopping is in the environment of a process that is to be ended by a signal.
 const stopping = "LOGD_TEST_STOPPING"
 

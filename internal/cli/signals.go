@@ -5,14 +5,19 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 )
 
+// EchoTime is how long further signals count as the first. timeout(1) sends its signal to the process and
+// to its group.
+const EchoTime = 100 * time.Millisecond
+
 // Signals returns a context that ends at the first SIGINT or SIGTERM, so that the process drains.
-// After that, signals have their default effect: a second one ends the process at once. The
-// returned function releases the resources.
+// After EchoTime more, signals have their default effect: a second one ends the process at
+// once. The returned function releases the resources.
 func Signals(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, stop := signal.NotifyContext(parent, syscall.SIGINT, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop)
+	context.AfterFunc(ctx, func() { time.AfterFunc(EchoTime, stop) })
 	return ctx, stop
 }
 
