@@ -23,7 +23,7 @@ groups:
           severity: critical
         annotations:
           summary: Prometheus scrapes no logd node.
-          description: 'No target''s job is logd: nothing else here can be told.'
+          description: No target has the job logd, so the other alerts on nodes cannot fire.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnotscraped
       - alert: LogdNodeDown
         expr: up{job=~"(.*/)?logd"} == 0
@@ -32,7 +32,7 @@ groups:
           severity: warning
         annotations:
           summary: The node at {{ $labels.instance }} does not answer.
-          description: Its admin port cannot be scraped. While a majority of nodes is up the cluster works; one failure fewer can be borne.
+          description: Prometheus cannot scrape its admin port. The cluster works while a majority of nodes is up, but tolerates one failure fewer.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnodedown
       - alert: LogdNoLeader
         expr: max by (cluster, namespace, job) (logd_replica_leader or 0 * up{job=~"(.*/)?logd"}) == 0
@@ -40,8 +40,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No node of {{ $labels.job }} leads.
-          description: For a minute no node could take a record. Produces are held by proxies and then refused; reads of what is there go on.
+          summary: '{{ $labels.job }} has no leader.'
+          description: No node has accepted records for a minute. Proxies hold produces and then refuse them. Existing records stay readable.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnoleader
       - alert: LogdTwoLeaders
         expr: sum by (cluster, namespace, job) (logd_replica_leader) > 1
@@ -49,8 +49,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $value }} nodes of {{ $labels.job }} lead.'
-          description: 'One cluster cannot have that for a minute: two clusters are scraped as one job, or have been mixed.'
+          summary: '{{ $labels.job }} has {{ $value }} leaders.'
+          description: One cluster cannot have two leaders for a minute. Either two clusters are scraped as one job, or their nodes have been mixed.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtwoleaders
       - alert: LogdLeaderFlaps
         expr: max by (cluster, namespace, job) (increase(logd_replica_leader_changes_total[15m])) >= 1 + max by (cluster, namespace, job) (max_over_time(logd_replica_voters[15m]))
@@ -58,8 +58,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.job }} changed its leader {{ printf "%.0f" $value }} times in a quarter of an hour.'
-          description: That is more than a roll of all voters does. Each change holds produces for some heartbeats. A slow disk, a network that drops packets or a machine without time for the process does it.
+          summary: '{{ $labels.job }} changed its leader {{ printf "%.0f" $value }} times in 15 minutes.'
+          description: A rolling restart causes fewer changes. Each one delays produces by a few heartbeats. The usual causes are a slow disk, lost packets or an overloaded machine.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderflaps
       - alert: LogdPeerUnhealthy
         expr: logd_peer_healthy == 0
@@ -68,7 +68,7 @@ groups:
           severity: warning
         annotations:
           summary: Server {{ $labels.peer }} is not healthy.
-          description: The leader has not heard of it, or it is too far behind, for five minutes. One failure fewer can be borne.
+          description: For five minutes it has been silent or too far behind the leader. The cluster tolerates one failure fewer.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpeerunhealthy
       - alert: LogdLeaderUnreached
         expr: logd_replica_leader_unreached == 1
@@ -76,8 +76,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} hears its leader and cannot connect to it.'
-          description: A firewall or a wrong address is in the way, and clients may not reach the leader either. When most nodes say so, leadership moves to another node.
+          summary: '{{ $labels.instance }} hears its leader but cannot connect to it.'
+          description: A firewall or a wrong address blocks the connection, perhaps for clients too. If most nodes report this, another node takes over as leader.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderunreached
       - alert: LogdFollowerLags
         expr: min_over_time(logd_peer_lag_entries[10m]) > 1000
@@ -86,7 +86,7 @@ groups:
           severity: warning
         annotations:
           summary: Server {{ $labels.peer }} stays {{ $value }} entries behind its leader.
-          description: For a quarter of an hour it has not caught up. Should another node fail, produces would wait for it.
+          description: It has not caught up for 15 minutes. If another node fails, produces will wait for it.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdfollowerlags
       - alert: LogdSyncSlow
         expr: instance:logd_sync_seconds:p99_rate5m > 0.1
@@ -94,8 +94,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: One fdatasync in a hundred takes {{ $value | humanizeDuration }} at {{ $labels.instance }}.
-          description: That is a third of the default heartbeat timeout. Every produce waits for it, and leadership is lost when it grows.
+          summary: The 99th percentile of fdatasync is {{ $value | humanizeDuration }} at {{ $labels.instance }}.
+          description: That is over a third of the default heartbeat timeout. Every produce waits for a sync, and slower syncs cause leader changes.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdsyncslow
       - alert: LogdDiskLow
         expr: logd_replica_disk_low == 1
@@ -104,7 +104,7 @@ groups:
           severity: critical
         annotations:
           summary: The disk of {{ $labels.instance }} is below its reserve.
-          description: When a majority of nodes is, or the leader, records are refused.
+          description: The cluster refuses records while the leader or a majority of nodes is below the reserve.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddisklow
       - alert: LogdDiskLowSoon
         expr: predict_linear(logd_replica_disk_free_bytes[1h], 4 * 3600) < logd_replica_disk_reserve_bytes and logd_replica_disk_low == 0
@@ -113,7 +113,7 @@ groups:
           severity: warning
         annotations:
           summary: The disk of {{ $labels.instance }} will be below its reserve within four hours.
-          description: If it goes on as in the last hour, and retention removes nothing before.
+          description: This assumes that the disk keeps filling as in the last hour, and that retention frees nothing sooner.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddisklowsoon
       - alert: LogdDiskRefuses
         expr: increase(logd_replica_disk_refused_total[5m]) > 0
@@ -121,8 +121,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.instance }} refuses records for want of disk space.'
-          description: 'Too many nodes are below their reserve: producers are told no.'
+          summary: '{{ $labels.instance }} refuses records because disk space is low.'
+          description: The leader or too many other nodes are below their reserve, so produces fail.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddiskrefuses
       - alert: LogdDiskFull
         expr: increase(logd_commitlog_no_space_total[10m]) > 0
@@ -130,7 +130,7 @@ groups:
           severity: critical
         annotations:
           summary: The disk of {{ $labels.instance }} is full.
-          description: In spite of the reserve a segment could not be made. The node takes no entries until there is space.
+          description: The node could not create a segment, despite the reserve. It accepts no entries until it has space.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddiskfull
       - alert: LogdOverloaded
         expr: increase(logd_replica_overloaded_total[5m]) > 0
@@ -139,7 +139,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} refuses records: too many bytes are in flight.'
-          description: More is produced than the nodes can write; proxies try again, and others are told OVERLOADED.
+          description: Clients produce faster than the nodes can write. Proxies retry; direct clients get OVERLOADED.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdoverloaded
       - alert: LogdConnectionsRefused
         expr: increase(logd_connections_refused_total{why!="handshake"}[5m]) > 0
@@ -148,7 +148,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} closes connections: limit {{ $labels.why }}.'
-          description: Clients or proxies hold more connections than they may, or somebody opens them and says nothing.
+          description: Clients or proxies have too many connections open, or too many connections stay silent.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconnectionsrefused
       - alert: LogdDamageRemains
         expr: logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files > 0
@@ -156,16 +156,16 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.instance }} has damage that is not repaired.'
-          description: '{{ $value }} entries or files cannot be read for a quarter of an hour. They are not served; a repair needs a majority that is up.'
+          summary: '{{ $labels.instance }} has unrepaired damage.'
+          description: '{{ $value }} entries or files have been unreadable for 15 minutes. The node does not serve them. A repair needs a majority of nodes up.'
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddamageremains
       - alert: LogdDamageRecurs
         expr: increase(logd_replica_damages_total[1d]) >= 2
         labels:
           severity: warning
         annotations:
-          summary: The disk of {{ $labels.instance }} damages what is on it, again.
-          description: Damage was found {{ printf "%.0f" $value }} times in a day. It is repaired from the others, but the disk is going.
+          summary: The disk of {{ $labels.instance }} keeps damaging data.
+          description: The node found damage {{ printf "%.0f" $value }} times in a day. It repairs the data from other nodes, but the disk is probably failing.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddamagerecurs
       - alert: LogdStateDoubted
         expr: logd_replica_state_doubted == 1
@@ -174,7 +174,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} does not know whether its state is right.'
-          description: 'It differs from another''s, and the voters have not said which is right: all of them have to be up.'
+          description: Its state differs from another node's, and the voters have not decided which is right. All voters must be up to decide.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdstatedoubted
       - alert: LogdDiverged
         expr: increase(logd_replica_states_compared_total{result="differ"}[1h]) > 0
@@ -182,7 +182,7 @@ groups:
           severity: critical
         annotations:
           summary: Two nodes of {{ $labels.job }} had different states.
-          description: Seen at {{ $labels.instance }}. The one that is not the majority's stops. That is a fault of ours, or of a machine's memory or disk.
+          description: '{{ $labels.instance }} saw the difference. The node that differs from the majority stops. The cause is a bug in logd, or faulty memory or a faulty disk.'
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddiverged
       - alert: LogdRetentionPaused
         expr: logd_replica_retention_paused == 1
@@ -190,8 +190,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Records do not age: the nodes'' clocks disagree.'
-          description: The leader at {{ $labels.instance }} removes nothing by age until they are within a minute, and disks fill.
+          summary: 'Retention by age is paused: the nodes'' clocks disagree.'
+          description: The leader at {{ $labels.instance }} deletes nothing by age until a majority's clocks are within a minute of its own. Meanwhile the disks fill.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionpaused
       - alert: LogdTopicPinsDisk
         expr: logd_topics_pinned_bytes > 0.8 * logd_topics_room_bytes
@@ -209,7 +209,7 @@ groups:
           severity: warning
         annotations:
           summary: The topics, cursors and queues of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.
-          description: At topics.max the cluster creates no more topics, and with a full state no cursors or queues either. Existing ones keep working.
+          description: At topics.max the cluster creates no more topics. At the limit of the state's size, it creates no cursors or queues either. Existing ones keep working.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicsnearlimit
       - alert: LogdTopicBlockFails
         expr: logd_topics_blocks_failing == 1
@@ -218,7 +218,7 @@ groups:
           severity: warning
         annotations:
           summary: The leader at {{ $labels.instance }} cannot apply a topic block.
-          description: A declared topic is missing or has another age. The leader's log and page say why.
+          description: A declared topic is missing or has a different age. The leader's log and admin page say why.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicblockfails
       - alert: LogdConsumerBehind
         expr: min by (cluster, namespace, job, topic, kind, consumer) (logd_consumer_lag_seconds) > 900 and on (cluster, namespace, job) min by (cluster, namespace, job) (logd_consumers_max_lag_seconds) > 900
@@ -235,7 +235,7 @@ groups:
           severity: warning
         annotations:
           summary: The queue {{ $labels.consumer }} of topic {{ $labels.topic }} has new dead letters.
-          description: It has given up records in the last half hour. They are in the topic {{ $labels.topic }}.dead, and their headers say why.
+          description: The queue gave up on records in the last 30 minutes. They are in the topic {{ $labels.topic }}.dead, and their headers say why.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddeadlettersgrow
       - alert: LogdGossipMembersMissing
         expr: logd_replica_voters > on (cluster, namespace, job, instance) logd_gossip_members{role="storage",state="alive"}
@@ -243,8 +243,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Gossip at {{ $labels.instance }} misses nodes.
-          description: Raft has {{ $value }} voters; fewer nodes are alive in gossip. One is down, has another gossip key, or 8401 is blocked.
+          summary: '{{ $labels.instance }} does not see all nodes in gossip.'
+          description: Raft has {{ $value }} voters, but gossip shows fewer live nodes. A node is down or has a different gossip key, or port 8401 is blocked.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgossipmembersmissing
       - alert: LogdVersionsDiffer
         expr: count by (cluster, namespace, job) (count by (cluster, namespace, job, version) (logd_build_info)) > 1
@@ -253,7 +253,7 @@ groups:
           severity: info
         annotations:
           summary: The nodes of {{ $labels.job }} run {{ $value }} versions.
-          description: An upgrade has not been finished.
+          description: An upgrade is unfinished.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdversionsdiffer
   - name: logd.shared.alerts
     rules:
@@ -263,8 +263,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
-          description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. When it has ended nobody talks to this process.
+          summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. Once it expires, new connections that use it fail.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdcertificateendssoon
       - alert: LogdCertificateEnds
         expr: logd_tls_not_after_seconds - time() < 172800
@@ -272,8 +272,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
-          description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. When it has ended nobody talks to this process.
+          summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. Once it expires, new connections that use it fail.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdcertificateends
       - alert: LogdCertificateReloadFailed
         expr: logd_tls_last_reload_timestamp_seconds{result="failed"} > ignoring (result) logd_tls_last_reload_timestamp_seconds{result="loaded"}
@@ -282,7 +282,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} cannot load the files of {{ $labels.setting }}.'
-          description: The certificates from before are in force. A restart would fail.
+          description: The process still uses the previous certificates. A restart would fail.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdcertificatereloadfailed
       - alert: LogdReloadFailed
         expr: logd_config_last_reload_successful == 0 or logproxy_config_last_reload_successful == 0
@@ -290,8 +290,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} did not take its new configuration.'
-          description: The one from before is in force. A restart would fail, or change what the reload may not.
+          summary: '{{ $labels.instance }} could not reload its configuration.'
+          description: The process still uses the previous one. A restart would either fail or apply settings that a reload cannot change.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdreloadfailed
       - alert: LogdAclReloadFailed
         expr: logd_acl_reload_failing == 1
@@ -300,7 +300,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} cannot load its acl files.'
-          description: The rules from before are in force. A restart would fail.
+          description: The node still uses the previous rules. A restart would fail.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdaclreloadfailed
       - alert: LogdGossipCannotJoin
         expr: increase(logd_gossip_join_failures_total[10m]) > 0
@@ -308,8 +308,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} finds nobody to gossip with.'
-          description: 'For a quarter of an hour attempts to join have failed: nobody is there, or they have another gossip key or cluster name.'
+          summary: '{{ $labels.instance }} cannot join gossip.'
+          description: Attempts to join have failed for 15 minutes. The other members are unreachable, or have a different gossip key or cluster name.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgossipcannotjoin
       - alert: LogdGossipUnhealthy
         expr: min_over_time(logd_gossip_health_score[10m]) > 0 or min_over_time(logproxy_gossip_health_score[10m]) > 0
@@ -327,7 +327,7 @@ groups:
           severity: info
         annotations:
           summary: '{{ $labels.instance }} gets no gossip over UDP.'
-          description: Members are alive and none of their packets arrive. All goes over TCP, and news takes up to ten seconds.
+          description: No UDP packets arrive from live members. Gossip uses only TCP, so changes take up to ten seconds to spread.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgossipwithoutudp
       - alert: LogdFilesNearLimit
         expr: process_open_fds{job=~"(.*/)?(logd|logproxy)"} / process_max_fds > 0.9
@@ -336,7 +336,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open.'
-          description: Soon it can take no connection. On a node, it can open no segment.
+          description: At the limit, the process cannot accept connections, and a node cannot open segments.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdfilesnearlimit
       - alert: LogdLogLinesDropped
         expr: increase(logd_log_lines_dropped_total[15m]) > 0 or increase(logproxy_log_lines_dropped_total[15m]) > 0
@@ -344,8 +344,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} cannot write its log.'
-          description: What reads its standard error has ended, hangs or has a full disk. The process goes on, and its log lacks lines.
+          summary: '{{ $labels.instance }} drops log lines.'
+          description: The reader of its standard error has exited, hangs or has a full disk. The process keeps running.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdloglinesdropped
   - name: logproxy.alerts
     rules:
@@ -356,7 +356,7 @@ groups:
           severity: warning
         annotations:
           summary: The proxy at {{ $labels.instance }} does not answer.
-          description: Its admin port cannot be scraped. The programs beside it can neither write nor read.
+          description: Prometheus cannot scrape its admin port. If the proxy is down, its clients can neither write nor read.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxydown
       - alert: LogproxyNotReady
         expr: (sum by (cluster, namespace, job, instance) (logproxy_upstream_healthy) or 0 * sum by (cluster, namespace, job, instance) (logproxy_build_info)) == 0
@@ -365,7 +365,7 @@ groups:
           severity: critical
         annotations:
           summary: The proxy at {{ $labels.instance }} has no healthy node.
-          description: It can serve nothing. It finds no node, or its certificate is refused by all.
+          description: It cannot serve any call. It finds no node, or all nodes refuse its certificate.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxynotready
       - alert: LogproxyNoLeader
         expr: (sum by (cluster, namespace, job, instance) (logproxy_upstream_is_leader) or 0 * sum by (cluster, namespace, job, instance) (logproxy_build_info)) == 0
@@ -374,7 +374,7 @@ groups:
           severity: critical
         annotations:
           summary: The proxy at {{ $labels.instance }} knows no leader.
-          description: Produces are held, and refused when their time is up. When the cluster has a leader, this proxy cannot reach it.
+          description: It holds produces and refuses them when they time out. If the cluster has a leader, this proxy cannot reach it.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxynoleader
       - alert: LogproxyHolds
         expr: increase(logproxy_forward_holds_total[5m]) > 0
@@ -382,8 +382,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The proxy at {{ $labels.instance }} holds produces again and again.
-          description: For ten minutes its append streams have been interrupted. Clients see pauses.
+          summary: The proxy at {{ $labels.instance }} keeps holding produces.
+          description: Its append streams have been interrupted repeatedly for ten minutes. Clients see pauses.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyholds
       - alert: LogproxyProducesFail
         expr: increase(logproxy_forward_hold_expired_total[5m]) + increase(logproxy_forward_hold_refused_total[5m]) > 0
@@ -391,8 +391,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The proxy at {{ $labels.instance }} tells producers no.
-          description: '{{ printf "%.0f" $value }} times in five minutes a produce was held for too long, or there were too many to be held.'
+          summary: The proxy at {{ $labels.instance }} fails produces.
+          description: '{{ printf "%.0f" $value }} produces failed in five minutes, because they waited too long or too many were waiting.'
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyproducesfail
       - alert: LogproxyCallsRefused
         expr: increase(logproxy_calls_refused_total[5m]) > 0
@@ -401,7 +401,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The proxy at {{ $labels.instance }} refuses calls: limit {{ $labels.limit }}.'
-          description: More is asked of it than its limits allow.
+          description: Its clients make more calls, or need more memory, than its limits allow.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxycallsrefused
       - alert: LogproxyConnectionsRefused
         expr: increase(logproxy_connections_refused_total[5m]) > 0
@@ -410,7 +410,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The proxy at {{ $labels.instance }} closes connections: limit {{ $labels.limit }}.'
-          description: More connections come than its limits allow, or nothing is said on them, or streams are not read.
+          description: Clients open too many connections, send nothing on them, or do not read their streams.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyconnectionsrefused
       - alert: LogproxyUpstreamUnhealthy
         expr: logproxy_upstream_healthy == 0
@@ -418,8 +418,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Node {{ $labels.upstream }} gets nothing from the proxy at {{ $labels.instance }}.
-          description: It is down, behind, not ready, or requests fail on it.
+          summary: The proxy at {{ $labels.instance }} sends no requests to node {{ $labels.upstream }}.
+          description: The node is down, behind or not ready, or requests fail on it.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyupstreamunhealthy
       - alert: LogproxyFollowerLags
         expr: min_over_time(logproxy_upstream_lag_records[5m]) > 50000
@@ -427,24 +427,24 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Node {{ $labels.upstream }} stays {{ $value }} records behind, says the proxy at {{ $labels.instance }}.
-          description: At `consume { max_lag }`, by default twice that, it is not read any more.
+          summary: The proxy at {{ $labels.instance }} sees node {{ $labels.upstream }} stay {{ $value }} records behind.
+          description: The proxy stops reading from a node whose lag passes `consume { max_lag }`, by default 100,000.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyfollowerlags
       - alert: LogproxyAlienViews
         expr: increase(logproxy_alien_views_total[15m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: The proxy at {{ $labels.instance }} meets nodes of another cluster.
-          description: 'It follows one cluster uuid and takes nothing from others: after a recovery or a restore it needs a restart.'
+          summary: The proxy at {{ $labels.instance }} reaches nodes of another cluster.
+          description: A proxy follows one cluster uuid and ignores all others. After a rebuild or a restore, it needs a restart.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyalienviews
       - alert: LogproxyStreamNotContinued
         expr: increase(logproxy_forward_stream_resume_failed_total[1h]) > 0
         labels:
           severity: critical
         annotations:
-          summary: A node did not go on where another had ended, for the proxy at {{ $labels.instance }}.
-          description: The streams were ended instead of showing a gap. That is never usual.
+          summary: The proxy at {{ $labels.instance }} could not resume consume streams.
+          description: A node did not continue at the expected offset. The proxy ended the streams so that clients see no gap. This should never happen.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxystreamnotcontinued
       - alert: LogproxyStreamsFail
         expr: sum by (cluster, namespace, job, method, code) (rate(logproxy_requests_total{method=~".*Stream",code=~"DataLoss|Internal|Unavailable|Unknown"}[5m])) > 0
@@ -453,7 +453,7 @@ groups:
           severity: warning
         annotations:
           summary: Streams of {{ $labels.job }} end with {{ $labels.code }}.
-          description: For ten minutes {{ $labels.method }} has kept ending by no doing of its clients.
+          description: '{{ $labels.method }} has kept failing for ten minutes, and its clients are not the cause.'
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxystreamsfail
       - alert: LogproxyErrorsBurnFast
         expr: job:logproxy_request_errors:ratio_rate1h > 14.4 * 0.001 and job:logproxy_request_errors:ratio_rate5m > 14.4 * 0.001
@@ -462,7 +462,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $value | humanizePercentage }} of the calls through {{ $labels.job }} failed in the last hour.'
-          description: At this rate a month's budget of one call in a thousand is used up in two days.
+          description: At this rate, the monthly error budget of 0.1 % lasts two days.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyerrorsburnfast
       - alert: LogproxyErrorsBurnSlowly
         expr: job:logproxy_request_errors:ratio_rate6h > 6 * 0.001 and job:logproxy_request_errors:ratio_rate30m > 6 * 0.001
@@ -471,7 +471,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $value | humanizePercentage }} of the calls through {{ $labels.job }} failed in the last six hours.'
-          description: At this rate a month's budget of one call in a thousand is used up in five days.
+          description: At this rate, the monthly error budget of 0.1 % lasts five days.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyerrorsburnslowly
   - name: logd.mirror.alerts
     rules:

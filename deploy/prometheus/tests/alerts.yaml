@@ -37,7 +37,7 @@ tests:
           - exp_labels: {severity: warning, cluster: c, job: logd, instance: n1}
             exp_annotations:
               summary: The node at n1 does not answer.
-              description: Its admin port cannot be scraped. While a majority of nodes is up the cluster works; one failure fewer can be borne.
+              description: Prometheus cannot scrape its admin port. The cluster works while a majority of nodes is up, but tolerates one failure fewer.
               runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnodedown
 
   - name: LogdNoLeader
@@ -277,7 +277,7 @@ tests:
           - exp_labels: {severity: warning, cluster: c, job: logd, instance: n1, why: client}
             exp_annotations:
               summary: "n1 closes connections: limit client."
-              description: Clients or proxies hold more connections than they may, or somebody opens them and says nothing.
+              description: Clients or proxies have too many connections open, or too many connections stay silent.
               runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconnectionsrefused
 
   - name: LogdDamageRemains

@@ -53,7 +53,8 @@ spec:
     rules:
     - alert: LogdNotScraped
       annotations:
-        description: 'No target''s job is logd: nothing else here can be told.'
+        description: No target has the job logd, so the other alerts on nodes cannot
+          fire.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnotscraped
         summary: Prometheus scrapes no logd node.
       expr: absent(up{job=~"(.*/)?logd"})
@@ -62,8 +63,8 @@ spec:
         severity: critical
     - alert: LogdNodeDown
       annotations:
-        description: Its admin port cannot be scraped. While a majority of nodes is
-          up the cluster works; one failure fewer can be borne.
+        description: Prometheus cannot scrape its admin port. The cluster works while
+          a majority of nodes is up, but tolerates one failure fewer.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnodedown
         summary: The node at {{ $labels.instance }} does not answer.
       expr: up{job=~"(.*/)?logd"} == 0
@@ -72,10 +73,10 @@ spec:
         severity: warning
     - alert: LogdNoLeader
       annotations:
-        description: For a minute no node could take a record. Produces are held by
-          proxies and then refused; reads of what is there go on.
+        description: No node has accepted records for a minute. Proxies hold produces
+          and then refuse them. Existing records stay readable.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdnoleader
-        summary: No node of {{ $labels.job }} leads.
+        summary: '{{ $labels.job }} has no leader.'
       expr: max by (cluster, namespace, job) (logd_replica_leader or 0 * up{job=~"(.*/)?logd"})
         == 0
       for: 1m
@@ -83,22 +84,22 @@ spec:
         severity: critical
     - alert: LogdTwoLeaders
       annotations:
-        description: 'One cluster cannot have that for a minute: two clusters are scraped
-          as one job, or have been mixed.'
+        description: One cluster cannot have two leaders for a minute. Either two clusters
+          are scraped as one job, or their nodes have been mixed.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtwoleaders
-        summary: '{{ $value }} nodes of {{ $labels.job }} lead.'
+        summary: '{{ $labels.job }} has {{ $value }} leaders.'
       expr: sum by (cluster, namespace, job) (logd_replica_leader) > 1
       for: 1m
       labels:
         severity: critical
     - alert: LogdLeaderFlaps
       annotations:
-        description: That is more than a roll of all voters does. Each change holds
-          produces for some heartbeats. A slow disk, a network that drops packets or
-          a machine without time for the process does it.
+        description: A rolling restart causes fewer changes. Each one delays produces
+          by a few heartbeats. The usual causes are a slow disk, lost packets or an
+          overloaded machine.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderflaps
         summary: '{{ $labels.job }} changed its leader {{ printf "%.0f" $value }} times
-          in a quarter of an hour.'
+          in 15 minutes.'
       expr: max by (cluster, namespace, job) (increase(logd_replica_leader_changes_total[15m]))
         >= 1 + max by (cluster, namespace, job) (max_over_time(logd_replica_voters[15m]))
       for: 1m
@@ -106,8 +107,8 @@ spec:
         severity: warning
     - alert: LogdPeerUnhealthy
       annotations:
-        description: The leader has not heard of it, or it is too far behind, for five
-          minutes. One failure fewer can be borne.
+        description: For five minutes it has been silent or too far behind the leader.
+          The cluster tolerates one failure fewer.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdpeerunhealthy
         summary: Server {{ $labels.peer }} is not healthy.
       expr: logd_peer_healthy == 0
@@ -116,19 +117,18 @@ spec:
         severity: warning
     - alert: LogdLeaderUnreached
       annotations:
-        description: A firewall or a wrong address is in the way, and clients may not
-          reach the leader either. When most nodes say so, leadership moves to another
-          node.
+        description: A firewall or a wrong address blocks the connection, perhaps for
+          clients too. If most nodes report this, another node takes over as leader.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderunreached
-        summary: '{{ $labels.instance }} hears its leader and cannot connect to it.'
+        summary: '{{ $labels.instance }} hears its leader but cannot connect to it.'
       expr: logd_replica_leader_unreached == 1
       for: 1m
       labels:
         severity: warning
     - alert: LogdFollowerLags
       annotations:
-        description: For a quarter of an hour it has not caught up. Should another node
-          fail, produces would wait for it.
+        description: It has not caught up for 15 minutes. If another node fails, produces
+          will wait for it.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdfollowerlags
         summary: Server {{ $labels.peer }} stays {{ $value }} entries behind its leader.
       expr: min_over_time(logd_peer_lag_entries[10m]) > 1000
@@ -137,18 +137,19 @@ spec:
         severity: warning
     - alert: LogdSyncSlow
       annotations:
-        description: That is a third of the default heartbeat timeout. Every produce
-          waits for it, and leadership is lost when it grows.
+        description: That is over a third of the default heartbeat timeout. Every produce
+          waits for a sync, and slower syncs cause leader changes.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdsyncslow
-        summary: One fdatasync in a hundred takes {{ $value | humanizeDuration }} at
-          {{ $labels.instance }}.
+        summary: The 99th percentile of fdatasync is {{ $value | humanizeDuration }}
+          at {{ $labels.instance }}.
       expr: instance:logd_sync_seconds:p99_rate5m > 0.1
       for: 10m
       labels:
         severity: warning
     - alert: LogdDiskLow
       annotations:
-        description: When a majority of nodes is, or the leader, records are refused.
+        description: The cluster refuses records while the leader or a majority of nodes
+          is below the reserve.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddisklow
         summary: The disk of {{ $labels.instance }} is below its reserve.
       expr: logd_replica_disk_low == 1
@@ -157,8 +158,8 @@ spec:
         severity: critical
     - alert: LogdDiskLowSoon
       annotations:
-        description: If it goes on as in the last hour, and retention removes nothing
-          before.
+        description: This assumes that the disk keeps filling as in the last hour, and
+          that retention frees nothing sooner.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddisklowsoon
         summary: The disk of {{ $labels.instance }} will be below its reserve within
           four hours.
@@ -169,17 +170,18 @@ spec:
         severity: warning
     - alert: LogdDiskRefuses
       annotations:
-        description: 'Too many nodes are below their reserve: producers are told no.'
+        description: The leader or too many other nodes are below their reserve, so
+          produces fail.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddiskrefuses
-        summary: '{{ $labels.instance }} refuses records for want of disk space.'
+        summary: '{{ $labels.instance }} refuses records because disk space is low.'
       expr: increase(logd_replica_disk_refused_total[5m]) > 0
       for: 1m
       labels:
         severity: critical
     - alert: LogdDiskFull
       annotations:
-        description: In spite of the reserve a segment could not be made. The node takes
-          no entries until there is space.
+        description: The node could not create a segment, despite the reserve. It accepts
+          no entries until it has space.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddiskfull
         summary: The disk of {{ $labels.instance }} is full.
       expr: increase(logd_commitlog_no_space_total[10m]) > 0
@@ -187,8 +189,8 @@ spec:
         severity: critical
     - alert: LogdOverloaded
       annotations:
-        description: More is produced than the nodes can write; proxies try again, and
-          others are told OVERLOADED.
+        description: Clients produce faster than the nodes can write. Proxies retry;
+          direct clients get OVERLOADED.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdoverloaded
         summary: '{{ $labels.instance }} refuses records: too many bytes are in flight.'
       expr: increase(logd_replica_overloaded_total[5m]) > 0
@@ -197,8 +199,8 @@ spec:
         severity: warning
     - alert: LogdConnectionsRefused
       annotations:
-        description: Clients or proxies hold more connections than they may, or somebody
-          opens them and says nothing.
+        description: Clients or proxies have too many connections open, or too many
+          connections stay silent.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconnectionsrefused
         summary: '{{ $labels.instance }} closes connections: limit {{ $labels.why }}.'
       expr: increase(logd_connections_refused_total{why!="handshake"}[5m]) > 0
@@ -207,10 +209,10 @@ spec:
         severity: warning
     - alert: LogdDamageRemains
       annotations:
-        description: '{{ $value }} entries or files cannot be read for a quarter of
-          an hour. They are not served; a repair needs a majority that is up.'
+        description: '{{ $value }} entries or files have been unreadable for 15 minutes.
+          The node does not serve them. A repair needs a majority of nodes up.'
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddamageremains
-        summary: '{{ $labels.instance }} has damage that is not repaired.'
+        summary: '{{ $labels.instance }} has unrepaired damage.'
       expr: logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files
         > 0
       for: 15m
@@ -218,17 +220,17 @@ spec:
         severity: critical
     - alert: LogdDamageRecurs
       annotations:
-        description: Damage was found {{ printf "%.0f" $value }} times in a day. It
-          is repaired from the others, but the disk is going.
+        description: The node found damage {{ printf "%.0f" $value }} times in a day.
+          It repairs the data from other nodes, but the disk is probably failing.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddamagerecurs
-        summary: The disk of {{ $labels.instance }} damages what is on it, again.
+        summary: The disk of {{ $labels.instance }} keeps damaging data.
       expr: increase(logd_replica_damages_total[1d]) >= 2
       labels:
         severity: warning
     - alert: LogdStateDoubted
       annotations:
-        description: 'It differs from another''s, and the voters have not said which
-          is right: all of them have to be up.'
+        description: Its state differs from another node's, and the voters have not
+          decided which is right. All voters must be up to decide.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdstatedoubted
         summary: '{{ $labels.instance }} does not know whether its state is right.'
       expr: logd_replica_state_doubted == 1
@@ -237,8 +239,9 @@ spec:
         severity: critical
     - alert: LogdDiverged
       annotations:
-        description: Seen at {{ $labels.instance }}. The one that is not the majority's
-          stops. That is a fault of ours, or of a machine's memory or disk.
+        description: '{{ $labels.instance }} saw the difference. The node that differs
+          from the majority stops. The cause is a bug in logd, or faulty memory or a
+          faulty disk.'
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddiverged
         summary: Two nodes of {{ $labels.job }} had different states.
       expr: increase(logd_replica_states_compared_total{result="differ"}[1h]) > 0
@@ -246,10 +249,10 @@ spec:
         severity: critical
     - alert: LogdRetentionPaused
       annotations:
-        description: The leader at {{ $labels.instance }} removes nothing by age until
-          they are within a minute, and disks fill.
+        description: The leader at {{ $labels.instance }} deletes nothing by age until
+          a majority's clocks are within a minute of its own. Meanwhile the disks fill.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdretentionpaused
-        summary: 'Records do not age: the nodes'' clocks disagree.'
+        summary: 'Retention by age is paused: the nodes'' clocks disagree.'
       expr: logd_replica_retention_paused == 1
       for: 10m
       labels:
@@ -268,8 +271,9 @@ spec:
         severity: warning
     - alert: LogdTopicsNearLimit
       annotations:
-        description: At topics.max the cluster creates no more topics, and with a full
-          state no cursors or queues either. Existing ones keep working.
+        description: At topics.max the cluster creates no more topics. At the limit
+          of the state's size, it creates no cursors or queues either. Existing ones
+          keep working.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicsnearlimit
         summary: The topics, cursors and queues of {{ $labels.job }} are at {{ $value
           | humanizePercentage }} of a limit.
@@ -281,8 +285,8 @@ spec:
         severity: warning
     - alert: LogdTopicBlockFails
       annotations:
-        description: A declared topic is missing or has another age. The leader's log
-          and page say why.
+        description: A declared topic is missing or has a different age. The leader's
+          log and admin page say why.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicblockfails
         summary: The leader at {{ $labels.instance }} cannot apply a topic block.
       expr: logd_topics_blocks_failing == 1
@@ -304,8 +308,8 @@ spec:
         severity: warning
     - alert: LogdDeadLettersGrow
       annotations:
-        description: It has given up records in the last half hour. They are in the
-          topic {{ $labels.topic }}.dead, and their headers say why.
+        description: The queue gave up on records in the last 30 minutes. They are in
+          the topic {{ $labels.topic }}.dead, and their headers say why.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddeadlettersgrow
         summary: The queue {{ $labels.consumer }} of topic {{ $labels.topic }} has new
           dead letters.
@@ -315,17 +319,17 @@ spec:
         severity: warning
     - alert: LogdGossipMembersMissing
       annotations:
-        description: Raft has {{ $value }} voters; fewer nodes are alive in gossip.
-          One is down, has another gossip key, or 8401 is blocked.
+        description: Raft has {{ $value }} voters, but gossip shows fewer live nodes.
+          A node is down or has a different gossip key, or port 8401 is blocked.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgossipmembersmissing
-        summary: Gossip at {{ $labels.instance }} misses nodes.
+        summary: '{{ $labels.instance }} does not see all nodes in gossip.'
       expr: logd_replica_voters > on (cluster, namespace, job, instance) logd_gossip_members{role="storage",state="alive"}
       for: 10m
       labels:
         severity: warning
     - alert: LogdVersionsDiffer
       annotations:
-        description: An upgrade has not been finished.
+        description: An upgrade is unfinished.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdversionsdiffer
         summary: The nodes of {{ $labels.job }} run {{ $value }} versions.
       expr: count by (cluster, namespace, job) (count by (cluster, namespace, job, version)
@@ -337,10 +341,10 @@ spec:
     rules:
     - alert: LogdCertificateEndsSoon
       annotations:
-        description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. When
-          it has ended nobody talks to this process.
+        description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. Once
+          it expires, new connections that use it fail.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdcertificateendssoon
-        summary: A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration
+        summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration
           }}.
       expr: logd_tls_not_after_seconds - time() < 1209600
       for: 1h
@@ -348,10 +352,10 @@ spec:
         severity: warning
     - alert: LogdCertificateEnds
       annotations:
-        description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. When
-          it has ended nobody talks to this process.
+        description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. Once
+          it expires, new connections that use it fail.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdcertificateends
-        summary: A certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration
+        summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration
           }}.
       expr: logd_tls_not_after_seconds - time() < 172800
       for: 10m
@@ -359,7 +363,8 @@ spec:
         severity: critical
     - alert: LogdCertificateReloadFailed
       annotations:
-        description: The certificates from before are in force. A restart would fail.
+        description: The process still uses the previous certificates. A restart would
+          fail.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdcertificatereloadfailed
         summary: '{{ $labels.instance }} cannot load the files of {{ $labels.setting
           }}.'
@@ -370,10 +375,10 @@ spec:
         severity: warning
     - alert: LogdReloadFailed
       annotations:
-        description: The one from before is in force. A restart would fail, or change
-          what the reload may not.
+        description: The process still uses the previous one. A restart would either
+          fail or apply settings that a reload cannot change.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdreloadfailed
-        summary: '{{ $labels.instance }} did not take its new configuration.'
+        summary: '{{ $labels.instance }} could not reload its configuration.'
       expr: logd_config_last_reload_successful == 0 or logproxy_config_last_reload_successful
         == 0
       for: 5m
@@ -381,7 +386,7 @@ spec:
         severity: warning
     - alert: LogdAclReloadFailed
       annotations:
-        description: The rules from before are in force. A restart would fail.
+        description: The node still uses the previous rules. A restart would fail.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdaclreloadfailed
         summary: '{{ $labels.instance }} cannot load its acl files.'
       expr: logd_acl_reload_failing == 1
@@ -390,10 +395,10 @@ spec:
         severity: warning
     - alert: LogdGossipCannotJoin
       annotations:
-        description: 'For a quarter of an hour attempts to join have failed: nobody
-          is there, or they have another gossip key or cluster name.'
+        description: Attempts to join have failed for 15 minutes. The other members
+          are unreachable, or have a different gossip key or cluster name.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgossipcannotjoin
-        summary: '{{ $labels.instance }} finds nobody to gossip with.'
+        summary: '{{ $labels.instance }} cannot join gossip.'
       expr: increase(logd_gossip_join_failures_total[10m]) > 0
       for: 15m
       labels:
@@ -411,8 +416,8 @@ spec:
         severity: warning
     - alert: LogdGossipWithoutUDP
       annotations:
-        description: Members are alive and none of their packets arrive. All goes over
-          TCP, and news takes up to ten seconds.
+        description: No UDP packets arrive from live members. Gossip uses only TCP,
+          so changes take up to ten seconds to spread.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgossipwithoutudp
         summary: '{{ $labels.instance }} gets no gossip over UDP.'
       expr: logd_gossip_udp_silent == 1
@@ -421,7 +426,8 @@ spec:
         severity: info
     - alert: LogdFilesNearLimit
       annotations:
-        description: Soon it can take no connection. On a node, it can open no segment.
+        description: At the limit, the process cannot accept connections, and a node
+          cannot open segments.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdfilesnearlimit
         summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of its
           file descriptors open.'
@@ -431,10 +437,10 @@ spec:
         severity: warning
     - alert: LogdLogLinesDropped
       annotations:
-        description: What reads its standard error has ended, hangs or has a full disk.
-          The process goes on, and its log lacks lines.
+        description: The reader of its standard error has exited, hangs or has a full
+          disk. The process keeps running.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdloglinesdropped
-        summary: '{{ $labels.instance }} cannot write its log.'
+        summary: '{{ $labels.instance }} drops log lines.'
       expr: increase(logd_log_lines_dropped_total[15m]) > 0 or increase(logproxy_log_lines_dropped_total[15m])
         > 0
       for: 5m
@@ -444,8 +450,8 @@ spec:
     rules:
     - alert: LogproxyDown
       annotations:
-        description: Its admin port cannot be scraped. The programs beside it can neither
-          write nor read.
+        description: Prometheus cannot scrape its admin port. If the proxy is down,
+          its clients can neither write nor read.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxydown
         summary: The proxy at {{ $labels.instance }} does not answer.
       expr: up{job=~"(.*/)?logproxy"} == 0
@@ -454,8 +460,8 @@ spec:
         severity: warning
     - alert: LogproxyNotReady
       annotations:
-        description: It can serve nothing. It finds no node, or its certificate is refused
-          by all.
+        description: It cannot serve any call. It finds no node, or all nodes refuse
+          its certificate.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxynotready
         summary: The proxy at {{ $labels.instance }} has no healthy node.
       expr: (sum by (cluster, namespace, job, instance) (logproxy_upstream_healthy)
@@ -466,8 +472,8 @@ spec:
         severity: critical
     - alert: LogproxyNoLeader
       annotations:
-        description: Produces are held, and refused when their time is up. When the
-          cluster has a leader, this proxy cannot reach it.
+        description: It holds produces and refuses them when they time out. If the cluster
+          has a leader, this proxy cannot reach it.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxynoleader
         summary: The proxy at {{ $labels.instance }} knows no leader.
       expr: (sum by (cluster, namespace, job, instance) (logproxy_upstream_is_leader)
@@ -478,20 +484,20 @@ spec:
         severity: critical
     - alert: LogproxyHolds
       annotations:
-        description: For ten minutes its append streams have been interrupted. Clients
-          see pauses.
+        description: Its append streams have been interrupted repeatedly for ten minutes.
+          Clients see pauses.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyholds
-        summary: The proxy at {{ $labels.instance }} holds produces again and again.
+        summary: The proxy at {{ $labels.instance }} keeps holding produces.
       expr: increase(logproxy_forward_holds_total[5m]) > 0
       for: 10m
       labels:
         severity: warning
     - alert: LogproxyProducesFail
       annotations:
-        description: '{{ printf "%.0f" $value }} times in five minutes a produce was
-          held for too long, or there were too many to be held.'
+        description: '{{ printf "%.0f" $value }} produces failed in five minutes, because
+          they waited too long or too many were waiting.'
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyproducesfail
-        summary: The proxy at {{ $labels.instance }} tells producers no.
+        summary: The proxy at {{ $labels.instance }} fails produces.
       expr: increase(logproxy_forward_hold_expired_total[5m]) + increase(logproxy_forward_hold_refused_total[5m])
         > 0
       for: 1m
@@ -499,7 +505,8 @@ spec:
         severity: critical
     - alert: LogproxyCallsRefused
       annotations:
-        description: More is asked of it than its limits allow.
+        description: Its clients make more calls, or need more memory, than its limits
+          allow.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxycallsrefused
         summary: 'The proxy at {{ $labels.instance }} refuses calls: limit {{ $labels.limit
           }}.'
@@ -509,8 +516,8 @@ spec:
         severity: warning
     - alert: LogproxyConnectionsRefused
       annotations:
-        description: More connections come than its limits allow, or nothing is said
-          on them, or streams are not read.
+        description: Clients open too many connections, send nothing on them, or do
+          not read their streams.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyconnectionsrefused
         summary: 'The proxy at {{ $labels.instance }} closes connections: limit {{ $labels.limit
           }}.'
@@ -520,9 +527,9 @@ spec:
         severity: warning
     - alert: LogproxyUpstreamUnhealthy
       annotations:
-        description: It is down, behind, not ready, or requests fail on it.
+        description: The node is down, behind or not ready, or requests fail on it.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyupstreamunhealthy
-        summary: Node {{ $labels.upstream }} gets nothing from the proxy at {{ $labels.instance
+        summary: The proxy at {{ $labels.instance }} sends no requests to node {{ $labels.upstream
           }}.
       expr: logproxy_upstream_healthy == 0
       for: 10m
@@ -530,38 +537,37 @@ spec:
         severity: warning
     - alert: LogproxyFollowerLags
       annotations:
-        description: At `consume { max_lag }`, by default twice that, it is not read
-          any more.
+        description: The proxy stops reading from a node whose lag passes `consume {
+          max_lag }`, by default 100,000.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyfollowerlags
-        summary: Node {{ $labels.upstream }} stays {{ $value }} records behind, says
-          the proxy at {{ $labels.instance }}.
+        summary: The proxy at {{ $labels.instance }} sees node {{ $labels.upstream }}
+          stay {{ $value }} records behind.
       expr: min_over_time(logproxy_upstream_lag_records[5m]) > 50000
       for: 5m
       labels:
         severity: warning
     - alert: LogproxyAlienViews
       annotations:
-        description: 'It follows one cluster uuid and takes nothing from others: after
-          a recovery or a restore it needs a restart.'
+        description: A proxy follows one cluster uuid and ignores all others. After
+          a rebuild or a restore, it needs a restart.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyalienviews
-        summary: The proxy at {{ $labels.instance }} meets nodes of another cluster.
+        summary: The proxy at {{ $labels.instance }} reaches nodes of another cluster.
       expr: increase(logproxy_alien_views_total[15m]) > 0
       labels:
         severity: warning
     - alert: LogproxyStreamNotContinued
       annotations:
-        description: The streams were ended instead of showing a gap. That is never
-          usual.
+        description: A node did not continue at the expected offset. The proxy ended
+          the streams so that clients see no gap. This should never happen.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxystreamnotcontinued
-        summary: A node did not go on where another had ended, for the proxy at {{ $labels.instance
-          }}.
+        summary: The proxy at {{ $labels.instance }} could not resume consume streams.
       expr: increase(logproxy_forward_stream_resume_failed_total[1h]) > 0
       labels:
         severity: critical
     - alert: LogproxyStreamsFail
       annotations:
-        description: For ten minutes {{ $labels.method }} has kept ending by no doing
-          of its clients.
+        description: '{{ $labels.method }} has kept failing for ten minutes, and its
+          clients are not the cause.'
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxystreamsfail
         summary: Streams of {{ $labels.job }} end with {{ $labels.code }}.
       expr: sum by (cluster, namespace, job, method, code) (rate(logproxy_requests_total{method=~".*Stream",code=~"DataLoss|Internal|Unavailable|Unknown"}[5m]))
@@ -571,8 +577,7 @@ spec:
         severity: warning
     - alert: LogproxyErrorsBurnFast
       annotations:
-        description: At this rate a month's budget of one call in a thousand is used
-          up in two days.
+        description: At this rate, the monthly error budget of 0.1 % lasts two days.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyerrorsburnfast
         summary: '{{ $value | humanizePercentage }} of the calls through {{ $labels.job
           }} failed in the last hour.'
@@ -583,8 +588,7 @@ spec:
         severity: critical
     - alert: LogproxyErrorsBurnSlowly
       annotations:
-        description: At this rate a month's budget of one call in a thousand is used
-          up in five days.
+        description: At this rate, the monthly error budget of 0.1 % lasts five days.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyerrorsburnslowly
         summary: '{{ $value | humanizePercentage }} of the calls through {{ $labels.job
           }} failed in the last six hours.'
