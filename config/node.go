@@ -8,9 +8,9 @@ import (
 
 // Node is the configuration of a storage node.
 type Node struct {
-	// The name in the certificate: spiffe://<cluster>/storage/<name>. Empty: taken from it.
+	// The node's name, as in its certificate: spiffe://<cluster>/storage/<name>. Empty: read from there.
 	Name string `hcl:"name,optional"`
-	// The cluster in the certificate. Empty: taken from it.
+	// The cluster's name, as in the certificate. Empty: read from there.
 	Cluster string `hcl:"cluster,optional"`
 
 	// The directory of all data. Required.
@@ -23,16 +23,16 @@ type Node struct {
 	AdvertiseAddr string `hcl:"advertise_addr,optional"`
 	Ports         Ports  `hcl:"ports,block"`
 
-	// How many nodes begin a new cluster together. 0: this node only joins one. 1: it begins one
-	// alone, once everybody in retry_join has answered. A node with state ignores it.
+	// How many nodes form a new cluster. 0: this node only joins one. 1: it forms one alone, once every
+	// address in retry_join has answered. A node with state ignores it.
 	BootstrapExpect int `hcl:"bootstrap_expect,optional"`
-	// Gossip addresses of nodes; one that answers is enough. Required unless the node begins a
-	// cluster alone.
+	// Gossip addresses of nodes; one that answers is enough. Required unless the node forms a cluster
+	// alone.
 	RetryJoin []string `hcl:"retry_join,optional"`
 
 	// 32 bytes in base64 (logd keygen). Required, here or in a file.
 	GossipKey string `hcl:"gossip_key,optional"`
-	// A file with one key a line: the first encrypts, all decrypt.
+	// A file with one key per line: the first encrypts, all decrypt.
 	GossipKeyFile string `hcl:"gossip_key_file,optional"`
 
 	TLS    TLS       `hcl:"tls,block"`
@@ -64,8 +64,7 @@ type Node struct {
 	sources sources // the files it was loaded from
 }
 
-// Ports are what a node listens on. 0: the system chooses, and addrs.json in data_dir has the
-// port.
+// Ports are the node's listening ports. 0: the system chooses, and addrs.json in data_dir shows the port.
 type Ports struct {
 	// gRPC and Raft, with mutual TLS.
 	RPC int `hcl:"rpc,optional"`
@@ -77,11 +76,11 @@ type Ports struct {
 
 // TLS names three PEM files, all or none. The process reads them again when they change.
 type TLS struct {
-	// The trusted CAs; two while one is replaced.
+	// The trusted CAs. List both while you replace one.
 	CAFile string `hcl:"ca_file,optional"`
 	// The process's own certificate, then any intermediate ones.
 	CertFile string `hcl:"cert_file,optional"`
-	// Its key. Others may not be able to read it.
+	// The private key. Its mode must be 0640 or stricter.
 	KeyFile string `hcl:"key_file,optional"`
 }
 
@@ -113,46 +112,45 @@ type Log struct {
 	CacheSize Size `hcl:"cache_size,optional"`
 	// The largest record, with key and headers.
 	MaxRecordSize Size `hcl:"max_record_size,optional"`
-	// Bytes produced and not yet committed. Beyond it produces get OVERLOADED.
+	// The limit of bytes produced but not yet committed. Beyond it, produces get OVERLOADED.
 	MaxInFlight Size `hcl:"max_in_flight,optional"`
 
-	// Free disk space to keep. Produces get OVERLOADED while the leader or a majority has less;
-	// a node with less than half of it accepts none. 0: four segments and at least 256 MiB, but
-	// at most a quarter of what the log has and could get.
+	// Free disk space to keep. Produces get OVERLOADED while the leader or a majority has less. A node with
+	// less than half accepts no records. 0: four segments or 256 MiB, whichever is more, but at most a
+	// quarter of the log's size plus free space.
 	Reserve Size `hcl:"reserve,optional"`
-	// Bytes a second that are read in the background to find damage. 0: none.
+	// Bytes per second to read in the background to find damage. 0: none.
 	ScrubRate Size `hcl:"scrub_rate,optional"`
 }
 
-// Retain is what the cluster keeps, by the settings of the leader: use the same on all nodes.
-// 0: no limit. A reload that keeps less deletes at once. Topics with an age of their own are exempt.
+// Retain is what the cluster keeps. The leader's settings apply: use the same on all nodes. 0: no limit.
+// Lowering a limit deletes at once. Topics with an age of their own are exempt.
 type Retain struct {
-	// The age of records by the leader's clock, not by their timestamps. Pauses while no
+	// The maximum age of records, by the leader's clock and not their timestamps. It applies only while a
 	// majority's clocks are within a minute of the leader's.
 	Age time.Duration `hcl:"age,optional" reload:"yes"`
-	// The size of the leader's segment files. A disk holds more: up to three segments, a
+	// The maximum size of the leader's segments. Allow extra disk space for up to three segments, a
 	// sixteenth of size (at least 4,096 entries or 64 MiB), and the last few seconds.
 	Size Size `hcl:"size,optional" reload:"yes"`
 }
 
-// Autopilot is what the leader does about dead nodes.
+// Autopilot is how the leader handles dead nodes.
 type Autopilot struct {
 	// Whether the leader removes them.
 	CleanupDeadServers bool `hcl:"cleanup_dead_servers,optional"`
 	// How long a node must be dead before that.
 	DeadServerGrace time.Duration `hcl:"dead_server_grace,optional"`
-	// How many healthy voters must stay.
+	// How many healthy voters must remain after a removal.
 	MinQuorum int `hcl:"min_quorum,optional"`
 }
 
-// Register is where a node that is ready registers itself, in the format of Finagle's
-// serversets.
+// Register is where a ready node registers itself, in the format of Finagle's serversets.
 type Register struct {
 	// "zookeeper".
 	Kind string `hcl:"kind,label"`
 	// host:port of each server.
 	Servers []string `hcl:"servers,optional"`
-	// Where the node creates its member. The node creates the path, too.
+	// The path under which the node registers. The node creates it if needed.
 	Path string `hcl:"path,optional"`
 	// The node's user in the digest scheme. Only that user can change what the node creates.
 	// Empty: anybody can.
@@ -161,7 +159,7 @@ type Register struct {
 	Password string `hcl:"password,optional"`
 	// A file whose first line is the password. Read at each connection.
 	PasswordFile string `hcl:"password_file,optional"`
-	// How long the member stays after the node died. 0: "10s".
+	// How long the registration outlasts a dead node. 0: "10s".
 	SessionTimeout time.Duration `hcl:"session_timeout,optional"`
 	// Mutual TLS to ZooKeeper's servers. Without it the connection is plaintext.
 	TLS TLS `hcl:"tls,block"`
@@ -169,26 +167,26 @@ type Register struct {
 
 // Limits are a node's defences against its clients.
 type Limits struct {
-	// Concurrent calls on a connection.
+	// Concurrent calls per connection.
 	MaxConcurrentStreams int `hcl:"max_concurrent_streams,optional"`
-	// Time for a connection to show a certificate.
+	// How long a client may take to present its certificate.
 	HandshakeTimeout time.Duration `hcl:"handshake_timeout,optional"`
 	// How long a connection lives, ± 10 %. 0: for ever.
 	ConnectionAge time.Duration `hcl:"connection_age,optional"`
 	// How long a consumer may leave data unread.
 	SendTimeout time.Duration `hcl:"send_timeout,optional"`
 
-	// Bytes a second that a principal may produce here. 0: any.
+	// Bytes per second that a principal may produce here. 0: no limit.
 	ProduceRate Size `hcl:"produce_rate,optional" reload:"yes"`
-	// Bytes a second that a principal may read here. 0: any.
+	// Bytes per second that a principal may read here. 0: no limit.
 	ConsumeRate Size `hcl:"consume_rate,optional" reload:"yes"`
-	// Calls, new streams and messages a second of a principal here. 0: any.
+	// Calls, new streams and messages per second that a principal may send here. 0: no limit.
 	RequestRate int `hcl:"request_rate,optional" reload:"yes"`
 }
 
 // NodeAdmin is the admin HTTP server, at ports.admin.
 type NodeAdmin struct {
-	// Use the certificate of tls, and serve role admin from other machines too.
+	// Serve HTTPS with the certificate of tls, and admit role admin from other machines too.
 	TLS bool `hcl:"tls,optional"`
 	// Serve /debug/pprof.
 	PProf bool `hcl:"pprof,optional"`

@@ -8,14 +8,14 @@ import (
 
 // Proxy is the configuration of a logproxy.
 type Proxy struct {
-	// The name in the upstream certificate: spiffe://<cluster>/proxy/<name>. Empty: taken from
-	// it.
+	// The proxy's name, as in its upstream certificate: spiffe://<cluster>/proxy/<name>. Empty: read from
+	// there.
 	Name string `hcl:"name,optional"`
-	// The cluster in the certificate. Empty: taken from it.
+	// The cluster's name, as in the certificate. Empty: read from there.
 	Cluster string `hcl:"cluster,optional"`
 
-	// Where the proxy remembers its addresses (addrs.json), the members (gossip.snapshot) and
-	// its cluster. If that is another after a restart, the log says so. Empty: nowhere.
+	// Where the proxy stores its addresses (addrs.json), the members (gossip.snapshot) and its cluster's
+	// id. It logs a change of cluster after a restart. Empty: it stores nothing.
 	DataDir string `hcl:"data_dir,optional"`
 
 	Listener Listener `hcl:"listener,block"`
@@ -32,14 +32,14 @@ type Proxy struct {
 
 	Limits ProxyLimits `hcl:"limits,block"`
 
-	// What GetServers names: "proxy" (itself) or "cluster" (the nodes).
+	// What GetServers returns: "proxy" (itself) or "cluster" (the nodes).
 	GetServers string `hcl:"get_servers,optional"`
 
 	// The principal of all clients of a plaintext listener. Empty: the proxy's own name.
 	Principal string `hcl:"principal,optional"`
 
-	// How long a stopping proxy still takes calls while /readyz answers 503: as long as its load
-	// balancer needs to notice.
+	// How long a stopping proxy still accepts calls while /readyz answers 503. Set it to the time that your
+	// load balancer needs to notice.
 	DrainDelay time.Duration `hcl:"drain_delay,optional"`
 	// How long calls may take to finish after that. Consume streams end at once.
 	DrainTimeout time.Duration `hcl:"drain_timeout,optional"`
@@ -63,13 +63,12 @@ type Listener struct {
 	// The host or host:port that a register block gives to clients. Empty: a specific host in
 	// address, else the machine's private address.
 	AdvertiseAddress string `hcl:"advertise_address,optional"`
-	// The topic that the service log.v1.Log reads and writes here, for clients that cannot name
-	// one. Empty: "default".
+	// The topic of the service log.v1.Log, whose clients cannot name one. Empty: "default".
 	Topic string `hcl:"topic,optional"`
 	// Serve HTTP beside gRPC: docs/http.md.
 	HTTP bool `hcl:"http,optional"`
-	// Names by which HTTP clients may call, beside localhost, IP addresses and the names in the
-	// listener's certificate.
+	// Host names that HTTP clients may use, besides localhost, IP addresses and the names in the listener's
+	// certificate.
 	Hosts []string `hcl:"hosts,optional"`
 	// Origins of the web pages that may read and write, like "https://app.example.net".
 	Origins []string `hcl:"origins,optional"`
@@ -93,7 +92,7 @@ func (l Listener) Network() (network, address string) {
 	return "tcp", l.Address
 }
 
-// Gossip is for discovery "serf", which requires retry_join and a key.
+// Gossip is the setup for discovery "serf", which requires retry_join and a key.
 type Gossip struct {
 	// host:port to bind, on TCP and UDP.
 	Address string `hcl:"address,optional"`
@@ -103,7 +102,7 @@ type Gossip struct {
 	RetryJoin []string `hcl:"retry_join,optional"`
 	// The gossip key.
 	Key string `hcl:"key,optional"`
-	// A file with one key a line.
+	// A file with one key per line.
 	KeyFile string `hcl:"key_file,optional"`
 }
 
@@ -111,12 +110,12 @@ type Gossip struct {
 type Admin struct {
 	// host:port to bind.
 	Address string `hcl:"address,optional"`
-	// Use the certificate of upstream.tls, and serve role admin from other machines too.
+	// Serve HTTPS with the certificate of upstream.tls, and admit role admin from other machines too.
 	TLS bool `hcl:"tls,optional"`
 	// Serve /debug/pprof.
 	PProf bool `hcl:"pprof,optional"`
-	// Show the newest records on the page. Unset: only without tls and beside a plaintext TCP
-	// listener.
+	// Show the newest records on the admin page. Unset: only if the page has no tls and the listener is
+	// plaintext TCP.
 	Tail *bool `hcl:"tail,optional"`
 }
 
@@ -125,7 +124,7 @@ type Upstream struct {
 	TLS TLS `hcl:"tls,block"`
 }
 
-// Discovery is one source of nodes. Several merge. None: "serf".
+// Discovery is a source of nodes. The proxy merges several blocks, and uses "serf" if there is none.
 type Discovery struct {
 	// "serf", "static", "dns" or "zookeeper".
 	Kind string `hcl:"kind,label"`
@@ -154,8 +153,8 @@ type Discovery struct {
 	PasswordFile string `hcl:"password_file,optional"`
 	// Of "zookeeper": how long a silent session lasts. 0: "10s".
 	SessionTimeout time.Duration `hcl:"session_timeout,optional"`
-	// Of "zookeeper": mutual TLS to its servers. Without it the connection is plaintext;
-	// what is read are addresses, and who answers there has to show a node's certificate.
+	// Of "zookeeper": mutual TLS to its servers. Without it the connection is plaintext. The proxy reads
+	// only addresses there, and still checks each node's certificate.
 	TLS TLS `hcl:"tls,block"`
 }
 
@@ -163,10 +162,10 @@ type Discovery struct {
 type Produce struct {
 	// How long a produce waits for a leader, unless its client's deadline is sooner.
 	HoldTimeout time.Duration `hcl:"hold_timeout,optional"`
-	// Records without an outcome. Beyond it clients get OVERLOADED. One client may use half of
-	// what others leave free, and all streams together half.
+	// How many records may await an outcome. Beyond it, clients get OVERLOADED. One client may use half of
+	// what others leave free. All streams together may use half.
 	MaxHeld int `hcl:"max_held,optional"`
-	// Their bytes, with the same shares.
+	// The same limit in bytes, shared in the same way.
 	MaxHeldBytes Size `hcl:"max_held_bytes,optional"`
 }
 
@@ -175,7 +174,7 @@ type Consume struct {
 	// "round_robin", "least_request", "consistent_hash" or "leader": docs/clients.md
 	// compares them.
 	Balance string `hcl:"balance,optional"`
-	// How many records a follower may be behind. 0: any.
+	// How many records a follower may be behind and still get reads. 0: no limit.
 	MaxLag int `hcl:"max_lag,optional"`
 }
 
@@ -187,32 +186,32 @@ func Policies() []string {
 
 // Session bounds what the proxy remembers for clients that name a session.
 type Session struct {
-	// How many. The one that was not used for longest goes first.
+	// How many sessions to keep. The least recently used one goes first.
 	MaxSessions int `hcl:"max_sessions,optional"`
 }
 
 // ProxyLimits are a proxy's defences against its clients.
 type ProxyLimits struct {
-	// Connections of clients. 0: half of the file descriptors.
+	// Open client connections. 0: half of the file descriptors.
 	MaxConnections int `hcl:"max_connections,optional"`
-	// Concurrent calls on a connection.
+	// Concurrent calls per connection.
 	MaxConcurrentStreams int `hcl:"max_concurrent_streams,optional"`
-	// Concurrent calls on all connections. As many more may wait for records with wait_ms.
+	// Concurrent calls on all connections. The same number again may wait for records with wait_ms.
 	MaxCalls int `hcl:"max_calls,optional"`
-	// Streams whose client does not read. Beyond it the oldest get OVERLOADED.
+	// How many streams may go unread by their clients. Beyond it, the oldest get OVERLOADED.
 	MaxUnread int `hcl:"max_unread,optional"`
-	// Time for a connection to show a certificate or, in plaintext, which protocol it speaks. An HTTP
-	// request has as long for its headers, and three times as long with its body.
+	// How long a client may take to present its certificate or, in plaintext, to send its first bytes. An
+	// HTTP request gets this long for its headers, and three times as long including its body.
 	HandshakeTimeout time.Duration `hcl:"handshake_timeout,optional"`
 	// The size of the heap above which new calls get OVERLOADED. 0: no limit. Set GOMEMLIMIT too
 	// where the system has a limit.
 	Memory Size `hcl:"memory,optional"`
 
-	// Bytes a second that a principal may produce here. 0: any.
+	// Bytes per second that a principal may produce here. 0: no limit.
 	ProduceRate Size `hcl:"produce_rate,optional" reload:"yes"`
-	// Bytes a second that a principal may read here. 0: any.
+	// Bytes per second that a principal may read here. 0: no limit.
 	ConsumeRate Size `hcl:"consume_rate,optional" reload:"yes"`
-	// Calls, new streams and messages a second of a principal here. 0: any.
+	// Calls, new streams and messages per second that a principal may send here. 0: no limit.
 	RequestRate int `hcl:"request_rate,optional" reload:"yes"`
 }
 

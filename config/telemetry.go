@@ -5,9 +5,9 @@ import "net/url"
 // Telemetry is where traces go, and how many.
 type Telemetry struct {
 	// The URL of an OTLP/gRPC collector: http://host:4317 for plaintext, or https://. Empty:
-	// what OpenTelemetry's variables say, or no traces.
+	// OpenTelemetry's variables decide; without them, no traces.
 	OTLPEndpoint string `hcl:"otlp_endpoint,optional"`
-	// The part of traces to record, 0 to 1. Clients decide about the traces that they begin.
+	// The share of traces to record, 0 to 1. A trace that a client starts follows the client's decision.
 	SampleRatio float64 `hcl:"sample_ratio,optional"`
 }
 

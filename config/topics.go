@@ -24,15 +24,14 @@ type Topics struct {
 	Metrics []string `hcl:"metrics,optional" reload:"yes"`
 }
 
-// Topic is a topic that the leader creates whenever it is missing: use the same blocks on all
-// nodes. Removing a block changes nothing in the cluster. A block counts as a use of topics,
-// after which versions without them cannot run the nodes.
+// Topic is a topic that the leader creates whenever it is missing: use the same blocks on all nodes.
+// Removing a block changes nothing in the cluster. A block enables topics, after which you cannot go back
+// to a version without them.
 type Topic struct {
 	// The name: 1 to 128 letters, digits, dots, underscores and hyphens.
 	Name string `hcl:"name,label" reload:"yes"`
-	// How long the topic keeps records, whatever retain says. The disk keeps all later records
-	// of other topics as long. A shorter age deletes at once. 0: the age stays as it is, and
-	// logd topic set can change it.
+	// How long the topic keeps records, regardless of retain. Later records of other topics stay on disk
+	// just as long. Lowering it deletes at once. 0: keep the current age, which logd topic set can change.
 	RetainAge time.Duration `hcl:"retain_age,optional" reload:"yes"`
 }
 
