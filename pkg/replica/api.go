@@ -16,7 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// Limits of a batch and of what waits for Raft.
+// Defaults of Config.
 const (
 	// DefaultHeartbeat is the heartbeat, election and lease timeout.
 	DefaultHeartbeat = 300 * time.Millisecond
@@ -42,8 +42,8 @@ type Config struct {
 	SegmentBytes     int64
 	CacheBytes       int64
 
-	// Reserve is how many bytes of the disk stay free; see DiskLowError. 0: it
-	// follows from the sizes of segments, log and disk.
+	// Reserve is how many bytes of the disk stay free; see DiskLowError. 0: derived from the sizes of
+	// segments, log and disk.
 	Reserve int64
 
 	// CheckpointEntries and CheckpointBytes override the constants of that name.
@@ -54,24 +54,22 @@ type Config struct {
 	// replica sends the preface on it. Dial must check that the peer's
 	// certificate has the id's name.
 	Dial func(ctx context.Context, id string) (net.Conn, error)
-	// Source is where damaged entries are taken from. Nil: nothing is repaired,
-	// and damage that Raft must not see is refused by Open.
+	// Source supplies replacements for damaged entries. Nil: nothing is repaired, and Open refuses damage
+	// that Raft must not see.
 	Source repair.Source
 	// ScrubRate is how many bytes a second are read to find damage. 0: none.
 	ScrubRate int64
 
-	// Retain is what the cluster keeps, as long as this node leads; give all nodes
-	// the same.
+	// Retain is what the cluster keeps while this node leads. Give all nodes the same.
 	Retain Retain
-	// TopicLimits are in force as long as this node leads, likewise.
+	// TopicLimits apply while this node leads. Give all nodes the same.
 	TopicLimits TopicLimits
 	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.
 	FormatOf func(ctx context.Context, id string) (uint32, error)
 	// Announce is how often a leader announces its state, so that the others
 	// compare theirs; negative: never.
 	Announce time.Duration
-	// Compare puts CompareHash to another node. It must have its certificate's
-	// name checked, both ways.
+	// Compare calls CompareHash on another node. Both sides must check the name in the other's certificate.
 	Compare func(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error)
 	// ReadIndex asks the node with that id, which leads, for its ReadIndex. A follower
 	// is not ready before it has an answer. Nil: it does not ask.
@@ -126,8 +124,8 @@ type View struct {
 	Draining  bool
 	State     State
 	IsLeader  bool // leads, and has applied an entry of its own term
-	// Unreached are the voters that this node cannot connect to, sorted. It looks at them
-	// all only while the leader that it hears is one.
+	// Unreached are the voters that this node cannot connect to, sorted. The node tries the other voters
+	// only while it cannot connect to its leader.
 	Unreached []string
 }
 
@@ -140,7 +138,7 @@ type Stats struct {
 	LastTerm     uint64
 	CommitIndex  uint64
 	AppliedIndex uint64        // by the state machine; Raft's no-ops count
-	LastContact  time.Duration // since the leader was heard of; 0 on the leader, -1 never
+	LastContact  time.Duration // since the leader was last heard from; 0 on the leader, -1 never
 	Visible      uint64
 	Lowest       uint64
 	FirstIndex   uint64

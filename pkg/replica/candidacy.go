@@ -6,26 +6,25 @@ import (
 )
 
 const (
-	// candidacyDelay is how many heartbeat timeouts a delay lasts: two election timeouts, each of
-	// which Raft draws from between one and two of them. The others need as long to elect a leader
-	// when they have to wait for each other's timers.
+	// candidacyDelay is the length of a delay in heartbeat timeouts. It covers two election timeouts, each
+	// of which Raft draws between one and two heartbeat timeouts. The other nodes need that long to elect a
+	// leader when they wait for each other's timers.
 	candidacyDelay = 4
-	// candidacyRest is how many times its own length a delay is away from the one before. Damage
-	// that is found again and again must not keep a node, and with it perhaps the cluster, from
-	// electing a leader.
+	// candidacyRest is the least time between the starts of two delays, in lengths of a delay. Damage that
+	// is found again and again must not keep a node, and with it perhaps the cluster, from electing a
+	// leader.
 	candidacyRest = 10
 )
 
-// candidacy delays this node's own candidacy. While it does, the transport asks no peer for a
-// pre-vote, without which Raft raises no term, and takes no leadership that another node would hand
-// on. Votes for others, and everything else, go on.
+// candidacy delays this node's own candidacy. During a delay the transport requests no pre-votes, so Raft
+// raises no term, and it refuses leadership transfers to this node. The node still votes for others.
 type candidacy struct {
 	mu    sync.Mutex
-	since time.Time // begin of the newest delay
+	since time.Time // start of the newest delay
 	until time.Time // its end
 }
 
-// delay begins a delay of d, unless there was one not long ago.
+// delay starts a delay of d, unless the last one started recently.
 func (c *candidacy) delay(now time.Time, d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -35,7 +34,7 @@ func (c *candidacy) delay(now time.Time, d time.Duration) {
 	c.since, c.until = now, now.Add(d)
 }
 
-// isDelayed reports whether a delay lasts.
+// isDelayed reports whether a delay is in effect.
 func (c *candidacy) isDelayed(now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

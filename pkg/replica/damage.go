@@ -39,7 +39,7 @@ func (r *Replica) canStart() bool {
 	}
 	newest, _, _ := r.store.Checkpoint(^uint64(0))
 	for _, l := range d.Log {
-		if l.Last > newest.Index { // Raft reads what is above it when it starts
+		if l.Last > newest.Index { // Raft reads the entries above the checkpoint when it starts
 			return false
 		}
 	}
@@ -49,9 +49,9 @@ func (r *Replica) canStart() bool {
 // begin starts Raft, or leaves that to the repair. r.life must be held.
 func (r *Replica) begin() error {
 	if r.cfg.Source == nil {
-		return r.startEngine() // what is damaged was refused by Open
+		return r.startEngine() // Open has refused any damage
 	}
-	newest, ok, _ := r.store.Checkpoint(^uint64(0)) // before canStart: it shows which verify
+	newest, ok, _ := r.store.Checkpoint(^uint64(0)) // before canStart: this call finds damaged checkpoints
 	if !r.canStart() {
 		return nil
 	}
@@ -63,23 +63,23 @@ func (r *Replica) begin() error {
 		return repair.ExtendOffsets(r.store, newest.Next, r.logger)
 	}); {
 	case errors.As(err, &damaged):
-		return nil // repaired first
+		return nil // the repair comes first
 	case err != nil:
 		return fmt.Errorf("offset index: %w", err)
 	}
 	if err := r.startEngine(); !errors.Is(err, errInterrupted) {
 		return err
 	}
-	return nil // it met damage that was not known; likewise
+	return nil // Raft met new damage: the repair comes first
 }
 
 // WaitsFor returns what this node's repair waits for, "" if nothing is damaged.
 func (r *Replica) WaitsFor() string { return r.repair.WaitsFor() }
 
-// damagedNode is this node as its repair steers it.
+// damagedNode adapts a Replica to repair.Node.
 type damagedNode struct {
 	*Replica
-	interrupted bool // damage ended a goroutine of Raft's, which is not stopped yet
+	interrupted bool // damage ended one of Raft's goroutines, and Raft is not stopped yet
 }
 
 var _ repair.Node = (*damagedNode)(nil)

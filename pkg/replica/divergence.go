@@ -47,13 +47,13 @@ func (e *engine) announceState(ctx context.Context) {
 	}
 }
 
-// diverged ends this node for good. If it leads, it first hands leadership to heir, unless that is "".
+// diverged stops this node permanently. If it leads, it first hands leadership to heir, unless that is "".
 func (r *Replica) diverged(ctx context.Context, err *datadir.DivergenceError, heir string) {
 	if err := err.Mark(r.cfg.FS, r.cfg.Dir); err != nil {
 		r.logger.Error("this node diverged, which could not be noted: do not start it again with this data", "err", err)
 	}
 	if heir != "" && r.View().IsLeader {
-		// As long as an election may take: past that the others elect one themselves.
+		// Wait at most as long as an election takes: by then the others elect a leader themselves.
 		ctx, cancel := context.WithTimeout(ctx, max(5*r.cfg.Heartbeat, time.Second))
 		if err := r.Transfer(ctx, heir); err != nil {
 			r.logger.Warn("leadership was not handed over; an election will follow", "node", r.cfg.ID, "err", err)
@@ -63,8 +63,8 @@ func (r *Replica) diverged(ctx context.Context, err *datadir.DivergenceError, he
 	r.fail(err)
 }
 
-// lostRecords returns the verdict on a node whose leader wants to replace entries that
-// the node knows to be committed; nil if err says nothing of that.
+// lostRecords returns a DivergenceError if err says that a leader wants to replace entries that the node
+// knows to be committed. Otherwise it returns nil.
 func lostRecords(node string, err error) *datadir.DivergenceError {
 	var refused *commitlog.CommittedError
 	if !errors.As(err, &refused) {
@@ -73,11 +73,11 @@ func lostRecords(node string, err error) *datadir.DivergenceError {
 	return &datadir.DivergenceError{Node: node, Index: refused.Committed, Lost: refused.From}
 }
 
-// CompareHash answers a node whose certificate has that name, and whose state
-// just after the announced entry at index has that fingerprint: with this node's
-// own, if it remembers it. *BehindError: it has not applied that entry yet. If
-// they differ this node begins to ask as well. As leader it announces its state, though
-// nothing was written: the node that asks is in doubt, and that may end it.
+// CompareHash returns this node's fingerprint just after the announced entry at index, if it remembers it.
+// name is the certificate name of the asking node, and digest is that node's fingerprint. The error is a
+// *BehindError if this node has not applied the entry yet. If the fingerprints differ, this node starts
+// asking too. A leader also announces its state even without new writes, because that may end the asking
+// node's doubt.
 func (r *Replica) CompareHash(name string, index, digest uint64) (known bool, own uint64, err error) {
 	e := r.engine.Load()
 	if e == nil {
@@ -88,12 +88,12 @@ func (r *Replica) CompareHash(name string, index, digest uint64) (known bool, ow
 		return false, 0, &BehindError{Visible: r.visible()}
 	}
 	if !machine.Comparable(digest) {
-		return false, own, nil // it is of another version: neither can say anything
+		return false, own, nil // fingerprints of different versions cannot be compared
 	}
 	peers := e.peers()
 	by := slices.IndexFunc(peers, func(p Peer) bool { return identity.NameOf(p.ID) == name })
 	if by < 0 {
-		return known, own, nil // a stranger to the configuration: its word is nothing
+		return known, own, nil // the asking node is not in the configuration, so its fingerprint does not count
 	}
 	e.fsm.want()
 	if known && own != digest {

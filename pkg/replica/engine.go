@@ -22,9 +22,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-// engine is one run of Raft with all that serves it. A replica has at most one
-// at a time; installing a checkpoint ends it and begins another over the same
-// stores.
+// engine is one run of Raft with the goroutines that serve it. A replica has at most one at a time.
+// Installing a checkpoint ends it and starts another over the same stores.
 type engine struct {
 	r     *Replica
 	raft  *raft.Raft
@@ -36,20 +35,20 @@ type engine struct {
 	detector *divergence.Detector
 	enabling *rounds.Group[struct{}] // attempts to enable topics
 
-	voters voters // what they answer this node while it leads
+	voters voters // the followers' answers to this node while it leads
 	reach  reach  // what this node tells its leader
 
-	complained string // the nodes that could not connect to this one, as logged last; handover's
+	complained string // the nodes that cannot connect to this one, as last logged; used only by handover
 
 	changed  chan struct{} // capacity 1: "something a View shows may have changed"
 	maintain chan struct{} // capacity 1: "a checkpoint or retention may be due"
 	done     chan struct{} // closed when Raft's goroutines have ended
-	stop     chan struct{} // closed after done; ends ours
+	stop     chan struct{} // closed after done; ends the engine's goroutines
 	wg       sync.WaitGroup
 
 	stopping atomic.Bool // stopEngine was called
 
-	lead  atomic.Uint64 // newest term in which an entry of ours, as its leader, was applied
+	lead  atomic.Uint64 // newest term in which this node led and applied an entry of its own
 	ready atomic.Bool   // once true, stays true
 }
 
@@ -92,7 +91,7 @@ func (r *Replica) startEngine() (err error) {
 			}
 			r.topics.Load(e.fsm.m)
 		}
-		r.store.Interrupted() // of the Raft before this one, which has ended
+		r.store.Interrupted() // clears the flag of the previous Raft, which has ended
 		e.raft, err = r.newRaft(conf, e, snaps)
 		return err
 	})
@@ -111,7 +110,7 @@ func (r *Replica) startEngine() (err error) {
 		case raft.LeaderObservation, raft.RaftState, raft.PeerObservation:
 			wait.Wake(e.changed)
 		}
-		return false // nothing is sent: the goroutine that wakes looks for itself
+		return false // send nothing: the woken goroutine reads Raft's state itself
 	}))
 	r.engine.Store(e) // before learn looks for the voters
 	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.follow, e.learn, e.tryLeader} {
@@ -125,7 +124,7 @@ func (r *Replica) startEngine() (err error) {
 	return nil
 }
 
-// netOptions returns what the transport of e needs. snaps is what Raft gets its checkpoints from.
+// netOptions returns what the transport of e needs. snaps is Raft's store of checkpoints.
 func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog.Logger) raftnet.Options {
 	log := r.store.Log()
 	opt := raftnet.Options{
@@ -180,7 +179,7 @@ func (r *Replica) newRaft(conf *raft.Config, e *engine, snaps *raftstore.Snapsho
 	return ra, err
 }
 
-// sending returns a log store that has followers sent what this node stores as their leader.
+// sending wraps logs so that a leader sends entries to its followers while it stores them.
 func (e *engine) sending(logs raft.LogStore) raft.LogStore {
 	if !e.r.rules.push {
 		return logs
@@ -210,7 +209,7 @@ func (r *Replica) stopEngine() {
 	r.publish(r.idleView())
 }
 
-// moved follows every batch of applied entries, on Raft's goroutine.
+// moved runs on Raft's goroutine after every batch of applied entries.
 func (e *engine) moved(d due) {
 	e.reads.advance()
 	if e.r.engine.Load() == e && e.raft.State() == raft.Leader {
@@ -224,7 +223,7 @@ func (e *engine) moved(d due) {
 	}
 }
 
-// notLeader is the error for a batch that certainly was not appended.
+// notLeader returns the error for a batch that was certainly not appended.
 func (e *engine) notLeader() error {
 	for {
 		term := e.raft.CurrentTerm()
@@ -233,7 +232,7 @@ func (e *engine) notLeader() error {
 			continue // or the last term's leader would be named for the new one
 		}
 		if id == raft.ServerID(e.r.cfg.ID) {
-			id = "" // it was us, until just now
+			id = "" // this node has just stepped down
 		}
 		return &NotLeaderError{LeaderID: string(id), Term: term}
 	}

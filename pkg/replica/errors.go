@@ -87,8 +87,8 @@ func (e *BehindError) Error() string {
 	return fmt.Sprintf("behind the asked position; visible offset is %d", e.Visible)
 }
 
-// PositionUnknownError is a leader's verdict on a position that no record of
-// this cluster has: waiting for it would be pointless.
+// PositionUnknownError is a leader's answer to a position beyond every record of this cluster. Waiting for
+// it would be pointless.
 type PositionUnknownError struct{ Visible record.Position }
 
 func (e *PositionUnknownError) Error() string {
@@ -103,8 +103,8 @@ func (e *NameTakenError) Error() string {
 	return fmt.Sprintf("name %s already belongs to node %s, which must be removed first", e.Name, e.ID)
 }
 
-// TransferError reports that this node kept its leadership, which it was to hand on.
-// Another attempt may do better.
+// TransferError reports that a leadership transfer failed and this node still leads. Another attempt may
+// succeed.
 type TransferError struct{ Err error }
 
 func (e *TransferError) Error() string { return "leadership was not handed on: " + e.Err.Error() }

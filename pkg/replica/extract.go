@@ -9,18 +9,18 @@ import (
 	"github.com/logd-io/logd/pkg/replica/repair"
 )
 
-// Entries reads entries of this node from first on, for a peer: those that follow
-// each other up to last, as far as they are there and verify, at most maxBytes of
-// data but one in any case. It reads the disk, and needs no Raft.
+// Entries reads consecutive entries from first to last for a peer. It stops at a missing or damaged entry,
+// and at maxBytes of data, but always allows one entry. It reads the disk and works without Raft.
 func (r *Replica) Entries(first, last uint64, maxBytes int) (repair.Extract, error) {
 	log := r.store.Log()
-	// Followers may have acknowledged what is still being stored here, and this node will
-	// count them: it must not seem to lack it (neverCommitted). Read before the log's end.
+	// Followers may have acknowledged entries that this node is still storing, and it will count those
+	// answers. So it must not appear to lack the entries, or the peer would take them for never committed.
+	// Read this before the log's end.
 	offered := uint64(0)
 	if e := r.engine.Load(); e != nil && r.rules.offered {
 		offered = e.trans.Offered()
 	}
-	// Before the entries: what is committed when we look is not replaced after.
+	// Read the commit index before the entries: an entry that is committed by then cannot be replaced.
 	x := repair.Extract{Commit: r.committed(), First: log.First(), Last: max(log.Last(), offered)}
 	size := 0
 	for i := first; i >= first && i <= min(last, x.Last); i++ {
@@ -40,7 +40,7 @@ func (r *Replica) Entries(first, last uint64, maxBytes int) (repair.Extract, err
 	return x, nil
 }
 
-// committed is the highest index this node knows to be committed and has.
+// committed returns the highest index that this node has and knows to be committed.
 func (r *Replica) committed() uint64 {
 	known := r.store.Log().Stats().Committed
 	if e := r.engine.Load(); e != nil {

@@ -25,7 +25,7 @@ type fsm struct {
 	log     *commitlog.Log
 	topics  *catalog.Catalog
 	cluster string      // the uuid this node is bound to
-	settled func() bool // it has caught up: what it has applied is of its cluster. nil: it has not
+	settled func() bool // reports whether the node has caught up, so that applied entries are its own cluster's; nil: never
 	fail    func(error) // does not return
 	moved   func(due)   // called after every batch; must not block
 
@@ -39,7 +39,7 @@ type fsm struct {
 	applied  atomic.Uint64
 	notes    divergence.Notes              // guarded by mu
 	seen     []divergence.Comparison       // of one ApplyBatch, reused; guarded by mu
-	compared func([]divergence.Comparison) // called when there are any; must not block
+	compared func([]divergence.Comparison) // called with seen unless it is empty; must not block
 	probe    *probe                        // of tests
 }
 
@@ -53,7 +53,7 @@ type due struct {
 	checkpoint bool
 	retain     bool
 	config     bool
-	announce   bool // it has more than marks and refused batches
+	announce   bool // the entries hold more than marks and refused batches
 }
 
 // appliedControl answers the future of a control entry.
@@ -136,21 +136,21 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	return answers
 }
 
-// announcement is what a leader has to announce, and whether it is time.
+// announcement returns the state that a leader announces, and whether that is due.
 func (f *fsm) announcement() (newest divergence.Note, due bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.notes.Newest(), f.notes.Due()
 }
 
-// want makes an announcement due, and the one that compares it.
+// want makes an announcement due, and also the following one, which compares the states at it.
 func (f *fsm) want() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.notes.Want()
 }
 
-// noted is the state noted at index.
+// noted returns the fingerprint noted at index, and the applied index.
 func (f *fsm) noted(index uint64) (digest uint64, known bool, applied uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -196,7 +196,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	bugs := f.probe.planted()
 	m.Plant(bugs.machine)
 	if bugs.noRewind {
-		// As it is.
+		// The planted bug leaves the offset index unchanged.
 	} else if err := f.log.Rewind(uint64(m.Next)); err != nil {
 		return fmt.Errorf("rewind to offset %d: %w", m.Next, err)
 	}
@@ -212,9 +212,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	return nil
 }
 
-// foreign says why this log is not that of the node's cluster, if it is not. It
-// may be while entries of a former cluster are replayed, of which this one was
-// recovered, and only then. mu is held.
+// foreign returns an error if the applied entries belong to another cluster. That is legitimate only while
+// a rebuilt cluster replays the entries of its predecessor. The caller holds mu.
 func (f *fsm) foreign() error {
 	if f.m.Cluster == "" || f.m.Cluster == f.cluster {
 		return nil
@@ -222,14 +221,14 @@ func (f *fsm) foreign() error {
 	return &identity.MismatchError{Bound: f.cluster, Got: f.m.Cluster}
 }
 
-// figures are what Stats shows of the machine.
+// figures returns the machine's values for Stats.
 func (f *fsm) figures() (producers int, hash uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.m.Producers(), f.m.Hash
 }
 
-// offsetOf is where the record with a request key is, if the machine remembers it.
+// offsetOf returns the offset of the record with a request key, if the machine remembers it.
 func (f *fsm) offsetOf(key [16]byte) (offset record.Offset, known bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -272,8 +271,8 @@ func (f *fsm) checkpointDue() bool {
 	return f.isCheckpointDue()
 }
 
-// isCheckpointDue is checkpointDue with mu held. The start of the log can only
-// move to a checkpoint, so retention that reaches beyond the newest wants one.
+// isCheckpointDue is checkpointDue with mu held. The start of the log can only move to a checkpoint, so
+// retention beyond the newest one makes another due.
 func (f *fsm) isCheckpointDue() bool {
 	return f.m.Applied-f.ckpt.index >= f.checkpointEntries || f.m.Bytes-f.ckpt.bytes >= f.checkpointBytes ||
 		f.m.Lowest > f.ckpt.next

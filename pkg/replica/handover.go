@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// handoverPeriod is how often a leader below its reserve looks for another.
+// handoverPeriod is how often a leader checks whether another node should lead.
 const handoverPeriod = time.Second
 
-// handover hands leadership on while this node's disk is all that keeps the cluster
-// from taking records, since a follower below its reserve keeps no record out; when others
-// cannot connect to this node; and when a follower asks for it.
+// handover hands leadership on in three cases: only this node's low disk keeps the cluster from accepting
+// records (as a follower it would block none), other nodes cannot connect to it, or a follower asks for a
+// transfer.
 func (e *engine) handover() {
 	tick := time.NewTicker(handoverPeriod)
 	defer tick.Stop()
@@ -30,7 +30,7 @@ func (e *engine) handover() {
 // handOn hands leadership to the first of heirs that takes it, and says whether one did.
 func (e *engine) handOn(why string, heirs []string) bool {
 	for _, id := range heirs {
-		// As long as an election may take: what cannot follow so fast is no better.
+		// Wait at most as long as an election takes: a slower heir would be no better.
 		ctx, cancel := context.WithTimeout(context.Background(), max(5*e.r.cfg.Heartbeat, time.Second))
 		err := e.r.Transfer(ctx, id)
 		cancel()
@@ -42,9 +42,8 @@ func (e *engine) handOn(why string, heirs []string) bool {
 	return false
 }
 
-// heirs are the voters that would take records if they led, when this node leads
-// and must not: those above their reserve, if without this node they are a
-// majority.
+// heirs returns the voters above their reserve, if this node leads, is below its own reserve, and those
+// voters are a majority.
 func (e *engine) heirs() (ids []string) {
 	if !e.r.rules.reserve || !e.r.reserve.IsLow() {
 		return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// install decides about a checkpoint the leader sent: what we hold
-// is answered here, what we lack is installed with Raft stopped.
+// install handles a checkpoint from the leader. If this node's log already covers it, install answers at
+// once. Otherwise Run stops Raft and installs it.
 func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state []byte) {
 	term := e.raft.CurrentTerm()
 	resp := &raft.InstallSnapshotResponse{
@@ -29,7 +29,7 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state [
 	holds, below, err := e.r.store.Holds(req.LastLogIndex, req.LastLogTerm)
 	switch {
 	case e.r.isRepairable(err):
-		// Whether we hold it cannot be told now. The leader asks again.
+		// Damage hides whether the log covers it. The leader asks again.
 		rpc.Respond(nil, err)
 		return
 	case err != nil:
@@ -49,12 +49,12 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state [
 		return
 	}
 	select {
-	case e.r.installs <- in: // answered never: Raft stops, and the leader sends it again
+	case e.r.installs <- in: // no answer: Raft stops, and the leader sends the checkpoint again
 	case <-e.trans.Context().Done():
 	}
 }
 
-// received checks a checkpoint before anything is given up for it.
+// received validates a checkpoint before the node discards any data for it.
 func (e *engine) received(req *raft.InstallSnapshotRequest, state []byte) (raftstore.Installed, error) {
 	m, err := machine.Decode(state)
 	if err != nil {
@@ -73,8 +73,7 @@ func (e *engine) received(req *raft.InstallSnapshotRequest, state []byte) (rafts
 	}, nil
 }
 
-// reinstall puts a received checkpoint in the place of everything this node has
-// and starts Raft over it.
+// reinstall replaces all of this node's data with a received checkpoint, and starts Raft again.
 func (r *Replica) reinstall(in raftstore.Installed) error {
 	r.life.Lock()
 	defer r.life.Unlock()
@@ -86,7 +85,7 @@ func (r *Replica) reinstall(in raftstore.Installed) error {
 	r.stopEngine()
 	holds, below, err := r.store.Holds(in.Index, in.Term)
 	switch {
-	case r.isRepairable(err): // and the leader sends it again
+	case r.isRepairable(err): // the leader sends it again
 	case err != nil:
 		return err
 	case holds || below: // it came by AppendEntries meanwhile

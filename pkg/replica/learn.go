@@ -11,10 +11,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// learn asks the other voters how far this node had acknowledged, once in the life of
-// the process. After that it watches for marks that no voter can reach: where every
-// machine of a cluster was restored, the entries at some marks are on no disk, and no
-// node would ever be elected.
+// learn asks the other voters, once per process, how far this node had acknowledged. Then it watches for
+// marks that no voter can reach. If every machine of a cluster was restored, the entries at some marks are
+// on no disk, and no node would ever be elected.
 func (e *engine) learn() {
 	r := e.r
 	if !r.rules.recalls {
@@ -38,7 +37,7 @@ func (e *engine) learn() {
 			return
 		}
 		if e.leaderless() {
-			marks := r.votes.Marks.All() // before the question: a log that is complete later has them
+			marks := r.votes.Marks.All() // read before asking: a later answer then covers these marks, unless their entries are lost
 			if said, everyone := e.askVoters(); everyone && e.leaderless() {
 				r.votes.GiveUp(marks, said)
 			}
@@ -47,8 +46,8 @@ func (e *engine) learn() {
 }
 
 // askAtStart returns the answers of the other nodes to this one, which has just started. If they show that
-// its data is from the past, a silent voter may be the only one with the newest records. The node then goes
-// on asking, until there is a leader or election.LongPatience is over.
+// its data is outdated, a silent voter may be the only one with the newest records. The node then goes on
+// asking, until there is a leader or election.LongPatience is over.
 func (e *engine) askAtStart() map[string]election.Answer {
 	began := time.Now()
 	said, _ := e.askVoters()
@@ -73,7 +72,7 @@ func (e *engine) askVoters() (said map[string]election.Answer, everyone bool) {
 	defer cancel()
 	var others []string
 	for _, p := range e.peers() {
-		others = append(others, p.ID) // one that is no voter may have become one since
+		others = append(others, p.ID) // a non-voter may have become a voter since
 	}
 	return e.r.votes.Poll(ctx, e.voterIDs(), others, e.trans.Ask)
 }
@@ -119,7 +118,7 @@ func (r *Replica) newest() raftstore.Mark {
 	}
 }
 
-// replaces notes that a leader's entries take the place of this node's behind the entry below.
+// replaces notes that a leader's entries replace this node's entries after below.
 func (r *Replica) replaces(below raftstore.Mark) {
 	r.votes.Marks.Replaced(r.newest(), r.store.Term(), below)
 }

@@ -13,8 +13,8 @@ import (
 // idlePeriod is how often maintenance looks for segments to remove while there are none.
 const idlePeriod = 5 * time.Second
 
-// maintenanceRetry is how long a checkpoint or a retention that failed, on a full
-// disk for one, waits to be tried again.
+// maintenanceRetry is the pause before a failed checkpoint or retention is retried, for example on a full
+// disk.
 const maintenanceRetry = time.Second
 
 // maintenance takes checkpoints, moves the start of the log and removes what is
@@ -23,7 +23,7 @@ func (e *engine) maintenance() {
 	tick := time.NewTimer(retention.SweepPeriod)
 	defer tick.Stop()
 	var pace retention.Sweeping
-	var again time.Time // when what failed is tried again; zero: nothing failed
+	var again time.Time // time of the next retry; zero: nothing failed
 	failures := 0
 	for {
 		select {
@@ -61,14 +61,14 @@ func (e *engine) maintenance() {
 			continue
 		}
 		again = time.Now().Add(maintenanceRetry)
-		// Once may be a configuration that is committed and not applied.
+		// A single failure may only mean that a configuration is committed but not applied yet.
 		if failures++; failures == 2 {
 			e.r.logger.Warn("no checkpoint taken, or the start of the log not moved", "err", err)
 		}
 	}
 }
 
-// maintained does what is due.
+// maintained takes a checkpoint if one is due, and moves the start of the log.
 func (e *engine) maintained() error {
 	var errs []error
 	if e.fsm.checkpointDue() {
@@ -81,8 +81,8 @@ func (e *engine) maintained() error {
 	return errors.Join(errs...)
 }
 
-// checkpoint takes one. It may fail while a configuration is committed but not
-// applied, or the disk is full.
+// checkpoint takes a checkpoint. It may fail while a configuration is committed but not applied, or the
+// disk is full.
 func (e *engine) checkpoint() error {
 	f := e.raft.Snapshot()
 	future.EndWith(f, e.done)

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// changeTimeout bounds how long a change of the configuration waits to be
-// begun, when its context sets no deadline: the one before must be committed.
+// changeTimeout bounds how long a configuration change waits for the previous one to commit, if its context
+// has no deadline.
 const changeTimeout = 10 * time.Second
 
 // Peers returns the configuration as this node knows it, sorted by id.
@@ -22,9 +22,8 @@ func (r *Replica) Peers() []Peer {
 	return nil
 }
 
-// AddNonvoter takes a node into the configuration: it gets the log and has no
-// vote. A node that is in it already stays what it is. A name that has another
-// id in the configuration is refused with *NameTakenError.
+// AddNonvoter takes a node into the configuration: it gets the log and has no vote. A node that is already
+// a member keeps its role. A name that has another id in the configuration is refused with *NameTakenError.
 func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 	return r.change(ctx, "add non-voter", id, func(e *engine, wait time.Duration) (raft.Future, error) {
 		for _, p := range e.peers() {
@@ -39,8 +38,8 @@ func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 	})
 }
 
-// AddVoter returns a node of the configuration a vote. It is for nodes that have
-// caught up: the vote counts at once.
+// AddVoter gives a node a vote. Call it only for nodes that have caught up, because the vote counts at
+// once.
 func (r *Replica) AddVoter(ctx context.Context, id string) error {
 	return r.change(ctx, "add voter", id, func(e *engine, wait time.Duration) (raft.Future, error) {
 		for _, p := range e.peers() {

@@ -11,16 +11,15 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// probe is how tests look into a replica and plant mistakes in it, to see that
-// they are caught. Production has none: the pointer is nil.
+// probe lets tests look into a replica, and plant bugs to check that they are caught. In production the
+// pointer is nil.
 type probe struct {
 	bugs bugs
 
-	// stores and snapshots put something between Raft and what it stores through,
-	// at each start of Raft.
+	// stores and snapshots wrap Raft's stores at each start of Raft.
 	stores    func(*raftstore.Store) (raft.LogStore, raft.StableStore)
 	snapshots func(*raftstore.Snapshots) raft.SnapshotStore
-	// started is called when Raft has been, before it can have done anything.
+	// started is called right after Raft has started, before it can have acted.
 	started func(*raft.Raft)
 	// state is told of each state Raft takes, on Raft's main goroutine.
 	state func(*raft.Raft, raft.RaftState)

@@ -14,10 +14,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/future"
 )
 
-// Submit queues a batch. Batches of one caller are appended in the order of its
-// calls. It never waits: an error is at once *NotLeaderError, ErrDraining,
-// *OverloadedError, *DiskLowError or *record.InvalidError, and the batch then is certainly not
-// appended; everything later comes through the Pending.
+// Submit queues a batch and never waits. Batches of one caller are appended in the order of its calls.
+// After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError or
+// *record.InvalidError) the batch is certainly not appended. The Pending reports every later outcome.
 func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if err := b.Check(); err != nil {
 		return nil, err
@@ -36,7 +35,7 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 		return nil, err
 	}
 	if e.detector.Doubted() {
-		return nil, ErrDraining // it may be this node that is wrong
+		return nil, ErrDraining // this node's state may be the wrong one
 	}
 	if (b.Parts != nil || b.Marks != nil) && !r.topics.IsEnabled() {
 		if !r.View().IsLeader || r.topics.IsEnabled() {
@@ -48,8 +47,8 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	return e.batch.Submit(b)
 }
 
-// OffsetOf is where the record with a request key is, as far as this node has applied the
-// log. The record may have been given up since.
+// OffsetOf returns the offset of the record with a request key, as far as this node has applied the log.
+// Retention may have deleted the record since.
 func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 	e := r.engine.Load()
 	if e == nil {
@@ -58,7 +57,7 @@ func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 	return e.fsm.offsetOf(key)
 }
 
-// visible returns how much of the log this node shows.
+// visible returns the position below which this node's records are readable.
 func (r *Replica) visible() record.Position { return record.Position(r.store.Log().Visible()) }
 
 // WaitPosition waits, at most bound, until every record below position can be
@@ -69,8 +68,8 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bo
 		return nil
 	}
 	if r.View().IsLeader {
-		// A leader that lost its cluster without knowing must not say this. The
-		// check costs a heartbeat, on a path that is an error anyway.
+		// A leader that was deposed without knowing it must not call the position unknown. The check costs
+		// a heartbeat, but only on a path that fails anyway.
 		ctx, cancel := context.WithTimeout(ctx, max(bound, r.cfg.Heartbeat))
 		visible, err := r.ReadIndex(ctx)
 		cancel()
@@ -96,8 +95,7 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bo
 	}
 }
 
-// Drain refuses batches from now on, for good, and waits until none waits or is
-// in flight.
+// Drain refuses all further batches, and waits until none is queued or in flight.
 func (r *Replica) Drain(ctx context.Context) error {
 	r.draining.Store(true)
 	e := r.engine.Load()
@@ -120,7 +118,7 @@ func (r *Replica) SetLowest(ctx context.Context, off uint64) error {
 	return e.result(future.Await(ctx, e.raft.Apply(entry.SetLowest(off), 0), e.done), "set lowest offset")
 }
 
-// result turns an error of Raft's into one of ours.
+// result translates an error of Raft into one of this package.
 func (e *engine) result(err error, op string) error {
 	switch {
 	case err == nil:

@@ -6,15 +6,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pushedLog is the log store that Raft gets. It has the transport send what a leader stores.
+// pushedLog is the log store that Raft gets. It makes the transport send entries while a leader stores
+// them.
 type pushedLog struct {
 	raft.LogStore
 	e *engine
 }
 
-// StoreLogs stores entries. If this node leads and they are all commands, followers are sent
-// them meanwhile. A configuration counts from the moment it is stored (I24), and a no-op tells
-// followers of a term: both go the library's way.
+// StoreLogs stores entries. If this node leads and they are all commands, the transport sends them to the
+// followers meanwhile. A configuration counts from the moment it is stored (I24), and a no-op tells
+// followers of a term: the library sends both, after they are stored.
 //
 // On Raft's main goroutine State is exact: an AppendEntries that brings entries has made this
 // node a follower before it stores them.

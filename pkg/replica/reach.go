@@ -16,18 +16,17 @@ import (
 const (
 	// tryPeriod is how often a follower tries to connect to its leader.
 	tryPeriod = 2 * time.Second
-	// tries is how many attempts in succession have to fail before it tells the leader.
+	// tries is how many attempts in a row must fail before the follower tells the leader.
 	tries = 2
-	// leavePause is how long a node that handed leadership on because others could not
-	// connect to it keeps it the next time, whatever they say; leaveRetry is how long it
-	// waits when no other node took it.
+	// leavePause is how long a node waits, after it handed leadership on because others could not connect
+	// to it, before it does so again. leaveRetry is the wait if no other node took over.
 	leavePause = time.Minute
 	leaveRetry = 5 * time.Second
 	// passTimeout bounds a transfer that a follower asks its leader for.
 	passTimeout = 10 * time.Second
 )
 
-// reach is what a follower tells its leader in the answers to it.
+// reach holds the remarks that a follower adds to its answers to the leader.
 type reach struct {
 	encoded    atomic.Pointer[[]byte]
 	hasReaders atomic.Bool // at the last answer
@@ -63,8 +62,8 @@ func (s *reach) unreached() []string {
 	return s.said.Unreached
 }
 
-// tryLeader tries to connect to the leader now and then. A leader that no node can connect
-// to goes on over the connections that it opened itself, and only its clients miss it.
+// tryLeader periodically tries to connect to the leader. A leader that accepts no connections keeps leading
+// over those that it opened itself, so only its clients would notice.
 func (e *engine) tryLeader() {
 	if e.r.cfg.Dial == nil {
 		return
@@ -146,9 +145,9 @@ func (e *engine) leaveUnreached() {
 	e.r.stays.Store(now.Add(pause).UnixNano())
 }
 
-// betterReached returns the voters that cannot connect to this node, which leads, and those
-// that could lead better, by which nodes can connect to each other. One with too little room could not, and
-// a log that is being repaired comes first.
+// betterReached returns the voters that are better connected than this leader (heirs), and those that
+// cannot connect to it (complaints). A voter below its reserve is no heir. While this node repairs its log,
+// both lists are empty.
 func (e *engine) betterReached() (heirs, complaints []string) {
 	v := e.r.View()
 	if !v.IsLeader || v.Draining || e.r.WaitsFor() != "" {
@@ -178,10 +177,9 @@ func (e *engine) betterReached() (heirs, complaints []string) {
 	return slices.DeleteFunc(heirs, func(id string) bool { return low[id] }), complaints
 }
 
-// better returns the voters that could lead better than the leader, sorted: a majority can
-// connect to them, and they to a majority, which a leader has to do. There are none while a
-// majority can connect to the leader. unreached has the voters that answer, each with those
-// that it cannot connect to.
+// better returns, sorted, the voters that can connect to a majority and that a majority can connect to. It
+// returns none while a majority can connect to the leader. unreached maps each voter that answers to the
+// voters that it cannot connect to.
 func better(leader string, voters int, unreached map[string][]string) (heirs []string) {
 	reached := func(id string) (by, to int) {
 		for other, cannot := range unreached {
@@ -206,10 +204,9 @@ func better(leader string, voters int, unreached map[string][]string) (heirs []s
 	return heirs
 }
 
-// PassTransfer has the leader hand leadership to target, or to any fit voter when it is "",
-// and returns the next leader. It is for a follower, and for a leader that cannot be connected
-// to: the request goes with this node's answers to it. A leader that does not know such
-// requests does nothing.
+// PassTransfer asks the leader to hand leadership to target, or to any suitable voter if target is "", and
+// returns the next leader. A follower calls it when it cannot connect to the leader: the request travels in
+// its answers to AppendEntries. A leader of an older version ignores the request.
 func (r *Replica) PassTransfer(ctx context.Context, target string) (leader string, err error) {
 	e, v := r.engine.Load(), r.View()
 	if e == nil {

@@ -14,17 +14,15 @@ import (
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-// ReadIndex gives, on the leader, the position a read that begins now has to see:
-// whatever was acknowledged to a producer, or shown to a reader, by any node before
-// the call lies below it. It costs a heartbeat to a majority, which concurrent
-// calls share. It blocks until a majority has answered and the position is applied
-// here, or ctx ends; *NotLeaderError: this node does not lead, or ceased to.
+// ReadIndex returns, on the leader, the position that a read starting now must see. Every record that any
+// node acknowledged or showed before the call lies below it. It costs a heartbeat to a majority, which
+// concurrent calls share. It blocks until a majority has answered and the position is applied here, or ctx
+// ends. The error is a *NotLeaderError if this node does not lead, or stops leading.
 //
-// The leader takes its commit index and then learns from a majority, itself
-// included, that it still led: from successful AppendEntries of its term that were
-// *started after* the read. An answer to an older one may have been on its way
-// while the others elected another leader (raft.VerifyLeader counts those, too, and
-// is here only to make Raft send heartbeats at once).
+// The leader reads its commit index, and then confirms with a majority, itself included, that it still
+// leads. Only successful AppendEntries of its term that *started after* the read count: the answer to an
+// older one may have been in transit while the others elected a new leader. raft.VerifyLeader counts older
+// ones too, so it serves only to make Raft send heartbeats at once.
 func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err error) {
 	e := r.engine.Load()
 	if e == nil {
@@ -34,7 +32,7 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 		return 0, e.notLeader()
 	}
 	if e.detector.Doubted() {
-		return 0, ErrDraining // it may be this node that is wrong
+		return 0, ErrDraining // this node's state may be the wrong one
 	}
 	index, err := e.reads.rounds.Do(ctx)
 	if err == nil {
@@ -53,8 +51,8 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 	return position, nil
 }
 
-// readRound confirms this node's leadership for the calls that share it, and gives
-// the commit index all of them have to see.
+// readRound confirms this node's leadership for the calls that share it, and returns the commit index that
+// they must see.
 func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err error) {
 	began := time.Now()
 	term, err := e.ledTerm(ctx)
@@ -69,7 +67,7 @@ func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err er
 		changed := e.r.Changes()
 		switch {
 		case !e.leads(term):
-			// Its own word is one of the majority's, and no longer holds.
+			// The majority includes this node, so it must still lead.
 			return 0, e.notLeader()
 		case e.majority(e.reads.answers.Of()):
 			e.r.metrics.reads.Observe(float64(calls))
@@ -92,8 +90,8 @@ func (e *engine) leads(term uint64) bool {
 	return e.raft.CurrentTerm() == term && e.raft.State() == raft.Leader && e.raft.CurrentTerm() == term
 }
 
-// ledTerm is the term this node leads in. It waits until an entry of that term is
-// applied: before, the commit index may be below what earlier leaders acknowledged.
+// ledTerm returns the term in which this node leads. It waits until an entry of that term is applied. Until
+// then, the commit index may be below what earlier leaders acknowledged.
 func (e *engine) ledTerm(ctx context.Context) (uint64, error) {
 	for {
 		changed := e.r.Changes()
@@ -114,7 +112,7 @@ func (e *engine) ledTerm(ctx context.Context) (uint64, error) {
 	}
 }
 
-// majority reports whether the voters that answered are one, with this node.
+// majority reports whether this node and the voters that answered are a majority.
 func (e *engine) majority(answered map[string]bool) bool {
 	voters, have := 0, 0
 	for _, p := range e.peers() {
@@ -147,13 +145,13 @@ func (e *engine) awaitApplied(ctx context.Context, index uint64) error {
 	return nil
 }
 
-// reads is what linearizable reads need of one run of Raft: their rounds, the nodes that answered in
-// the one under way, and word of what is applied. While there are none, a batch of applied entries
-// costs an atomic load more.
+// reads is the state of linearizable reads in one run of Raft: their rounds, the nodes that answered in the
+// current round, and a signal for applied entries. Without reads, it costs one atomic load per batch of
+// applied entries.
 type reads struct {
 	rounds  *rounds.Group[uint64]
 	answers *raftnet.Answers
-	waits   atomic.Bool // a read waits for what is applied
+	waits   atomic.Bool // a read waits for entries to be applied
 
 	mu      sync.Mutex
 	applied chan struct{} // closed by the next batch applied; nil while no read waits; guarded by mu
@@ -163,8 +161,8 @@ func newReads(run func(context.Context, int) (uint64, error), older bool) *reads
 	return &reads{rounds: rounds.New(run), answers: raftnet.NewAnswers(older)}
 }
 
-// moved returns a channel that is closed when more is applied. Take it first, then
-// look: nothing is missed.
+// moved returns a channel that is closed when more entries are applied. Take the channel before checking
+// the applied index, so that no change is missed.
 func (s *reads) moved() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,7 +173,7 @@ func (s *reads) moved() <-chan struct{} {
 	return s.applied
 }
 
-// advance follows every batch of applied entries.
+// advance wakes the waiting reads. It runs after every batch of applied entries.
 func (s *reads) advance() {
 	if !s.waits.Load() {
 		return

@@ -12,28 +12,27 @@ import (
 )
 
 const (
-	// nearEnough is how long a follower that is ready would at most keep others waiting for
-	// it, if the next node stopped then.
+	// nearEnough is the longest that a ready follower may need to catch up. Commits would wait that long
+	// for it if another node stopped.
 	nearEnough = time.Second
-	// chaseFor is how long a follower that has what was committed at its start comes closer
-	// to its leader before it is ready anyway: under full load it may never come near.
+	// chaseFor is how long a follower keeps catching up, once it has what was committed at its start,
+	// before it is ready anyway. Under full load it may never get near enough.
 	chaseFor = 30 * time.Second
 )
 
-// goal is what a follower has to have to be ready. It is found once in the life of the
-// process: a Raft that starts again within it has to reach the same.
+// goal is what a follower must have applied to be ready. It is set once per process, and also holds after a
+// restart of Raft.
 type goal struct {
-	// committed is the first commit index that a leader said, 0 before it did. The leader
-	// may have said it before this node started: it repeats what a node that was away has
-	// not answered.
+	// committed is the first commit index that a leader sent, or 0. It may date from before this node
+	// started, because a leader repeats requests that an absent node has not answered.
 	committed atomic.Uint64
 	// position is the last answer of a leader to a question asked since this node started.
 	// Nil: this node has not come near enough yet.
 	position atomic.Pointer[record.Position]
 }
 
-// follow finds this node's goal: it reaches what a leader says is committed, and then what
-// one says anew, until that has taken no longer than nearEnough.
+// follow sets this node's goal. It asks the leader what is committed and catches up with that, until one
+// such round takes no longer than nearEnough.
 func (e *engine) follow() {
 	if e.r.cfg.ReadIndex == nil || e.r.goal.position.Load() != nil {
 		return
@@ -56,8 +55,8 @@ func (e *engine) follow() {
 	}
 }
 
-// reachEnd asks for the end of what is committed and waits until this node shows that. near
-// says whether it took no longer than nearEnough.
+// reachEnd asks the leader for its committed position and waits until that is readable here. near reports
+// whether it took no longer than nearEnough.
 func (e *engine) reachEnd(ctx context.Context) (position record.Position, near bool, err error) {
 	asked := time.Now()
 	position, err = e.askEnd(ctx)
@@ -75,13 +74,13 @@ const (
 	lastAsk  = 5 * time.Second
 )
 
-// atOnce is the first time of timers that begin with an attempt. Timers that are due when they
-// are made run on several threads at a time in testing/synctest, where the race detector then
-// crashes (Go 1.26).
+// atOnce is the first delay of a timer that should fire immediately. Timers that are already due when they
+// are created run on several threads at a time in testing/synctest, where the race detector then crashes
+// (Go 1.26).
 const atOnce = time.Nanosecond
 
-// askEnd asks the leader of the moment for its ReadIndex until one answers or ctx ends. A
-// node that has become ready, by leading, has nothing to ask.
+// askEnd asks the current leader for its ReadIndex until a leader answers or ctx ends. It returns 0 if this
+// node becomes ready by leading.
 func (e *engine) askEnd(ctx context.Context) (position record.Position, err error) {
 	again := time.NewTimer(atOnce)
 	defer again.Stop()
@@ -113,8 +112,8 @@ func (e *engine) askEnd(ctx context.Context) (position record.Position, err erro
 	return 0, nil
 }
 
-// heard takes note of an AppendEntries that says how far the log is committed. A leader
-// that has just started itself knows nothing as committed, and says 0.
+// heard records the commit index of an AppendEntries. A leader that has just started knows of no commit,
+// and sends 0.
 func (e *engine) heard(term, commit uint64) func() {
 	if e.ready.Load() || term < e.raft.CurrentTerm() {
 		return nil
@@ -134,7 +133,7 @@ func (e *engine) isReady(leads bool) bool {
 	if !leads && !e.reachedGoal() {
 		return false
 	}
-	e.fsm.mu.Lock() // an entry applied from now on is looked at, too
+	e.fsm.mu.Lock() // ApplyBatch does this check for later entries
 	defer e.fsm.mu.Unlock()
 	if err := e.fsm.foreign(); err != nil {
 		e.r.fail(err)
@@ -147,7 +146,7 @@ func (e *engine) isReady(leads bool) bool {
 	return true
 }
 
-// reachedGoal reports whether a follower has applied what it has to have.
+// reachedGoal reports whether a follower has applied its goal.
 func (e *engine) reachedGoal() bool {
 	committed := e.r.goal.committed.Load()
 	if committed == 0 || e.raft.CommitIndex() < committed || !e.appliedTo(committed) {
@@ -160,8 +159,8 @@ func (e *engine) reachedGoal() bool {
 	return position != nil && e.r.visible() >= *position
 }
 
-// appliedTo reports whether the state machine has applied everything up to index,
-// which is committed. What Raft keeps for itself counts as applied.
+// appliedTo reports whether the state machine has applied everything up to index, which is committed.
+// Raft's own entries, such as no-ops, count as applied.
 func (e *engine) appliedTo(index uint64) bool {
 	log := e.r.store.Log()
 	for i := index; i > e.fsm.applied.Load() && i > log.Start().Index; i-- {

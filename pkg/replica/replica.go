@@ -38,9 +38,9 @@ type Replica struct {
 	topics    *catalog.Catalog
 	consumers *dispatch.Dispatcher
 	lock      io.Closer     // of the data directory
-	rules     rules         // allRules, but for tests
+	rules     rules         // allRules, except in tests
 	reserve   *reserve.Disk // of disk space
-	older     bool          // test switch, see reads
+	older     bool          // test switch, see raftnet.Answers
 	trusting  bool          // test switch: retention by age never doubts a clock
 	probe     *probe        // of tests; nil in production
 
@@ -48,7 +48,7 @@ type Replica struct {
 	// guarded by it.
 	life    sync.Mutex
 	cluster string // uuid, "" until bound; then it never changes
-	running bool   // Run is on its way
+	running bool   // Run is running
 	closed  bool
 
 	engine  atomic.Pointer[engine] // nil while Raft does not run
@@ -63,21 +63,21 @@ type Replica struct {
 	transfers atomic.Int32 // Transfers under way
 
 	clocks   retention.Clocks // of the other nodes
-	keep     keep             // what retention is to leave
+	keep     keep             // the current retention limits
 	limits   atomic.Pointer[TopicLimits]
 	retained *retentionMetrics
 
 	fatal     chan struct{} // closed by the first fatal fault
 	fatalErr  error         // written before fatal is closed
 	fatalOnce atomic.Bool
-	ops       *vfs.Ops      // what the filesystem is at
+	ops       *vfs.Ops      // filesystem operations in progress
 	hung      chan struct{} // closed when the fatal fault is an operation that hangs: its goroutine cannot be waited for
 
 	repair    *repair.Repairer // its Run is started only with a Config.Source
 	candidacy candidacy
 
 	votes     *election.Votes
-	learned   bool   // votes has heard the other voters since Open; of one goroutine of the engine
+	learned   bool   // the other voters were asked since Open; used only by learn
 	startTerm uint64 // Raft's term at Open
 
 	installs chan raftstore.Installed // unbuffered: to Run
@@ -204,12 +204,13 @@ func (r *Replica) bound() string {
 	return ""
 }
 
-// fail notes the first fatal fault. It is called from whatever goroutine met it,
-// which then ends; Run stops everything else.
+// fail records the first fatal fault. The goroutine that met the fault calls it and then ends. Run stops
+// everything else.
 func (r *Replica) fail(err error) {
 	if r.fatalOnce.CompareAndSwap(false, true) {
 		if lost := lostRecords(r.cfg.ID, err); lost != nil {
-			// Started again, the node would show these records until it hears the leader.
+			// Mark the directory: after a restart, the node would serve these records until it hears the
+			// leader.
 			err = errors.Join(lost, lost.Mark(r.cfg.FS, r.cfg.Dir))
 		}
 		r.fatalErr = err
@@ -217,14 +218,15 @@ func (r *Replica) fail(err error) {
 	}
 }
 
-// hang is fail for an operation that hangs. Nothing that it still does counts.
+// hang is fail for an operation that hangs. The store ignores whatever that operation still does.
 func (r *Replica) hang(err error) {
 	close(r.hung) // before Run ends and stops Raft, which must not wait for it
 	r.fail(err)
 	r.store.Condemn(err)
 }
 
-// unlessHung waits for f, but not when an operation hangs, which f may wait for.
+// unlessHung runs f and waits for it. It stops waiting when an operation hangs, because f may depend on
+// that operation.
 func (r *Replica) unlessHung(f func()) {
 	done := make(chan struct{})
 	go func() {
@@ -259,7 +261,7 @@ func (r *Replica) guard(f func() error) error {
 	return &FatalError{Err: r.fatalErr}
 }
 
-// errInterrupted ends what met damage that was not known before.
+// errInterrupted ends an operation that found new damage.
 var errInterrupted = errors.New("the log is damaged")
 
 // Run starts Raft, once the node belongs to a cluster, and keeps it going until
@@ -330,15 +332,14 @@ func (r *Replica) serve(ctx context.Context) error {
 	}
 }
 
-// leads reports whether this node's Raft leads. On Raft's main goroutine that stays so.
+// leads reports whether this node's Raft leads. On Raft's main goroutine, the answer cannot go stale.
 func (r *Replica) leads() bool {
 	e := r.engine.Load()
 	return e != nil && e.raft.State() == raft.Leader && r.rules.forget
 }
 
-// restart starts Raft again over what is stored: it took a configuration for the
-// newest that the disk had no room for, and would count votes, commit and take
-// checkpoints by it.
+// restart starts Raft again from the stored state. Raft has adopted a configuration that the full disk
+// refused, and would otherwise use it to count votes, commit and take checkpoints.
 func (r *Replica) restart() error {
 	r.life.Lock()
 	defer r.life.Unlock()
@@ -382,11 +383,10 @@ func (r *Replica) Close() error {
 // HasState reports whether this node was ever part of a cluster.
 func (r *Replica) HasState() bool { return r.store.HasState() }
 
-// Log is the log, for reads. It stays the same until Close.
+// Log returns the log, for reads. It stays the same until Close.
 func (r *Replica) Log() *commitlog.Log { return r.store.Log() }
 
-// Raft is for autopilot only: nil while Raft does not run, and another one after
-// a checkpoint was installed.
+// Raft returns the running Raft, or nil. Only autopilot may use it. Installing a checkpoint replaces it.
 func (r *Replica) Raft() *raft.Raft {
 	if e := r.engine.Load(); e != nil {
 		return e.raft
@@ -394,8 +394,8 @@ func (r *Replica) Raft() *raft.Raft {
 	return nil
 }
 
-// Bind makes this node, durably and for ever, one of the cluster with that uuid,
-// and starts Raft if Run is on its way. Binding it again to the same is nothing.
+// Bind makes this node a permanent member of the cluster with that uuid, durably, and starts Raft if Run is
+// running. Binding it to the same cluster again does nothing.
 func (r *Replica) Bind(uuid string) error {
 	r.life.Lock()
 	defer r.life.Unlock()
@@ -428,9 +428,8 @@ func (r *Replica) bind(uuid string) error {
 	return nil
 }
 
-// Unbind makes a node that is open, and does not run yet, belong to no cluster. It finishes an
-// offline Unbind that a crash ended after the node's id was removed. ErrHasState: the node was in a
-// cluster.
+// Unbind removes the cluster binding of a node that is open but not running. It finishes an offline Unbind
+// that crashed after it removed the node's id. The error is ErrHasState if the node has Raft state.
 func (r *Replica) Unbind(cluster string) error {
 	r.life.Lock()
 	defer r.life.Unlock()
@@ -452,10 +451,9 @@ func (r *Replica) Unbind(cluster string) error {
 	return nil
 }
 
-// Bootstrap begins the cluster's history with a configuration of these servers,
-// all voters, this node among them. It may be called on one node of a cluster
-// only; the others learn the configuration by replication. One that a crash
-// interrupted is done again.
+// Bootstrap begins the cluster's history with a configuration of these servers, all voters, this node among
+// them. It may be called on one node of a cluster only; the others learn the configuration by replication.
+// It can be called again after a crash interrupted it.
 func (r *Replica) Bootstrap(_ context.Context, uuid string, servers []string) error {
 	config := raft.Configuration{}
 	self := false
@@ -489,7 +487,7 @@ func (r *Replica) Bootstrap(_ context.Context, uuid string, servers []string) er
 		err = fmt.Errorf("bootstrap: %w", err)
 	}
 	if r.running {
-		// Refused or not: as a node of the cluster it goes on.
+		// The node is bound to the cluster, so Raft starts even if the bootstrap failed.
 		err = errors.Join(err, r.startEngine())
 	}
 	return err

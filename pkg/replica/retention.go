@@ -13,17 +13,16 @@ import (
 )
 
 const (
-	// retainPeriod is how often the leader looks at what may go.
+	// retainPeriod is how often the leader checks for records to delete.
 	retainPeriod = time.Second
 	// retainTimeout bounds one entry of retention.
 	retainTimeout = 10 * time.Second
-	// clockGrace is how long a new leader may be without enough clocks before it
-	// says so.
+	// clockGrace is how long a leader may lack a majority of agreeing clocks before it reports the pause.
 	clockGrace = 10 * time.Second
 )
 
-// Retain changes what the cluster keeps, from Config's, when this node leads: every
-// node should be told the same. It does not block. What has gone stays gone.
+// Retain replaces Config.Retain, which applies while this node leads. Give every node the same. It does not
+// block, and does not bring deleted records back.
 func (r *Replica) Retain(keep Retain) { r.keep.set(keep) }
 
 // NoteClock takes a reading of another node's clock, as retention.Clocks.Note does.
@@ -31,20 +30,20 @@ func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
 	r.clocks.Note(id, clock, sent, received)
 }
 
-// Loss is what a change of Retain has the cluster give up at once.
+// Loss describes the records that a change of Retain deletes at once.
 type Loss struct {
 	From, To uint64 // the records [From, To); the lowest offset before and after
-	Bytes    int64  // what this node's segments take that go with them
+	Bytes    int64  // size of this node's segments that are deleted with them
 	Left     uint64 // records that are kept
 }
 
-// Records is how many go.
+// Records returns how many records are deleted.
 func (l Loss) Records() uint64 { return l.To - l.From }
 
-// Loss tells what would go if the cluster kept only what to says, beyond what goes
-// anyway: by this node's log, and its clock, whether it leads or not. An error is about
-// age alone, and what it says is then too little. With topics, From and To are positions, and the
-// figures include the records between them of topics with an age of their own, which stay.
+// Loss returns what the limits to would delete beyond the current limits. It uses this node's log and
+// clock, whether the node leads or not. An error concerns only the limit on age, and the result is then too
+// low. With topics, From and To are positions, and the figures include records of topics with an age of
+// their own, although those stay.
 func (r *Replica) Loss(to Retain) (Loss, error) {
 	log, now := floored{r.store.Log(), r.topics.Floors()[0]}, r.cfg.Clock()
 	is, _ := r.keep.get()
@@ -63,7 +62,7 @@ func (r *Replica) Loss(to Retain) (Loss, error) {
 	return l, err
 }
 
-// keep is a Retain that changes.
+// keep holds a Retain and signals its changes.
 type keep struct {
 	mu      sync.Mutex
 	is      Retain        // guarded by mu
@@ -94,8 +93,8 @@ type floored struct {
 
 func (f floored) Lowest() uint64 { return max(uint64(f.floor), f.Log.Lowest()) }
 
-// retain is the leader's part in retention: it tells the cluster the floors of
-// the topics, and its limits for them. What each node then removes is maintenance's.
+// retain is the leader's part of retention: it replicates the floors of the topics and its topic limits.
+// maintenance then removes the data on each node.
 func (e *engine) retain() {
 	r := e.r
 	ctx, cancel := context.WithCancel(context.Background())

@@ -2,17 +2,17 @@ package replica
 
 import "github.com/logd-io/logd/pkg/replica/raftnet"
 
-// rules are what protects a node from faults of the library and from damage. Tests switch one off to
-// show what it is for; everything else uses allRules.
+// rules protect a node from faults of the library and from damage. Tests switch one off to show why it is
+// needed. Everything else uses allRules.
 type rules struct {
 	net       raftnet.Rules
 	reserve   bool // a node almost out of disk takes no records
-	prove     bool // a peer's entries replace ours only when they are proved
+	prove     bool // a peer's entries replace this node's only when they are proved
 	candidacy bool // a damaged node delays its own candidacy
 	forget    bool // a configuration that was refused for a full disk ends that run of Raft (I24)
 	recalls   bool // a node that lost what it had acknowledged elects no leader without it (I27)
 	push      bool // a leader sends entries while it stores them, and a commit when it happens (I28)
-	offered   bool // a leader counts those among its log's when a peer asks (I28)
+	offered   bool // a leader reports entries that it is still storing as part of its log (I28)
 }
 
 var allRules = rules{

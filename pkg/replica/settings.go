@@ -10,8 +10,8 @@ import (
 
 // raftConfig returns the settings every node runs with. What is not obvious:
 //
-//   - CommitTimeout is how often the library repeats to each follower what the log ends
-//     with and what of it is committed. pusher tells both at once, so the repetition is
+//   - CommitTimeout is how often the library repeats the log's end and the commit index to
+//     each follower. raftnet's pusher sends both at once, so the repetition matters
 //     only for a follower that refused an entry, or has not got one that the library
 //     believes it has.
 //   - TrailingLogs and SnapshotThreshold at their largest: Raft never deletes

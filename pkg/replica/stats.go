@@ -2,7 +2,7 @@ package replica
 
 import "time"
 
-// Stats looks at Raft and at the log. It does not wait for either.
+// Stats returns figures of Raft and the log. It waits for neither.
 func (r *Replica) Stats() Stats {
 	log := r.store.Log()
 	ls := log.Stats()

@@ -20,7 +20,7 @@ import (
 const (
 	// Format is the newest format of entries and checkpoints that this version reads. 2 has topics.
 	Format = 2
-	// DefaultMaxTopics and DefaultTopicsPerMinute stand for the zeros of TopicLimits.
+	// DefaultMaxTopics and DefaultTopicsPerMinute replace zero values in TopicLimits.
 	DefaultMaxTopics       = 10_000
 	DefaultTopicsPerMinute = 1000
 
@@ -107,9 +107,9 @@ func (r *Replica) checkFormats(ctx context.Context, peers []Peer) error {
 	return &refusal
 }
 
-// CreateTopic creates an empty topic that keeps records for age; 0 means as the cluster does. creator is
-// that of Batch. Like the other changes it is the leader's, enables topics, and is refused with a
-// *TopicError.
+// CreateTopic creates an empty topic that keeps records for age; 0 means as the cluster does. creator is as
+// in Batch.Creator. Like the other changes, it works only on the leader, enables topics, and reports a
+// refusal as a *TopicError.
 func (r *Replica) CreateTopic(ctx context.Context, name string, age time.Duration, creator uint64) error {
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Create, Name: name, Age: age, Creator: creator})
 }
@@ -191,7 +191,7 @@ func (e *engine) control(ctx context.Context, data []byte, op string) (machine.V
 	return a.verdict, nil
 }
 
-// enforceLimits has this leader replicate its limits, if others are in force (I30).
+// enforceLimits replicates this leader's limits, if different ones are in force (I30).
 func (e *engine) enforceLimits(ctx context.Context) {
 	r := e.r
 	if own := r.TopicLimits(); r.topics.IsEnabled() && r.topics.Limits() != own {

@@ -19,8 +19,8 @@ import (
 // when it is "". Batches are refused meanwhile, and those submitted before are decided
 // first: Raft would otherwise end them with an unknown outcome.
 //
-// A voter that has just started refuses to lead for a moment, and the chosen one may die after its
-// answer. Transfer then tries again, and takes batches in between.
+// A voter that has just started refuses to lead for a moment, and the chosen one may die after its answer.
+// Transfer then tries again, and accepts batches between the attempts.
 func (r *Replica) Transfer(ctx context.Context, target string) error {
 	for giveUp := time.Now().Add(election.Patience); ; {
 		err := r.transfer(ctx, target)
@@ -55,8 +55,8 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 	if err := e.batch.Drained(ctx); err != nil {
 		return fmt.Errorf("drain before transfer: %w", err)
 	}
-	// Under load a majority has just answered, and need not be heard again; but if the drain
-	// took long, the voters that answered may be gone.
+	// Under load a majority has just answered, and those answers count. But after a long drain, voters that
+	// answered before it may be gone.
 	since := time.Now().Add(-r.cfg.Heartbeat / 4)
 	if since.Before(asked) {
 		since = asked
@@ -95,18 +95,17 @@ func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
 	}
 }
 
-// heir waits, as long as an election may take, until target, or with "" any voter,
-// has answered since then and has all of the log. *NotLeaderError: another node leads by now,
-// which the View that the caller went by may not have said yet.
+// heir waits, at most a heartbeat timeout, until target has answered after since and has the whole log. If
+// target is "", any voter will do. The error is a *NotLeaderError if this node has stopped leading, which
+// the caller's View may not have shown yet.
 //
-// Raft would wait itself, in a way that is open in v1.8.0: told to hand over to one
-// that is behind and takes nothing, it hangs at the second attempt, and refuses every
-// record until that one is back. And where it is to choose, it does not ask which voters
-// are alive.
+// Raft's own wait has a bug in v1.8.0. If the target is behind and accepts nothing, the second attempt
+// hangs, and Raft refuses every record until the target is back. Also, when Raft chooses the target, it
+// does not check which voters are alive.
 func (e *engine) heir(ctx context.Context, target string, since time.Time) (string, error) {
 	timer := time.NewTimer(e.r.cfg.Heartbeat)
 	defer timer.Stop()
-	e.raft.VerifyLeader() // has every follower answer at once
+	e.raft.VerifyLeader() // makes every follower answer at once
 	for {
 		news, changed := e.voters.news(), e.r.Changes()
 		if e.raft.State() != raft.Leader {
@@ -129,15 +128,15 @@ func (e *engine) heir(ctx context.Context, target string, since time.Time) (stri
 	}
 }
 
-// fit is target, or with "" any voter, but one with room on its disk before one without,
-// if it has answered since then and has all of the log; or why there is none.
+// fit returns target if it has answered after since and has the whole log. If target is "", it returns any
+// such voter, and prefers one above its disk reserve. Otherwise why gives the reason.
 func (e *engine) fit(target string, since time.Time) (heir string, why error) {
 	last := e.raft.LastIndex()
 	why = errors.New("no other voter answers")
 	if target != "" {
 		why = fmt.Errorf("%s does not answer", target)
 	}
-	low := false // what the heir's disk is
+	low := false // the heir is below its reserve
 	for _, p := range e.peers() {
 		if !p.Voter || p.ID == e.r.cfg.ID || target != "" && p.ID != target {
 			continue

@@ -11,11 +11,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/future"
 )
 
-// View is the cluster as this node sees it now.
+// View returns the cluster as this node sees it now.
 func (r *Replica) View() View { return *r.view.Load() }
 
-// Changes returns a channel that is closed when View changes. Take it first, then
-// View: no change is missed.
+// Changes returns a channel that is closed when View changes. Take the channel before calling View, so that
+// no change is missed.
 func (r *Replica) Changes() <-chan struct{} {
 	r.viewMu.Lock()
 	defer r.viewMu.Unlock()
@@ -44,7 +44,7 @@ func (r *Replica) publish(v View) {
 		r.metrics.leader.Set(1)
 	}
 	if v.LeaderID != "" && v.LeaderID != r.led {
-		if r.led != "" { // else it is the first that is heard of since the start
+		if r.led != "" { // the first leader after the start is no change
 			r.metrics.leaders.Inc()
 		}
 		r.led = v.LeaderID
@@ -65,7 +65,7 @@ func (r *Replica) idleView() View {
 	return View{ClusterID: r.bound(), State: StateIdle, Draining: r.draining.Load()}
 }
 
-// watch keeps the View true, and announces a new leader of our own.
+// watch keeps the View current, and calls announce when this node becomes leader.
 func (e *engine) watch() {
 	var announced uint64 // term in which announce was called last
 	for {
@@ -119,14 +119,13 @@ func (e *engine) peers() []Peer {
 	return ps
 }
 
-// announce proposes the cluster's uuid as the first entry of our own in a new
-// term. Once it is applied here, so is everything earlier leaders committed:
-// Raft's no-op, which comes just before, never reaches the state machine. The
-// very first of these entries gives the cluster its uuid; the others must agree.
+// announce proposes the cluster's uuid as this leader's first entry in a new term. Once it is applied here,
+// so is everything earlier leaders committed: Raft's no-op, which comes just before, never reaches the
+// state machine. The very first of these entries gives the cluster its uuid; the others must agree.
 func (e *engine) announce() {
 	f := e.raft.Apply(entry.GiveTo(e.r.cluster), 0)
 	future.EndWith(f, e.done)
-	e.wg.Add(1) // watch holds the group, so it is not being waited out yet
+	e.wg.Add(1) // safe: watch is in the group, so its count is not zero
 	go func() {
 		defer e.wg.Done()
 		if f.Error() != nil {

@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	// diskRetryAfter is the hint to a producer that a disk keeps out.
+	// diskRetryAfter is the retry hint for a producer that is refused for low disk space.
 	diskRetryAfter = time.Second
 )
 
-// voters is what a leader has heard of the others: of their disks, and how far they are.
+// voters holds what a leader knows of its followers: their disks and their progress.
 type voters struct {
-	anyLow atomic.Bool // some peer in m is low: what every Submit looks at
+	anyLow atomic.Bool // some peer in m is low; every Submit reads it
 
 	mu    sync.Mutex
 	m     map[string]voter // by id; guarded by mu
 	asked chan struct{}    // closed by the next answer; nil: no goroutine waits; guarded by mu
 
-	requests chan passedOn // room for one: transfers that followers ask for
+	requests chan passedOn // capacity 1: transfers that followers ask for
 }
 
 type voter struct {
 	low       bool
-	end       uint64    // the last entry of ours that it is known to have
+	end       uint64    // the last entry of this leader that it is known to have
 	last      time.Time // when it last answered
 	unreached []string  // voters that it cannot connect to, by its last answer
 	request   uint64    // number of the last transfer it asked for
@@ -40,7 +40,7 @@ type passedOn struct {
 	raftnet.TransferRequest
 }
 
-// heard takes note of how a peer answered an AppendEntries.
+// heard records a peer's answer to an AppendEntries.
 func (v *voters) heard(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
 	refused := raftnet.IsRefusal(err)
 	if err != nil && !refused {
@@ -80,9 +80,9 @@ func (v *voters) heard(id string, req *raft.AppendEntriesRequest, resp *raft.App
 	v.anyLow.Store(any)
 }
 
-// endOf is the last entry of ours that a peer is known to have after its answer, where it
-// was known to have those up to before. A heartbeat tells of the peer's log how long it
-// was, and not whose entries they are.
+// endOf returns the last entry of this leader that a peer is known to have after its answer. before is the
+// previous such entry. The answer to a heartbeat gives only the length of the peer's log, not which leader
+// wrote it.
 func endOf(before uint64, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) uint64 {
 	switch {
 	case err != nil:
@@ -95,14 +95,14 @@ func endOf(before uint64, req *raft.AppendEntriesRequest, resp *raft.AppendEntri
 	return req.PrevLogEntry + uint64(len(req.Entries))
 }
 
-// of is what is known of a peer.
+// of returns what is known of a peer.
 func (v *voters) of(id string) voter {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.m[id]
 }
 
-// news is closed by the next answer of any peer.
+// news returns a channel that the next answer of any peer closes.
 func (v *voters) news() <-chan struct{} {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -112,8 +112,7 @@ func (v *voters) news() <-chan struct{} {
 	return v.asked
 }
 
-// stand says of a peer whether it is low, and whether it has answered within
-// limit.
+// stand reports whether a peer is below its reserve, and whether it has answered within limit.
 func (v *voters) stand(id string, limit time.Duration) (low, answers bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -121,10 +120,9 @@ func (v *voters) stand(id string, limit time.Duration) (low, answers bool) {
 	return p.low, time.Since(p.last) < limit
 }
 
-// room refuses a produce when too many disks are low for it to be committed
-// safely: unless a majority of voters, this node included, is above its reserve.
-// As long as no voter is known to be low, no produce is refused, whichever nodes are down: that
-// is Raft's affair. Once one is low, a voter that does not answer does not count.
+// room returns a *DiskLowError unless this node and a majority of voters are above their reserve. While no
+// voter is known to be low, room refuses nothing, and leaves nodes that are down to Raft. Once one is low,
+// a silent voter does not count towards the majority.
 func (e *engine) room() error {
 	self := e.r.reserve.IsLow()
 	if !e.r.rules.reserve || !self && !e.voters.anyLow.Load() {
@@ -160,5 +158,5 @@ func (e *engine) room() error {
 	return refusal
 }
 
-// silence is after how long without an answer a voter's disk is unknown.
+// silence returns how long a voter may be silent before the state of its disk counts as unknown.
 func (e *engine) silence() time.Duration { return max(2*time.Second, 4*e.r.cfg.Heartbeat) }

@@ -10,10 +10,9 @@ import (
 // watchdogPeriod is how often a replica looks for an operation that hangs.
 const watchdogPeriod = time.Second
 
-// watchDisk makes an operation that hangs fatal, until stop is closed: whichever
-// changes something below the data directory, of the log, the votes, a
-// checkpoint, the offset index. It has a goroutine of its own, since any other
-// may be the one that hangs.
+// watchDisk makes a hanging operation fatal, until stop is closed. It covers every change in the data
+// directory: the log, the votes, checkpoints and the offset index. It has its own goroutine, since any
+// other may be the one that hangs.
 func (r *Replica) watchDisk(stop <-chan struct{}) {
 	ticks := time.NewTicker(watchdogPeriod)
 	defer ticks.Stop()
@@ -31,18 +30,18 @@ func (r *Replica) watchDisk(stop <-chan struct{}) {
 	}
 }
 
-// watchdog finds a write that hangs. Such a write is fatal: it would keep Raft's
-// main loop, and with it a leader's whole cluster, for as long as the disk likes.
+// watchdog finds a write that hangs. Such a write is fatal: it would block Raft's main loop indefinitely,
+// and on a leader the whole cluster.
 //
-// It counts its own looks, not the time on the clock: a process that was stopped
-// for a while, or a machine that slept, has a write that is old and does not hang.
+// It counts its own checks, not clock time. After a process was stopped or a machine slept, a write can be
+// old without hanging.
 type watchdog struct {
 	limit time.Duration
 	op    uint64        // ID of the operation seen at the last look; 0: none
-	seen  time.Duration // how long it has been seen, look after look
+	seen  time.Duration // how long consecutive checks have seen it
 }
 
-// look takes note of the oldest operation under way.
+// look records the oldest operation in progress, and returns an error if it hangs.
 func (w *watchdog) look(op vfs.Op) error {
 	if op.ID == 0 || op.ID != w.op {
 		w.op, w.seen = op.ID, 0

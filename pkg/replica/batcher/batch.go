@@ -36,8 +36,8 @@ type Batch struct {
 	Creator uint64
 	// Timestamp is the leader's clock, unix ns; it answers "offset at a time".
 	Timestamp int64
-	// Commit, if it is set, takes how the batch was committed. It is the replica's until
-	// the batch is done.
+	// Commit, if set, receives the details of the batch's commit. The replica owns it until the batch is
+	// done.
 	Commit *Commit
 }
 
@@ -56,7 +56,7 @@ type Result struct {
 	FirstOffset record.Offset
 	Count       uint32
 	Duplicate   bool
-	Position    record.Position   // a node that shows it shows the batch
+	Position    record.Position   // a node that has reached this position shows the batch
 	Parts       []PartResult      // of a batch with parts, in place of FirstOffset
 	Marks       []machine.Verdict // of a batch with marks
 }

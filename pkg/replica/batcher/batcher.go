@@ -40,19 +40,18 @@ type Config struct {
 type Applied struct {
 	Outcomes []machine.Outcome
 	Term     uint64
-	Next     record.Position // behind the entry
+	Next     record.Position // the position after the entry
 }
 
 // Batcher is group commit. One goroutine (propose) packs the waiting batches into
 // entries and proposes them in order; another (collect) waits for the entries, in the
 // same order.
 //
-// Raft's main loop notices a commit only between two entries that it stores, so an entry
-// that is proposed while another is in flight delays the answer to that one by a sync of
-// the disk. Only entries that are full are worth that; up to MaxEntriesInFlight of them
-// are in flight. A smaller one gathers batches until nothing is in flight, and then until
-// the producers that were just answered have had time to send again: otherwise these would
-// wait for the commit of the others, and the others for theirs (see landed).
+// Raft's main loop notices a commit only between two entries that it stores, so an entry that is proposed
+// while another is in flight delays the answer to that one by a sync of the disk. Only full entries justify
+// that delay; up to MaxEntriesInFlight of them are in flight. A smaller one gathers batches until nothing
+// is in flight, and then until the producers that were just answered have had time to send again: otherwise
+// the producers would split into two groups that wait for each other's commits (see landed).
 type Batcher struct {
 	cfg Config
 
@@ -117,10 +116,10 @@ func (b *Batcher) Submit(batch Batch) (*Pending, error) {
 
 // gathering is how long the next entry waits for more batches while nothing is in flight.
 type gathering struct {
-	until time.Time // it waits no longer than that
-	full  int       // nor when it has so many batches
-	back  int       // so many of them would show that it was worth it; 0: it does not wait
-	rest  int       // entries that do not wait, since it was not worth it
+	until time.Time // the entry waits at most until then
+	full  int       // or until it has this many batches
+	back  int       // this many batches justify the wait; 0: the entry does not wait
+	rest  int       // how many entries skip the wait, after one that waited in vain
 }
 
 const (
@@ -130,7 +129,7 @@ const (
 	gatherRest = 16
 )
 
-// wake has propose look whether an entry is due.
+// wake makes propose check whether an entry is due.
 func (b *Batcher) wake() {
 	select {
 	case b.work <- struct{}{}:
@@ -138,8 +137,8 @@ func (b *Batcher) wake() {
 	}
 }
 
-// due returns whether the next entry is to be proposed. If it is not, but will be without
-// another call of submit or landed, after is the time until then.
+// due reports whether the next entry should be proposed now. If the entry only waits for time to pass,
+// after is the remaining time.
 func (b *Batcher) due() (due bool, after time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -157,9 +156,9 @@ func (b *Batcher) due() (due bool, after time.Duration) {
 	return after <= 0, after
 }
 
-// landed counts an entry that is no longer in flight, and whose batches are about to be
-// answered. The next entry waits a quarter of the time that this one took for as many batches
-// again. If less than half of them come, the following entries do not wait.
+// landed counts an entry that is no longer in flight, and whose batches are about to be answered. The next
+// entry waits for the same number of new batches, for at most a quarter of the time that this entry took.
+// If fewer than half arrive, the following entries do not wait.
 func (b *Batcher) landed(batches int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -183,7 +182,7 @@ func (b *Batcher) landed(batches int) {
 	}
 }
 
-// propose runs until stop is closed.
+// propose runs until Config.Stop is closed.
 func (b *Batcher) propose() {
 	defer close(b.flight)
 	gathered := time.NewTimer(longestGather)
@@ -240,7 +239,7 @@ func (b *Batcher) collect() {
 		for _, p := range pr.waiting {
 			size += p.size
 		}
-		// Released before the waiters know, so that what they send next fits.
+		// Release the bytes before answering, so that the producers' next batches fit.
 		b.release(size)
 		b.landed(len(pr.waiting))
 		if pr.acked {
@@ -325,7 +324,7 @@ func (b *Batcher) Load() int64 {
 }
 
 // locate turns the repeated parts among outcomes into duplicates, by looking their offsets up in the index.
-// A part stays Repeated if retention or damage has taken its record of the index.
+// A part stays Repeated if retention or damage has removed its record from the index.
 func (b *Batcher) locate(outcomes []machine.Outcome) {
 	for _, o := range outcomes {
 		for i, p := range o.Parts {

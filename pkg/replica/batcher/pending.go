@@ -22,15 +22,15 @@ type Pending struct {
 // Done is closed when the batch is decided.
 func (p *Pending) Done() <-chan struct{} { return p.done }
 
-// Result waits for Done and gives the decision: a Result, a *GapError,
-// *FencedError or *UnknownProducerError of the state machine, a *NotLeaderError
-// or ErrDraining when the batch was certainly not appended, or ErrOutcomeUnknown.
+// Result waits for Done and returns the outcome: a Result, a *GapError, *FencedError or
+// *UnknownProducerError of the state machine, a *NotLeaderError or ErrDraining when the batch was certainly
+// not appended, or ErrOutcomeUnknown.
 func (p *Pending) Result() (Result, error) {
 	<-p.done
 	return p.res, p.err
 }
 
-// Wait is Result, given up when ctx ends. The batch goes on without its waiter.
+// Wait is like Result, but returns when ctx ends. That does not cancel the batch.
 func (p *Pending) Wait(ctx context.Context) (Result, error) {
 	select {
 	case <-p.done:

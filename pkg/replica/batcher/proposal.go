@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// proposal is an entry in flight. Its batches are groups[0] pendings in the
-// first, groups[1] in the second, and so on.
+// proposal is an entry in flight. Its first batch merges groups[0] of the waiting Pendings, its second the
+// next groups[1], and so on.
 type proposal struct {
 	future  raft.ApplyFuture
 	taken   bool // Raft took it, as far as can be known
@@ -122,7 +122,7 @@ func (pr *proposal) decide(outcomes []machine.Outcome, next record.Position) {
 	}
 }
 
-// guess is the bug of giving offsets before an entry is applied.
+// guess is a planted bug: it assigns offsets before the entry is applied.
 func (pr *proposal) guess(next record.Offset) {
 	rest := pr.waiting
 	for _, n := range pr.groups {

@@ -14,23 +14,22 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// The file of the marks (see acks): two slots, written in turn, so that a write that
-// a crash cuts short leaves the other one whole.
+// The file of the Marks has two slots. They are written in turn, so that a crash during a write leaves the
+// other slot intact.
 //
 //	slot   magic "LOGDACK1" | crc32c u32 of what follows | length u32 | sequence u64
 //	       | marks in wire form, length bytes
 //
-// A slot that does not verify is passed over. The file is a safety net: a node without
-// it learns the marks from its peers.
+// A slot that does not verify is skipped. The file is a safety net: a node without it learns the marks from
+// its peers.
 const (
 	fileName  = "acknowledged"
 	fileMagic = "LOGDACK1"
-	slotBytes = 16 << 10 // room for maxPeers ids of the greatest length
+	slotBytes = 16 << 10 // room for maxNodes ids of the greatest length
 	headBytes = 24
 
-	// writePause is the shortest time between two writes of the file, and ackSyncs
-	// that between two syncs. The end of a process loses no written mark, a loss of
-	// power those of the last second.
+	// writePause is the shortest time between two writes of the file, and syncPause between two syncs. A
+	// crash of the process loses no written mark. A power loss loses those of the last second.
 	writePause = 100 * time.Millisecond
 	syncPause  = time.Second
 )
@@ -42,7 +41,7 @@ type file struct {
 	fs   vfs.FS
 	path string
 
-	turn  chan struct{} // capacity 1, filled by the goroutine that uses what follows
+	turn  chan struct{} // capacity 1: a lock for the fields below
 	file  vfs.File      // nil until the first write
 	seq   uint64        // of the newest slot
 	dirty bool          // written and not synced
@@ -83,8 +82,8 @@ func readFile(fsys vfs.FS, dir string) (marks map[string]raftstore.Mark, seq uin
 	return marks, seq, err
 }
 
-// write puts marks, in wire form, into the older slot. It asks for them when it has its turn, so
-// that the newest write has the newest marks. first is true if all before it was synced.
+// write puts marks, in wire form, into the older slot. It calls marks under the lock, so that the newest
+// write has the newest marks. first is true if all earlier writes were synced.
 func (w *file) write(marks func() []byte) (first bool, err error) {
 	w.turn <- struct{}{}
 	defer func() { <-w.turn }()
@@ -92,7 +91,7 @@ func (w *file) write(marks func() []byte) (first bool, err error) {
 	return first, w.put(marks())
 }
 
-// put needs the turn.
+// put writes one slot. The caller holds turn.
 func (w *file) put(marks []byte) (err error) {
 	if w.file == nil {
 		if w.file, err = w.open(); err != nil {
@@ -154,10 +153,10 @@ func (w *file) close() error {
 	return file.Close()
 }
 
-// Replaced writes down, before a leader's entries take the place of this node's behind the entry
-// below, that those do not count as acknowledged any more. newest is the newest entry of this node's
-// log, and term its Raft's. If the disk refuses that, a crash at this moment can make the node wait
-// for entries that are gone, until all voters are up.
+// Replaced records durably that this node's entries after below no longer count as acknowledged. Call it
+// before a leader's entries replace them. newest is the newest entry of this node's log, and term is Raft's
+// term. If the write fails and the node then crashes, it may wait for the replaced entries until all voters
+// are up.
 func (a *Marks) Replaced(newest raftstore.Mark, term uint64, below raftstore.Mark) {
 	if IsOlder(newest, a.Of(a.self)) {
 		return // the mark is of an entry that this log does not have, and that still counts

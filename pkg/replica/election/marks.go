@@ -14,15 +14,14 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// Marks holds, for each node, the newest entry that the node has acknowledged to a
-// leader: its mark. A leader learns the marks from answers to its AppendEntries and
-// sends all of them along with its heartbeats, so that every node has them, in memory
-// and in a file (ackfile.go). A node whose data directory is older than its last run
-// learns its own mark from the others: see votes.
+// Marks holds, for each node, the newest entry that the node has acknowledged to a leader: its mark. A
+// leader learns the marks from answers to its AppendEntries and sends all of them along with its
+// heartbeats, so that every node has them, in memory and in a file (file.go). A node whose data directory
+// is older than its last run learns its own mark from the others: see Votes.
 //
-// A mark only rises, but for those of entries that are lost (lower) and those that a leader
-// has replaced (replace). Of two entries the newer one has the higher term or, in the same
-// term, the higher index, as in Raft's rule for votes.
+// A mark only rises, unless its entry is lost (see lower) or a leader has replaced it (see replace). Of two
+// entries the newer one has the higher term or, in the same term, the higher index, as in Raft's rule for
+// votes.
 type Marks struct {
 	self    string // this node
 	file    *file
@@ -30,7 +29,7 @@ type Marks struct {
 	mu      sync.Mutex
 	marks   map[string]raftstore.Mark // by node id; guarded by mu
 	encoded []byte                    // marks as heartbeats carry them, nil after a change; guarded by mu
-	merged  []byte                    // what merge took last; guarded by mu
+	merged  []byte                    // the last input of Merge; guarded by mu
 	end     raftstore.Mark            // see lower; guarded by mu
 	lost    uint64                    // likewise
 	renewed uint64                    // see replace; guarded by mu
@@ -44,8 +43,8 @@ func newMarks(self string) *Marks {
 	return &Marks{self: self, marks: make(map[string]raftstore.Mark), changed: make(chan struct{}, 1)}
 }
 
-// Open reads the marks that the node self had in dir when it ran last. Marks that cannot be read
-// are missing: the other nodes know them.
+// Open reads the marks that node self last stored in dir. If they are unreadable, it starts without them:
+// the other nodes know them.
 func Open(fsys vfs.FS, dir, self string, logger hclog.Logger) *Marks {
 	marks, seq, err := readFile(fsys, dir)
 	if err != nil {
@@ -56,7 +55,7 @@ func Open(fsys vfs.FS, dir, self string, logger hclog.Logger) *Marks {
 	for id, m := range marks {
 		a.Raise(id, m)
 	}
-	a.renewed = marks[renewedKey].Term // last: the marks in the file count
+	a.renewed = marks[renewedKey].Term // set last, so that Raise accepts the file's marks
 	select {
 	case <-a.changed: // the file has them
 	default:
@@ -103,10 +102,10 @@ func (a *Marks) All() map[string]raftstore.Mark {
 	return maps.Clone(a.marks)
 }
 
-// replace notes that the leader of term cuts this node's log after the entry below, to put
-// its own entries there. Those of earlier terms that this node had acknowledged behind it
-// are in no majority's log, and bind it no more: the node may lose this leader before it has
-// an entry as new as the one that it gave up.
+// replace notes that the leader of term truncates this node's log after below, to put its own entries
+// there. The removed entries of earlier terms are in no majority's log, so their acknowledgement no longer
+// binds this node. That matters if the node loses this leader before it has an entry as new as the removed
+// ones.
 func (a *Marks) replace(term uint64, below raftstore.Mark) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -117,15 +116,15 @@ func (a *Marks) replace(term uint64, below raftstore.Mark) {
 	}
 }
 
-// renewedIn returns the newest term of which replace was told.
+// renewedIn returns the newest term that was passed to replace.
 func (a *Marks) renewedIn() uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.renewed
 }
 
-// correct lowers the mark of another node to last, the newest entry in its log, if entries of
-// the mark's term were replaced there by a leader of the term renewed.
+// correct lowers another node's mark to last, the newest entry in its log, if a leader of the later term
+// renewed has replaced entries there.
 func (a *Marks) correct(id string, last raftstore.Mark, renewed uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -136,10 +135,9 @@ func (a *Marks) correct(id string, last raftstore.Mark, renewed uint64) {
 	}
 }
 
-// lower sets those of the marks that are newer than end, and have not risen since, to
-// end. It returns the newest of them, the zero Mark if there are none. From then on
-// entries behind end of that term or an earlier one raise no mark: a peer may still
-// tell of them.
+// lower sets to end each of marks that is newer than end and has not changed since. It returns the newest
+// such mark, or the zero Mark. From then on, an entry after end of that mark's term or an earlier one
+// raises no mark, although a peer may still report it.
 func (a *Marks) lower(marks map[string]raftstore.Mark, end raftstore.Mark) (newest raftstore.Mark) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -191,8 +189,8 @@ func (a *Marks) Wire() []byte {
 	return a.encoded
 }
 
-// renewedKey stands in the place of a node's id where a node tells of its own log, in its file
-// and in an answer: the term of the last leader that replaced entries in it.
+// renewedKey is a pseudo id in a node's file and answers. Its mark holds the term of the last leader that
+// replaced entries in that node's log.
 const renewedKey = ""
 
 // stored returns what the file of the marks holds.

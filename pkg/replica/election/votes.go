@@ -1,8 +1,8 @@
 // Package election keeps a node from electing a leader that lacks acknowledged records.
 //
-// Raft is safe as long as every node keeps what it acknowledged and how it voted. A node that was
-// restored from a snapshot of its machine does not. Marks records what each node had acknowledged, in memory
-// and on disk, and Votes has the rules that go by it. Not promised to importers outside this repository.
+// Raft is safe as long as every node keeps what it acknowledged and how it voted. A node that was restored
+// from a snapshot of its machine does not. Marks records what each node had acknowledged, in memory and on
+// disk, and Votes has the rules that use the marks. Not promised to importers outside this repository.
 package election
 
 import (
@@ -18,10 +18,9 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// Raft is safe as long as every node keeps what it acknowledged and how it voted. A
-// machine that was restored from a snapshot, or a copy of a data directory, does not:
-// it would elect a leader without records that it helped to commit, and they would be
-// lost without a word. votes keeps such a node from doing so.
+// Votes keeps a node with outdated data, such as a restored machine or a copied data directory, from
+// electing a leader that lacks records which the node helped to commit. Those records would be lost
+// silently.
 //
 // A node that starts asks every other voter how far it had acknowledged (its mark, see
 // Marks). Until all have answered, or Patience is over, it neither votes nor
@@ -30,7 +29,7 @@ import (
 //   - A node whose log ends before its own mark does not stand, and votes only for
 //     candidates that have the entry at the mark. One complete node is enough to go on.
 //   - No node votes for a candidate whose log ends before the candidate's mark. This
-//     holds a candidate of an older version back, too.
+//     also stops a candidate of an older version.
 //   - For a while after its start a node votes for no candidate that has less than
 //     another voter had when it was asked. That voter may have led when this node
 //     acknowledged something last, and may not have written the newest marks down.
@@ -47,11 +46,11 @@ type Votes struct {
 	Newest func() raftstore.Mark // newest entry of this node's log
 	logger hclog.Logger
 
-	Blocked chan struct{} // capacity 1: a mark has kept a candidate from being elected
+	Blocked chan struct{} // capacity 1: a mark has blocked a candidate
 
 	mu     sync.Mutex
 	asking bool           // the other voters are being asked; guarded by mu
-	best   raftstore.Mark // newest entry of any voter that was asked; counts until bestEnds; guarded by mu
+	best   raftstore.Mark // newest entry of any voter that was asked; counts until ends; guarded by mu
 	ends   time.Time      // when best does not count any more; guarded by mu
 	term   uint64         // the newest term in which this node may have voted and does not know it; guarded by mu
 }
@@ -60,14 +59,14 @@ const (
 	// Patience bounds the time for which a node that starts waits for the
 	// answers of the other voters. It covers the start of a whole cluster at once.
 	Patience = 3 * time.Second
-	// LongPatience takes its place once the node knows that its data is from the past.
+	// LongPatience replaces Patience once the node knows that its data is outdated.
 	LongPatience = 30 * time.Second
-	// bestCounts is how many heartbeat timeouts the most complete voter has to be
-	// elected before a node that started votes for others.
+	// bestCounts is for how many heartbeat timeouts after its start a node votes only for candidates as
+	// complete as the best voter.
 	bestCounts = 10
 )
 
-// JustStarted is why a node does not vote yet. The candidate knows it by these words.
+// JustStarted is the reason that a starting node gives for not voting. The candidate recognises this text.
 const JustStarted = "has just started and asks the others what it had acknowledged"
 
 // refusal refuses a vote, or a candidacy, that could lose acknowledged entries.
@@ -116,7 +115,7 @@ func (v *Votes) Stands() error {
 	return v.Admits(v.self, v.Newest())
 }
 
-// IsFree reports whether this node has certainly not voted in a term before it started.
+// IsFree reports whether this node certainly did not vote in term before it started.
 func (v *Votes) IsFree(term uint64) bool { return v == nil || term >= v.FreeTerm() }
 
 // FreeTerm returns the lowest term that is free.
@@ -138,13 +137,13 @@ func (v *Votes) behind() (m raftstore.Mark, behind bool) {
 	return m, IsOlder(v.Newest(), m)
 }
 
-// New returns the rules for the node whose marks acks has. last returns the newest entry of its log.
+// New returns the rules for the node that owns the marks acks. last returns the newest entry of its log.
 func New(acks *Marks, last func() raftstore.Mark, logger hclog.Logger) *Votes {
 	return &Votes{self: acks.self, Marks: acks, Newest: last, logger: logger, Blocked: make(chan struct{}, 1)}
 }
 
-// Answer returns, in wire form, what this node tells another that asks: how far that
-// one and each of the voters had acknowledged, and how far this node's own log reaches.
+// Answer returns the reply to asker in wire form: the marks of asker and of each voter, and the end of this
+// node's own log.
 func (v *Votes) Answer(asker string, voters []string) []byte {
 	marks := map[string]raftstore.Mark{renewedKey: {Term: v.Marks.renewedIn()}, asker: v.Marks.Of(asker)}
 	for _, id := range voters {
@@ -154,15 +153,15 @@ func (v *Votes) Answer(asker string, voters []string) []byte {
 	return encode(marks)
 }
 
-// Start begins the time in which this node does not vote.
+// Start suspends voting until Started is called.
 func (v *Votes) Start() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.asking = true
 }
 
-// Started ends it. said has the answers of the other voters, by id; term is the one
-// that this node started with.
+// Started resumes voting. said has the answers of the other voters, by id; term is the one that this node
+// started with.
 func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Duration) {
 	var best raftstore.Mark
 	newest := max(term, v.Newest().Term) // the file with the term may be older than the log
@@ -185,15 +184,15 @@ func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Dura
 	defer v.mu.Unlock()
 	v.asking = false
 	v.best, v.ends = best, time.Now().Add(bestCounts*heartbeat)
-	if newest > term || behind { // a copy may be of the moment before a vote in its own term
+	if newest > term || behind { // a copy may predate a vote in its own term
 		v.term = newest
 	}
 }
 
-// Poll asks other nodes with ask until ctx ends: the voters of this node's configuration, which may
-// be an old one, the others, and the voters that a node with a newer log names. It takes over what
-// they say about this node's mark. everyone is true if all voters of the newest log said how far
-// their log reaches.
+// Poll calls ask for each of voters and others, and for the voters that a node with a newer log names,
+// since this node's configuration may be old. It returns when all have answered or ctx ends. It raises this
+// node's mark to what they report. everyone is true if all voters of the newest log reported the end of
+// their log.
 func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(context.Context, string) (Answer, bool)) (said map[string]Answer, everyone bool) {
 	type told struct {
 		id string
@@ -254,7 +253,7 @@ func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(cont
 // Answer is what a voter said to a node that started.
 type Answer struct {
 	Term  uint64
-	Marks map[string]raftstore.Mark // see answer; nil from an older version
+	Marks map[string]raftstore.Mark // see Votes.Answer; nil from an older version
 }
 
 // voters returns the ids that an answer names.

@@ -15,13 +15,13 @@ const (
 	// After eagerAfter commits in a row have waited in vain, the next eagerFor do not wait.
 	eagerAfter = 2
 	eagerFor   = 16
-	// readersFor is for how many times Options.Fresh a follower's remark on its readers counts. Several
-	// heartbeats fall into that time.
+	// readersFor is how long a follower's remark on its readers stays valid, in multiples of Options.Fresh.
+	// Several heartbeats fall into that time.
 	readersFor = 10
 )
 
-// pace decides when a leader announces a commit. A busy leader saves the request, and the readers of a
-// quiet one save the wait.
+// pace decides when a leader announces a commit. A busy leader waits for the next entry to carry the commit
+// index, which saves a request. A quiet leader announces at once, so that readers do not wait.
 type pace struct {
 	timer  *time.Timer
 	wait   time.Duration // for the newest commit
@@ -74,8 +74,8 @@ func (t *Transport) Committed(isAwaited bool) {
 	}
 }
 
-// reached notes whether a request reached a follower, and whether the follower has readers. A follower
-// that ended has forgotten the commit index, and is told it again when it is back.
+// reached notes whether a request reached a follower, and whether the follower has readers. A follower that
+// restarts forgets the commit index, so the leader sends it again.
 func (p *pusher) reached(id string, ok, hasReaders bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -92,7 +92,7 @@ func (p *pusher) reached(id string, ok, hasReaders bool) {
 	}
 }
 
-// announceSoon has announce run when the pace allows. The caller holds mu.
+// announceSoon schedules announce for when the pace allows. The caller holds mu.
 func (p *pusher) announceSoon() {
 	switch c := &p.pace; {
 	case c.wait == 0:
@@ -116,7 +116,7 @@ func (p *pusher) announce() {
 	for _, f := range p.followers {
 		if f.asked == nil && !f.asks && f.told < min(p.commit(), f.end) && p.t.begin() {
 			f.asks = true
-			go p.tell(f, p.request(f, nil)) // joined by transport.Close
+			go p.tell(f, p.request(f, nil)) // Transport.Close waits for it
 		}
 	}
 }

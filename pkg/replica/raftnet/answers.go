@@ -7,9 +7,9 @@ import (
 	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
-// Answers notes which peers answer a leader's AppendEntries in a round: successfully, in its term,
-// and to a request that was started after the round began. A linearizable read needs a majority of
-// them (I16). Without a round it costs an AppendEntries an atomic load or two.
+// Answers notes which peers answer a leader's AppendEntries in a round: successfully, in its term, and to a
+// request that was started after the round began. A linearizable read needs a majority of them (I16).
+// Outside a round, it costs one or two atomic loads per AppendEntries.
 type Answers struct {
 	older bool          // test switch: count answers to requests that were started before the round
 	News  chan struct{} // capacity 1: a peer answered
@@ -22,7 +22,7 @@ type Answers struct {
 	from map[string]bool // peers that answered in it; guarded by mu
 }
 
-// NewAnswers returns answers without a round.
+// NewAnswers returns Answers with no round in progress.
 func NewAnswers(older bool) *Answers { return &Answers{older: older, News: make(chan struct{}, 1)} }
 
 // Begin begins a round of the leader of term.
@@ -44,8 +44,7 @@ func (s *Answers) End() {
 // started is called as an AppendEntries begins. Its result goes to acknowledged.
 func (s *Answers) started() uint64 { return s.begun.Load() }
 
-// acknowledged takes note that peer id answered an AppendEntries of that term with
-// success.
+// acknowledged records that peer id accepted an AppendEntries of that term.
 func (s *Answers) acknowledged(id string, term, started uint64) {
 	n := s.open.Load()
 	if n == 0 || started < n && !s.older {

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// Ask puts the question to one voter, again and again until it answers or ctx ends.
+// Ask asks one voter for its marks, and retries until it answers or ctx ends.
 //
 // The question is a request for a pre-vote in term 0, which changes nothing at a voter
 // of any version.
@@ -34,7 +34,7 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 	return election.Answer{}, false
 }
 
-// tell answers a node that asks.
+// tell answers another node's Ask.
 func (t *Transport) tell(rpc raft.RPC, asker string) error {
 	voters := t.opt.VoterIDs()
 	if len(voters) == 0 {
@@ -49,8 +49,8 @@ func (t *Transport) tell(rpc raft.RPC, asker string) error {
 
 var errStarting = errors.New("this node has just started and cannot tell yet")
 
-// sendOn answers a candidate of a term in which this node may have voted: it takes over the
-// term that it is told, and stands in the one after it.
+// sendOn answers a candidate of a term in which this node may have voted. The answer names a later term.
+// The candidate adopts it, and stands in the term after it.
 func (t *Transport) sendOn(rpc raft.RPC) {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: []byte(t.opt.ID)}
 	term := max(t.opt.Term(), t.opt.Votes.FreeTerm())

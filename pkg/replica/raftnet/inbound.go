@@ -17,9 +17,8 @@ import (
 // installTimeout bounds the reading of a checkpoint a leader sends.
 const installTimeout = 10 * time.Second
 
-// peer is an authenticated node that connects to us. A raft.RPC does not say
-// which connection it came from, so every peer has a NetworkTransport of its
-// own, and whatever comes out of that is known to be that peer's.
+// peer is an authenticated node that connects to this one. A raft.RPC does not say which connection it came
+// from, so every peer has its own NetworkTransport, which identifies the sender of its RPCs.
 type peer struct {
 	t   *Transport
 	id  string
@@ -56,7 +55,7 @@ func (p *peer) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 func (t *Transport) Accept(conn net.Conn, certName string) {
 	tracked, err := t.track(conn, true)
 	if err != nil {
-		_ = conn.Close() // its sender sees a closed connection, as it must
+		_ = conn.Close() // the dialer must see a closed connection
 		return
 	}
 	go func() {
@@ -87,7 +86,8 @@ func (t *Transport) admit(conn *trackedConn, certName string) error {
 	if err != nil {
 		return err
 	}
-	// The library allocates 256 KiB for a connection. One that a follower only tries ends before that.
+	// The library allocates 256 KiB for a connection. Wait for a first byte, so that a connection from Try
+	// does not cost that.
 	first := make([]byte, 1)
 	if _, err := io.ReadFull(conn, first); err != nil {
 		_ = conn.Close() // nothing was asked, so nothing is refused
@@ -101,9 +101,8 @@ func (t *Transport) admit(conn *trackedConn, certName string) error {
 	}
 }
 
-// servedConn is a connection under its peer's NetworkTransport. It sets the
-// deadline of each write; a connection may be idle between RPCs as long as it
-// likes, since peers keep a few for the next election.
+// servedConn is a connection under its peer's NetworkTransport. It sets the deadline of each write; a
+// connection may stay idle between RPCs indefinitely, since peers keep a few for the next election.
 type servedConn struct {
 	*trackedConn
 	unread []byte // taken from the connection already
@@ -127,7 +126,7 @@ func (c *servedConn) Write(b []byte) (int, error) {
 	return c.trackedConn.Write(b)
 }
 
-// peer finds or makes the peer of that id, whose connection conn is.
+// peer finds or creates the peer with that id, and assigns conn to it.
 func (t *Transport) peer(id string, conn *trackedConn) (*peer, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -154,8 +153,8 @@ func (t *Transport) peer(id string, conn *trackedConn) (*peer, error) {
 	return p, nil
 }
 
-// forget ends the peers that have no connection open: nodes that were replaced, in
-// the life of one that stays. mu is held.
+// forget removes the peers without an open connection, such as nodes that were replaced while this one ran.
+// The caller holds mu.
 func (t *Transport) forget() (some bool) {
 	open := make(map[string]bool)
 	for c := range t.conns {
@@ -211,7 +210,7 @@ func (p *peer) serve(rpc raft.RPC) error {
 		}
 		if t.opt.Remarks != nil {
 			if more := t.opt.Remarks(); len(more) > 0 {
-				rpc = intercept(t, rpc, func(r *raft.RPCResponse) { addRemarks(r, more) }) // before the disk's
+				rpc = intercept(t, rpc, func(r *raft.RPCResponse) { addRemarks(r, more) }) // before lowMark, which must come last
 			}
 		}
 		if answered != nil {
@@ -253,7 +252,7 @@ func (p *peer) serve(rpc raft.RPC) error {
 		}
 	case *raft.InstallSnapshotRequest:
 		if t.opt.Rules.Install {
-			t.wg.Add(1) // merge holds the group, so it is not being waited out yet
+			t.wg.Add(1) // safe: merge is in the group, so its count is not zero
 			go func() {
 				defer t.wg.Done()
 				p.receive(rpc, req)
@@ -269,8 +268,8 @@ func (p *peer) serve(rpc raft.RPC) error {
 	}
 }
 
-// introduce lets Raft take a candidate for a voter that is none in this node's configuration
-// and has a newer log, in which it may have become one. Raft reads the id for that alone.
+// introduce makes Raft accept a candidate that is not a voter in this node's configuration but has a newer
+// log, in which it may have become one. It substitutes a voter's id, which Raft reads only for that check.
 func (t *Transport) introduce(h *raft.RPCHeader, offer raftstore.Mark) {
 	if t.opt.Votes == nil {
 		return
@@ -280,7 +279,7 @@ func (t *Transport) introduce(h *raft.RPCHeader, offer raftstore.Mark) {
 	}
 }
 
-// harden makes an AppendEntries one that Raft handles rightly.
+// harden validates an AppendEntries, and adjusts it so that Raft handles it correctly.
 func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err error) {
 	for i, e := range req.Entries {
 		switch {
@@ -317,10 +316,9 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 	return answered, nil
 }
 
-// raise lets an AppendEntries that begins below our log begin at its start. All
-// that is below is committed, and so equal to the leader's. Raft would look for
-// the previous entry, not find it, and the leader would send its checkpoint,
-// which we hold, for ever.
+// raise moves an AppendEntries that begins below this node's log to the log's start. Everything below the
+// start is committed, and so equal to the leader's. Otherwise Raft would not find the previous entry, and
+// the leader would forever send a checkpoint that this node already covers.
 func raise(req *raft.AppendEntriesRequest, start func() (index, term uint64)) {
 	index, term := start()
 	if req.PrevLogEntry >= index || req.PrevLogEntry == 0 && len(req.Entries) == 0 {
@@ -343,7 +341,7 @@ func intercept(t *Transport, rpc raft.RPC, edit func(*raft.RPCResponse)) raft.RP
 
 func pass(t *Transport, rpc raft.RPC, edit func(*raft.RPCResponse), answered func()) raft.RPC {
 	to := rpc.RespChan
-	from := make(chan raft.RPCResponse, 1) // capacity 1: Raft never waits for us
+	from := make(chan raft.RPCResponse, 1) // capacity 1: Raft never blocks on it
 	rpc.RespChan = from
 	t.wg.Add(1)
 	go func() {
@@ -363,8 +361,8 @@ func pass(t *Transport, rpc raft.RPC, edit func(*raft.RPCResponse), answered fun
 	return rpc
 }
 
-// receive reads the whole checkpoint of an InstallSnapshot, beside the path of
-// the other RPCs, and hands it on. Raft itself never sees it.
+// receive reads the whole checkpoint of an InstallSnapshot, without blocking other RPCs, and passes it to
+// Options.Install. Raft itself never sees it.
 func (p *peer) receive(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	if req.Size < 0 || req.Size > raftstore.MaxStateBytes || len(req.Configuration) > raftstore.MaxStateBytes {
 		rpc.Respond(nil, fmt.Errorf("checkpoint of %d bytes is too large", req.Size))

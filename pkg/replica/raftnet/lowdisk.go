@@ -15,19 +15,17 @@ import (
 // them.
 const refusedPause = time.Second
 
-// ErrRefused begins the answer of a node that takes no records any more. It
-// comes back over the wire as text.
+// ErrRefused is the answer of a node that accepts no more records. The leader receives it as the start of
+// an error text.
 var ErrRefused = errors.New("disk below its reserve: no records are taken")
 
-// lowMark ends the address in the header of an answer to an AppendEntries when
-// the node that gives it is below its reserve. The library reads no header of an
-// answer. So every heartbeat brings news, and a leader knows how its voters stand
-// as soon as it leads.
+// lowMark ends the header's address in an answer to an AppendEntries while the node is below its reserve.
+// The library ignores the headers of answers. Every heartbeat thus reports the disk's state, and a new
+// leader knows it at once.
 var lowMark = []byte("\x00low")
 
-// markLow marks an answer, and makes an RPC error of one that refuses entries
-// only because the disk is full: told so by Success=false, a leader would go back
-// in its log, entry by entry, for nothing.
+// markLow adds lowMark to an answer. If the node refused entries only because its disk is full, markLow
+// returns an RPC error instead: Success=false would make the leader go back through its log for nothing.
 func markLow(resp *raft.RPCResponse, full bool) {
 	r, ok := resp.Response.(*raft.AppendEntriesResponse)
 	if !ok || resp.Error != nil {
@@ -48,11 +46,10 @@ func IsRefusal(err error) bool {
 // IsLow reports whether the node that gave an answer is below its reserve.
 func IsLow(resp *raft.AppendEntriesResponse) bool { return bytes.HasSuffix(resp.Addr, lowMark) }
 
-// withoutRecords is what remains to be done for a peer that refuses records: it
-// gets what comes before them, and the commit index, so that it applies the
-// retention it has. Told of the failure, Raft would wait longer and longer; told
-// nothing, it would come back at once. It reads the struct it passed, and so
-// knows what was left out.
+// withoutRecords retries a request to a peer that refuses records. It sends only the entries before the
+// first record and the commit index, so that the peer applies the retention entries that it has. It pauses
+// first: an error would make Raft back off longer and longer, and a quick success would make it retry at
+// once. Raft reads the request that it passed, and so knows what was left out.
 func (t *Transport) withoutRecords(req *raft.AppendEntriesRequest, call func() error) error {
 	timer := time.NewTimer(refusedPause)
 	defer timer.Stop()

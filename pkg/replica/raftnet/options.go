@@ -15,9 +15,9 @@ import (
 // everything else uses AllRules.
 type Rules struct {
 	Clamp      bool // a follower commits only what the RPC verified (I6)
-	Raise      bool // AppendEntries below our start begin at the start (I8)
+	Raise      bool // AppendEntries below the log's start begin at the start (I8)
 	Shorten    bool // outgoing AppendEntries are cut by bytes (I9)
-	Install    bool // we install checkpoints, with Raft stopped (I7)
+	Install    bool // the replica installs checkpoints, with Raft stopped (I7)
 	Heartbeats bool // heartbeats take the main loop (I5)
 	Persist    bool // replication waits for a peer that cannot be reached (I15)
 	Refused    bool // a peer that takes no records gets everything before them
@@ -30,7 +30,7 @@ var AllRules = Rules{
 	Clamp: true, Raise: true, Shorten: true, Install: true, Heartbeats: true, Persist: true, Refused: true, single: true, Preface: true,
 }
 
-// Options is what a transport needs of the node. Functions may be nil where that is said.
+// Options is what a transport needs from the node. A function may be nil only where its comment says so.
 type Options struct {
 	ID      string
 	Cluster string
@@ -56,22 +56,22 @@ type Options struct {
 
 	// Takes refuses entries that this node has no room for; nil: it takes all.
 	Takes func([]*raft.Log) error
-	// Low reports whether this node tells its leader that its disk is below the reserve, and full
-	// counts what the store refused for a full disk. Both or none may be nil.
+	// Low reports whether this node's disk is below the reserve, and Full counts the writes that the store
+	// refused for a full disk. Set both or neither.
 	Low  func() bool
 	Full func() uint64
 	// Answered is told how a peer answered an AppendEntries. May be nil.
 	Answered func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error)
 	// Remarks returns what else this node tells its leader, encoded. May be nil.
 	Remarks func() []byte
-	// Sends is a test's look at what goes out; nil in production.
+	// Sends lets a test see outgoing requests; nil in production.
 	Sends func(*raft.AppendEntriesRequest)
 	// CandidacyDelayed reports whether this node should not try to lead now; nil: never.
 	CandidacyDelayed func() bool
 
-	// Votes decides which candidates this node may elect; nil: all. term is Raft's, leaderless reports
-	// whether Raft knows no leader, and voterIDs returns the voters of the newest configuration, none
-	// before Raft runs.
+	// Votes decides which candidates this node may elect; nil: all. Term returns Raft's term. Leaderless
+	// reports whether Raft knows no leader. VoterIDs returns the voters of the newest configuration, or
+	// none before Raft runs.
 	Votes      *election.Votes
 	Term       func() uint64
 	Leaderless func() bool
@@ -82,6 +82,6 @@ type Options struct {
 	Commit func() uint64
 	// Fresh is how long an answer to pushed entries counts as a sign of life.
 	Fresh time.Duration
-	// Forgets is a test's bug: a leader counts followers for entries that they did not accept.
+	// Forgets is a planted bug: a leader counts followers for entries that they did not accept.
 	Forgets bool
 }

@@ -17,13 +17,12 @@ const (
 	lastRetry  = 250 * time.Millisecond
 )
 
-// persist repeats a call to a peer that cannot be reached for as long as this
-// node has to replicate to it. Told of each failure, Raft would wait after it,
-// in the end for ten seconds, and a peer that came back after a minute would stay
-// behind that long. Heartbeats have a pause of their own, and it is short.
+// persist retries a call to an unreachable peer as long as this node has to replicate to it. If Raft saw
+// each failure, it would back off for up to ten seconds, and a returning peer would stay behind that long.
+// Heartbeats have their own short pause.
 //
-// Raft waits for a replication when it shuts down, which ends t.ctx; it waits
-// for none when it steps down.
+// Raft waits for its replication goroutines when it shuts down, which also ends t.ctx. It does not wait for
+// them when it steps down.
 func (t *Transport) persist(id raft.ServerID, term uint64, again func(error) bool, call func() error) error {
 	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
 		err := t.again(call)
@@ -45,7 +44,7 @@ func IsHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.PrevLogEntry == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
 
-// dialError reports that no connection to a peer was to be had.
+// dialError reports a failure to connect to a peer.
 type dialError struct {
 	to  string
 	err error
@@ -60,7 +59,7 @@ func isDialError(err error) bool {
 	return errors.As(err, &d)
 }
 
-// unreachable reports whether err comes from the way to the peer, not from the peer.
+// unreachable reports whether err comes from the network and not from the peer.
 func unreachable(err error) bool {
 	var timeout net.Error
 	return isDialError(err) || isClosedConn(err) || errors.Is(err, os.ErrDeadlineExceeded) ||

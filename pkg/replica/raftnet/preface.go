@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// What a dialer sends first on a Raft connection; there is no answer.
+// A dialer sends this preface first on a Raft connection. There is no answer.
 //
 //	magic 8B | uuid length u8, uuid | from length u8, from | to length u8, to
 //
@@ -57,10 +57,8 @@ func readPreface(r io.Reader) (p Preface, err error) {
 	return p, nil
 }
 
-// check says why a connection with that preface, from a node whose certificate
-// has that name, is refused by node id of the cluster. Membership is not
-// checked: a follower must take a leader that its lagging configuration does
-// not name.
+// check returns an error if node id of cluster must refuse this preface from a certificate with that name.
+// Membership is not checked: a follower must take a leader that its lagging configuration does not name.
 func (p Preface) check(cluster, id, certName string) error {
 	switch {
 	case p.Cluster != cluster:

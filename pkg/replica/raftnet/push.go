@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pusher sends followers at once what the library sends them later.
+// pusher sends entries and commits to followers earlier than the library would.
 //
 // Entries: the library sends an entry only after the leader has stored it, so that a commit
 // takes two syncs, one after the other. Raft allows to send it earlier (Ongaro's thesis,
@@ -23,8 +23,8 @@ import (
 type pusher struct {
 	t       *Transport
 	commit  func() uint64 // Raft's commit index
-	counts  time.Duration // how long an answer is good for: it is a sign of life, too
-	forgets bool          // a planted bug: see bugs.forgetful
+	counts  time.Duration // how long an answer counts as a sign of life
+	forgets bool          // a planted bug: see Options.Forgets
 
 	// offered is the last entry that followers may have been sent and that is not in this
 	// node's log yet; 0: none. See Replica.Entries.
@@ -37,8 +37,7 @@ type pusher struct {
 	readUntil time.Time            // until then, a follower is taken to have readers; guarded by mu
 }
 
-// follower is what a follower has said in one term of this leader. All of it is guarded by
-// pusher.mu.
+// follower is what this leader knows of a follower in one term. All of it is guarded by pusher.mu.
 type follower struct {
 	id     string
 	term   uint64
@@ -99,7 +98,7 @@ func (p *pusher) offer(f *follower) {
 	first, last := p.storing[0].Index, p.storing[len(p.storing)-1].Index
 	if f.asked == nil && f.end+1 >= first && f.end < last && p.t.begin() {
 		f.asked = make(chan struct{})
-		go p.send(f, p.request(f, p.storing[f.end+1-first:])) // joined by transport.Close
+		go p.send(f, p.request(f, p.storing[f.end+1-first:])) // Transport.Close waits for it
 	}
 }
 
@@ -191,8 +190,8 @@ func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.Appe
 	}
 }
 
-// still asks a follower, which has said that it has the entries up to end, whether it is there and
-// has them. That was too long ago to be a sign of life, but the entries need not be sent again.
+// still asks a follower to confirm that it has the entries up to end. Its earlier answer is too old to
+// count as a sign of life, but the entries need not be sent again.
 func (p *pusher) still(f *follower, end uint64, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
 	n := min(end-req.PrevLogEntry, uint64(len(req.Entries)))
 	last := req.Entries[n-1]

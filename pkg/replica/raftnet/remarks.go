@@ -8,10 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower's remarks to its leader stand behind its id in the address of the header of
-// each answer to an AppendEntries. The library reads no header of an answer, so a leader of
-// another version passes over what it does not know. They need no connection but the one
-// that the leader opened.
+// A follower appends remarks for its leader to its id, in the header's address of each answer to an
+// AppendEntries. The library ignores the headers of answers, and a leader of another version skips remarks
+// that it does not know. Remarks need only the connection that the leader opened.
 //
 //	id { \x00 remark }
 //
@@ -40,7 +39,7 @@ type TransferRequest struct {
 	Target       string // "": any node that is fit
 }
 
-// Encode returns the remarks as they stand behind an id; empty when there are none.
+// Encode returns the remarks in the form that follows an id; empty when there are none.
 func (r Remarks) Encode() []byte {
 	var b []byte
 	for _, id := range r.Unreached {
@@ -55,8 +54,7 @@ func (r Remarks) Encode() []byte {
 	return b
 }
 
-// ReadRemarks returns the remarks in the address of an answer's header. It passes over what it
-// does not know.
+// ReadRemarks returns the remarks in the address of an answer's header. It skips unknown ones.
 func ReadRemarks(addr []byte) (r Remarks) {
 	_, remarks, _ := bytes.Cut(addr, []byte(remarkMark))
 	for part := range bytes.SplitSeq(remarks, []byte(remarkMark)) {

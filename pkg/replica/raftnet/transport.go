@@ -1,6 +1,6 @@
 // Package raftnet connects the Raft of one node with that of the others. Its Transport wraps the one of
-// hashicorp/raft, and protects Raft from what would harm it: each Rule closes an open bug of the library
-// (I5 to I9, I11, I15 in replica's DESIGN.md).
+// hashicorp/raft, and protects Raft from what would harm it: each of the Rules works around an open bug of
+// the library (I5 to I9, I11, I15 in replica's DESIGN.md).
 //
 // It also does more than the library's: a leader sends entries while it stores them (push.go), and the
 // answers of followers carry remarks (remarks.go). Not promised to importers outside this repository.
@@ -42,10 +42,10 @@ const (
 // connections, and keeps the Rules.
 type Transport struct {
 	opt  Options
-	push *pusher // nil without commit
+	push *pusher // nil without Options.Commit
 
 	out  *raft.NetworkTransport
-	rpcs chan raft.RPC // unbuffered: what Raft has not taken, its sender waits for
+	rpcs chan raft.RPC // unbuffered: a sender waits until Raft takes its RPC
 
 	ctx    context.Context //nolint:containedctx // ends with Close
 	cancel context.CancelFunc
@@ -119,8 +119,7 @@ func (t *Transport) SetHeartbeatHandler(handler func(raft.RPC)) {
 	}
 }
 
-// AppendEntriesPipeline implements raft.Transport: never, since a pipeline can
-// wedge a follower.
+// AppendEntriesPipeline implements raft.Transport. It refuses, since a pipeline can wedge a follower.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddress) (raft.AppendPipeline, error) {
 	if !t.opt.Rules.single {
 		return t.out.AppendEntriesPipeline(id, addr)
@@ -139,7 +138,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		var done bool
 		if f, done = t.push.take(string(id), req, resp); done {
 			t.acknowledged(string(id), req)
-			return nil // without a word to reads: the answer may be older than a read
+			return nil // does not count for reads: the answer may be older than a read
 		}
 	}
 	if t.opt.Rules.Shorten {
@@ -258,10 +257,9 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, r
 	return err
 }
 
-// again repeats an RPC that met a connection its peer had closed while it lay in
-// the pool, as all do after the peer restarted. Otherwise the first vote asked
-// of such a peer would fail, and an election with it. All these RPCs may be
-// received twice.
+// again repeats an RPC that failed on a pooled connection that the peer had closed, as happens after the
+// peer restarts. Otherwise the first vote request to that peer would fail, and the election with it. All
+// these RPCs are safe to receive twice.
 func (t *Transport) again(call func() error) error {
 	var err error
 	for range maxPool + 1 {
@@ -318,7 +316,7 @@ func (t *Transport) begin() bool {
 // trackedConn is a connection the transport closes when it closes.
 type trackedConn struct {
 	net.Conn
-	peer    string // whose inbound connection it is; guarded by transport.mu
+	peer    string // whose inbound connection it is; guarded by Transport.mu
 	once    sync.Once
 	release func()
 }
@@ -353,7 +351,7 @@ func (t *Transport) track(conn net.Conn, counted bool) (*trackedConn, error) {
 	return c, nil
 }
 
-// errCandidacyDelayed answers, in the place of a peer, a candidate that should not be one yet.
+// errCandidacyDelayed stops this node from standing for election while its candidacy is delayed.
 var errCandidacyDelayed = errors.New("this node found damage in its log, and leaves leading to others for a moment")
 
 // outbound is the raft.StreamLayer that only dials.
