@@ -17,20 +17,20 @@ func newConsumerMetrics(a *Agent) *consumerMetrics {
 	m := &consumerMetrics{a: a}
 	m.count = m.add("logd_consumers", "Cursors and queues.", "kind")
 	m.allLag = m.add("logd_consumers_lag_records", "Unfinished records of all cursors and queues together.")
-	m.worstLag = m.add("logd_consumers_max_lag_records", "Unfinished records of the cursor or queue that has most.")
+	m.worstLag = m.add("logd_consumers_max_lag_records", "Unfinished records of the cursor or queue that is furthest behind.")
 	m.worstAge = m.add("logd_consumers_max_lag_seconds", "Age of the oldest record that a cursor or a queue has not finished.")
 	m.allSkipped = m.add("logd_consumers_skipped_records", "Skipped records of all cursors and queues together.")
-	m.allDead = m.add("logd_consumers_dead_letters", "Records that the existing queues ever made dead letters.")
-	m.allInFlight = m.add("logd_consumers_in_flight_records", "Records that are with the workers of all queues; 0 on a follower.")
-	m.allWaiting = m.add("logd_consumers_waiting_receivers", "Calls of Receive that wait for a record of any queue; 0 on a follower.")
+	m.allDead = m.add("logd_consumers_dead_letters", "Dead letters of all existing queues since their creation.")
+	m.allInFlight = m.add("logd_consumers_in_flight_records", "Records that the workers of all queues hold; 0 on a follower.")
+	m.allWaiting = m.add("logd_consumers_waiting_receivers", "Receive calls that wait on any queue; 0 on a follower.")
 	named := func(name, help string) *prometheus.Desc { return m.add(name, help, "topic", "kind", "consumer") }
 	m.lag = named("logd_consumer_lag_records", "Readable records that the cursor or queue has not finished.")
 	m.age = named("logd_consumer_lag_seconds", "Age of the oldest record that the cursor or queue has not finished.")
-	m.skipped = named("logd_consumer_skipped_records", "Records that retention took unfinished: all of a queue, and those of a cursor until it commits again.")
-	m.dead = named("logd_consumer_dead_letters_total", "Records that the queue ever made dead letters.")
-	m.lastDead = named("logd_consumer_last_dead_letter_timestamp_seconds", "When this process last noticed a new dead letter of the queue, in seconds since 1970; 0: never.")
-	m.inFlight = named("logd_consumer_in_flight_records", "Records that are with the queue's workers; 0 on a follower.")
-	m.waiting = named("logd_consumer_waiting_receivers", "Calls of Receive that wait for a record of the queue; 0 on a follower.")
+	m.skipped = named("logd_consumer_skipped_records", "Records that retention deleted unfinished. A cursor's count resets at its next commit.")
+	m.dead = named("logd_consumer_dead_letters_total", "Dead letters of the queue since its creation.")
+	m.lastDead = named("logd_consumer_last_dead_letter_timestamp_seconds", "Unix time when this process last saw a new dead letter of the queue; 0: never.")
+	m.inFlight = named("logd_consumer_in_flight_records", "Records that the queue's workers hold; 0 on a follower.")
+	m.waiting = named("logd_consumer_waiting_receivers", "Receive calls that wait on the queue; 0 on a follower.")
 	return m
 }
 

@@ -53,9 +53,9 @@ func newPeerGauges(a *Agent) *peerGauges {
 	}
 	return &peerGauges{
 		a:       a,
-		lag:     desc("lag_entries", "Entries that the server is behind this leader, when autopilot last asked; on the leader only."),
-		contact: desc("contact_age_seconds", "Since the server last heard of its leader, when autopilot last asked it; on the leader only."),
-		healthy: desc("healthy", "1 for a server that autopilot takes for healthy; on the leader only."),
+		lag:     desc("lag_entries", "Entries that the server lacks, as of autopilot's last check. Leader only."),
+		contact: desc("contact_age_seconds", "Time since the server last heard from its leader, as of autopilot's last check. Leader only."),
+		healthy: desc("healthy", "1 if autopilot considers the server healthy. Leader only."),
 	}
 }
 

@@ -16,20 +16,20 @@ type topicMetrics struct {
 
 func newTopicMetrics(a *Agent) *topicMetrics {
 	m := &topicMetrics{a: a}
-	m.enabled = m.add("logd_topics_enabled", "1 once the cluster has used topics, and versions without them cannot read its data.")
+	m.enabled = m.add("logd_topics_enabled", "1 once the cluster has used topics. Versions without topics then cannot read its data.")
 	m.count = m.add("logd_topics", "Topics besides default.")
 	m.limit = m.add("logd_topics_limit", "How many topics may exist: topics.max of the leader.")
 	m.state = m.add("logd_topics_state_bytes", "Size of the topics, cursors and queues in the replicated state.")
-	m.stateLimit = m.add("logd_topics_state_limit_bytes", "Size of that state at which the cluster creates no more topics, cursors or queues.")
+	m.stateLimit = m.add("logd_topics_state_limit_bytes", "State size at which the cluster creates no more topics, cursors or queues.")
 	m.pinned = m.add("logd_topics_pinned_bytes", "Disk space that retain cannot free because of topics with an age of their own.")
-	m.room = m.add("logd_topics_room_bytes", "Disk space that the log may take: all above the reserve, or retain.size if that is less.")
+	m.room = m.add("logd_topics_room_bytes", "Disk space that the log may use: everything but the reserve, at most retain.size.")
 	m.failing = m.add("logd_topics_blocks_failing", "1 while this node leads and cannot apply a topic block of its configuration.")
-	m.records = m.add("logd_topic_records_total", "Records that the topic ever got: its next offset.", "topic")
-	m.written = m.add("logd_topic_written_bytes_total", "Size of the records that the topic ever got.", "topic")
+	m.records = m.add("logd_topic_records_total", "Records ever written to the topic: its next offset.", "topic")
+	m.written = m.add("logd_topic_written_bytes_total", "Size of the records ever written to the topic.", "topic")
 	m.lowest = m.add("logd_topic_lowest_offset", "Lowest readable offset of the topic.", "topic")
 	m.size = m.add("logd_topic_bytes", "Size of the topic's readable records.", "topic")
-	m.held = m.add("logd_topic_held_bytes", "Disk space from the topic's oldest record on, with the later records of other topics.", "topic")
-	m.lastWrite = m.add("logd_topic_last_write_timestamp_seconds", "When the topic got its newest record, in seconds since 1970; 0: none since topics were enabled.", "topic")
+	m.held = m.add("logd_topic_held_bytes", "Disk space from the topic's oldest record on, including later records of other topics.", "topic")
+	m.lastWrite = m.add("logd_topic_last_write_timestamp_seconds", "Unix time of the topic's last write; 0: none since topics were enabled.", "topic")
 	return m
 }
 

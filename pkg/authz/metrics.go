@@ -15,11 +15,11 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return prometheus.Opts{Namespace: "logd", Subsystem: "acl", Name: name, Help: help}
 	}
 	m := &metrics{
-		denied:  prometheus.NewCounterVec(prometheus.CounterOpts(opts("denied_total", "Calls refused, by the action that was not allowed, or role.")), []string{"action"}),
-		reloads: prometheus.NewCounterVec(prometheus.CounterOpts(opts("reloads_total", "Changed or ordered reloads of the acl files, by result.")), []string{"result"}),
-		last:    prometheus.NewGaugeVec(prometheus.GaugeOpts(opts("last_reload_timestamp_seconds", "When the acl files were last read again with that result, in seconds since 1970; 0: never.")), []string{"result"}),
+		denied:  prometheus.NewCounterVec(prometheus.CounterOpts(opts("denied_total", "Calls denied, by action; \"role\" if the caller's role forbade the call.")), []string{"action"}),
+		reloads: prometheus.NewCounterVec(prometheus.CounterOpts(opts("reloads_total", "Reloads of the acl files, after a change or on request.")), []string{"result"}),
+		last:    prometheus.NewGaugeVec(prometheus.GaugeOpts(opts("last_reload_timestamp_seconds", "Unix time of the last acl reload with that result; 0: never.")), []string{"result"}),
 		failing: prometheus.NewGauge(prometheus.GaugeOpts(opts("reload_failing", "1 while the acl files do not load and older rules are in force."))),
-		errors:  prometheus.NewCounter(prometheus.CounterOpts(opts("errors_total", "Decisions that the acl failed at, and refused."))),
+		errors:  prometheus.NewCounter(prometheus.CounterOpts(opts("errors_total", "Calls denied because the acl could not be evaluated."))),
 	}
 	m.denied.WithLabelValues("role")
 	for a := range actionNames {

@@ -19,16 +19,16 @@ func newMetrics(setting string, reg prometheus.Registerer) (*metrics, error) {
 	m := &metrics{
 		notAfter: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Namespace: "logd", Subsystem: "tls", Name: "not_after_seconds", ConstLabels: labels,
-			Help: "When the certificate in use, and the CA that vouches for it, end, in seconds since 1970.",
+			Help: "Unix time when the certificate in use, or its CA, expires.",
 		}, []string{"certificate"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logd", Subsystem: "tls", Name: "reloads_total", ConstLabels: labels,
-			Help: "Changes of the certificate files that were taken, or not.",
+			Help: "Reloads of changed certificate files.",
 		}, []string{"result"}),
 	}
 	m.last = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Namespace: "logd", Subsystem: "tls", Name: "last_reload_timestamp_seconds", ConstLabels: labels,
-		Help: "When the certificate files were last read again with that result, in seconds since 1970; 0: never.",
+		Help: "Unix time of the last certificate reload with that result; 0: never.",
 	}, []string{"result"})
 	for _, result := range []string{"loaded", "failed"} {
 		m.reloads.WithLabelValues(result)

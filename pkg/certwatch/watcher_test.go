@@ -104,7 +104,7 @@ func (w *watched) reloads(loaded, failed int) {
 	w.t.Helper()
 	const name = "logd_tls_reloads_total"
 	require.NoError(w.t, promtest.GatherAndCompare(w.reg, strings.NewReader(
-		"# HELP "+name+" Changes of the certificate files that were taken, or not.\n# TYPE "+name+" counter\n"+
+		"# HELP "+name+" Reloads of changed certificate files.\n# TYPE "+name+" counter\n"+
 			name+`{result="failed",setting="tls"} `+digits(failed)+"\n"+
 			name+`{result="loaded",setting="tls"} `+digits(loaded)+"\n"), name))
 }

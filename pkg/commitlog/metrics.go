@@ -33,22 +33,22 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 		entries:        prometheus.NewCounter(prometheus.CounterOpts(name("entries_total", "Entries appended."))),
 		bytes:          prometheus.NewCounter(prometheus.CounterOpts(name("written_bytes_total", "Bytes of frames written."))),
 		segments:       prometheus.NewGauge(prometheus.GaugeOpts(name("segments", "Segment files."))),
-		noSpace:        prometheus.NewCounter(prometheus.CounterOpts(name("no_space_total", "Attempts to preallocate a segment that met a full disk."))),
+		noSpace:        prometheus.NewCounter(prometheus.CounterOpts(name("no_space_total", "Times a full disk prevented a new segment."))),
 		hits:           prometheus.NewCounter(prometheus.CounterOpts(name("reads_cached_total", "Reads by offset served from the tail cache."))),
 		misses:         prometheus.NewCounter(prometheus.CounterOpts(name("reads_disk_total", "Reads by offset served from segments."))),
-		damaged:        prometheus.NewGauge(prometheus.GaugeOpts(name("damaged_entries", "Entries that cannot be read and wait for repair."))),
-		damagedOffsets: prometheus.NewGauge(prometheus.GaugeOpts(name("damaged_offset_files", "Files of the offset index that cannot be read and wait for repair."))),
-		repaired:       prometheus.NewCounter(prometheus.CounterOpts(name("repaired_entries_total", "Damaged entries that were put in place again."))),
+		damaged:        prometheus.NewGauge(prometheus.GaugeOpts(name("damaged_entries", "Unreadable entries that await repair."))),
+		damagedOffsets: prometheus.NewGauge(prometheus.GaugeOpts(name("damaged_offset_files", "Unreadable offset index files that await repair."))),
+		repaired:       prometheus.NewCounter(prometheus.CounterOpts(name("repaired_entries_total", "Damaged entries rewritten."))),
 		scrubBytes:     prometheus.NewCounter(prometheus.CounterOpts(name("scrub_bytes_total", "Bytes that the scrub has read and verified."))),
 		scrubPasses:    prometheus.NewCounter(prometheus.CounterOpts(name("scrub_passes_total", "Passes of the scrub over the whole log."))),
 		sync: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "logd", Subsystem: "commitlog", Name: "sync_seconds",
-			Help:    "Time one fdatasync of a segment took.",
+			Help:    "Duration of a segment's fdatasync.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16), // 0.1 ms to 3.3 s
 		}),
 		append: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "logd", Subsystem: "commitlog", Name: "append_seconds",
-			Help:    "Time one append of entries took, written and synced.",
+			Help:    "Time to write and sync entries.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
 		}),
 	}

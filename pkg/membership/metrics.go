@@ -26,9 +26,9 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		changes: prometheus.NewCounter(prometheus.CounterOpts(
 			opts("changes_total", "Changes of the member list."))),
 		joinFailures: prometheus.NewCounter(prometheus.CounterOpts(
-			opts("join_failures_total", "Attempts to join an address that reached nobody."))),
+			opts("join_failures_total", "Failed attempts to join an address."))),
 		udpSilent: prometheus.NewGauge(prometheus.GaugeOpts(
-			opts("udp_silent", "1 while members are alive and no packet of theirs arrives: gossip goes over TCP alone."))),
+			opts("udp_silent", "1 while no UDP packets arrive from live members, so that gossip uses only TCP."))),
 	}
 	if reg == nil {
 		return m, nil

@@ -53,35 +53,35 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, who func
 	m := &metrics{
 		access: access, who: who,
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "logproxy", Name: "requests_total", Help: "Calls of clients that have ended, by the node that served them; none, if no node had a part in the outcome.",
+			Namespace: "logproxy", Name: "requests_total", Help: "Finished client calls, by the node that served them, or \"none\".",
 		}, []string{"method", "code", "upstream"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Namespace: "logproxy", Name: "request_duration_seconds", Help: "Duration of clients' unary calls, by the node that served them.",
 			Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 		}, []string{"method", "code", "upstream"}),
 		open: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Namespace: "logproxy", Name: "streams", Help: "Streams of clients open now.",
+			Namespace: "logproxy", Name: "streams", Help: "Open client streams.",
 		}, []string{"method"}),
 		methods: map[string]string{},
 		pastRate: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "requests_past_rate_total",
-			Help: "Calls of clients that ended because their principal was past a rate, by the node whose rate it was; none, if it was this proxy's.",
+			Help: "Client calls refused at a principal's rate limit, by the node that refused; \"none\" for this proxy.",
 		}, []string{"method", "upstream"}),
 		refusedCalls: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "calls_refused_total",
-			Help: "Calls refused for a limit: of all calls, of one client's, or of memory.",
+			Help: "Calls refused at a limit: all, client or memory.",
 		}, []string{"limit"}),
 		refusedConns: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "connections_refused_total",
-			Help: "Connections closed for a limit: of all, of one client's, of those that have not said anything, or of streams that were not read.",
+			Help: "Connections closed at a limit: all, client, unknown (silent connections) or unread (streams).",
 		}, []string{"limit"}),
 		handshakes: prometheus.NewCounter(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "handshakes_failed_total",
-			Help: "Connections closed because the client showed no certificate that fits, spoke something else, or took too long.",
+			Help: "Handshakes that failed: no valid certificate, a wrong protocol or a timeout.",
 		}),
 		unreadEnded: prometheus.NewCounter(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "unread_streams_ended_total",
-			Help: "Streams ended because their clients did not read and there were too many of those.",
+			Help: "Unread streams ended at max_unread.",
 		}),
 	}
 	for _, l := range []string{"all", "client", "memory"} {
@@ -120,12 +120,12 @@ func (m *metrics) watch(reg prometheus.Registerer, b *bounds) error {
 		name, help string
 		read       func() int
 	}{
-		{"connections", "Connections of clients open now.", b.conns.Open},
-		{"connections_limit", "Connections of clients that may be open.", b.conns.Most},
-		{"connections_unknown", "Connections open now on which nobody has said anything yet.", b.fresh.Len},
-		{"calls", "Calls of clients open now, streams included.", b.calls.gate.Open},
-		{"calls_limit", "Calls of clients that may be open.", b.calls.gate.Most},
-		{"unread_streams", "Streams whose clients do not read now.", func() int { return int(b.unread.stuck.Load()) }},
+		{"connections", "Open client connections.", b.conns.Open},
+		{"connections_limit", "Limit of open client connections.", b.conns.Most},
+		{"connections_unknown", "Open connections whose client has sent nothing yet.", b.fresh.Len},
+		{"calls", "Open client calls, including streams.", b.calls.gate.Open},
+		{"calls_limit", "Limit of open client calls.", b.calls.gate.Most},
+		{"unread_streams", "Streams whose clients are not reading.", func() int { return int(b.unread.stuck.Load()) }},
 	} {
 		c := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "logproxy", Name: g.name, Help: g.help},
 			func() float64 { return float64(g.read()) })

@@ -16,7 +16,7 @@ import (
 // sources makes the sources of the discovery blocks. There is one of a kind at most.
 func (p *Proxy) sources(reg prometheus.Registerer) ([]discovery.Source, error) {
 	failures := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Namespace: "logproxy", Name: "discovery_failures_total", Help: "Times a source of nodes could not be read; what it said last stays.",
+		Namespace: "logproxy", Name: "discovery_failures_total", Help: "Failed reads of a discovery source. The proxy keeps its last result.",
 	}, []string{"source"})
 	if err := reg.Register(failures); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)

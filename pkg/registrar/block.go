@@ -45,7 +45,7 @@ func Open(blocks []config.Register, p Process) (r *Registrar, _ error) {
 		}
 	}
 	registered := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: p.Program, Name: "registered", Help: "1 while the process is a member in ZooKeeper; 0 without a register block, too.",
+		Namespace: p.Program, Name: "registered", Help: "1 while the process is registered in ZooKeeper, otherwise 0.",
 	}, r.gauge)
 	return r, errors.Join(p.Registerer.Register(failures), p.Registerer.Register(registered))
 }

@@ -6,8 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// retentionMetrics are the handles of retention; the rest is looked up when it
-// is asked for.
+// retentionMetrics are the metrics that retention updates. The other gauges are computed at each scrape.
 type retentionMetrics struct {
 	paused prometheus.Gauge
 	moves  prometheus.Counter
@@ -18,7 +17,7 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 		return prometheus.Opts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help}
 	}
 	m := &retentionMetrics{
-		paused: prometheus.NewGauge(prometheus.GaugeOpts(opts("retention_paused", "1 while this node leads and does not age records, because clocks disagree."))),
+		paused: prometheus.NewGauge(prometheus.GaugeOpts(opts("retention_paused", "1 while this leader pauses retention by age because clocks disagree."))),
 		moves:  prometheus.NewCounter(prometheus.CounterOpts(opts("retentions_total", "Times this node, as leader, moved the lowest offset."))),
 	}
 	if reg == nil {
@@ -29,8 +28,8 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts(opts(name, help)), f))
 	}
 	log := r.store.Log()
-	gauge("commit_index", "Raft index up to which this node knows entries to be committed.", func() float64 { return float64(r.committed()) })
-	gauge("applied_index", "Raft index up to which this node has applied entries that the state machine gets.", func() float64 {
+	gauge("commit_index", "Highest Raft index known to be committed.", func() float64 { return float64(r.committed()) })
+	gauge("applied_index", "Raft index of the last entry that the state machine applied.", func() float64 {
 		if e := r.engine.Load(); e != nil {
 			return float64(e.fsm.applied.Load())
 		}
@@ -48,9 +47,9 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 	})
 	gauge("lowest_offset", "Lowest position that any topic keeps; without named topics, the lowest offset.", func() float64 { return float64(log.Lowest()) })
 	gauge("visible_offset", "Position of the next record, counted over all topics; without named topics, its offset.", func() float64 { return float64(log.Visible()) })
-	gauge("retained_bytes", "What the log's segments take on disk.", func() float64 { return float64(log.Stats().Bytes) })
-	gauge("removing_bytes", "What is below the start of the log and not removed yet.", func() float64 { return float64(log.Stats().GoingBytes) })
-	gauge("oldest_record_age_seconds", "Age of the oldest readable record, by this node's clock and its leader's stamp.", r.oldest)
+	gauge("retained_bytes", "Size of the log's segments on disk.", func() float64 { return float64(log.Stats().Bytes) })
+	gauge("removing_bytes", "Size of the segments that await deletion.", func() float64 { return float64(log.Stats().GoingBytes) })
+	gauge("oldest_record_age_seconds", "Time since the leader appended the oldest readable record, by this node's clock.", r.oldest)
 	return m
 }
 

@@ -33,7 +33,7 @@ type audit struct {
 func newAudit(logger hclog.Logger, reg prometheus.Registerer) *audit {
 	a := &audit{logger: logger, left: prometheus.NewCounter(prometheus.CounterOpts{
 		Namespace: "logd", Subsystem: "audit", Name: "lines_left_out_total",
-		Help: "Audit lines that were not written, since there were too many.",
+		Help: "Audit lines dropped because there were too many.",
 	})}
 	if reg != nil {
 		reg.MustRegister(a.left)

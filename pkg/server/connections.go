@@ -32,7 +32,7 @@ func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections,
 		},
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logd", Name: "connections_refused_total",
-			Help: "Connections closed: for the limit of clients, of proxies, or of those that have not shown who they are, or because their handshake failed.",
+			Help: "Connections closed after a failed handshake, or at the limit for clients, proxies or unidentified callers.",
 		}, []string{"why"}),
 	}
 	c.fresh = netlimit.NewNewest(b.New, c.refused.WithLabelValues("unknown").Inc)
@@ -43,16 +43,16 @@ func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections,
 		return c, nil
 	}
 	all := []prometheus.Collector{c.refused, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "logd", Name: "connections_unknown", Help: "Connections open now that have not shown who they are.",
+		Namespace: "logd", Name: "connections_unknown", Help: "Open connections whose caller is not identified yet.",
 	}, func() float64 { return float64(c.fresh.Len()) })}
 	for role, gate := range c.known {
 		labels := prometheus.Labels{"role": string(role)}
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Namespace: "logd", Name: "connections", Help: "Connections open now, by the role of who holds them.", ConstLabels: labels,
+			Namespace: "logd", Name: "connections", Help: "Open connections, by the caller's role.", ConstLabels: labels,
 		}, func() float64 { return float64(gate.Open()) }))
 		if gate.Most() < math.MaxInt {
 			all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-				Namespace: "logd", Name: "connections_limit", Help: "Connections of a role that may be open.", ConstLabels: labels,
+				Namespace: "logd", Name: "connections_limit", Help: "Limit of open connections for the role.", ConstLabels: labels,
 			}, func() float64 { return float64(gate.Most()) }))
 		}
 	}

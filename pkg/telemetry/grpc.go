@@ -52,7 +52,7 @@ func newCalls(reg prometheus.Registerer, side, where string, services []grpc.Ser
 	sent := counter("msg_sent_total", "Messages sent", labels)
 	seconds := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Namespace: "grpc", Subsystem: side, Name: "handling_seconds",
-		Help: "Duration of RPCs completed " + where + "; a stream's is its life.", Buckets: durationBuckets(),
+		Help: "Duration of RPCs and streams completed " + where + ".", Buckets: durationBuckets(),
 	}, labels)
 	for _, c := range []prometheus.Collector{started, handled, received, sent, seconds} {
 		if reg == nil {

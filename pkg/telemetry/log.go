@@ -41,7 +41,7 @@ func NewLogger(o LogOptions) (*Logger, error) {
 	if o.Registerer != nil {
 		if err := o.Registerer.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{
 			Namespace: o.Name, Subsystem: "log", Name: "lines_dropped_total",
-			Help: "Log lines that standard error did not take in time, or at all.",
+			Help: "Log lines dropped because standard error blocked or failed.",
 		}, func() float64 { return float64(dropped()) })); err != nil {
 			return nil, fmt.Errorf("register log metrics: %w", err)
 		}

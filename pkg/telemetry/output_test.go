@@ -52,7 +52,7 @@ func TestLoggingDoesNotWaitForAReaderThatHangs(t *testing.T) {
 				l.Error("a fault")
 				require.Positive(t, out.Dropped())
 				require.NoError(t, promtest.GatherAndCompare(reg, strings.NewReader(fmt.Sprintf(`
-# HELP logd_log_lines_dropped_total Log lines that standard error did not take in time, or at all.
+# HELP logd_log_lines_dropped_total Log lines dropped because standard error blocked or failed.
 # TYPE logd_log_lines_dropped_total counter
 logd_log_lines_dropped_total %d
 `, out.Dropped()))))

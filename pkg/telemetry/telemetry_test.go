@@ -115,7 +115,7 @@ logd_raft_became_leader_total 1
 # HELP logd_raft_peers Servers in the Raft configuration.
 # TYPE logd_raft_peers gauge
 logd_raft_peers 3
-# HELP logd_serf_leaves_total The same as serf_left_total, by its first name.
+# HELP logd_serf_leaves_total Alias of serf_left_total.
 # TYPE logd_serf_leaves_total counter
 logd_serf_leaves_total 2
 # HELP logd_serf_left_total Members seen to have left.

@@ -14,7 +14,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	}
 	m := &metrics{
 		failures:   counter("lookup_failures_total", "Lookups of a host name that found no address."),
-		remembered: counter("remembered_total", "Times a remembered address was used because the lookup of its host name was late or failed."),
+		remembered: counter("remembered_total", "Times a slow or failed lookup fell back to a remembered address."),
 	}
 	if reg == nil {
 		return m, nil

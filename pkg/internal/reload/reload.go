@@ -39,11 +39,11 @@ func New(program string, logger hclog.Logger, reg prometheus.Registerer) (*Reloa
 		logger: logger,
 		ok: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: program, Subsystem: "config", Name: "last_reload_successful",
-			Help: "1 when the last order to reload was carried out, or there was none; 0 when it changed nothing.",
+			Help: "0 if the last reload failed, otherwise 1.",
 		}),
 		at: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: program, Subsystem: "config", Name: "last_reload_success_timestamp_seconds",
-			Help: "When a configuration was last taken, at the start or on an order, in seconds since 1970.",
+			Help: "Unix time of the start or the last successful reload.",
 		}),
 	}
 	for _, g := range []prometheus.Gauge{r.ok, r.at} {

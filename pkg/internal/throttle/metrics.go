@@ -35,15 +35,15 @@ func newMetrics(namespace string, known func() int) *metrics {
 	m := &metrics{
 		throttled: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: namespace, Name: "throttled_total",
-			Help: "Times a principal was past one of its rates, and whether it was made to wait or refused.",
+			Help: "Times a principal exceeded a rate limit, and had to wait or was refused.",
 		}, []string{"limit", "outcome"}),
 		seconds: prometheus.NewCounter(prometheus.CounterOpts{
 			Namespace: namespace, Name: "throttled_seconds_total",
-			Help: "Time that streams were made to wait for a principal's rate.",
+			Help: "Time that streams waited at a principal's rate limit.",
 		}),
 		known: prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Namespace: namespace, Name: "throttle_principals",
-			Help: "Principals whose rates are remembered now.",
+			Help: "Principals whose rates are tracked.",
 		}, func() float64 { return float64(known()) }),
 	}
 	for _, l := range []limit{produce, consume, requests} {

@@ -47,7 +47,7 @@ func TestNothingIsBoundedByDefault(t *testing.T) {
 		th.HasRead("a", 1<<30)
 	}
 	require.NoError(t, promtest.GatherAndCompare(reg, strings.NewReader(`
-# HELP x_throttle_principals Principals whose rates are remembered now.
+# HELP x_throttle_principals Principals whose rates are tracked.
 # TYPE x_throttle_principals gauge
 x_throttle_principals 0
 `), "x_throttle_principals"))
@@ -176,7 +176,7 @@ func TestCallsAreRefused(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		require.NoError(t, th.Produce("a", mib))
 		require.NoError(t, promtest.GatherAndCompare(reg, strings.NewReader(`
-# HELP x_throttled_total Times a principal was past one of its rates, and whether it was made to wait or refused.
+# HELP x_throttled_total Times a principal exceeded a rate limit, and had to wait or was refused.
 # TYPE x_throttled_total counter
 x_throttled_total{limit="consume_rate",outcome="refused"} 0
 x_throttled_total{limit="consume_rate",outcome="waited"} 0

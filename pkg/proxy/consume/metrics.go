@@ -22,17 +22,17 @@ func newMetrics(reg prometheus.Registerer, fan *fanout) *metrics {
 	m := relay.NewMetrics(reg)
 	m.Gauge("tails", "Consume streams of clients.", func() float64 { return float64(fan.stats().tails) })
 	m.Gauge("tails_sharing", "Consume streams that share a fetch with others.", func() float64 { return float64(fan.stats().sharing) })
-	m.Gauge("tail_fetches", "Fetches from nodes that consume streams are fed from.", func() float64 { return float64(fan.stats().fetches) })
-	m.Gauge("tail_ring_bytes", "Fetched records kept for consume streams that are behind others.", func() float64 { return float64(fan.bytes.Load()) })
+	m.Gauge("tail_fetches", "Open fetches: streams from nodes that feed the clients' consume streams.", func() float64 { return float64(fan.stats().fetches) })
+	m.Gauge("tail_ring_bytes", "Size of the fetched records kept for slower consume streams.", func() float64 { return float64(fan.bytes.Load()) })
 	return &metrics{
-		readRetries:  m.Counter("read_retries_total", "Reads tried on a further node."),
-		sessionWaits: m.Counter("session_behind_total", "Reads a node refused because it was behind the asked position."),
+		readRetries:  m.Counter("read_retries_total", "Reads retried on another node."),
+		sessionWaits: m.Counter("session_behind_total", "Reads that a node refused because it was behind the requested position."),
 		sessionAsks:  m.Counter("session_asks_total", "First reads of a session that asked the leader for its position."),
 		linearReads:  m.Counter("linearizable_reads_total", "Reads that asked to see everything acknowledged before them."),
-		resumes:      m.Counter("stream_resumes_total", "Fetches for consume streams continued on another upstream stream."),
-		stalls:       m.Counter("stream_stalls_total", "Fetches for consume streams whose upstream fell silent."),
-		badResumes:   m.Counter("stream_resume_failed_total", "Fetches for consume streams ended because a node did not continue at the cursor."),
-		fallsBehind:  m.Counter("tail_falls_behind_total", "Consume streams too slow for those they shared a fetch with."),
+		resumes:      m.Counter("stream_resumes_total", "Fetches resumed on a new stream to a node."),
+		stalls:       m.Counter("stream_stalls_total", "Fetches whose node fell silent."),
+		badResumes:   m.Counter("stream_resume_failed_total", "Fetches that ended because a node did not resume at the expected offset."),
+		fallsBehind:  m.Counter("tail_falls_behind_total", "Times a consume stream fell behind a shared fetch."),
 	}
 }
 

@@ -21,13 +21,13 @@ func newMetrics() *metrics {
 	}
 	return &metrics{
 		tables:        counter("route_tables_total", "Routing tables published."),
-		leaderChanges: counter("leader_changes_total", "Times produces began to go to another node, or to be held."),
-		ejections:     counter("upstream_ejections_total", "Times a node was rested because requests failed on it."),
+		leaderChanges: counter("leader_changes_total", "Times the proxy found, changed or lost its leader."),
+		ejections:     counter("upstream_ejections_total", "Times the proxy suspended a node because requests failed on it."),
 		watchEnds: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "watch_failures_total", Help: "Cluster watches that ended, by reason.",
 		}, []string{"reason"}),
-		hintsDropped: counter("hints_dropped_total", "Hints of requests that came faster than they were read."),
-		aliens:       counter("alien_views_total", "Views that named another cluster or another node than expected."),
+		hintsDropped: counter("hints_dropped_total", "Reports of failed or redirected requests that routing was too busy to take."),
+		aliens:       counter("alien_views_total", "Times a node reported an unexpected cluster or node id."),
 	}
 }
 
@@ -49,9 +49,9 @@ func newNodeGauges(c *Control) *nodeGauges {
 	return &nodeGauges{
 		c:        c,
 		inFlight: desc("in_flight", "Calls open to the node."),
-		healthy:  desc("healthy", "Whether the node gets requests, as leader or as follower."),
-		leading:  desc("is_leader", "Whether produces go to the node."),
-		lag:      desc("lag_records", "Records that the node's readable log is behind the newest known."),
+		healthy:  desc("healthy", "1 while the proxy sends requests to the node."),
+		leading:  desc("is_leader", "1 while the proxy sends produces to the node."),
+		lag:      desc("lag_records", "Records by which the node trails the newest known position."),
 	}
 }
 

@@ -78,7 +78,7 @@ func New(cfg Config) (*Door, error) {
 	}
 	d.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "logproxy", Name: "http_refused_total",
-		Help: "HTTP requests refused before they became a call: for their host, origin or token, a missing header, or the memory of all bodies.",
+		Help: "HTTP requests refused for their host, origin or token, a missing header, or the memory limit for bodies.",
 	}, []string{"reason"})
 	for _, guard := range []string{"host", "origin", "token", "header", "bodies"} {
 		d.refused.WithLabelValues(guard)

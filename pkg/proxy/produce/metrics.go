@@ -22,18 +22,18 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer, limit *limiter) *metrics {
 	m := relay.NewMetrics(reg)
-	m.Gauge("produce_records_held", "Produced records without an outcome.", func() float64 { return float64(limit.held().count) })
-	m.Gauge("produce_bytes_held", "Bytes of produced records without an outcome, and of those told so while their batch is kept to be sent again.", func() float64 { return float64(limit.held().bytes) })
+	m.Gauge("produce_records_held", "Produced records that await an outcome.", func() float64 { return float64(limit.held().count) })
+	m.Gauge("produce_bytes_held", "Size of the produced records that await an outcome or are kept for resending.", func() float64 { return float64(limit.held().bytes) })
 	return &metrics{
 		batchRecords: m.Histogram("batch_records", "Records coalesced into one batch.", prometheus.ExponentialBuckets(1, 2, 14)),
-		held:         m.Counter("held_records_total", "Records that came while no leader made progress."),
-		holds:        m.Counter("holds_total", "Pauses of an append stream for want of a leader, or before a retry."),
-		expired:      m.Counter("hold_expired_total", "Records whose time ran out before a leader took or acknowledged them."),
+		held:         m.Counter("held_records_total", "Records that arrived while no leader made progress."),
+		holds:        m.Counter("holds_total", "Times an append stream paused to wait for a leader or a retry."),
+		expired:      m.Counter("hold_expired_total", "Records that timed out before a leader acknowledged them."),
 		dropped:      m.Counter("dropped_records_total", "Records never sent because their client had left."),
-		refused:      m.Counter("hold_refused_total", "Produces refused because a bound was reached."),
-		retries:      m.Counter("append_retries_total", "Append streams opened after one that failed."),
+		refused:      m.Counter("hold_refused_total", "Produces refused at a limit, such as max_held."),
+		retries:      m.Counter("append_retries_total", "Append streams reopened after a failure."),
 		resent:       m.Counter("batches_resent_total", "Batches sent again with the same sequences."),
-		duplicates:   m.Counter("batches_duplicate_total", "Batches the leader had appended before."),
+		duplicates:   m.Counter("batches_duplicate_total", "Batches that the leader had already appended."),
 		ackTimeouts:  m.Counter("ack_timeouts_total", "Append streams given up because the leader was silent."),
 	}
 }

@@ -26,7 +26,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	}, []string{"verdict"})
 	m := &Metrics{
 		inFlight: prometheus.NewGauge(prometheus.GaugeOpts{
-			Namespace: "logd", Subsystem: "replica", Name: "in_flight_bytes", Help: "Bytes of batches waiting or proposed.",
+			Namespace: "logd", Subsystem: "replica", Name: "in_flight_bytes", Help: "Size of the batches that await their outcome.",
 		}),
 		entryBytes: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "logd", Subsystem: "replica", Name: "entry_bytes",
@@ -34,21 +34,21 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}),
 		batchSize: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "logd", Subsystem: "replica", Name: "batch_records",
-			Help: "Records of a batch that this node proposed.", Buckets: prometheus.ExponentialBuckets(1, 4, 8),
+			Help: "Records per proposed batch.", Buckets: prometheus.ExponentialBuckets(1, 4, 8),
 		}),
 		seconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "logd", Subsystem: "replica", Name: "append_seconds",
-			Help:    "From taking a batch to its outcome: waiting, replicated, applied.",
+			Help:    "Time from accepting a batch until it is replicated and applied.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 15), // 0.5 ms to 8 s
 		}),
 		accepted:  batches.WithLabelValues("accepted"),
 		duplicate: batches.WithLabelValues("duplicate"),
 		refused:   batches.WithLabelValues("refused"),
 		unknown: prometheus.NewCounter(prometheus.CounterOpts{
-			Namespace: "logd", Subsystem: "replica", Name: "unknown_outcomes_total", Help: "Batches whose fate this node could not learn.",
+			Namespace: "logd", Subsystem: "replica", Name: "unknown_outcomes_total", Help: "Batches whose outcome this node could not learn.",
 		}),
 		overloaded: prometheus.NewCounter(prometheus.CounterOpts{
-			Namespace: "logd", Subsystem: "replica", Name: "overloaded_total", Help: "Batches refused by the limit of bytes in flight.",
+			Namespace: "logd", Subsystem: "replica", Name: "overloaded_total", Help: "Batches refused at max_in_flight.",
 		}),
 	}
 	if reg != nil {

@@ -14,11 +14,11 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		return prometheus.Opts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help}
 	}
 	compared := prometheus.NewCounterVec(prometheus.CounterOpts(
-		opts("states_compared_total", "Announced states, by what this node's own at the same entry was.")), []string{"result"})
+		opts("states_compared_total", "Comparisons of this node's state with the one that a leader announced.")), []string{"result"})
 	m := &Metrics{
 		Agree: compared.WithLabelValues("agree"), Differ: compared.WithLabelValues("differ"), Unknown: compared.WithLabelValues("unknown"),
-		agreed:  prometheus.NewGauge(prometheus.GaugeOpts(opts("state_agreed_index", "Newest entry at which another leader's state was this node's."))),
-		doubted: prometheus.NewGauge(prometheus.GaugeOpts(opts("state_doubted", "1 while this node's state differs from another's and the voters have not said which is right."))),
+		agreed:  prometheus.NewGauge(prometheus.GaugeOpts(opts("state_agreed_index", "Newest index at which this node's state matched that of another node that led."))),
+		doubted: prometheus.NewGauge(prometheus.GaugeOpts(opts("state_doubted", "1 while this node's state differs from another node's and the voters have not decided which is right."))),
 	}
 	if reg != nil {
 		reg.MustRegister(compared, m.agreed, m.doubted)

@@ -16,11 +16,11 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return c
 	}
 	return &metrics{
-		damages:     counter("damages_total", "Times that damage was found on a node that had none."),
-		repairs:     counter("repairs_total", "Times that all damage was repaired."),
+		damages:     counter("damages_total", "Times an undamaged node found damage."),
+		repairs:     counter("repairs_total", "Times this node repaired all its damage."),
 		entries:     counter("repaired_entries_total", "Damaged entries replaced by a peer's."),
 		drops:       counter("dropped_tails_total", "Damaged ends of the log cut off because they were never committed."),
 		checkpoints: counter("repaired_checkpoints_total", "Checkpoints replaced by a peer's."),
-		offsets:     counter("repaired_offset_files_total", "Files of the offset index made anew."),
+		offsets:     counter("repaired_offset_files_total", "Offset index files repaired."),
 	}
 }

@@ -18,17 +18,15 @@ import (
 )
 
 const (
-	// reservePeriod is how often a node looks at its disk, for what others write there.
-	// It also looks when it has taken a reservePart of the reserve itself.
+	// reservePeriod is how often a node checks its disk, which other programs may fill too. It also checks
+	// each time it has accepted 1/reservePart of the reserve.
 	reservePeriod = 250 * time.Millisecond
 	reservePart   = 16
-	// leastReserve and usualReserve bound the reserve that follows from the size
-	// of things; see reserveOf.
+	// leastReserve and usualReserve bound the default reserve; see reserveOf.
 	leastReserve = 4 * raftstore.MaxStateBytes
 	usualReserve = 256 << 20
-	// lastRecordBytes is what a bare node still takes of records: the entries in
-	// flight when its disk filled up, twice, and so whatever else stands behind
-	// them in the log.
+	// lastRecordBytes is how many bytes of records a bare node still accepts: twice the entries that can be
+	// in flight when its disk fills. The node thus also gets the entries that follow them in the log.
 	lastRecordBytes = 2 * batcher.MaxEntriesInFlight * entry.MaxBatchBytes
 )
 
@@ -43,23 +41,22 @@ type Config struct {
 	Registerer prometheus.Registerer // may be nil
 }
 
-// Disk watches the room on this node's disk, so that a full one is met before
-// it happens. Three steps, each left an eighth of the reserve above where it was
-// entered:
+// Disk watches the free space on this node's disk, so that the node acts before the disk is full. There are
+// three levels. The node leaves a lower level an eighth of the reserve above where it entered it:
 //
 //	room ≥ reserve        nothing is refused
-//	low: below it         the node says so to its leader, which takes no produce
-//	                      unless a majority of voters, itself included, is above;
-//	                      a follower still takes whatever comes: behind a segment
-//	                      of records there comes the retention that frees as much
+//	low: below it         the node tells its leader, which accepts records only while
+//	                      it and a majority of voters are above the reserve;
+//	                      a follower still accepts all entries, since each segment
+//	                      of records is followed by retention that frees as much
 //	bare: below half      a follower takes entries without records only, and the
 //	                      few records that were on their way (lastRecordBytes)
 //
 // Commits and acknowledgements pass until the leader is down to an eighth of the reserve. The rest
 // is for the retention and the checkpoints that free space.
 //
-// Room is what the filesystem has free and what the log has preallocated: the
-// latter is the log's whatever happens.
+// Room is the filesystem's free space plus the space that the log has preallocated, which no other program
+// can take.
 type Disk struct {
 	cfg         Config
 	diskFree    prometheus.Gauge
@@ -68,11 +65,11 @@ type Disk struct {
 
 	state atomic.Pointer[diskState] // written by look alone
 	taken atomic.Int64              // bytes of records taken since the node is bare
-	since atomic.Int64              // bytes of records taken since it was last looked for them
-	soon  chan struct{}             // room for one: look now
+	since atomic.Int64              // bytes of records taken since Note last requested a check
+	soon  chan struct{}             // capacity 1: check now
 	// LastBytes is how many bytes of records a bare node still takes. It may be changed before Run.
 	LastBytes int64
-	unknown   bool // the last look failed; of look
+	unknown   bool // the last check failed; used only by look
 }
 
 // New returns a Disk after a first look.
@@ -80,13 +77,13 @@ func New(cfg Config) *Disk {
 	d := &Disk{
 		cfg: cfg, LastBytes: lastRecordBytes, soon: make(chan struct{}, 1),
 		diskFree: prometheus.NewGauge(prometheus.GaugeOpts{
-			Namespace: "logd", Subsystem: "replica", Name: "disk_free_bytes", Help: "Bytes that may still be written to the data directory, preallocated ones included.",
+			Namespace: "logd", Subsystem: "replica", Name: "disk_free_bytes", Help: "Free space for the data directory, including preallocated space.",
 		}),
 		diskReserve: prometheus.NewGauge(prometheus.GaugeOpts{
-			Namespace: "logd", Subsystem: "replica", Name: "disk_reserve_bytes", Help: "Bytes below which this node counts as low on disk.",
+			Namespace: "logd", Subsystem: "replica", Name: "disk_reserve_bytes", Help: "Free space that this node tries to keep.",
 		}),
 		diskLow: prometheus.NewGauge(prometheus.GaugeOpts{
-			Namespace: "logd", Subsystem: "replica", Name: "disk_low", Help: "1 while this node is below its reserve of disk space.",
+			Namespace: "logd", Subsystem: "replica", Name: "disk_low", Help: "1 while free space is below the reserve.",
 		}),
 	}
 	if cfg.Registerer != nil {
@@ -108,10 +105,9 @@ type diskState struct {
 	low, bare     bool
 }
 
-// reserveOf is the reserve of a log whose operator says nothing: four segments,
-// at least 256 MiB, but not more than a quarter of what the log has and could
-// get, so that a small disk can be used too. Below a segment and four of the
-// largest checkpoints no log can live.
+// reserveOf returns the default reserve: four segments and at least 256 MiB, but at most a quarter of the
+// log's size plus the room, so that a small disk is usable. It is never less than one segment and four of
+// the largest checkpoints, which every log needs.
 func reserveOf(room, used, segment uint64) uint64 {
 	return max(min(max(usualReserve, 4*segment), (room+used)/4), segment+leastReserve)
 }
@@ -132,8 +128,8 @@ func (d *Disk) Run(stop <-chan struct{}) {
 	}
 }
 
-// look measures the room and says what changed. When it cannot be measured the
-// last state stands: what a full disk does then is met at the write.
+// look measures the room and logs changes. If it cannot measure, it keeps the last state, and a full disk
+// shows at the next write.
 func (d *Disk) look() {
 	was := d.state.Load()
 	if was == nil {
@@ -186,8 +182,8 @@ func (d *Disk) look() {
 	}
 }
 
-// Note has the disk looked at once so much was taken that the reserve could be gone by the
-// next look. It does not wait for it.
+// Note counts size bytes of accepted records. It requests an early check when so much was accepted that the
+// reserve could be gone by the next one. It does not wait.
 func (d *Disk) Note(size int64) {
 	if n := d.since.Add(size); uint64(n) < d.state.Load().reserve/reservePart {
 		return
@@ -199,7 +195,7 @@ func (d *Disk) Note(size int64) {
 	}
 }
 
-// IsLow reports that this node is below its reserve.
+// IsLow reports whether this node is below its reserve.
 func (d *Disk) IsLow() bool { return d.state.Load().low }
 
 // IsSpent reports whether this node has no room even for the entries of consumers.
@@ -208,8 +204,8 @@ func (d *Disk) IsSpent() bool {
 	return s.room < s.reserve/8
 }
 
-// Admit refuses entries with records while this node is bare. Those that it has
-// already cost nothing.
+// Admit refuses entries with records while this node is bare. Entries that are already in its log do not
+// count.
 func (d *Disk) Admit(entries []*raft.Log) error {
 	last := d.cfg.Log.Last()
 	var size int64
@@ -222,7 +218,7 @@ func (d *Disk) Admit(entries []*raft.Log) error {
 	if !d.state.Load().bare {
 		return nil
 	}
-	// One goroutine a peer asks; only one of the peers leads.
+	// Each peer's goroutine calls Admit, but only one peer leads.
 	if size > 0 && d.taken.Add(size) > d.LastBytes {
 		d.taken.Add(-size)
 		return raftnet.ErrRefused
