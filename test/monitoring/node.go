@@ -17,7 +17,7 @@ func Node() Dashboard {
 				`count(up{@}) - sum(up{@})`, "green", 1, "orange"),
 			stat("Voters", "none", "Servers with a vote. More than half of them must be up.",
 				`max(logd_replica_voters{@})`),
-			stat("Failures that can be borne", "none", "Healthy servers beyond a majority, as the leader's autopilot sees them.",
+			stat("Failure tolerance", "none", "Healthy servers beyond a majority, as the leader's autopilot sees them.",
 				`sum(logd_peer_healthy{@}) - floor(max(logd_replica_voters{@}) / 2) - 1`, "red", 0, "orange", 1, "green"),
 			stat("Records a second", "cps", "Records that the leader accepted.",
 				`sum(rate(logd_replica_batch_records_sum{@}[$__rate_interval]))`),
@@ -253,7 +253,7 @@ func gossip(program string) []Panel {
 			query{of("_gossip_dead_messages_total"), "dead " + perNode},
 			query{of("_serf_failures_total"), "failed " + perNode},
 			query{of("_serf_flaps_total"), "came back " + perNode}),
-		graph("Late in gossip", "none", "Per interval: probes sent while this process was slow, and members declared dead with fewer confirmations than expected.",
+		graph("Gossip under stress", "none", "Per interval: probes sent while this process was slow, and members declared dead with fewer confirmations than expected.",
 			query{of("_gossip_degraded_probes_total"), "probes " + perNode},
 			query{of("_gossip_degraded_timeouts_total"), "suspicions " + perNode}),
 	}
@@ -262,7 +262,7 @@ func gossip(program string) []Panel {
 // throttled is what a program of that name shows of principals and their rates.
 func throttled(program string) []Panel {
 	return []Panel{
-		graph("Past their rates", "cps", "Times a principal exceeded a rate in `limits`, and had to wait or was refused.",
+		graph("Principals over their rates", "cps", "Times a principal exceeded a rate in `limits`, and had to wait or was refused.",
 			rateOf(program+"_throttled_total", "limit, outcome", "{{limit}} {{outcome}}")),
 		graph("Waiting for their rates", "none", "Average number of streams that wait at a rate limit.",
 			rateOf(program+"_throttled_seconds_total", "instance", perNode)),

@@ -38,7 +38,7 @@ func Proxy() Dashboard {
 			graph("Holds", "none", "Pauses of an append stream, and records that came while no leader made progress, per interval.",
 				query{`sum by (instance) (increase(logproxy_forward_holds_total{@}[$__rate_interval]))`, "pauses " + perNode},
 				query{`sum by (instance) (increase(logproxy_forward_held_records_total{@}[$__rate_interval]))`, "records " + perNode}),
-			graph("Told no", "none", "Records that timed out and produces refused at a limit, per interval.",
+			graph("Timed out and refused", "none", "Records that timed out and produces refused at a limit, per interval.",
 				query{`sum by (instance) (increase(logproxy_forward_hold_expired_total{@}[$__rate_interval]))`, "expired " + perNode},
 				query{`sum by (instance) (increase(logproxy_forward_hold_refused_total{@}[$__rate_interval]))`, "refused " + perNode}),
 			graph("Retries", "none", "Per interval: append streams reopened, timeouts of a silent leader, batches resent, and duplicates.",
