@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // plantedBugs are mistakes in replication that the simulator has to find. Each
@@ -80,6 +82,7 @@ var plantedBugs = []struct {
 // Every planted bug is caught, by a check that is meant for it, and the run that
 // caught it is clean without the bug.
 func TestPlantedBugs(t *testing.T) {
+	skipWithRace(t)
 	for _, bug := range plantedBugs {
 		t.Run(bug.name, func(t *testing.T) {
 			t.Parallel()
@@ -98,5 +101,14 @@ func TestPlantedBugs(t *testing.T) {
 			}
 			t.Fatalf("%s: not caught", bug.what)
 		})
+	}
+}
+
+// skipWithRace leaves a search for a planted bug to make test. With the race detector it takes many minutes, and
+// runs no other code than TestSimulation and TestRollbacks do.
+func skipWithRace(t *testing.T) {
+	t.Helper()
+	if testutil.Race {
+		t.Skip("make test runs it, without the race detector")
 	}
 }

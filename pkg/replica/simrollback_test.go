@@ -240,6 +240,7 @@ func TestRollbacks(t *testing.T) {
 
 // Without the rule that votes keeps (I27), the same rollbacks lose records.
 func TestRollbacksNeedTheRuleAboutVotes(t *testing.T) {
+	skipWithRace(t)
 	for seed := uint64(0); seed < 40; seed++ {
 		opt := simOptions{seed: seed, length: time.Minute, rollbacks: true, rules: func(r *rules) { r.recalls = false }}
 		if res := simulate(t, opt); res.found != nil {

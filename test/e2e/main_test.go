@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/test/harness"
@@ -66,7 +67,7 @@ func run(m *testing.M) (code int, err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(bin)) }()
 	args := []string{"build", "-o", bin + string(filepath.Separator)}
-	if raceEnabled {
+	if testutil.Race {
 		args = append(args, "-race")
 	}
 	args = append(args, "github.com/logd-io/logd/cmd/logd", "github.com/logd-io/logd/cmd/logproxy", "./testdata/consumer")
@@ -80,7 +81,7 @@ func run(m *testing.M) (code int, err error) {
 // test-long runs those whose names begin with TestLong, without it.
 func long(t *testing.T) {
 	t.Helper()
-	if raceEnabled || testing.Short() {
+	if testutil.Race || testing.Short() {
 		t.Skip("make test-long runs it, without the race detector")
 	}
 }
@@ -259,7 +260,7 @@ func (w *world) load() *traffic { return w.loadOf(w.proxy, "") }
 func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
 	w.create(topics...)
 	tr := &traffic{w: w, Load: &harness.Load{Producers: 16, Topics: topics}, ended: make(chan struct{}), tailed: make(chan error, 1)}
-	if testing.Short() || raceEnabled {
+	if testing.Short() || testutil.Race {
 		tr.Pace = tr.pace
 	}
 	conns := []grpc.ClientConnInterface{w.naiveTo(p), w.naiveTo(p), w.naiveTo(p), w.naiveTo(p)}

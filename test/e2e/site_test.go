@@ -21,6 +21,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -97,7 +98,7 @@ func (s *site) machine(name string) {
 	if s.at[name] > 100 {
 		s.env[name] = []string{"LOGPROXY_ADMIN_ADDRESS=" + s.address(name) + ":8412", "LOGD_ADDR=" + s.address(name) + ":8410"}
 	}
-	if raceEnabled && s.at[name] > 0 && s.at[name] <= 100 {
+	if testutil.Race && s.at[name] > 0 && s.at[name] <= 100 {
 		s.env[name] = []string{"LOGD_RAFT_HEARTBEAT_TIMEOUT=1s"}
 	}
 }

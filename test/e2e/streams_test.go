@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/history"
@@ -108,7 +109,7 @@ func TestManyStreams(t *testing.T) {
 	}
 	rss := w.gauge(w.proxy.Admin, "process_resident_memory_bytes")
 	t.Logf("the proxy has %.0f MiB resident", rss/(1<<20))
-	if !raceEnabled {
+	if !testutil.Race {
 		require.Less(t, rss, float64(deaf*5<<20+100<<20), "a stream that is not read holds no more than its windows")
 	}
 	require.NoError(t, leader.Process.Start())

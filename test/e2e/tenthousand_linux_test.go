@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
@@ -131,7 +132,7 @@ func TestSystemTenThousand(t *testing.T) {
 	})
 	_, open, resident := w.figures(fmt.Sprintf("with %d idle connections", idlers))
 	require.Less(t, open, float64(idlers+200))
-	if !raceEnabled {
+	if !testutil.Race {
 		require.Less(t, resident, float64(idlers*64<<10+200<<20), "64 KiB a connection")
 	}
 	tr.more(500)
@@ -287,7 +288,7 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 	require.LessOrEqual(t, gauge(`logd_connections{role="client"}`), float64(room))
 	require.Equal(t, many, len(held)+refused)
 	require.GreaterOrEqual(t, len(held), min(many, room)-100)
-	if !raceEnabled {
+	if !testutil.Race {
 		require.Less(t, resident, float64(len(held)*96<<10+300<<20), "96 KiB a connection")
 	}
 	tr.more(500)
