@@ -213,7 +213,7 @@ func (r *Replica) stopEngine() {
 func (e *engine) moved(d due) {
 	e.reads.advance()
 	if e.r.engine.Load() == e && e.raft.State() == raft.Leader {
-		e.trans.Committed(d.announce)
+		e.trans.Committed(d.news)
 	}
 	if d.checkpoint || d.retain {
 		wait.Wake(e.maintain)

@@ -53,7 +53,7 @@ type due struct {
 	checkpoint bool
 	retain     bool
 	config     bool
-	announce   bool // the entries hold more than marks and refused batches
+	news       int // records, control entries and configurations; marks and refused batches do not count
 }
 
 // appliedControl answers the future of a control entry.
@@ -83,7 +83,12 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		if !fresh {
 			continue
 		}
-		d.announce = d.announce || config || entry.IsControl(l.Data) || len(f.made.Accepted) > published
+		if config || entry.IsControl(l.Data) {
+			d.news++
+		}
+		for _, a := range f.made.Accepted[published:] {
+			d.news += int(a.Count)
+		}
 		var said *entry.Announcement
 		switch {
 		case config:

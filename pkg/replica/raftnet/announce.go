@@ -10,6 +10,10 @@ const (
 	// announceAfter is how long a commit waits for entries that would tell followers of it. An idle Go
 	// process has no shorter timer.
 	announceAfter = time.Millisecond
+	// announceCrowd is that time for a commit of crowdRecords or more. Their producers take longer to
+	// come back, and wait longer for each answer.
+	announceCrowd = 3 * time.Millisecond
+	crowdRecords  = 8
 	// announceLate is that time for a commit that no reader on a follower waits for.
 	announceLate = 10 * time.Millisecond
 	// After eagerAfter commits in a row have waited in vain, the next eagerFor do not wait.
@@ -30,21 +34,26 @@ type pace struct {
 	eager  int           // commits that will not wait
 }
 
-// committed sets the wait for a new commit.
-func (c *pace) committed(isAwaited bool) {
+// committed sets the wait for a new commit, of which readers await that many records or changes.
+func (c *pace) committed(awaited int) {
 	switch {
-	case !isAwaited:
+	case awaited == 0:
 		c.wait = announceLate
 	case c.eager > 0:
 		c.wait, c.eager = 0, c.eager-1
+	case awaited >= crowdRecords:
+		c.wait = announceCrowd
 	default:
 		c.wait = announceAfter
 	}
 }
 
+// isAwaited reports whether the timer runs for a commit that readers await.
+func (c *pace) isAwaited() bool { return c.armed > 0 && c.armed < announceLate }
+
 // overtaken ends the wait, since entries go out with the commit index.
 func (c *pace) overtaken() {
-	if c.armed == announceAfter {
+	if c.isAwaited() {
 		c.missed = 0
 	}
 	if c.armed > 0 {
@@ -55,7 +64,7 @@ func (c *pace) overtaken() {
 
 // expired counts a wait in which no entries came.
 func (c *pace) expired() {
-	if c.armed == announceAfter {
+	if c.isAwaited() {
 		if c.missed++; c.missed >= eagerAfter {
 			c.eager = eagerFor
 		}
@@ -63,13 +72,16 @@ func (c *pace) expired() {
 	c.armed = 0
 }
 
-// Committed tells the transport that the commit index of this node, which leads, has moved. isAwaited says
-// that the entries show readers something new.
-func (t *Transport) Committed(isAwaited bool) {
+// Committed tells the transport that the commit index of this node, which leads, has moved. news is the
+// number of records and changes that the entries show to readers.
+func (t *Transport) Committed(news int) {
 	if p := t.push; p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.pace.committed(isAwaited && time.Now().Before(p.readUntil))
+		if !time.Now().Before(p.readUntil) {
+			news = 0
+		}
+		p.pace.committed(news)
 		p.announceSoon()
 	}
 }

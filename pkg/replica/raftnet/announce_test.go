@@ -17,22 +17,24 @@ func TestACommitWaitsOnlyWhileEntriesFollowClosely(t *testing.T) {
 			f(&tr.push.pace)
 		}
 		// waiting returns how many of 100 commits wait, if an entry follows each after gap.
-		waiting := func(isAwaited bool, gap time.Duration) (n int) {
+		waiting := func(news int, gap time.Duration) (n int) {
 			for range 100 {
-				tr.Committed(isAwaited)
+				tr.Committed(news)
 				locked(func(c *pace) { n += int(min(c.armed, 1)) })
 				time.Sleep(gap)
 				locked((*pace).overtaken)
 			}
 			return n
 		}
-		require.Equal(t, 100, waiting(true, announceAfter/2))
-		require.Less(t, waiting(true, time.Second), 10)
-		require.Equal(t, 100, waiting(false, time.Second))
-		require.GreaterOrEqual(t, waiting(true, announceAfter/2), 100-eagerFor)
+		require.Equal(t, 100, waiting(1, announceAfter/2))
+		require.Equal(t, 100, waiting(crowdRecords, 2*announceAfter))
+		require.Less(t, waiting(crowdRecords, time.Second), 10)
+		require.Less(t, waiting(1, 2*announceAfter), 10)
+		require.Equal(t, 100, waiting(0, time.Second))
+		require.GreaterOrEqual(t, waiting(1, announceAfter/2), 100-eagerFor)
 
-		tr.Committed(false)
-		tr.Committed(true)
+		tr.Committed(0)
+		tr.Committed(1)
 		locked(func(c *pace) { require.Equal(t, announceAfter, c.armed, "records do not wait behind marks") })
 	})
 }
