@@ -29,7 +29,7 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second) // a leader may hand over before it knows that all disks are low
 		}
-		leave(diskReserve / 4) // with the open segment, less than half of the reserve
+		leave(diskReserve / 3) // with the open segment, less than half of the reserve
 		d.refused(d.up()...)
 		ctx, consumers := t.Context(), d.leader().r.Consumers()
 
@@ -64,9 +64,10 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 			}, "%s has both consumers at the last record", n.id)
 		}
 
-		// A consumer that repeats itself for ever leaves the last eighth of the reserve.
+		// A consumer that repeats itself for ever leaves a segment and an eighth of the reserve.
 		same := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 500)
 		for {
+			synctest.Wait() // for the look at the disk: this small reserve lasts only a few calls
 			_, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: same})
 			if !errors.As(err, new(*dispatch.RefusedError)) {
 				require.ErrorAs(t, err, new(*replica.DiskLowError))

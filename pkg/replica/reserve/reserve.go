@@ -52,8 +52,8 @@ type Config struct {
 //	bare: below half      a follower takes entries without records only, and the
 //	                      few records that were on their way (lastRecordBytes)
 //
-// Commits and acknowledgements pass until the leader is down to an eighth of the reserve. The rest
-// is for the retention and the checkpoints that free space.
+// Commits and acknowledgements pass until the leader is down to a segment and an eighth of the reserve.
+// The log needs that segment to go on, and the rest is for the retention and checkpoints that free space.
 //
 // Room is the filesystem's free space plus the space that the log has preallocated, which no other program
 // can take.
@@ -201,7 +201,7 @@ func (d *Disk) IsLow() bool { return d.state.Load().low }
 // IsSpent reports whether this node has no room even for the entries of consumers.
 func (d *Disk) IsSpent() bool {
 	s := d.state.Load()
-	return s.room < s.reserve/8
+	return s.room < d.cfg.Segment+s.reserve/8
 }
 
 // Admit refuses entries with records while this node is bare. Entries that are already in its log do not
