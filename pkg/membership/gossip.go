@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -174,16 +175,13 @@ func open(cfg Config, tune func(*Gossip)) (_ *Gossip, err error) {
 			err = errors.Join(err, tr.Shutdown())
 		}
 	}()
-	port := tr.GetAutoBindPort()
-	advertise, err := advertised(cfg.AdvertiseAddr, port)
+	port := portOf(tr.tcp)
+	advertise, err := advertised(cmp.Or(cfg.AdvertiseAddr, cfg.BindAddr), port)
 	if err != nil {
 		return nil, err
 	}
-	ownIP, ownPort, err := tr.FinalAdvertiseAddr(advertise.host, advertise.port)
-	if err != nil {
-		return nil, fmt.Errorf("advertise address: %w", err)
-	}
-	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, net.JoinHostPort(ownIP.String(), strconv.Itoa(ownPort)), logger)
+	own := net.JoinHostPort(advertise.host, strconv.Itoa(advertise.port))
+	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, own, logger)
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +192,7 @@ func open(cfg Config, tune func(*Gossip)) (_ *Gossip, err error) {
 	g := &Gossip{
 		id: cfg.ID, role: cfg.Role, retryJoin: slices.Clone(cfg.RetryJoin), answered: make(map[string]bool), snapshot: cfg.SnapshotPath, remembered: remembered,
 		bound: net.JoinHostPort(bind.IP.String(), strconv.Itoa(port)),
-		own:   net.JoinHostPort(ownIP.String(), strconv.Itoa(ownPort)),
+		own:   own,
 		ask:   cfg.Ask, gone: cfg.Gone, moved: moved,
 		log: logger, lines: lines, reg: cfg.Registerer, metrics: m, transport: tr, names: cfg.Names, ring: ring,
 		events:  make(chan serf.Event, 512), // room for a burst while pump is not scheduled

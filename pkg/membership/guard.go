@@ -85,15 +85,12 @@ func resolve(what, addr string) (*net.TCPAddr, error) {
 }
 
 type hostPort struct {
-	host string // an IP address; empty: the bound one
+	host string // an IP address
 	port int
 }
 
 // advertised returns the address to announce. Port 0 stands for the bound port.
 func advertised(addr string, bound int) (hostPort, error) {
-	if addr == "" {
-		return hostPort{port: bound}, nil
-	}
 	a, err := resolve("advertise address", addr)
 	if err != nil {
 		return hostPort{}, err

@@ -1,70 +1,95 @@
 package membership
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
+	gometrics "github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/memberlist"
 
 	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
-// transport is memberlist's NetTransport, except that Close ends its dials and connections.
-// Otherwise they would delay Close for up to ten seconds.
+const (
+	// maxPacketBytes is the size of the largest UDP packet.
+	maxPacketBytes = 64 << 10
+	// socketBufferBytes is how many bytes of packets the kernel is asked to keep during a burst.
+	socketBufferBytes = 2 << 20
+	// socketPause is the wait after a socket has failed, for example for lack of file descriptors.
+	socketPause = 100 * time.Millisecond
+)
+
+// transport is the memberlist.Transport on a TCP and a UDP socket. It replaces the library's for
+// two reasons. That one allocates 64 KiB for each packet, which would be most of an idle process's
+// garbage. And it does not end its dials and connections, which would delay Close for ten seconds.
 type transport struct {
-	*memberlist.NetTransport
+	tcp    *net.TCPListener
+	udp    *net.UDPConn
+	logger *log.Logger
 	ctx    context.Context //nolint:containedctx // ends the dials; memberlist's interface has no context
 	cancel context.CancelFunc
 
-	accepted   chan net.Conn           // what StreamCh returns; unbuffered, as in memberlist
-	packets    chan *memberlist.Packet // what PacketCh returns; unbuffered, as in memberlist
+	accepted   chan net.Conn           // what StreamCh returns; unbuffered
+	packets    chan *memberlist.Packet // what PacketCh returns; unbuffered
 	born       time.Time
 	lastPacket atomic.Int64   // when the last packet came, in nanoseconds after born; 0: never
 	deaf       atomic.Bool    // drops all packets. For tests
 	passing    sync.WaitGroup // passStreams and passPackets
-	down       chan struct{}  // closed by Shutdown when NetTransport accepts nothing more
-	downOnce   sync.Once
+	shutdown   sync.Once
 
 	mu    sync.Mutex
 	open  map[net.Conn]struct{} // connections dialled and not yet closed; guarded by mu
 	ended bool                  // guarded by mu; once it is true, open stays empty
 }
 
+var _ memberlist.Transport = (*transport)(nil)
+
 // listen binds TCP and UDP on the same port. For port 0, the kernel picks a port that is free for
 // TCP but may be taken for UDP, so listen tries up to ten times.
 func listen(ip net.IP, port int, logger *log.Logger) (*transport, error) {
-	tries := 1
-	if port == 0 {
-		tries = 10
+	tcp, udp, err := bindBoth(ip, port)
+	for tries := 1; port == 0 && tries < 10 && errors.Is(err, syscall.EADDRINUSE); tries++ {
+		tcp, udp, err = bindBoth(ip, port)
 	}
-	var err error
-	for range tries {
-		var nt *memberlist.NetTransport
-		nt, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{
-			BindAddrs: []string{ip.String()}, BindPort: port, Logger: logger,
-		})
-		if err == nil {
-			ctx, cancel := context.WithCancel(context.Background())
-			t := &transport{
-				NetTransport: nt, ctx: ctx, cancel: cancel,
-				born: time.Now(), accepted: make(chan net.Conn), packets: make(chan *memberlist.Packet),
-				down: make(chan struct{}), open: map[net.Conn]struct{}{},
-			}
-			t.passing.Go(t.passStreams) // both end when down is closed; Shutdown waits for them
-			t.passing.Go(t.passPackets)
-			return t, nil
-		}
-		if !strings.Contains(err.Error(), "address already in use") {
-			break
-		}
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	_ = udp.SetReadBuffer(socketBufferBytes) // if the system refuses, its default serves
+	t := &transport{
+		tcp: tcp, udp: udp, logger: logger, born: time.Now(),
+		accepted: make(chan net.Conn), packets: make(chan *memberlist.Packet), open: map[net.Conn]struct{}{},
+	}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.passing.Go(t.passStreams) // both end with their sockets; Shutdown waits for them
+	t.passing.Go(t.passPackets)
+	return t, nil
+}
+
+func bindBoth(ip net.IP, port int) (*net.TCPListener, *net.UDPConn, error) {
+	tcp, err := net.ListenTCP("tcp", &net.TCPAddr{IP: ip, Port: port})
+	if err != nil {
+		return nil, nil, err
+	}
+	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: ip, Port: portOf(tcp)})
+	if err != nil {
+		return nil, nil, errors.Join(err, tcp.Close())
+	}
+	return tcp, udp, nil
+}
+
+// portOf returns the port that l has bound.
+func portOf(l *net.TCPListener) int {
+	addr, _ := l.Addr().(*net.TCPAddr)
+	return addr.Port
 }
 
 // passStreams passes accepted connections on to memberlist. It bounds their number by closing the
@@ -72,37 +97,68 @@ func listen(ip net.IP, port int, logger *log.Logger) (*transport, error) {
 func (t *transport) passStreams() {
 	fresh := netlimit.NewNewest(netlimit.Aside(netlimit.Files()), nil)
 	for {
-		select {
-		case c := <-t.NetTransport.StreamCh():
-			c = fresh.Add(c)
-			select {
-			case t.accepted <- c:
-			case <-t.ctx.Done():
-				_ = c.Close() // unused
+		c, err := t.tcp.Accept()
+		if err != nil {
+			if !t.pauseAfter(err) {
+				return
 			}
-		case <-t.down: // not earlier: NetTransport.Shutdown waits until its accepted connections are taken
-			return
+			continue
+		}
+		c = fresh.Add(c)
+		select {
+		case t.accepted <- c:
+		case <-t.ctx.Done():
+			_ = c.Close() // unused
 		}
 	}
 }
 
 // passPackets passes packets on to memberlist and notes when they came.
 func (t *transport) passPackets() {
+	buf := make([]byte, maxPacketBytes)
 	for {
-		select {
-		case p := <-t.NetTransport.PacketCh():
-			if t.deaf.Load() {
-				continue
-			}
-			t.lastPacket.Store(int64(time.Since(t.born)))
-			select {
-			case t.packets <- p:
-			case <-t.ctx.Done():
-			}
-		case <-t.down: // not earlier, as in passStreams
+		n, from, err := t.udp.ReadFrom(buf)
+		if err != nil && !t.pauseAfter(err) {
 			return
 		}
+		if n == 0 || t.deaf.Load() { // memberlist expects a first byte
+			continue
+		}
+		now := time.Now()
+		t.lastPacket.Store(int64(now.Sub(t.born)))
+		gometrics.IncrCounter([]string{"memberlist", "udp", "received"}, float32(n))
+		select {
+		case t.packets <- &memberlist.Packet{Buf: bytes.Clone(buf[:n]), From: from, Timestamp: now}:
+		case <-t.ctx.Done():
+		}
 	}
+}
+
+// pauseAfter logs the error of a socket and waits. It returns false if the transport has ended.
+func (t *transport) pauseAfter(err error) bool {
+	if t.ctx.Err() != nil {
+		return false
+	}
+	t.logger.Printf("[ERR] gossip cannot receive: %v", err)
+	return wait.Until(socketPause, t.ctx.Done())
+}
+
+// FinalAdvertiseAddr returns its arguments, which Open has checked.
+func (t *transport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+	addr := net.ParseIP(ip)
+	if short := addr.To4(); short != nil {
+		addr = short // members compare addresses byte for byte
+	}
+	return addr, port, nil
+}
+
+// WriteTo sends a packet to an IP address and port, and returns when it did.
+func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
+	to, err := net.ResolveUDPAddr("udp", addr)
+	if err == nil {
+		_, err = t.udp.WriteToUDP(b, to)
+	}
+	return time.Now(), err
 }
 
 // packetAt returns when the last packet came. Before the first one, it returns when the transport
@@ -114,12 +170,8 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 func (t *transport) StreamCh() <-chan net.Conn { return t.accepted }
 
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
-}
-
-func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: timeout}
-	conn, err := dialer.DialContext(t.ctx, "tcp", a.Addr)
+	conn, err := dialer.DialContext(t.ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +179,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	defer t.mu.Unlock()
 	if t.ended {
 		_ = conn.Close() // unused
-		return nil, fmt.Errorf("dial %s: %w", a.Addr, net.ErrClosed)
+		return nil, fmt.Errorf("dial %s: %w", addr, net.ErrClosed)
 	}
 	c := &dialled{Conn: conn, t: t}
 	t.open[c] = struct{}{}
@@ -146,10 +198,10 @@ func (t *transport) end() {
 	}
 }
 
-func (t *transport) Shutdown() error {
+// Shutdown closes the sockets and waits for their readers. It may be called again.
+func (t *transport) Shutdown() (err error) {
 	t.end()
-	err := t.NetTransport.Shutdown()
-	t.downOnce.Do(func() { close(t.down) })
+	t.shutdown.Do(func() { err = errors.Join(t.tcp.Close(), t.udp.Close()) })
 	t.passing.Wait()
 	return err
 }
