@@ -17,7 +17,6 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
@@ -392,105 +391,6 @@ func (r *Replica) Raft() *raft.Raft {
 		return e.raft
 	}
 	return nil
-}
-
-// Bind makes this node a permanent member of the cluster with that uuid, durably, and starts Raft if Run is
-// running. Binding it to the same cluster again does nothing.
-func (r *Replica) Bind(uuid string) error {
-	r.life.Lock()
-	defer r.life.Unlock()
-	if err := r.bind(uuid); err != nil {
-		return err
-	}
-	if r.running && r.engine.Load() == nil {
-		r.repair.Wake()
-		return r.begin()
-	}
-	return nil
-}
-
-func (r *Replica) bind(uuid string) error {
-	if err := identity.CheckCluster(uuid); err != nil {
-		return err
-	}
-	switch {
-	case r.closed:
-		return ErrClosed
-	case r.cluster == uuid:
-		return nil
-	case r.cluster != "":
-		return &identity.MismatchError{Bound: r.cluster, Got: uuid}
-	}
-	if err := r.guard(func() error { return datadir.WriteClusterID(r.cfg.FS, r.cfg.Dir, uuid) }); err != nil {
-		return err
-	}
-	r.setCluster(uuid)
-	return nil
-}
-
-// Unbind removes the cluster binding of a node that is open but not running. It finishes an offline Unbind
-// that crashed after it removed the node's id. The error is ErrHasState if the node has Raft state.
-func (r *Replica) Unbind(cluster string) error {
-	r.life.Lock()
-	defer r.life.Unlock()
-	switch {
-	case r.closed:
-		return ErrClosed
-	case r.running || r.HasState():
-		return ErrHasState
-	case r.cluster == "":
-		return nil
-	case r.cluster != cluster:
-		return &identity.MismatchError{Bound: r.cluster, Got: cluster}
-	}
-	if err := r.guard(func() error { return datadir.RemoveClusterID(r.cfg.FS, r.cfg.Dir) }); err != nil {
-		return err
-	}
-	r.setCluster("")
-	r.publish(r.idleView())
-	return nil
-}
-
-// Bootstrap begins the cluster's history with a configuration of these servers, all voters, this node among
-// them. It may be called on one node of a cluster only; the others learn the configuration by replication.
-// It can be called again after a crash interrupted it.
-func (r *Replica) Bootstrap(_ context.Context, uuid string, servers []string) error {
-	config := raft.Configuration{}
-	self := false
-	for _, id := range servers {
-		if err := identity.CheckNode(id); err != nil {
-			return err
-		}
-		self = self || id == r.cfg.ID
-		config.Servers = append(config.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
-	}
-	if !self {
-		return &record.InvalidError{Field: "servers", Why: "this node, " + r.cfg.ID + ", is not among them"}
-	}
-	r.life.Lock()
-	defer r.life.Unlock()
-	if r.store.HasState() {
-		return ErrHasState
-	}
-	if err := r.bind(uuid); err != nil {
-		return err
-	}
-	r.stopEngine()
-	conf := raftConfig(r.cfg.ID, r.cfg.Heartbeat, r.logger.Named("raft"))
-	err := r.guard(func() error {
-		if err := r.store.ForgetBootstrap(); err != nil {
-			return err
-		}
-		return raft.BootstrapCluster(conf, r.store, r.store, r.store.Snapshots(), nil, config)
-	})
-	if err != nil {
-		err = fmt.Errorf("bootstrap: %w", err)
-	}
-	if r.running {
-		// The node is bound to the cluster, so Raft starts even if the bootstrap failed.
-		err = errors.Join(err, r.startEngine())
-	}
-	return err
 }
 
 // Accept takes over a connection that was dispatched to logd-raft/1, from a node
