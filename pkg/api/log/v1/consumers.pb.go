@@ -821,6 +821,7 @@ type ReceiveRequest struct {
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	// Optional, at most 128 bytes. While the worker of this name holds records, it gets those
 	// again and no others, so a lost answer costs no attempt. One name is for one loop.
+	// Each principal has its own names.
 	Worker string `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
 	// At most 500; 0 means 1. An answer ends with the record that takes it over 1 MiB.
 	MaxRecords uint32 `protobuf:"varint,4,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
