@@ -19,33 +19,33 @@ import (
 
 // Config of a Control.
 type Config struct {
-	// Sources are merged; where two know a node's address, the earlier one counts.
+	// Sources are merged. If two have an address for a node, the earlier source wins.
 	Sources []discovery.Source
 	Pool    *upstream.Pool // control alone adds to it and removes from it
 	Holder  *route.Holder  // control alone publishes to it
 	Policy  balance.Policy // nil: round robin
 
-	// MaxLag is how many records a follower may be behind the newest position known
-	// and still be read from. 0: any number.
+	// MaxLag is how many records a follower may be behind the newest known position and still serve reads.
+	// 0: no limit.
 	MaxLag uint64
 	// WatchLimit is how many nodes are watched. 0: 5; at least 2.
 	WatchLimit int
-	// StallAfter is how long a watch may say nothing, and a follower know no leader
-	// while there is one, before it is distrusted. 0: 1 s.
+	// StallAfter is how long a watch may be silent before control distrusts the node. It also limits how
+	// long a follower may know no leader while there is one. 0: 1 s.
 	StallAfter time.Duration
-	// QuietAfter is how long there have been no calls to the nodes when these need not speak
-	// as often any more. 0: 10 s.
+	// QuietAfter is how long the proxy must make no calls before it asks the nodes for less frequent
+	// heartbeats. 0: 10 s.
 	QuietAfter time.Duration
-	// EjectBase is how long a follower rests on which three requests in a row have
-	// failed; it doubles while the next one fails too, up to 10 s. 0: 500 ms.
+	// EjectBase is how long a follower is ejected after three requests in a row have failed on it. The time
+	// doubles whenever the next request fails too, up to 10 s. 0: 500 ms.
 	EjectBase time.Duration
 
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: no metrics
-	Events     *events.Log           // what has happened, for people; may be nil
+	Events     *events.Log           // receives events for operators; may be nil
 }
 
-// Control is the deciding part of a proxy.
+// Control makes a proxy's routing decisions.
 type Control struct {
 	cfg     Config
 	log     hclog.Logger
@@ -53,15 +53,15 @@ type Control struct {
 	status  atomic.Pointer[Status]
 	pace    atomic.Pointer[pace] // the loop alone changes it
 
-	// posts carries what the goroutines of Run have to say; unbuffered, so that what
-	// one goroutine says stays in order and nothing is said to a loop that is over.
+	// posts carries messages from the goroutines of Run to the loop. It is unbuffered, so each goroutine's
+	// messages stay in order and none is sent to a loop that has ended.
 	posts chan func(*loop)
-	// hints may fill up, and then loses: a request does not wait for control, and
-	// the next one that fails says the same.
+	// hints drops new hints when it is full: a request must not wait for control, and the next failed
+	// request gives the same hint.
 	hints chan func(*loop)
 }
 
-// hintsWaiting is the most hints that wait; they are read in one go.
+// hintsWaiting is the capacity of hints. The loop reads all waiting hints at once.
 const hintsWaiting = 256
 
 // New makes a Control. Nothing happens before Run.
@@ -102,16 +102,14 @@ func New(cfg Config) (*Control, error) {
 	return c, nil
 }
 
-// NotLeader tells that node from answered that it does not lead; leader (an id),
-// addr and term are what it said in its place, empty and 0 where it did not. It
-// does not block.
+// NotLeader records that node from answered that it does not lead. leader (an id), addr and term are from its
+// answer, and are empty or 0 if it gave none. NotLeader does not block.
 func (c *Control) NotLeader(from, leader, addr string, term uint64) {
 	c.hint(func(l *loop) { l.notLeader(from, leader, addr, term) })
 }
 
-// Failed tells that a request failed on node id in a way that speaks against the
-// node. The call is to be counted out of its upstream.Node before. It does not
-// block.
+// Failed records that a request failed on node id in a way that suggests a fault of the node. The caller must
+// first release the call on its upstream.Node. Failed does not block.
 func (c *Control) Failed(id string, err error) {
 	c.hint(func(l *loop) { l.failed(id, err) })
 }
@@ -134,8 +132,8 @@ func (c *Control) post(ctx context.Context, f func(*loop)) bool {
 	}
 }
 
-// Run publishes tables until ctx ends, and then answers context.Cause(ctx). The
-// last table stays published and the Pool open. Run is called once.
+// Run publishes tables until ctx ends, and then returns context.Cause(ctx). The last table stays published
+// and the Pool stays open. Call Run only once.
 func (c *Control) Run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	ctx, cancel := context.WithCancel(ctx)
@@ -160,7 +158,7 @@ func (c *Control) Run(ctx context.Context) error {
 			f(l)
 		case <-timer.C:
 		}
-		for range len(c.hints) { // a storm of hints is one decision
+		for range len(c.hints) { // a burst of hints leads to one decision
 			f := <-c.hints
 			f(l)
 		}
@@ -173,13 +171,12 @@ func (c *Control) Run(ctx context.Context) error {
 	}
 }
 
-// receive carries the sets of source i to the loop. A source that ends keeps its
-// last set.
+// receive passes the node sets of source i to the loop. If the source ends, its last set stays in use.
 func (c *Control) receive(ctx context.Context, i int, src discovery.Source) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	sets := make(chan []discovery.Node) // unbuffered: the loop takes each set before the next is made
-	ended := make(chan error, 1)        // the one answer of Run
+	ended := make(chan error, 1)        // the result of src.Run
 	running.Go(func() { ended <- src.Run(ctx, sets) })
 	for {
 		select {

@@ -43,7 +43,7 @@ func TestAllOfAFewNodesAreWatched(t *testing.T) {
 	})
 }
 
-// Each situation is told by nodes 0, 1 and 2 of one cluster with ids.
+// In each situation, nodes 0, 1 and 2 of one cluster are known by id and send the views.
 func TestSituations(t *testing.T) {
 	type view = *nodev1.ClusterView
 	for _, c := range []struct {
@@ -151,8 +151,7 @@ func TestAFollowerThatFoundTheLeaderAgainIsReadFrom(t *testing.T) {
 	r.sees(id(0), id(1), id(2))
 }
 
-// Gossip tells addresses. It cannot make a leader, and losing a node in it
-// does not unmake one.
+// Gossip supplies only addresses. It cannot make a leader, and a leader that disappears from gossip stays leader.
 func TestDiscoveryMovesAddressesOnly(t *testing.T) {
 	r := newRig(t, 3, nil)
 	r.known()
@@ -160,12 +159,12 @@ func TestDiscoveryMovesAddressesOnly(t *testing.T) {
 
 	// The configuration still has node 0, so it stays.
 	r.send([]discovery.Node{{ID: id(1), RPCAddr: r.nodes[1].addr}})
-	r.send([]discovery.Node{{ID: id(1), RPCAddr: r.nodes[1].addr}}) // the first has been taken in
+	r.send([]discovery.Node{{ID: id(1), RPCAddr: r.nodes[1].addr}}) // the first has been processed
 	lead, reads := routes(r.holder.Load())
 	require.Equal(t, id(0), lead)
 	require.Equal(t, []string{id(1), id(2)}, reads)
 
-	// It moves: the same node elsewhere is another connection.
+	// It moves: the same node at another address gets a new connection.
 	r.nodes[0].stop()
 	r.sees("", id(1), id(2))
 	r.nodes[0].addr = ""
@@ -175,8 +174,8 @@ func TestDiscoveryMovesAddressesOnly(t *testing.T) {
 	require.Equal(t, r.nodes[0].addr, tab.Leader.Addr())
 }
 
-// A node has moved, and where nodes are found is behind. The other nodes know better, until
-// that is in order.
+// A node has moved, and discovery still has its old address. Control uses the address from the other nodes
+// until discovery catches up.
 func TestANodeThatDiscoveryHasAtItsOldAddress(t *testing.T) {
 	r := newRig(t, 3, nil)
 	old := r.nodes[0].addr
@@ -214,7 +213,7 @@ func TestOnlySomeOfManyNodesAreWatched(t *testing.T) {
 	const n, limit = 7, 3
 	r := newRig(t, n, func(c *control.Config) { c.WatchLimit = limit })
 	r.known()
-	// The others are read from on the strength of their connection.
+	// The unwatched nodes are readable as long as they are connected.
 	r.sees(id(0), id(1), id(2), id(3), id(4), id(5), id(6))
 	watched := func() (open, leader int) {
 		for _, f := range r.nodes {
@@ -240,8 +239,8 @@ func TestOnlySomeOfManyNodesAreWatched(t *testing.T) {
 	r.eventually(settled)
 }
 
-// What comes back at the address of a node that is not watched may be of another
-// cluster, and is read from when it has been seen not to be.
+// A node that appears at an unwatched node's address may belong to another cluster. It serves reads only
+// after it has named our cluster.
 func TestANodeOfAnotherClusterAmongManyIsNotReadFrom(t *testing.T) {
 	r := newRig(t, 7, func(c *control.Config) { c.WatchLimit = 2 })
 	r.known()
@@ -271,8 +270,8 @@ func TestANodeOfAnotherClusterAmongManyIsNotReadFrom(t *testing.T) {
 	r.sees(id(0), id(1), id(2), id(3))
 }
 
-// When every node that answers is of another cluster, the table says so: nobody needs to
-// wait. One that is of ours is enough for the contrary.
+// If every node that answers belongs to another cluster, the table says so and calls need not wait. One node
+// of our cluster is enough to clear that.
 func TestTheTableNamesTheClusterThatTookThePlaceOfOurs(t *testing.T) {
 	r := newRig(t, 3, nil)
 	r.known()
@@ -296,7 +295,7 @@ func TestTheTableNamesTheClusterThatTookThePlaceOfOurs(t *testing.T) {
 	named("")
 }
 
-// Who led is named no longer than somebody hears of it.
+// Status names an unreachable leader only while another node's view names it.
 func TestALeaderThatIsGoneIsNotNamed(t *testing.T) {
 	r := newRig(t, 3, nil)
 	r.known()
@@ -314,19 +313,19 @@ func TestALeaderThatIsGoneIsNotNamed(t *testing.T) {
 	r.nodes[0].stop()
 	r.nodes[1].stop()
 	r.sees("", id(2))
-	names(id(0)) // node 2 hears of it
+	names(id(0)) // node 2 still names it
 	r.nodes[2].says(func(v *nodev1.ClusterView) { v.LeaderId = "" })
 	names("")
 }
 
-// Disks that were put back to older copies have older terms. Who leads there is followed,
-// and not the one that led when the proxy last heard of a term.
+// Disks that were restored from older copies have older terms. Control follows their leader, and not the
+// leader of the highest term that it has seen.
 func TestNodesThatAreBackInAnEarlierTerm(t *testing.T) {
 	r := newRig(t, 3, nil)
 	r.all(func(v *nodev1.ClusterView) { v.Term = 7 })
 	r.known()
 	require.EqualValues(t, 7, r.sees(id(0), id(1), id(2)).Term)
-	// A node that is starting knows no leader yet, and another may be late: that says nothing.
+	// A starting node knows no leader yet, and another node may be late. Neither shows a restored disk.
 	r.nodes[2].says(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 0, "" })
 	r.sees(id(0), id(1))
 	r.all(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 4, id(1) })

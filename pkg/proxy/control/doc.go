@@ -1,37 +1,31 @@
-// Package control decides where requests go: it turns what the sources of nodes, the
-// nodes themselves and failed requests say into route.Tables.
+// Package control decides where requests go. It builds route.Tables from discovery sources, the nodes' own
+// views and failed requests.
 //
-// One goroutine owns everything it knows; others only carry messages to it. It
-// watches every node of a small cluster, so that it hears of a new leader from
-// the first node that knows, and at least Config.WatchLimit nodes of a large one.
+// One goroutine owns all state, and the others only send it messages. Control watches every node of a small
+// cluster, so it learns of a new leader from the first node that knows. In a large cluster it watches at
+// least Config.WatchLimit nodes.
 //
 // Invariants:
 //
-//   - One cluster uuid is pinned, the first one heard; a node of another cluster
-//     is an error in the log and gets no request. To be read from, a node must have
-//     named its cluster on the present connection. Produces go to a leader without
-//     that, since every call names its cluster, and a node of another refuses it.
-//   - The term of published tables never falls, and at one term the leader never
-//     changes to another node. Gossip has no say in it: what discovery sends is
-//     addresses.
-//   - No leader in the table means that none is known or reachable, and produces
-//     are held. A wrong leader does no harm, since the node refuses and Raft
-//     commits nothing it should not; it only costs time.
+//   - Control pins the first cluster uuid that it receives. A node of another cluster is logged as an error
+//     and gets no request. A node serves reads only after it has named its cluster on the present connection.
+//     Produces do not wait for that: every call names its cluster, and a node of another cluster refuses it.
+//   - The term of published tables never falls, and within a term the leader never changes to another node.
+//     Gossip affects neither: discovery supplies only addresses.
+//   - A table without a leader means that none is known or reachable, and produces are held. A wrong leader
+//     only costs time: the node refuses the call, and Raft commits nothing that it should not.
 //   - Ejection, and any other distrust, leaves at least one follower.
 //
-// When the leader dies: its node stays leader, as far as views go, until a view
-// with a higher term names another, which every node pushes the moment it votes
-// or hears. A lost connection takes it out of the table earlier: while it is broken
-// (refused or reset), produces are held rather than thrown at it, and they go
-// on at once when the connection is back with no new leader elected. A watch that
-// merely stalls takes no leader out: the data path may well still work. A leader
-// that says it drains or that it no longer leads its term is believed at once.
+// When the leader dies, the views still name it until one with a higher term names another node. Every node
+// pushes a view as soon as it votes or learns of a leader. A broken connection (refused or reset) takes the
+// leader out of the table earlier, and produces are held. They continue at once if the connection returns and
+// no new leader was elected. A watch that only stalls does not remove the leader, since the data path may
+// still work. If a leader reports that it is draining or no longer leads its term, control believes it at
+// once.
 //
-// Known limit: a node with a higher term and no leader makes the proxy hold, even
-// if that node is cut off from its peers and nobody else has heard of the term;
-// pre-vote keeps nodes from getting there alone.
+// Known limit: a node with a higher term and no leader makes the proxy hold produces, even if that node is
+// cut off from its peers and no other node knows the term. Pre-vote keeps a node from raising its term alone.
 //
-// The proxy's composition runs it. The data path sends it hints through an interface
-// of its own, relay.Hints. If it stops, requests go on by the last table. It never carries
-// a request.
+// Package proxy runs Control. The data path sends it hints through its own interface, relay.Hints. If Control
+// stops, requests keep using the last table. Control never carries a request.
 package control

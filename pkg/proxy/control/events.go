@@ -6,8 +6,8 @@ import (
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
-// tell makes events of what is different in now from before. Both are whole: whatever
-// led there, people are told what came of it.
+// tell adds an event for each difference between before and now. It compares complete states, so the events
+// describe the result and not the steps that led to it.
 func (l *loop) tell(before, now *Status) {
 	log := l.c.cfg.Events
 	if log == nil {
@@ -54,7 +54,7 @@ func (l *loop) tell(before, now *Status) {
 func (l *loop) tellOf(was, n *NodeStatus) {
 	log := l.c.cfg.Events
 	down := func(n *NodeStatus) bool { return n.Connection == connectivity.TransientFailure.String() }
-	// change tells of a state that begins or ends.
+	// change adds an event when a state begins or ends.
 	change := func(was, is bool, kind string, s events.Severity, begins, ends string) {
 		switch {
 		case is && !was:

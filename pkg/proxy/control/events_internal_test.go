@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
-// What people are told of a change, and that nothing else is.
+// A change produces the expected events and no others.
 func TestWhatAChangeIsTold(t *testing.T) {
 	n := func(id string, edit ...func(*NodeStatus)) NodeStatus {
 		s := NodeStatus{ID: id, Addr: id + ":8400", Connection: "READY", Watched: true, Ready: true}

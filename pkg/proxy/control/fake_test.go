@@ -27,7 +27,7 @@ import (
 const (
 	uuid  = "7b1f4a52-6c3e-4b53-9d0c-0e8f5b8f1a11"
 	other = "00000000-6c3e-4b53-9d0c-0e8f5b8f1a11"
-	bound = 30 * time.Second // a machine that hangs, not a claim
+	bound = 30 * time.Second // only detects a hang; not a speed requirement
 )
 
 // fake is a node that says what a test tells it to.
@@ -42,7 +42,7 @@ type fake struct {
 	silent  bool                // it says nothing more, on any watch
 	changed chan struct{}       // closed and replaced, under mu, when the above change
 	watches int                 // open now
-	asked   time.Duration       // how often the newest watch wants to hear something
+	asked   time.Duration       // the heartbeat that the newest watch asked for
 
 	srv  *grpc.Server
 	done chan struct{}
@@ -152,7 +152,7 @@ type rig struct {
 
 func id(i int) string { return fmt.Sprintf("n%d.0000000%d", i, i) }
 
-// newRig makes n nodes that all say that node 0 leads term 1, ready and even.
+// newRig makes n nodes that are ready, have the same position, and name node 0 as the leader of term 1.
 func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 	t.Helper()
 	r := &rig{t: t, voice: make(voice), holder: new(route.Holder)}
@@ -194,9 +194,8 @@ func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 	return r
 }
 
-// heard waits until control has acted on the hints it was given. Of four sets in a
-// row the second has then been taken by its loop, which had finished with the first
-// and with every hint from before that.
+// heard waits until control has acted on the hints it was given. After four sets in a row, the loop has taken
+// the second. So it has finished with the first, and with every earlier hint.
 func (r *rig) heard() {
 	for range 4 {
 		r.known()
@@ -230,7 +229,7 @@ func (r *rig) send(set []discovery.Node) {
 	}
 }
 
-// all says something on every node.
+// all changes the view of every node.
 func (r *rig) all(change func(v *nodev1.ClusterView)) {
 	for _, f := range r.nodes {
 		f.says(change)
@@ -262,7 +261,7 @@ func routes(tab *route.Table) (leader string, followers []string) {
 	return leader, followers
 }
 
-// eventually waits for what no table tells.
+// eventually waits for a condition that the table does not show.
 func (r *rig) eventually(check func() error) {
 	r.t.Helper()
 	testutil.Eventually(r.t, bound, check)

@@ -44,9 +44,9 @@ func TestNotLeader(t *testing.T) {
 		r := newRig(t, 3, func(c *control.Config) { c.StallAfter = 200 * time.Millisecond })
 		r.known()
 		r.sees(id(0), id(1), id(2))
-		r.nodes[0].falls(true) // else it takes the word back at once
+		r.nodes[0].falls(true) // or its next view would undo the hint at once
 		r.eventually(func() error {
-			r.c.NotLeader(id(0), "", "", 1) // a view it sent before may still come and take it back
+			r.c.NotLeader(id(0), "", "", 1) // an earlier view may still arrive and undo the hint
 			if lead, _ := routes(r.holder.Load()); lead != "" {
 				return fmt.Errorf("leader is %q", lead)
 			}
@@ -77,7 +77,7 @@ func TestNotLeader(t *testing.T) {
 	})
 }
 
-// fails tells as often as it takes that requests fail on node i.
+// fails reports enough failed requests on node i to eject it.
 func (r *rig) fails(i int) {
 	for range 3 {
 		r.c.Failed(id(i), errUnavailable)
@@ -131,7 +131,7 @@ func TestFailed(t *testing.T) {
 			tab.Nodes[id(1)].Answered()
 			r.heard()
 		}
-		for range 3 { // and one that fails all whose callers wait for it
+		for range 3 { // and one that fails every call that its caller does not abandon
 			tab.Nodes[id(2)].Acquire()()
 			r.c.Failed(id(2), errUnavailable)
 			tab.Nodes[id(2)].Acquire()()
@@ -154,7 +154,7 @@ func TestFailed(t *testing.T) {
 func TestHintsNeverBlock(t *testing.T) {
 	c, err := control.New(control.Config{Holder: new(route.Holder)})
 	require.NoError(t, err)
-	for range 10_000 { // nobody reads them
+	for range 10_000 { // no loop reads them
 		c.NotLeader(id(0), id(1), "", 2)
 		c.Failed(id(0), errUnavailable)
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/control"
 )
 
-// A view that was long on its way tells of a leader that is no more.
+// A delayed view names a former leader.
 func TestAStaleViewMovesNothing(t *testing.T) {
 	r := newRig(t, 3, nil)
 	r.all(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 5, id(1) })
 	r.known()
 	r.sees(id(1), id(0), id(2))
 	r.nodes[2].says(func(v *nodev1.ClusterView) { v.Term, v.LeaderId, v.Draining = 4, id(0), true })
-	tab := r.sees(id(1), id(0)) // that it drains is news, so the view has been read
+	tab := r.sees(id(1), id(0)) // the table reflects the drain, so the view has been read
 	require.EqualValues(t, 5, tab.Term)
 }
 
@@ -104,7 +104,7 @@ func TestAStalledWatchIsOpenedAgainAndCostsTheLeaderNothing(t *testing.T) {
 		}
 		return nil
 	})
-	r.nodes[2].falls(true) // the last follower is kept, whatever is thought of it
+	r.nodes[2].falls(true) // the last follower is kept even if it is distrusted
 	r.eventually(func() error {
 		if n := r.c.Status().Nodes[2]; n.Watched {
 			return fmt.Errorf("still watched: %+v", n)

@@ -1,20 +1,20 @@
 package control
 
-// leadership is who leads, out of what nodes have said in any order.
+// leadership tracks the leader from the nodes' reports, which may arrive in any order.
 //
-// A node that has given up a term as its leader cannot lead that term again, so
-// its own word that it does not lead outweighs everybody else's that it does,
-// until it takes that word back (it had spoken before it won).
+// A leader that has given up a term cannot lead that term again. So its own report that it does not lead
+// overrides other nodes' reports that it does. The node can withdraw that report, since it may have sent it
+// before it won the election.
 type leadership struct {
-	term     uint64 // highest heard of; never falls
-	leader   string // who leads term; empty: nobody as far as anyone said
-	own      bool   // leader has said so itself: it stays for the term
-	resigned bool   // leader itself said that it does not lead term
+	term     uint64 // the highest reported; never falls
+	leader   string // the leader of term; empty: no node has named one
+	own      bool   // leader named itself, so it stays for the term
+	resigned bool   // leader itself reported that it does not lead term
 }
 
-// hear takes in that from says that leader ("" for nobody) leads term. It
-// reports a contradiction: two nodes that lead one term, which Raft rules out. A
-// node that says so of itself is then believed before one that others spoke of.
+// hear records that node from names leader ("" for none) as the leader of term. It reports a contradiction if
+// two nodes are named for one term, which Raft rules out. A node that names itself then wins over one that
+// only other nodes have named.
 func (l *leadership) hear(from string, term uint64, leader string) (contradiction bool) {
 	switch {
 	case term < l.term:
@@ -37,7 +37,7 @@ func (l *leadership) hear(from string, term uint64, leader string) (contradictio
 	return false
 }
 
-// current answers the node to send produces to; empty: hold.
+// current returns the node to send produces to, or "" if they must be held.
 func (l *leadership) current() string {
 	if l.resigned {
 		return ""

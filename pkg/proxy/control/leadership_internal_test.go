@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// said is one sentence of a node about who leads.
+// said is one report of a node about the leader.
 type said struct {
 	from   string
 	term   uint64

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 )
 
-// loop is what Run's goroutine knows. No other goroutine touches it.
+// loop is the state of Run's goroutine. No other goroutine touches it.
 type loop struct {
 	c       *Control
 	ctx     context.Context //nolint:containedctx // Run's; loop lives inside Run
@@ -32,20 +32,20 @@ type loop struct {
 	cluster string // the pinned uuid; once set, never changes
 	lead    leadership
 	peers   peers
-	hinted  discovery.Node // the leader of lead.term by a NotLeader answer that gave its address
+	hinted  discovery.Node // the leader of lead.term, if a NotLeader answer gave its address
 
 	ledAt  time.Time // when a table last had a leader, or Run began
 	leader string    // lead.current() when settle ran last
 
 	usage usage
 
-	shown string // route of the newest table in words, for the log
+	shown string // the newest table's followers as text, for the log
 }
 
-// peers is the Raft configuration by the best view so far.
+// peers is the Raft configuration from the best view so far.
 type peers struct {
 	term       uint64
-	fromLeader bool // at term; then only the leader's word replaces it
+	fromLeader bool // the leader of term sent it; within term, only the leader can replace it
 	list       []*nodev1.Peer
 }
 
@@ -59,7 +59,7 @@ func newLoop(ctx context.Context, c *Control, workers *sync.WaitGroup) *loop {
 	}
 }
 
-// close lets go of what the Pool does not own.
+// close closes the connections that the Pool does not own.
 func (l *loop) close() {
 	for _, s := range l.seeds {
 		l.closeSeed(s)
@@ -82,7 +82,7 @@ func (l *loop) closeSeed(s *seed) {
 	}
 }
 
-// owner finds what k belongs to now; neither: it was let go.
+// owner returns the member or the seed that k belongs to. Both are nil if k was released.
 func (l *loop) owner(k *link) (*member, *seed) {
 	if m := l.members[k.node.ID()]; m != nil && m.link == k {
 		return m, nil
@@ -93,16 +93,16 @@ func (l *loop) owner(k *link) (*member, *seed) {
 	return nil, nil
 }
 
-// connection takes in the state of k's connection.
+// connection records the state of k's connection.
 func (l *loop) connection(k *link, s connectivity.State) {
 	k.state = s
 	if s == connectivity.Ready {
-		k.retryAt = time.Time{} // whatever ended the last watch, this is another connection
+		k.retryAt = time.Time{} // a new connection, so the last watch's backoff does not apply
 	} else {
 		k.met = false
 	}
 	if k.broken() {
-		// It may come back as anything: empty, behind, in another cluster.
+		// The node may come back empty, behind, or in another cluster.
 		k.other = ""
 		if m, _ := l.owner(k); m != nil {
 			m.saw(nil, time.Time{})
@@ -111,7 +111,7 @@ func (l *loop) connection(k *link, s connectivity.State) {
 	}
 }
 
-// watchEnded takes in that k's watch is over; err is nil when it was told to end.
+// watchEnded records that k's watch has ended. err is nil if the loop stopped it.
 func (l *loop) watchEnded(k *link, err error) {
 	k.stopWatch()
 	k.stopWatch = nil
@@ -131,7 +131,7 @@ func (l *loop) watchEnded(k *link, err error) {
 	l.log.Debug("watch ended", "node", k.node.ID(), "addr", k.node.Addr(), "reason", reason, "err", err)
 }
 
-// viewed takes in what k's node said.
+// viewed records a view from k's node.
 func (l *loop) viewed(k *link, v *nodev1.ClusterView) {
 	k.live = true
 	m, s := l.owner(k)
@@ -173,9 +173,9 @@ func (l *loop) viewed(k *link, v *nodev1.ClusterView) {
 	l.learn(v)
 }
 
-// lastWords takes in what a node said before its connection broke, and what came after that
-// was noticed. It may tell who leads, but not that the node is there: a connection that
-// stays broken changes no more, and nothing would take that back.
+// lastWords handles a view that the node sent before its connection broke, but that arrived after the loop
+// noticed the break. The view may name the leader. It must not mark the node as reachable: a connection that
+// stays broken has no further state change that would clear the mark.
 func (l *loop) lastWords(m *member, s *seed, v *nodev1.ClusterView) {
 	switch {
 	case m != nil && l.alien(m.id, v) == "":
@@ -186,9 +186,9 @@ func (l *loop) lastWords(m *member, s *seed, v *nodev1.ClusterView) {
 	}
 }
 
-// rewind begins anew with who leads when m, by its view v, follows or is the leader of a
-// lower term than it was in before. A node forgets no term, so it runs on an older copy of
-// its disk, and a leader takes a majority of such nodes.
+// rewind resets the known leadership if m's view v names a leader in a lower term than m has reported before.
+// A node never forgets a term, so m runs on an older copy of its disk. Electing that leader took a majority
+// of such nodes.
 func (l *loop) rewind(m *member, v *nodev1.ClusterView) {
 	if v.LeaderId != "" && v.Term < m.term {
 		l.log.Error("the nodes are back in an earlier term: they run on older copies of their disks, and what was written since is lost",
@@ -202,8 +202,7 @@ func (l *loop) rewind(m *member, v *nodev1.ClusterView) {
 	m.term = max(m.term, v.Term)
 }
 
-// alien answers why v, from the node that should be id, counts for nothing;
-// empty: it counts.
+// alien returns why view v, expected from node id, must be ignored. It returns "" if v is valid.
 func (l *loop) alien(id string, v *nodev1.ClusterView) string {
 	switch {
 	case v.ClusterId != "" && l.cluster != "" && v.ClusterId != l.cluster:
@@ -216,12 +215,12 @@ func (l *loop) alien(id string, v *nodev1.ClusterView) string {
 	return ""
 }
 
-// name is the part of a node's id that its certificate has too.
+// name returns the part of a node's id that is also in its certificate.
 func name(id string) string {
 	return id[:max(0, strings.LastIndexByte(id, '.'))]
 }
 
-// learn takes in what v says of the cluster. A node in no cluster says nothing.
+// learn records the cluster id, leader and peers from v. It ignores a node that is in no cluster.
 func (l *loop) learn(v *nodev1.ClusterView) {
 	if v.ClusterId == "" {
 		return
@@ -250,11 +249,11 @@ func (l *loop) hear(from string, term uint64, leader string) {
 	}
 }
 
-// notLeader takes in a node's refusal.
+// notLeader records a node's NOT_LEADER answer.
 func (l *loop) notLeader(from, leader, addr string, term uint64) {
 	m := l.members[from]
 	if m == nil || m.alien != "" {
-		return // it was asked by a table that is no more
+		return // the request used an outdated table
 	}
 	l.hear(from, term, leader)
 	if leader != "" && addr != "" && leader == l.lead.leader && term == l.lead.term {
@@ -262,12 +261,11 @@ func (l *loop) notLeader(from, leader, addr string, term uint64) {
 	}
 }
 
-// failed takes in that a request failed on a node. It costs a leader nothing:
-// there is no other.
+// failed records that a request failed on a node. The leader is never ejected, since no other node can replace it.
 func (l *loop) failed(id string, err error) {
 	m := l.members[id]
 	if m == nil || id == l.lead.current() || status.Code(err) == codes.Canceled {
-		return // canceled: its connection was let go, since the node has gone or moved
+		return // canceled: control closed the connection because the node left or moved
 	}
 	if m.fail(time.Now(), m.node.Answers(), l.c.cfg.EjectBase) {
 		l.c.metrics.ejections.Inc()
@@ -276,9 +274,8 @@ func (l *loop) failed(id string, err error) {
 	}
 }
 
-// addresses are the nodes there are: what the sources say, what seeds have turned
-// out to be, and those in Raft's configuration or named leader that neither
-// knows.
+// addresses returns the address of every known node, by id. It merges the sources, Raft's configuration, the
+// identified seeds and the hinted leader.
 func (l *loop) addresses() map[string]string {
 	all := map[string]string{}
 	add := func(id, addr string) {
@@ -304,8 +301,8 @@ func (l *loop) addresses() map[string]string {
 	return all
 }
 
-// settle makes everything follow from what is known: connections, watches and the
-// table. It answers when time alone will change something; zero: never.
+// settle updates the connections, the watches and the table from the loop's state. It returns when it must
+// run again even without a message, or zero for never.
 func (l *loop) settle(now time.Time) (next time.Time) {
 	l.settleSeeds()
 	l.settleMembers(now)
@@ -326,7 +323,7 @@ func (l *loop) settle(now time.Time) (next time.Time) {
 		if m.chosen {
 			l.ensureWatch(m.link, now)
 		} else {
-			m.saw(nil, now) // it would grow old unseen
+			m.saw(nil, now) // without a watch the view would go stale
 			if m.stopWatch != nil {
 				m.stopWatch()
 			}
@@ -351,8 +348,8 @@ func (l *loop) settle(now time.Time) (next time.Time) {
 	return next
 }
 
-// settleSeeds keeps a connection to every address whose node is not known, or is
-// known and silent: another may have come in its place.
+// settleSeeds keeps a connection to every seed address whose node is unknown or silent. Another node may have
+// replaced a silent one.
 func (l *loop) settleSeeds() {
 	want := map[string]bool{}
 	for _, set := range l.sets {
@@ -390,7 +387,7 @@ func (l *loop) settleSeeds() {
 	}
 }
 
-// settleMembers has one member and one Pool node for every known node.
+// settleMembers keeps one member and one Pool node for every known node.
 func (l *loop) settleMembers(now time.Time) {
 	all := l.addresses()
 	for id, m := range l.members {
@@ -441,10 +438,10 @@ func (l *loop) sorted() []*member {
 	return ms
 }
 
-// choose says which members to watch: all of a few; of many the leader, then
-// those whose watches deliver, then those that have disappointed least. Beyond the
-// limit it has as many again watched until they have been met: on its connection
-// alone nobody is read from, since behind an address there may be another cluster.
+// choose marks up to WatchLimit members to be watched: first the leader, then members with a live watch, then
+// those with the fewest failed watches. It also marks up to WatchLimit further members until they have
+// identified themselves. A connection alone does not make a node readable, since its address may lead to
+// another cluster.
 func (l *loop) choose(sorted []*member) {
 	rank := func(m *member) int {
 		switch {

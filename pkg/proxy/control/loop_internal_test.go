@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 )
 
-// What a node said last may come after its connection was seen to break, and nothing comes
-// after that. It tells who leads, and not that the node is there: while the others are of
-// another cluster, clients have to hear so.
+// A node's last view may arrive after its connection was seen to break, and nothing follows it. The view may
+// name the leader, but must not mark the node as reachable. If the other nodes belong to another cluster,
+// clients must still be told so.
 func TestLastWordsDoNotBringANodeBack(t *testing.T) {
 	pool := upstream.New(upstream.Config{
 		Credentials: func(string) credentials.TransportCredentials { return insecure.NewCredentials() },
@@ -31,7 +31,7 @@ func TestLastWordsDoNotBringANodeBack(t *testing.T) {
 	defer func() { cancel(); workers.Wait(); require.NoError(t, pool.Close()) }()
 	l := newLoop(ctx, c, &workers)
 	join := func(id string) *link {
-		n, err := pool.Ensure(id, "127.0.0.1:1") // nobody: the test says what the connection does
+		n, err := pool.Ensure(id, "127.0.0.1:1") // nothing listens there: the test sets the connection's state
 		require.NoError(t, err)
 		k := &link{node: n}
 		k.ctx, k.cancel = context.WithCancel(ctx)
@@ -68,7 +68,7 @@ func TestLastWordsDoNotBringANodeBack(t *testing.T) {
 	require.Empty(t, look().Nodes[1].Problem)
 }
 
-// Why a node gets no request tells one that has lost its data from a stranger.
+// The reason for ignoring a node distinguishes one that has lost its data from a stranger.
 func TestAlien(t *testing.T) {
 	l := &loop{cluster: "ours"}
 	for _, tt := range []struct{ id, cluster, want string }{

@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 )
 
-// link is a connection with the goroutines that report on it. Only the control
-// goroutine touches its fields, but for node, which never changes.
+// link is a connection with the goroutines that report on it. Only the control goroutine touches its fields,
+// except for node, which never changes.
 type link struct {
 	node   *upstream.Node
 	ctx    context.Context //nolint:containedctx // the life of the link: it ends when the link is let go
@@ -24,57 +24,53 @@ type link struct {
 	stopWatch context.CancelFunc // not nil: a watch is open or opening
 	live      bool               // that watch has delivered a view
 	barren    int                // watches in a row that ended without a view
-	retryAt   time.Time          // no new watch before
+	retryAt   time.Time          // no new watch starts before this time
 
-	// met says that the node has said who it is, and is who it should be, on the
-	// connection there is.
+	// met is true once the node has identified itself as the expected node on the current connection.
 	met bool
-	// other is the cluster that the node belongs to instead of ours; empty: it is not
-	// known to belong to another.
+	// other is the node's cluster if it is known to differ from ours, and empty otherwise.
 	other string
 }
 
-// broken says that a call on the link would fail at once.
+// broken reports whether a call on the link would fail at once.
 func (k *link) broken() bool {
 	return k.state == connectivity.TransientFailure || k.state == connectivity.Shutdown
 }
 
-// seed is an address of which only the address was told.
+// seed is an address that a source gave without a node id.
 type seed struct {
 	*link        // nil while its node is known and live
 	id    string // of the node that answered there last
-	alien string // why what answers there does not count; empty: it does
+	alien string // why the node that answers there is ignored; empty: it is not
 }
 
 // member is a storage node with an id.
 type member struct {
 	*link
 	id string
-	// found is the address that was found for it when the connection was made, at since.
-	// The connection may lead to another one, see place; so often in a row it was made to
-	// the other of the two.
+	// found is the discovered address at the time since, when the connection was made. The connection may
+	// use the node's other address (see place). swings counts the consecutive switches between the two.
 	found  string
 	since  time.Time
 	swings int
-	// view is the newest from the node itself; nil when it has not spoken since it
-	// was last out of reach.
+	// view is the node's newest view. It is nil if the node has sent none since it was last unreachable.
 	view *nodev1.ClusterView
-	// leaderless is since when its views have named no leader; zero while they do, and
-	// while there are none.
+	// leaderless is when its views began to name no leader. It is zero while they name one, and while there
+	// is no view.
 	leaderless time.Time
-	term       uint64 // the highest it has said that it is in
-	// alien is why nothing the node says counts: another cluster, another id.
+	term       uint64 // the highest term that it has reported
+	// alien is why the node's views are ignored: it has another cluster or another id.
 	alien string
-	// chosen says that the node should be watched. Of those that are not, only the
-	// connection is known, and that they were met.
+	// chosen is true if the node should be watched. For an unwatched node, control knows only the
+	// connection's state and met.
 	chosen bool
-	// failure is what its rest, if it rests, is for.
+	// failure is the error that caused its last ejection.
 	failure string
 
 	trust
 }
 
-// lag is how far m's readable log ends behind newest.
+// lag returns how far m's readable log ends behind newest.
 func (m *member) lag(newest uint64) uint64 {
 	if m.view == nil || m.view.Visible >= newest {
 		return 0
@@ -82,7 +78,7 @@ func (m *member) lag(newest uint64) uint64 {
 	return newest - m.view.Visible
 }
 
-// serves says that m, as it described itself, answers reads, if behind.
+// serves reports whether m, by its own description, answers reads. It may still be behind.
 func (m *member) serves() bool {
 	if m.alien != "" || m.broken() {
 		return false
@@ -93,7 +89,7 @@ func (m *member) serves() bool {
 	return m.view != nil && m.view.Ready && !m.view.Draining
 }
 
-// saw takes in the newest view of m; nil: none counts any more.
+// saw records the newest view of m. A nil v discards the view.
 func (m *member) saw(v *nodev1.ClusterView, now time.Time) {
 	m.view = v
 	switch {
@@ -104,30 +100,29 @@ func (m *member) saw(v *nodev1.ClusterView, now time.Time) {
 	}
 }
 
-// mayHear begins anew with how long m has known no leader, since there has been another one,
-// or none.
+// mayHear restarts the time for which m has known no leader. The loop calls it when the leader changes or is lost.
 func (m *member) mayHear(now time.Time) {
 	if !m.leaderless.IsZero() {
 		m.leaderless = now
 	}
 }
 
-// trusted says that nothing recent speaks against m.
+// trusted reports whether m is not ejected and, if it should be watched, has a live watch.
 func (m *member) trusted(now time.Time) bool {
 	return (m.live || !m.chosen) && !m.resting(now)
 }
 
-// cutOff says that m has known no leader for as long as after: it has not just voted.
+// cutOff reports whether m has known no leader for at least after. The delay excludes a node that has just voted.
 func (m *member) cutOff(now time.Time, after time.Duration) bool {
 	return !m.leaderless.IsZero() && now.Sub(m.leaderless) >= after
 }
 
-// leads says that m, which is said to lead, can be sent produces.
+// leads reports whether m, the reported leader, can be sent produces.
 func (m *member) leads() bool {
 	return m.alien == "" && !m.broken() && (!m.live || m.view == nil || !m.view.Draining && m.view.ClusterId != "")
 }
 
-// newest is the highest position that any node speaks of.
+// newest returns the highest position in any member's view.
 func newest(members []*member) (visible uint64) {
 	for _, m := range members {
 		if m.view != nil {
@@ -137,11 +132,10 @@ func newest(members []*member) (visible uint64) {
 	return visible
 }
 
-// followers are the members to read from; leader is not among them. A maxLag of
-// 0 is none. While there is a leader, one that has known none for
-// as long as patience is distrusted: what it has does not grow. Where nobody passes, the least bad is kept: one that is only
-// distrusted, always; one that is only too far behind, if there is no leader to
-// read from instead.
+// followers returns the members to read from, without leader. A maxLag of 0 means no limit. While there is a
+// leader, a member that has known none for patience is distrusted, since its log does not grow. If no member
+// qualifies, followers returns the best distrusted one. Failing that, it returns the one that lags least, but
+// only if there is no leader to read from.
 func followers(members []*member, leader string, haveLeader bool, maxLag uint64, patience time.Duration, now time.Time) []route.Upstream {
 	top := newest(members)
 	var good []route.Upstream

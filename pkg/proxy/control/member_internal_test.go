@@ -9,8 +9,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// A follower knows no leader for a moment whenever one is elected. That is not held
-// against it; that it knows none for as long as patience is.
+// A follower briefly knows no leader in every election. It counts as cut off only after that has lasted for patience.
 func TestCutOff(t *testing.T) {
 	const patience = time.Second
 	t0 := time.Unix(1_000_000, 0)

@@ -4,8 +4,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics counts what control does. The gauges of the nodes are read off the
-// Status when they are asked for, so a node that goes leaves none behind.
+// metrics counts what control does. The node gauges are read from the Status at each scrape, so a removed
+// node leaves no gauge behind.
 type metrics struct {
 	tables        prometheus.Counter
 	leaderChanges prometheus.Counter

@@ -8,24 +8,24 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// quietHeartbeat is how often nodes speak to a proxy without calls. What changes they tell at
-// once all the same; only a node that hangs without closing its connections is noticed later.
+// quietHeartbeat is how often nodes send views to an idle proxy. They still report changes at once. Only a
+// node that hangs with its connections open is noticed later.
 const quietHeartbeat = 5 * time.Second
 
-// errPace ends a stream of views that goes on at another pace.
+// errPace ends a stream of views so that it restarts at the new pace.
 var errPace = errors.New("another pace")
 
-// pace is how often nodes have to speak. A thousand idle proxies would otherwise cost each
+// pace is how often nodes must send a view. Without a slower pace, a thousand idle proxies would cost each
 // node a tenth of a CPU.
 type pace struct {
 	heartbeat time.Duration
-	stall     time.Duration   // a watch that says nothing for so long is given up
+	stall     time.Duration   // a watch that is silent for this long is ended
 	over      context.Context //nolint:containedctx // ends when there is another pace
 	end       context.CancelFunc
 }
 
-// newPace returns the pace of a proxy with calls, or of a quiet one. Nodes speak twice in the
-// time after which silence counts against them, so that one late view does not.
+// newPace returns the pace of a busy or a quiet proxy. Nodes send two views per stall timeout, so one late
+// view does not end the watch.
 func newPace(stall time.Duration, quiet bool) *pace {
 	p := &pace{heartbeat: max(time.Millisecond, stall/2), stall: stall}
 	if quiet {
@@ -35,21 +35,21 @@ func newPace(stall time.Duration, quiet bool) *pace {
 	return p
 }
 
-// asks is what a watch asks for. The nodes also speak before their positions have moved so far
-// that a follower may be taken for one that lags.
+// asks returns the request for a watch. It also asks for a view when a node's position has moved by maxLag/4,
+// so that an old view does not make a follower appear to lag.
 func (p *pace) asks(maxLag uint64) *nodev1.WatchClusterRequest {
 	return &nodev1.WatchClusterRequest{HeartbeatMs: uint32(p.heartbeat.Milliseconds()), OffsetsStep: maxLag / 4, Positions: true}
 }
 
-// usage is what the loop knows of calls to its nodes.
+// usage tracks the proxy's calls to the nodes.
 type usage struct {
-	calls int64     // to all members so far, at the last look
+	calls int64     // total over all members at the last check
 	until time.Time // the proxy is quiet from then on
 	quiet bool      // the pace is that of a quiet proxy
 }
 
-// keepPace sets the pace by the calls there have been, and returns when to look again; zero:
-// with the next view.
+// keepPace sets the pace according to recent calls. It returns when to check again, or zero if the next view
+// is soon enough.
 func (l *loop) keepPace(ms []*member, now time.Time) time.Time {
 	var calls, open int64
 	for _, m := range ms {

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/control"
 )
 
-// Nodes speak seldom to a proxy without calls, and often again once there is one. The change is
-// no failure of theirs: the table stays.
+// Nodes send views rarely to an idle proxy, and often again after a call. The change of pace does not count
+// as a failure, so the table stays the same.
 func TestNodesSpeakSeldomToAQuietProxy(t *testing.T) {
 	r := newRig(t, 3, func(c *control.Config) { c.QuietAfter = 200 * time.Millisecond })
 	r.known()

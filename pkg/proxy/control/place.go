@@ -2,9 +2,9 @@ package control
 
 import "time"
 
-// place is the address to reach m at, which was found at found. Where nodes are found may
-// be behind after they have moved: one that cannot be reached there is looked for where the
-// other nodes know it, and at found again, in turns.
+// place returns the address at which to connect to m. found is its discovered address, which may be stale
+// after a node has moved. While m is unreachable, place alternates between found and the address that the
+// other nodes have for it.
 func (l *loop) place(m *member, found string, now time.Time) string {
 	at := m.node.Addr()
 	switch {
@@ -23,7 +23,7 @@ func (l *loop) place(m *member, found string, now time.Time) string {
 	return at
 }
 
-// nextSwing is when m may be looked for at its other address, if it cannot be reached.
+// nextSwing returns when an unreachable m may be tried at its other address.
 func (m *member) nextSwing() time.Time {
 	return m.since.Add(time.Second << min(m.swings, 6))
 }

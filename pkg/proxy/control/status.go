@@ -8,16 +8,15 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 )
 
-// Status is what control knows, for people and metrics. Nothing in it changes.
+// Status is control's state, for operators and metrics. It is immutable.
 type Status struct {
 	ClusterID string
-	OtherID   string // of a cluster that nodes belong to which should be of ours; empty: none
+	OtherID   string // a foreign cluster that some of our nodes belong to; empty: none
 	Term      uint64
-	Topics    bool // a node says that the cluster has enabled topics
-	// LeaderID is the node that leads: one that can be reached, or that another node
-	// hears of. Empty: none is known.
+	Topics    bool // a node reports that the cluster has enabled topics
+	// LeaderID is the leader, if it is reachable or another node's view names it. Empty: none is known.
 	LeaderID string
-	// LedAt is when there last was a leader that could be reached, as of this look, or
+	// LedAt is the last time, as of this Status, at which a leader was reachable. Until there is one, it is
 	// when Run began.
 	LedAt time.Time
 	Nodes []NodeStatus
@@ -28,18 +27,18 @@ type NodeStatus struct {
 	ID, Addr   string
 	Connection string // grpc's name of the state
 	Watched    bool   // views are coming in
-	Heard      bool   // one has come in: Ready, Draining, Visible and Lag are of the last
+	Heard      bool   // a view has arrived; Ready, Draining, Visible and Lag are from the last one
 	Ready      bool
 	Draining   bool
-	Ejected    bool   // resting after requests failed on it
+	Ejected    bool   // suspended after requests failed on it
 	CutOff     bool   // there is a leader, and it has known none for a while
 	InNone     bool   // it answers, and is in no cluster yet
 	Readable   bool   // among the followers of the table
 	Leader     bool   // the leader of the table
 	Visible    uint64 // its position
 	Lag        uint64 // records behind the newest known
-	Problem    string // why it gets no request at all; empty: nothing
-	Failure    string // why it rests; empty: it does not
+	Problem    string // why it gets no request at all; empty: no problem
+	Failure    string // why it is ejected; empty: it is not
 
 	node *upstream.Node
 }
@@ -47,10 +46,10 @@ type NodeStatus struct {
 // InFlight is the number of calls open to the node now.
 func (n NodeStatus) InFlight() int64 { return n.node.InFlight() }
 
-// Status answers what control knew when it last looked.
+// Status returns control's state as of its last update.
 func (c *Control) Status() *Status { return c.status.Load() }
 
-// otherCluster is the cluster that a node belongs to which should be of ours.
+// otherCluster returns the id of a foreign cluster that a member or seed belongs to, or "".
 func (l *loop) otherCluster(ms []*member) string {
 	for _, m := range ms {
 		if m.other != "" {
@@ -69,8 +68,8 @@ func (l *loop) otherCluster(ms []*member) string {
 	return slices.Min(others)
 }
 
-// leading is the id of the node that leads, as far as ms show it: without them, the one
-// that led may be long gone.
+// leading returns the leader's id if spec has a leader or a view in ms names it, and "" otherwise. Without
+// such evidence, the last known leader may be long gone.
 func (l *loop) leading(ms []*member, spec *route.Spec) string {
 	id := l.lead.current()
 	if spec.Leader != nil || slices.ContainsFunc(ms, func(m *member) bool {
@@ -81,7 +80,7 @@ func (l *loop) leading(ms []*member, spec *route.Spec) string {
 	return ""
 }
 
-// describe is what the loop knows now, for Status.
+// describe returns the loop's current state as a Status.
 func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.leading(ms, spec), LedAt: l.ledAt}
 	top := newest(ms)

@@ -55,7 +55,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	}
 }
 
-// same says that two tables would route alike.
+// same reports whether two tables would route alike.
 func same(a, b *route.Spec) bool {
 	if a.ClusterID != b.ClusterID || a.OtherID != b.OtherID || a.Term != b.Term || a.Leader != b.Leader ||
 		a.Topics != b.Topics || !slices.Equal(a.Followers, b.Followers) || len(a.Nodes) != len(b.Nodes) {

@@ -3,39 +3,38 @@ package control
 import "time"
 
 const (
-	// failuresInARow is how many requests have to fail on a follower, and none be
-	// answered between them, before it rests. One failure may be the request's fault,
-	// which then meets every follower it is tried on.
+	// failuresInARow is how many requests must fail on a follower, with no answer between them, before it is
+	// ejected. One failure may be the fault of the request, which then fails on every follower.
 	failuresInARow = 3
-	// restMax is the longest rest. It bounds how long a follower that is well again
-	// stays idle, and how often one that is not makes requests fail.
+	// restMax is the longest ejection. It bounds how long a healthy follower stays idle, and how often a
+	// faulty one makes requests fail.
 	restMax = 10 * time.Second
-	// restsForget is how long after its last failure a follower begins anew.
+	// restsForget is how long after its last failure a follower's failures are forgotten.
 	restsForget = 30 * time.Second
 )
 
-// trust is what requests have said of a node. The zero trust speaks for it.
+// trust tracks the failed requests of a node. The zero value trusts the node.
 //
-// A node that rests is tried again when its time is up, and is on trial then: the
-// next failure makes it rest again, for twice as long, until it answers something.
+// An ejected (resting) node is tried again when its time is up. Until it answers a request, each further
+// failure ejects it again for twice as long.
 type trust struct {
-	answers    int64 // the node's, at the last failure
-	inARow     int   // failures since the last that an answer came before
-	rests      int   // one soon after the other
+	answers    int64 // the node's count of answers at the last failure
+	inARow     int   // consecutive failures with no answer between them
+	rests      int   // ejections in close succession
 	failedAt   time.Time
 	restsUntil time.Time
 }
 
-// fail takes in that a request failed on the node, and reports whether the node
-// begins a rest, the first of which takes base. answers is how many the node has given
-// by now. What callers did not wait for is neither a failure nor an answer.
+// fail records a failed request and reports whether it ejects the node. The first ejection lasts base.
+// answers is the node's count of answers so far. A request that its caller abandoned counts as neither a
+// failure nor an answer.
 func (t *trust) fail(now time.Time, answers int64, base time.Duration) bool {
 	if answers > t.answers {
 		t.inARow = 0
 	}
 	t.answers = answers
 	if t.resting(now) {
-		return false // it was on its way before the rest
+		return false // the request was sent before the ejection
 	}
 	if now.Sub(t.failedAt) > restsForget {
 		t.inARow, t.rests = 0, 0

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What requests say of a follower, and when it rests for it.
+// Failed and answered requests decide when a follower is ejected.
 func TestTrust(t *testing.T) {
 	const base = 500 * time.Millisecond
 	type step struct {

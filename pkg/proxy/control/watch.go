@@ -11,7 +11,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// errStalled ends a watch that has said nothing for too long.
+// errStalled ends a watch that has been silent for too long.
 var errStalled = errors.New("no view within the allowed time")
 
 const (
@@ -19,8 +19,7 @@ const (
 	watchRetryMax  = 2 * time.Second
 )
 
-// follow reports k's connection state, now and at every change, until the link
-// is let go.
+// follow reports k's connection state, now and at every change, until the link is released.
 func (c *Control) follow(k *link) {
 	for {
 		s := k.node.State()
@@ -33,7 +32,7 @@ func (c *Control) follow(k *link) {
 	}
 }
 
-// watch reports the views that k's node sends, and then why there are no more.
+// watch posts the views of k's node to the loop, and then the error that ended them.
 func (c *Control) watch(ctx context.Context, k *link) {
 	err := c.views(ctx, k)
 	if ctx.Err() != nil {
@@ -42,7 +41,7 @@ func (c *Control) watch(ctx context.Context, k *link) {
 	c.post(k.ctx, func(l *loop) { l.watchEnded(k, err) })
 }
 
-// views reports them, at whatever pace there is, and returns why there are no more.
+// views posts views at the current pace, and returns the error that ended them.
 func (c *Control) views(ctx context.Context, k *link) error {
 	for {
 		if err := c.viewsAt(ctx, k, c.pace.Load()); !errors.Is(err, errPace) {
@@ -51,7 +50,7 @@ func (c *Control) views(ctx context.Context, k *link) error {
 	}
 }
 
-// viewsAt reports views until they end, or p does.
+// viewsAt posts views until the stream or p ends.
 func (c *Control) viewsAt(ctx context.Context, k *link, p *pace) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -73,12 +72,12 @@ func (c *Control) viewsAt(ctx context.Context, k *link, p *pace) error {
 	return err
 }
 
-// retryIn is the pause after n watches in a row without a view.
+// retryIn returns the pause after n watches in a row without a view.
 func retryIn(n int) time.Duration {
 	return min(watchRetryBase<<min(n, 10), watchRetryMax)
 }
 
-// reasonOf is a bounded label for why a watch ended: one of gRPC's codes, or ours.
+// reasonOf returns a metric label for why a watch ended: a gRPC code or "stalled".
 func reasonOf(err error) string {
 	if errors.Is(err, errStalled) {
 		return "stalled"
