@@ -17,9 +17,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// OtherCluster returns the error of all calls while the nodes that answer belong to another
-// cluster than t's, and none of t's does; else nil. Waiting does not help: only another
-// proxy, or this one restarted, serves them.
+// OtherCluster returns the error for all calls while only nodes of another cluster than t's answer. Otherwise
+// it returns nil. Waiting does not help: only another proxy, or this one after a restart, can serve that
+// cluster.
 func OtherCluster(t *route.Table) error {
 	if t.OtherID == "" {
 		return nil
@@ -33,7 +33,7 @@ func Refusal(err error) error {
 	return info.Err()
 }
 
-// PastRate returns the error that a client gets for err of a throttle. Nil stays nil.
+// PastRate converts a throttle's err to the error for the client. Nil stays nil.
 func PastRate(err error) error {
 	if err == nil { // before e, which is on the heap
 		return nil
@@ -68,8 +68,7 @@ func Shorten(left time.Duration) time.Duration {
 	return left - min(left/10, 250*time.Millisecond)
 }
 
-// NoTopics returns the error for a call that needs topics, which the leader with that id has
-// answered with UNIMPLEMENTED.
+// NoTopics returns the error for a call that needs topics, after the given leader has answered UNIMPLEMENTED.
 func NoTopics(leader string) error {
 	return status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without topics; upgrade all nodes first", leader)
 }

@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// Budget keeps retries a fraction of the work. Each retry costs a token, and each success
-// earns a tenth of one. A few a second come by themselves, so that an idle proxy can always
-// try.
+// Budget limits retries to a fraction of the work. Each retry costs a token, and each success earns a tenth
+// of one. A few tokens are added every second, so that an idle proxy can always retry.
 type Budget struct {
 	mu     sync.Mutex
 	tokens float64   // guarded by mu; in [0, budgetMax]
@@ -24,7 +23,7 @@ const (
 // NewBudget returns a full Budget.
 func NewBudget() *Budget { return &Budget{tokens: budgetMax, at: time.Now()} }
 
-// Earn adds what a success earns.
+// Earn adds the credit for one success.
 func (b *Budget) Earn() {
 	b.mu.Lock()
 	b.tokens = min(budgetMax, b.tokens+budgetPerDone)

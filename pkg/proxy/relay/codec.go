@@ -54,7 +54,7 @@ type Received struct {
 // Bytes returns the encoded message. It is valid until Free.
 func (m *Received) Bytes() []byte { return m.buf.ReadOnlyData() }
 
-// Take returns the memory of the message, which the caller has to free instead.
+// Take hands the message's memory to the caller, which must free it.
 func (m *Received) Take() mem.Buffer {
 	buf := m.buf
 	m.buf = nil
@@ -71,7 +71,7 @@ func (m *Received) Free() {
 
 // Encoder is a message to send that knows its encoding.
 type Encoder interface {
-	// Encode returns the message's bytes, which gRPC frees. It is called once a send.
+	// Encode returns the message's bytes, which gRPC frees. It is called once per send.
 	Encode() mem.BufferSlice
 }
 

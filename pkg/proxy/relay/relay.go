@@ -20,12 +20,11 @@ type Tables interface {
 	Load() *route.Table
 }
 
-// Hints takes what the data path learns about the cluster. Its methods never block.
+// Hints receives what the data path learns about the cluster. Its methods never block.
 type Hints interface {
-	// NotLeader says that node from named leader, at addr, as the leader of term.
-	// Leader and addr may be empty.
+	// NotLeader records that node from named leader, at addr, as the leader of term. leader and addr may be empty.
 	NotLeader(from, leader, addr string, term uint64)
-	// Failed says that node id did not answer as a healthy one does.
+	// Failed records that node id did not answer as a healthy node does.
 	Failed(id string, err error)
 }
 
@@ -47,8 +46,8 @@ type Config struct {
 	Registerer prometheus.Registerer // nil: unregistered
 }
 
-// Relay is shared by the produces and the reads of one proxy. Its end comes in three steps:
-// Drain, EndStreams and Close.
+// Relay is shared by the produces and the reads of one proxy. It shuts down in three steps: Drain, EndStreams
+// and Close.
 type Relay struct {
 	Config
 
@@ -93,17 +92,17 @@ type noHints struct{}
 func (noHints) NotLeader(string, string, string, uint64) {}
 func (noHints) Failed(string, error)                     {}
 
-// Drain ends the open streams with DRAINING: consume streams at once, produce streams when
-// each record that was taken from them has its outcome. New streams end the same way. Unary
-// calls go on, but wait for records no longer.
+// Drain ends the open streams with DRAINING. Consume streams end at once, and produce streams once every
+// record received from them has an outcome. New streams end the same way. Unary calls continue, but stop
+// waiting for records.
 func (r *Relay) Drain() { r.drain() }
 
 // EndStreams does what Drain does. A second later it also ends the calls, unary ones
 // included, whose records no leader has taken or acknowledged.
 func (r *Relay) EndStreams() { r.endStream() }
 
-// Close ends what is still held and waits for every goroutine that Go has started. The gRPC
-// server must have stopped before. Produces that come later are refused with DRAINING.
+// Close ends the calls that are still held and waits for every goroutine that Go has started. The gRPC server
+// must have stopped before. Later produces are refused with DRAINING.
 func (r *Relay) Close() error {
 	r.endStream()
 	r.mu.Lock()

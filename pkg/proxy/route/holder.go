@@ -13,10 +13,10 @@ type Holder struct {
 	p  atomic.Pointer[Table]
 }
 
-// Load answers the newest table, never nil.
+// Load returns the newest table, never nil.
 //
-// To wait for a change, load, look, and only then wait for Superseded of what was
-// loaded: nothing published in between is missed.
+// To wait for a change, load a table, check it, and only then wait for its Superseded. That way no table
+// published in between is missed.
 func (h *Holder) Load() *Table {
 	for {
 		if t := h.p.Load(); t != nil {

@@ -42,7 +42,7 @@ func TestPickReader(t *testing.T) {
 		followers []route.Upstream
 		policy    balance.Policy
 		skip      func(string) bool
-		want      []string // any of them; none: nobody
+		want      []string // any of them; empty: no node
 	}{
 		{"a follower", lead, []route.Upstream{f1, f2}, balance.NewRoundRobin(), nil, []string{"f1", "f2"}},
 		{"the other follower", lead, []route.Upstream{f1, f2}, balance.NewRoundRobin(), skipping("f1"), []string{"f2"}},

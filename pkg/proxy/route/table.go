@@ -13,12 +13,12 @@ type Upstream interface {
 	balance.Candidate
 	// Addr is host:port of its RPC listener.
 	Addr() string
-	// Conn is its one connection, shared by everybody. A connection that has been
-	// closed because the node went or moved fails calls with code Canceled.
+	// Conn returns the connection that all callers share. If it was closed because the node left or moved,
+	// calls fail with code Canceled.
 	Conn() grpc.ClientConnInterface
-	// Acquire counts a call in; release counts it out, and may be called twice.
+	// Acquire counts a call as in flight until release is called. release may be called twice.
 	Acquire() (release func())
-	// Answered takes note that it has answered a read, be it with an error of its own.
+	// Answered records that the node has answered a read, even if with an error.
 	Answered()
 }
 
@@ -29,20 +29,18 @@ type Lasting struct{ grpc.EmptyCallOption }
 type Spec struct {
 	// ClusterID is the uuid all of this belongs to; empty while none is known.
 	ClusterID string
-	// OtherID is the cluster that the nodes belong to which answer, when none of ours
-	// does; else empty.
+	// OtherID is the cluster of the nodes that answer, if none of ours does. Otherwise it is empty.
 	OtherID string
-	// Topics says that the cluster has enabled topics, so that offsets and positions differ.
+	// Topics is true if the cluster has enabled topics, so that offsets and positions differ.
 	Topics bool
 	// Term is the highest Raft term heard of.
 	Term uint64
-	// Leader leads at Term. Nil: nobody does as far as anyone knows, and produces
-	// are held.
+	// Leader leads at Term. If it is nil, no leader is known or reachable, and produces are held.
 	Leader Upstream
 	// Followers may be read from now: ready, not draining, not too far behind, not
 	// failed. The leader is not among them.
 	Followers []Upstream
-	// Nodes are all storage nodes by id, those that cannot be read from too.
+	// Nodes are all storage nodes by id, including those that cannot be read from.
 	Nodes map[string]Upstream
 	// Policy spreads reads over Followers; nil is policy "leader".
 	Policy balance.Policy
@@ -56,7 +54,7 @@ type Table struct {
 	tenure     *tenure        // of the last node that led; set by Holder; nil: none has
 }
 
-// tenure is the time for which tables have one node as leader, or no leader.
+// tenure lasts from the first table with a given leader until a table has another leader.
 type tenure struct {
 	leader string
 	ctx    context.Context //nolint:containedctx // an event
@@ -76,9 +74,9 @@ func New(s Spec) *Table {
 	return &Table{Spec: s, picker: s.Policy.Build(cs), superseded: make(chan struct{})}
 }
 
-// PickReader answers whom to read from: a follower by policy, else the leader,
-// never one that skip refuses. ok is false when nobody is left. Key is what the
-// policy may keep together; skip may be nil.
+// PickReader returns the node to read from: a follower chosen by the policy, or else the leader. It never
+// returns a node that skip refuses, and ok is false if none is left. The policy may send equal keys to the
+// same node. skip may be nil.
 func (t *Table) PickReader(key string, skip func(id string) bool) (u Upstream, ok bool) {
 	if i, ok := t.picker.Pick(key, skip); ok {
 		return t.Followers[i], true
@@ -89,8 +87,8 @@ func (t *Table) PickReader(key string, skip func(id string) bool) (u Upstream, o
 	return nil, false
 }
 
-// Superseded is closed once a newer table has been published; Load then answers
-// that one, or one newer still.
+// Superseded returns a channel that is closed once a newer table is published. Load then returns that table
+// or a later one.
 func (t *Table) Superseded() <-chan struct{} { return t.superseded }
 
 // Tenure returns a context that ends when a table with another leader is published. t must be

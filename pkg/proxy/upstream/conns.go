@@ -12,15 +12,14 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// streamsAConn is how many streams a connection carries. A node takes a limited number of
-// calls on one (1,000 by default), and one too many waits: without room for them, whoever
-// opens many tails, or comes under many names, would have everybody else's calls wait
-// behind those.
+// streamsAConn is the most streams that one connection carries. A node limits the calls per connection (1,000
+// by default), and further calls wait. Without spare room, a client that opens many tails or uses many
+// principals would make all other calls wait.
 const streamsAConn = 500
 
-// conns is a node's connection, and those that are added for streams while it carries as
-// many of them as it may. They stay until the node is closed. Unary calls are on the
-// first, unless they are route.Lasting: these count as streams.
+// conns is a node's first connection plus those added when all are full of streams. Added connections stay
+// until the node is closed. Unary calls use the first connection. Calls with route.Lasting are the exception:
+// they count as streams.
 type conns struct {
 	*grpc.ClientConn
 	dial func() (*grpc.ClientConn, error)
@@ -35,8 +34,7 @@ type lane struct {
 	n    int // guarded by the conns' mu
 }
 
-// NewStream opens a stream on a connection that has room for it. It takes its place until
-// ctx ends.
+// NewStream opens a stream on a connection that has room. The stream counts until ctx ends.
 func (c *conns) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	l, err := c.place()
 	if err != nil {
@@ -89,7 +87,7 @@ func (c *conns) place() (*lane, error) {
 	return l, nil
 }
 
-// Close closes all of them.
+// Close closes all connections.
 func (c *conns) Close() error {
 	c.mu.Lock()
 	c.closed = true

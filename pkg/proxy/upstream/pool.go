@@ -10,18 +10,18 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// ErrClosed is answered by a Pool after Close.
+// ErrClosed is returned by a Pool after Close.
 var ErrClosed = errors.New("upstream: pool is closed")
 
 // Config of a Pool.
 type Config struct {
-	// Credentials makes the transport credentials towards the storage node whose
-	// certificate has this name; "" is any storage node.
+	// Credentials returns the transport credentials for the storage node whose certificate has this name.
+	// The name "" accepts any storage node.
 	Credentials func(name string) credentials.TransportCredentials
 	// DrainTimeout is how long calls on a node that has left the Pool may go on.
 	// 0: 10 s.
 	DrainTimeout time.Duration
-	// DialOptions are added to every connection's: stats handlers, interceptors.
+	// DialOptions are added to every connection, for stats handlers and interceptors.
 	DialOptions []grpc.DialOption
 }
 
@@ -30,7 +30,7 @@ type Pool struct {
 	cfg     Config
 	ctx     context.Context //nolint:containedctx // ends in Close; bounds the goroutines that drain
 	cancel  context.CancelFunc
-	leaving sync.WaitGroup // those goroutines, one a Node that has left
+	leaving sync.WaitGroup // those goroutines, one per removed Node
 
 	mu     sync.Mutex
 	nodes  map[string]*Node // guarded by mu
@@ -46,8 +46,8 @@ func New(cfg Config) *Pool {
 	return &Pool{cfg: cfg, ctx: ctx, cancel: cancel, nodes: map[string]*Node{}}
 }
 
-// Ensure answers the Node of id at addr, and makes it when there is none or the
-// one there is has another address; that one then leaves as in Remove.
+// Ensure returns the Node of id at addr, and creates it if needed. An existing Node of id with another
+// address is removed as in Remove.
 func (p *Pool) Ensure(id, addr string) (*Node, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,14 +69,12 @@ func (p *Pool) Ensure(id, addr string) (*Node, error) {
 	return n, nil
 }
 
-// Dial opens a Node outside the Pool: an address whose node is not known yet.
-// The caller closes it.
+// Dial opens a Node outside the Pool, for an address whose node is not known yet. The caller closes it.
 func (p *Pool) Dial(addr string) (*Node, error) {
 	return open("", addr, p.cfg.Credentials(""), p.cfg.DialOptions)
 }
 
-// Remove lets the Node of id go: it is no longer in the Pool, and its connection
-// closes when its calls are done, or after DrainTimeout.
+// Remove takes the Node of id out of the Pool. Its connection closes when its calls are done, or after DrainTimeout.
 func (p *Pool) Remove(id string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -86,7 +84,7 @@ func (p *Pool) Remove(id string) {
 	}
 }
 
-// leave closes n once it is drained. Holds mu, so that Close waits for it.
+// leave closes n once it is drained. The caller holds mu, so that Close waits for the goroutine.
 func (p *Pool) leave(n *Node) {
 	p.leaving.Go(func() {
 		ctx, cancel := context.WithTimeout(p.ctx, p.cfg.DrainTimeout)
@@ -112,6 +110,5 @@ func (p *Pool) Close() error {
 	return errors.Join(errs...)
 }
 
-// Close closes the connection at once. For a Node in a Pool it is the Pool that
-// calls it.
+// Close closes the connection at once. Only the Pool calls it for a Node in the Pool.
 func (n *Node) Close() error { return n.conn.Close() }

@@ -152,8 +152,8 @@ func TestOneNodeAnID(t *testing.T) {
 	await(t, a, connectivity.Shutdown)
 }
 
-// More streams than a node takes on a connection keep nobody from being heard, and places
-// that are free again are taken first.
+// More streams than a node allows on one connection do not block other calls. Freed slots are used before a
+// new connection is added.
 func TestStreamsLeaveRoomForOtherCalls(t *testing.T) {
 	_, addr, _ := serve(t, "127.0.0.1:0", "n")
 	n, err := pool(t, upstream.Config{}).Ensure("n.0000000a", addr)
