@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// overWire is err as the other side of a connection sees it.
+// overWire returns err as the other side of a connection sees it.
 func overWire(t *testing.T, err error) error {
 	t.Helper()
 	st, ok := status.FromError(err)
@@ -172,7 +172,7 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 	}
 }
 
-// A proxy that does not know the reason reads INVALID, which it takes for final.
+// A proxy that does not know the reason reads INVALID, which it treats as final.
 func TestARequestIDReusedIsInvalidToOlderProxies(t *testing.T) {
 	want := apierr.RequestIDReused{Offset: 8}
 	err := overWire(t, want.AsInvalid())

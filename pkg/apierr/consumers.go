@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// CursorMoved refuses a `done` from before the cursor was rewound, deleted or taken over. The consumer goes
-// on with an empty one.
+// CursorMoved refuses a `done` from before the cursor was rewound, deleted or taken over. The consumer
+// continues with an empty `done`.
 type CursorMoved struct{ Topic, Cursor string }
 
 func (e CursorMoved) Error() string {
@@ -45,7 +45,8 @@ func (e QueueNotFound) GRPCStatus() *status.Status {
 	return build(codes.NotFound, ReasonQueueNotFound, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Queue})
 }
 
-// AlreadyDone refuses a produce whose input the cursor or queue Name has finished before. Nothing was appended.
+// AlreadyDone refuses a produce because the cursor or queue Name has already finished its input record.
+// Nothing was appended.
 type AlreadyDone struct{ Topic, Name string }
 
 func (e AlreadyDone) Error() string {

@@ -1,9 +1,8 @@
-// Package apierr is the wire vocabulary of logd's errors, in both directions.
+// Package apierr defines logd's errors and converts them to and from gRPC statuses.
 //
-// Every error a node or a proxy answers on purpose is one of the typed values
-// here. On the wire it is a gRPC status with a google.rpc.ErrorInfo whose domain
-// is "logd" and whose reason is one of the Reason constants, so that a caller
-// decides by reason and never by the code alone. From turns a status back.
+// Every error that a node or a proxy returns on purpose is one of the typed values here. On the wire it is a
+// gRPC status with a google.rpc.ErrorInfo. Its domain is "logd" and its reason is one of the Reason
+// constants. Callers decide by the reason, never by the code alone. From decodes a status.
 //
 // The invariant: for every kind, From(kind).Err() is the same value again.
 //

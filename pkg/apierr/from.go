@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Info is what a status says about an error, as it came.
+// Info is the content of an error's status, as received.
 type Info struct {
 	Code     codes.Code
 	Reason   Reason // empty when the status has no ErrorInfo of ours
@@ -20,9 +20,9 @@ type Info struct {
 	retryAfter time.Duration
 }
 
-// From reads err, which may be a gRPC status, wrap one, or be a value of this
-// package. ok is false when it carries no reason of ours; Code and Message are
-// filled all the same (codes.Unknown for an error that is no status).
+// From decodes err, which may be a gRPC status, wrap one, or be a value of this package. ok is false if err
+// has no logd reason. Code and Message are set in either case, with codes.Unknown for an error that is not a
+// status.
 func From(err error) (info Info, ok bool) {
 	st, _ := status.FromError(err)
 	if st == nil {
@@ -52,14 +52,13 @@ func ReasonOf(err error) Reason {
 	return info.Reason
 }
 
-// Uint is the number under key; ok is false when it is absent or no number.
+// Uint returns the number under key. ok is false if the key is absent or its value is not a number.
 func (i Info) Uint(key string) (n uint64, ok bool) {
 	n, err := strconv.ParseUint(i.Metadata[key], 10, 64)
 	return n, err == nil
 }
 
-// RetryAfter is how long the answerer asks to wait, 0 when it does not say. It
-// is not negative.
+// RetryAfter returns how long the server asks the caller to wait, or 0 if it does not say. It is never negative.
 func (i Info) RetryAfter() time.Duration {
 	if i.retryAfter > 0 {
 		return i.retryAfter
@@ -69,9 +68,8 @@ func (i Info) RetryAfter() time.Duration {
 	return time.Duration(min(ms, most)) * time.Millisecond
 }
 
-// Err is the typed value that was sent. Numbers that did not come are zero. A
-// status without a reason of ours, or with one this version does not know,
-// comes back as a plain status error; nil for codes.OK.
+// Err returns the typed value that was sent. Missing numbers are zero. A status without a logd reason, or
+// with one that this version does not know, becomes a plain status error. Err returns nil for codes.OK.
 func (i Info) Err() error {
 	u := func(key string) uint64 { n, _ := i.Uint(key); return n }
 	switch i.Reason {
@@ -142,14 +140,14 @@ func (i Info) Err() error {
 	return status.Error(i.Code, i.Message)
 }
 
-// Unreached reports that the connection to the server failed, or ended, without a word of ours.
+// Unreached reports whether the connection to the server failed or ended: err is Unavailable and has no logd reason.
 func Unreached(err error) bool {
 	info, ours := From(err)
 	return !ours && info.Code == codes.Unavailable
 }
 
-// Answered reports that a server said this error: it was there, and did not do what was
-// asked. An error of the connection, or of a deadline, says nothing about the server.
+// Answered reports whether a server sent err, so the server was reachable and did not do what was asked. A
+// connection error or an expired deadline says nothing about the server.
 func Answered(err error) bool {
 	info, ours := From(err)
 	switch info.Code {

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-// NotLeader refuses what only the leader does. It says who leads, as far as the
-// node knows; Leader and Address are empty when it does not.
+// NotLeader refuses a call that only the leader serves. It names the leader that the node knows. Leader and
+// Address are empty if it knows none.
 type NotLeader struct {
 	Leader  string // node id
 	Address string // host:port
@@ -52,7 +52,7 @@ func (e OutOfRange) Error() string {
 	return fmt.Sprintf("offset %d outside [%d, %d)", e.Offset, e.Lowest, e.Next)
 }
 
-// GRPCStatus is the value on the wire, with the sentence book clients show.
+// GRPCStatus is the value on the wire, with the message that the book's clients show.
 func (e OutOfRange) GRPCStatus() *status.Status { return e.status(map[string]string{}) }
 
 // status adds the range to md, and returns the status with that metadata.
@@ -77,12 +77,11 @@ func (e Behind) GRPCStatus() *status.Status {
 	return build(codes.Unavailable, ReasonBehind, e.Error(), map[string]string{KeyVisible: num(e.Visible)})
 }
 
-// PositionUnknown is the leader's word that the asked position does not exist.
-// No other node has it either.
+// PositionUnknown is the leader's answer that the requested position does not exist. No other node has it either.
 type PositionUnknown struct {
 	Visible uint64
-	// Seen is how far clients of this proxy have seen the log, if that is why it was
-	// asked; 0: it is not.
+	// Seen is how far clients of this proxy have seen the log, if that is why the position was requested.
+	// Otherwise it is 0.
 	Seen uint64
 }
 
@@ -166,10 +165,10 @@ func (e Invalid) GRPCStatus() *status.Status {
 // RequestIDReused refuses a record whose request id came with another record before.
 type RequestIDReused struct {
 	Offset   uint64 // of that other record
-	UnderWay bool   // it is not in the log yet and may not get there; Offset is 0
+	UnderWay bool   // the other record is not in the log yet and may never be; Offset is 0
 }
 
-// requestID is the metadata that a request id comes in.
+// requestID is the metadata key of a request id.
 const requestID = "logd-request-id"
 
 func (e RequestIDReused) Error() string {
@@ -184,9 +183,8 @@ func (e RequestIDReused) GRPCStatus() *status.Status {
 	return build(codes.InvalidArgument, ReasonRequestIDReused, e.Error(), e.metadata())
 }
 
-// AsInvalid is e as a proxy is told it that may be older than its reason. Such a proxy
-// would take a reason it does not know for an unknown outcome, and send the record again
-// and again. From gives e back.
+// AsInvalid returns e with the reason INVALID, for a proxy that may not know REQUEST_ID_REUSED. Such a proxy
+// would treat an unknown reason as an unknown outcome, and keep resending the record. From restores e.
 func (e RequestIDReused) AsInvalid() error {
 	md := e.metadata()
 	md[KeyReason] = string(ReasonRequestIDReused)
@@ -201,13 +199,13 @@ func (e RequestIDReused) metadata() map[string]string {
 	return md
 }
 
-// Overloaded says that a limit or the disk reserve is reached. RetryAfter is
-// carried in whole milliseconds. Why may say which, and what to do about it.
+// Overloaded says that a limit or the disk reserve is reached. RetryAfter is carried in whole milliseconds.
+// Why may name the limit and a remedy.
 type Overloaded struct {
 	RetryAfter time.Duration
 	Why        string
-	// Limit is the setting of the rate that this principal is past, and empty for
-	// every other limit: with one it is the caller's doing, and not the server's.
+	// Limit names the setting of the rate that the principal has exceeded. It is empty for every other
+	// limit. If it is set, the caller caused the overload and not the server.
 	Limit string
 }
 
@@ -215,7 +213,7 @@ func (e Overloaded) Error() string {
 	return fmt.Sprintf("%s; retry after %s", cmp.Or(e.Why, anyLimit), e.RetryAfter)
 }
 
-// anyLimit is what is said of a limit that is not named.
+// anyLimit is the message for an unnamed limit.
 const anyLimit = "a limit is reached"
 
 // GRPCStatus is the value on the wire, with a RetryInfo.
@@ -228,8 +226,7 @@ func (e Overloaded) GRPCStatus() *status.Status {
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(e.RetryAfter)})
 }
 
-// SequenceGap says that a batch came with a sequence number the producer's
-// history does not lead to.
+// SequenceGap says that a batch's sequence number does not follow the producer's last one.
 type SequenceGap struct{ Want, Got uint64 }
 
 func (e SequenceGap) Error() string {
@@ -294,8 +291,8 @@ func (e PermissionDenied) GRPCStatus() *status.Status {
 	return status.New(codes.PermissionDenied, e.Why)
 }
 
-// Precondition says that this cannot be done as things stand, and that another attempt
-// would end likewise. It carries no reason.
+// Precondition says that the current state does not allow the call, and that a retry would fail the same way.
+// It carries no reason.
 type Precondition struct{ Why string }
 
 func (e Precondition) Error() string { return e.Why }
@@ -315,8 +312,8 @@ func (e Failed) GRPCStatus() *status.Status {
 	return build(codes.Unavailable, ReasonFailed, e.Error(), nil)
 }
 
-// Corrupt says that data is damaged. It tells the caller nothing more: place
-// and kind of the damage belong in the node's log.
+// Corrupt says that data is damaged. It gives the caller no details: the location and kind of the damage
+// belong in the node's log.
 type Corrupt struct{}
 
 func (Corrupt) Error() string { return "data loss" }
@@ -332,7 +329,7 @@ func build(c codes.Code, r Reason, msg string, md map[string]string, extra ...pr
 		Reason: string(r), Domain: Domain, Metadata: md,
 	}}, extra...)
 	st, err := status.New(c, msg).WithDetails(details...)
-	if err != nil { // only for code OK or a message that does not marshal: ours never
+	if err != nil { // only for code OK or a detail that does not marshal, which no caller passes
 		panic(fmt.Sprintf("apierr: status for %s: %v", r, err))
 	}
 	return st

@@ -7,7 +7,7 @@ const Domain = "logd"
 // gRPC code does not.
 type Reason string
 
-// The reasons. What a produce may do after each is said at RetryOf.
+// The reasons. RetryOf returns what a producer may do after each.
 const (
 	ReasonNotLeader       Reason = "NOT_LEADER"
 	ReasonDraining        Reason = "DRAINING"
@@ -51,11 +51,11 @@ const (
 	KeyEpoch        = "epoch"          // the producer's current epoch
 	KeyField        = "field"          // the request field that is wrong
 	KeyRetryAfterMS = "retry_after_ms" // milliseconds
-	KeyLimit        = "limit"          // the rate that the caller is past, by the name of its setting
+	KeyLimit        = "limit"          // the name of the setting whose rate the caller has exceeded
 	KeyReason       = "reason"         // with INVALID: the reason that newer versions know the error by
 	KeySeen         = "seen"           // how far clients of the answering proxy have seen the log
 	KeyServed       = "served"         // uuid of the cluster that a proxy serves
-	KeyFound        = "found"          // uuid of the cluster that the nodes belong to which it finds
+	KeyFound        = "found"          // uuid of the cluster of the nodes that the proxy finds
 	KeyTopic        = "topic"          // name of a topic
 	KeyName         = "name"           // of a cursor or a queue
 	KeyExpected     = "expected"       // the offset that a conditional append asked for
@@ -77,8 +77,8 @@ const (
 	RetrySameSequence
 )
 
-// RetryOf says what a producer may do after a refusal with reason r. An unknown
-// reason, and a status without one, may hide an applied batch.
+// RetryOf returns what a producer may do after a refusal with reason r. After an unknown or empty reason, the
+// batch may have been applied.
 func RetryOf(r Reason) Retry {
 	switch r {
 	case ReasonNotLeader, ReasonDraining, ReasonNotSent:
