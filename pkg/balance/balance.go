@@ -8,26 +8,25 @@ import (
 // Candidate is an upstream as a policy sees it.
 type Candidate interface {
 	ID() string
-	// InFlight is the number of calls the caller has open to it now. A stream is one
-	// for as long as it is open.
+	// InFlight returns the number of calls that the caller has open to it. A stream counts as one call while
+	// it is open.
 	InFlight() int64
 }
 
 // Picker chooses among the candidates it was built from. It is safe for
 // concurrent use, never blocks and does not allocate.
 type Picker interface {
-	// Pick answers the index of the chosen candidate. Key is what the caller wants
-	// kept together ("" for nothing); a policy may ignore it. Skip, when not nil,
-	// tells which ids not to choose; it may be asked about an id more than once in a
-	// Pick, and has to say the same. ok is false when nobody is left.
+	// Pick returns the index of the chosen candidate. ok is false if none is left. A policy may send equal
+	// keys to the same candidate, or ignore key. "" means no key. skip, if not nil, reports which ids to
+	// exclude. Pick may call it more than once for an id, and it must return the same result each time.
 	Pick(key string, skip func(id string) bool) (i int, ok bool)
 }
 
-// Policy builds Pickers. It is safe for concurrent use, and what it remembers
-// from one Picker to the next (a place in the round) is its own.
+// Policy builds Pickers. It is safe for concurrent use. It owns any state that carries over from one Picker
+// to the next, such as the turn in a round.
 type Policy interface {
 	Name() string
-	// Build keeps c, which nobody changes afterwards.
+	// Build keeps c, which must not be changed afterwards.
 	Build(c []Candidate) Picker
 }
 
@@ -51,8 +50,7 @@ func (e *UnknownPolicyError) Error() string {
 	return fmt.Sprintf("unknown balancing policy %q (known: %s)", e.Name, strings.Join(Names(), ", "))
 }
 
-// ByName answers a new policy; its memory is shared with no other. The error is
-// an *UnknownPolicyError.
+// ByName returns a new policy that shares no state with any other. The error is an *UnknownPolicyError.
 func ByName(name string) (Policy, error) {
 	switch name {
 	case NameConsistentHash:
@@ -77,8 +75,7 @@ func left(cs []Candidate, skip func(id string) bool) (n int) {
 	return n
 }
 
-// nth is the index of the candidate that comes after n others of those that skip
-// does not refuse.
+// nth returns the index of the n-th candidate, counted from 0, that skip does not refuse.
 func nth(cs []Candidate, skip func(id string) bool, n int) (i int, ok bool) {
 	for i, c := range cs {
 		if skip(c.ID()) {

@@ -40,7 +40,7 @@ func TestEveryNamedPolicyExists(t *testing.T) {
 	require.ErrorContains(t, err, "consistent_hash, leader, least_request, round_robin")
 }
 
-// counts picks n times and tells how often each candidate was chosen.
+// counts picks n times and returns how often each candidate was chosen.
 func counts(t *testing.T, p balance.Picker, of, n int, skip func(string) bool) []int {
 	t.Helper()
 	got := make([]int, of)

@@ -2,22 +2,21 @@ package balance
 
 import "github.com/cespare/xxhash/v2"
 
-// ConsistentHash sends equal keys to the same candidate, in every process and over
-// restarts. It is rendezvous hashing (Thaler and Ravishankar 1998): a key goes to
-// the candidate whose id and it score highest together.
+// ConsistentHash sends equal keys to the same candidate, in every process and across restarts. It is
+// rendezvous hashing (Thaler and Ravishankar 1998): a key goes to the candidate with the highest score for
+// that key and the candidate's id.
 //
-// A ring or a Maglev table finds a key's place in less time when there are hundreds
-// of candidates. There are a few, and for a few this one is exact: even without
-// virtual nodes, nothing to build when they change, and when one goes, or is
-// skipped, its own keys alone move, each to the second highest, so evenly over the
-// others.
+// A ring or a Maglev table is faster with hundreds of candidates, but here there are only a few. Rendezvous
+// hashing spreads keys evenly without virtual nodes, and has no table to build when the candidates change.
+// When a candidate leaves or is skipped, only its keys move. Each goes to its second-highest candidate, so
+// they spread evenly over the others.
 //
-// Calls without a key have nothing to be kept together with, and take turns.
+// Calls without a key go round robin.
 type ConsistentHash struct {
 	keyless RoundRobin
 }
 
-// NewConsistentHash answers a policy; any two agree on every key.
+// NewConsistentHash returns a new policy. All instances agree on every key.
 func NewConsistentHash() *ConsistentHash { return new(ConsistentHash) }
 
 // Name implements Policy.
@@ -53,9 +52,8 @@ func (p *consistentHashPicker) Pick(key string, skip func(id string) bool) (best
 	return best, ok
 }
 
-// mix makes every bit of x count in every bit of the result; different x give
-// different results. It is the finisher of SplitMix64 (Steele, Lea and Flood 2014,
-// with Stafford's constants, variant 13).
+// mix makes every bit of x affect every bit of the result. Different x give different results. It is the
+// finalizer of SplitMix64 (Steele, Lea and Flood 2014, with Stafford's constants, variant 13).
 func mix(x uint64) uint64 {
 	x ^= x >> 30
 	x *= 0xbf58476d1ce4e5b9

@@ -14,7 +14,7 @@ import (
 
 const keys = 10_000
 
-// places tells for each of keys the candidate that it goes to.
+// places returns the candidate that each key goes to.
 func places(t *testing.T, cs []balance.Candidate, skip func(string) bool) (ids []string) {
 	t.Helper()
 	p := balance.NewConsistentHash().Build(cs)
@@ -36,8 +36,8 @@ func shares(ids []string) map[string]float64 {
 	return got
 }
 
-// around says that each of n has its share of the keys, up to four standard
-// deviations of as many coins thrown.
+// around checks that each of n candidates has its share of the keys, within four standard deviations of the
+// binomial distribution.
 func around(t *testing.T, n int, got map[string]float64) {
 	t.Helper()
 	require.Len(t, got, n)
@@ -53,8 +53,8 @@ func TestConsistentHashIsEvenOverKeys(t *testing.T) {
 	}
 }
 
-// When a node leaves, the keys that it had move, and no other; when it comes, it
-// takes the like from all. That is 1/N of the keys.
+// When a node leaves, only its keys move. When it joins, it takes equally from all the others. Either way 1/N
+// of the keys move.
 func TestConsistentHashMovesTheKeysOfTheNodeThatLeft(t *testing.T) {
 	for n := 2; n <= 5; n++ {
 		all := balancetest.Candidates(n)
@@ -75,15 +75,15 @@ func TestConsistentHashMovesTheKeysOfTheNodeThatLeft(t *testing.T) {
 				}
 			}
 			require.InDelta(t, 1/float64(n), float64(moved)/keys, 0.02)
-			for id, share := range shares(to) { // and they burden the others alike
+			for id, share := range shares(to) { // and they spread evenly over the others
 				require.InDelta(t, 1/float64(n-1), share, 0.05, id)
 			}
 		}
 	}
 }
 
-// One that is only skipped, because it is behind, is as if it had left: a key's
-// second choice is the same either way.
+// Skipping a candidate, for example because it is behind, has the same effect as removing it: a key's second
+// choice is the same either way.
 func TestConsistentHashSkipsLikeLeaving(t *testing.T) {
 	all := balancetest.Candidates(4)
 	require.Equal(t,
@@ -91,8 +91,8 @@ func TestConsistentHashSkipsLikeLeaving(t *testing.T) {
 		places(t, all, func(id string) bool { return id == "n1" }))
 }
 
-// Proxies that know of the nodes in another order agree; and so will the next
-// version, or every cache is cold after an upgrade.
+// Proxies agree even if they list the nodes in another order. The next version must agree too, or every cache
+// is cold after an upgrade.
 func TestConsistentHashIsTheSameEverywhere(t *testing.T) {
 	all := balancetest.Candidates(5)
 	turned := slices.Clone(all)

@@ -1,7 +1,7 @@
 package balance
 
-// Leader is the policy of reading from the leader only: its pickers choose no
-// follower, and whoever asked then turns to the leader.
+// Leader is the policy of reading from the leader only. Its pickers choose no follower, so the caller falls
+// back to the leader.
 type Leader struct{}
 
 // Name implements Policy.

@@ -2,23 +2,21 @@ package balance
 
 import "math/rand/v2"
 
-// LeastRequest draws two different candidates and takes the one with fewer calls in
-// flight: the power of two choices (Mitzenmacher 2001, and Envoy's least_request
-// with its default of two). Work goes to who is quick to finish it, without the
-// herd that taking the least loaded of all makes of callers that count apart.
+// LeastRequest draws two different candidates and takes the one with fewer calls in flight. This is the power
+// of two choices (Mitzenmacher 2001, and Envoy's least_request with its default of two). Fast candidates get
+// more work. Always taking the least loaded candidate would make independent callers all pick the same one.
 //
-// Envoy may draw the same candidate twice, which among many makes no difference.
-// Here there are mostly two, and a quarter of all calls would go to the slow one
-// whatever it has in flight.
+// Envoy may draw the same candidate twice, which does not matter among many. Here there are usually two, so a
+// quarter of all calls would go to the slow one regardless of its load.
 //
-// A stream counts as one call for as long as it is open, however much it moves. So
-// streams are spread evenly by their number, but a candidate that holds more of
-// them than another gets fewer short calls, until those make up the difference.
+// A stream counts as one call while it is open, however much data it moves. So streams are spread evenly by
+// number. A candidate with more streams than another gets fewer short calls, until those make up the
+// difference.
 type LeastRequest struct {
 	random func() uint64 // safe for concurrent use
 }
 
-// NewLeastRequest answers a policy with chance of its own.
+// NewLeastRequest returns a new policy that draws at random.
 func NewLeastRequest() *LeastRequest { return &LeastRequest{random: rand.Uint64} }
 
 // Name implements Policy.
@@ -43,7 +41,7 @@ func (p *leastRequestPicker) Pick(_ string, skip func(id string) bool) (int, boo
 		return p.at(0, skip)
 	}
 	r := p.random()
-	// Two draws of 32 bits; that neither is quite even is far below what counts.
+	// Two draws of 32 bits each. Their modulo bias is negligible.
 	a := int(r >> 32 % uint64(n))
 	b := int(r & (1<<32 - 1) % uint64(n-1))
 	if b >= a {
@@ -57,7 +55,7 @@ func (p *leastRequestPicker) Pick(_ string, skip func(id string) bool) (int, boo
 	return i, iok
 }
 
-// at is the index of the kth that is left.
+// at returns the index of the k-th candidate that skip does not refuse.
 func (p *leastRequestPicker) at(k int, skip func(id string) bool) (int, bool) {
 	if skip == nil {
 		return k, k < len(p.candidates)

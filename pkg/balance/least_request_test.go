@@ -15,7 +15,7 @@ import (
 
 func load(c balance.Candidate) *atomic.Int64 { return c.(balancetest.Candidate).Load }
 
-// seeded is least_request with a chance that is the same in every run.
+// seeded returns least_request with the same random numbers in every run.
 func seeded() balance.Policy {
 	return balance.NewLeastRequestBy(rand.NewPCG(1, 2).Uint64)
 }
@@ -52,23 +52,22 @@ func TestLeastRequestIsEvenAmongEquals(t *testing.T) {
 	}
 }
 
-// queues is a model of followers that each serve one read after the other, and of
-// proxies in front of them that know of their own reads only. Its time is its own.
+// queues models followers that each serve one read at a time, behind proxies that know only their own reads.
+// It runs in simulated time.
 type queues struct {
 	service []time.Duration // mean time of a read on each follower
 	proxies int
 	every   time.Duration // mean time between two reads, of all proxies together
 }
 
-// run lets n reads come in and answers how long the slowest of a hundred took, and
-// how many each follower got.
+// run simulates n reads. It returns the 99th percentile of their latency, and how many each follower got.
 func (q queues) run(n int, policy func() balance.Policy) (p99 time.Duration, got []int) {
 	rnd := rand.New(rand.NewPCG(3, 4))
 	type read struct {
 		leaves time.Duration
 		load   *atomic.Int64
 	}
-	nodes := make([][]read, len(q.service)) // what each has to do, in order
+	nodes := make([][]read, len(q.service)) // each follower's queue, in order
 	free := make([]time.Duration, len(q.service))
 	loads := make([][]balance.Candidate, q.proxies)
 	pickers := make([]balance.Picker, q.proxies)
@@ -107,7 +106,7 @@ func TestLeastRequestHasAShorterTailThanRoundRobin(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		q     queues
-		times time.Duration // how often the tail of round robin is longer, at least
+		times time.Duration // the least factor by which the tail of round robin is longer
 	}{
 		{"two followers", queues{[]time.Duration{ms, 4 * ms}, 1, 2222 * time.Microsecond}, 4},
 		{"three followers", queues{[]time.Duration{ms, ms, 4 * ms}, 1, 1481 * time.Microsecond}, 4},

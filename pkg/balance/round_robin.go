@@ -4,12 +4,12 @@ import "sync/atomic"
 
 // RoundRobin gives every candidate its turn.
 type RoundRobin struct {
-	// turn is shared by all pickers, so that tables that follow each other quickly
-	// do not each begin at the first candidate.
+	// turn is shared by all pickers, so that pickers built in quick succession do not each begin at the
+	// first candidate.
 	turn atomic.Uint64
 }
 
-// NewRoundRobin answers a policy at the beginning of its round.
+// NewRoundRobin returns a policy at the beginning of its round.
 func NewRoundRobin() *RoundRobin { return new(RoundRobin) }
 
 // Name implements Policy.
@@ -34,8 +34,8 @@ func (p *roundRobinPicker) Pick(_ string, skip func(id string) bool) (int, bool)
 	if i := int(turn % n); skip == nil || !skip(p.candidates[i].ID()) {
 		return i, true
 	}
-	// The turn of one that is refused goes to the others in turn, by the number of
-	// the round: its neighbour alone would get twice its share.
+	// A skipped candidate's turn rotates among the others by the number of the round. If it always went to
+	// the neighbour, that one would get twice its share.
 	m := left(p.candidates, skip)
 	if m == 0 {
 		return 0, false

@@ -1,5 +1,5 @@
 // Package balancetest is the suite that every balance.Policy must pass.
 //
-// It holds what callers of any policy rely on, and nothing about how one spreads.
-// Tests call it; it is never linked into a program.
+// It checks the properties that callers of any policy rely on, and not how a policy spreads calls. Only tests
+// import it.
 package balancetest

@@ -27,7 +27,7 @@ func (c Candidate) ID() string { return c.Name }
 // InFlight implements balance.Candidate.
 func (c Candidate) InFlight() int64 { return c.Load.Load() }
 
-// Candidates makes n of them: n0, n1, … without load.
+// Candidates returns n candidates without load, named n0, n1, …
 func Candidates(n int) []balance.Candidate {
 	cs := make([]balance.Candidate, n)
 	for i := range cs {
@@ -39,11 +39,11 @@ func Candidates(n int) []balance.Candidate {
 // Suite describes the policy under test.
 type Suite struct {
 	New func() balance.Policy
-	// Empty is set for a policy whose pickers never choose anybody.
+	// Empty is set for a policy whose pickers never choose a candidate.
 	Empty bool
 }
 
-// bound is how long a Pick may hang before a test gives up; no claim about speed.
+// bound is how long a Pick may hang before a test gives up. It is not a speed requirement.
 const bound = 30 * time.Second
 
 // Run runs the suite.
@@ -106,13 +106,13 @@ func (s Suite) skips(t *testing.T) {
 	}
 }
 
-// everybody holds that of equals each is chosen, also of those that a skip leaves.
+// everybody checks that each of several equal candidates is chosen, unless it is skipped.
 func (s Suite) everybody(t *testing.T) {
 	if s.Empty {
 		t.Skip("it chooses nobody")
 	}
 	for n := 1; n <= 5; n++ {
-		for refused := range n + 1 { // n: nobody
+		for refused := range n + 1 { // n: none is refused
 			p := s.New().Build(Candidates(n))
 			skip := func(id string) bool { return id == "n"+strconv.Itoa(refused) }
 			seen := make([]int, n)
@@ -177,7 +177,7 @@ func (s Suite) concurrent(t *testing.T) {
 	wg.Wait()
 }
 
-// stuck is a candidate that takes as long to tell its load as a test wants.
+// stuck is a candidate whose InFlight blocks for as long as a test wants.
 type stuck struct {
 	Candidate
 	asked func()
@@ -185,8 +185,7 @@ type stuck struct {
 
 func (c stuck) InFlight() int64 { c.asked(); return 0 }
 
-// blocks holds that a pick which is held up in its caller's code, at every place
-// where it calls that, holds up nobody else.
+// blocks checks that a Pick which is blocked in skip or InFlight does not block other Picks.
 func (s Suite) blocks(t *testing.T) {
 	for _, where := range []string{"skip", "load"} {
 		for _, key := range keys {
@@ -226,7 +225,7 @@ func (s Suite) blocks(t *testing.T) {
 				}
 				close(release)
 				<-others
-			case <-done: // it asks nothing there
+			case <-done: // the policy does not call it
 				close(release)
 			case <-time.After(bound):
 				t.Errorf("a pick hangs")
