@@ -62,10 +62,10 @@ func (svc *Service) AckStream(stream grpc.ServerStream) error {
 	return err
 }
 
-// prepareNext returns whether req is to lease further records, and changes it accordingly.
+// prepareNext returns whether req should lease further records, and changes req accordingly.
 func (svc *Service) prepareNext(principal string, req *logv1.AckRequest) bool {
 	if req.GetNextRecords() == 0 || svc.cfg.IsMemoryShort() || svc.relay.Rates.MayRead(principal) != nil {
-		req.NextRecords = 0 // the worker's Receive says why
+		req.NextRecords = 0 // the worker's next Receive returns the reason
 		return false
 	}
 	if req.GetWorker() == "" {

@@ -22,7 +22,7 @@ import (
 const (
 	// lastLook is the time that the leader gets to answer a call whose wait a drain has ended.
 	lastLook = time.Second
-	// smallAnswer is the size up to which an answer passes while memory is short. The call itself holds as much.
+	// smallAnswer is the largest answer that is passed on while memory is short. The call itself uses as much.
 	smallAnswer = 16 << 10
 )
 
@@ -93,7 +93,7 @@ func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
 // answer is the leader's encoded response.
 type answer struct {
 	response mem.Buffer
-	position record.Position // how much of the log the leader shows; 0: it has not told
+	position record.Position // how much of the log the leader shows; 0: not reported
 }
 
 func (a answer) encoded() *relay.Encoded { return &relay.Encoded{Data: mem.BufferSlice{a.response}} }
@@ -165,7 +165,7 @@ func (f *fetch) collect(ctx context.Context, principal string) error {
 	return nil
 }
 
-// attempt asks one leader, with what is left of the wait.
+// attempt asks one leader, with the remaining wait.
 func (f *fetch) attempt(ctx context.Context, conn grpc.ClientConnInterface) error {
 	opts := append(make([]grpc.CallOption, 0, 4), relay.NodeCodec(), grpc.StaticMethod(), grpc.Trailer(&f.trailer))
 	if !f.until.IsZero() {

@@ -34,7 +34,7 @@ type gatherer struct {
 	lines map[way]*line // each has a goroutine
 }
 
-// way is what the acks of a group have in common.
+// way is the principal and the node that the acks of a group share.
 type way struct {
 	principal string
 	node      grpc.ClientConnInterface
@@ -43,14 +43,14 @@ type way struct {
 // line has the acks that wait while a group is under way.
 type line struct {
 	waiting []*ack
-	enough  int           // so many end the gathering
+	enough  int           // gathering ends when this many acks wait
 	full    chan struct{} // capacity 1: there may be enough
 }
 
 // ack is one client's request.
 type ack struct {
 	request []byte
-	group   *group // nil while it waits
+	group   *group // nil while the ack waits in its line
 	place   int    // in the group
 	done    chan struct{}
 }
@@ -64,7 +64,7 @@ type group struct {
 	err     error
 }
 
-// ask returns the node's answer to an encoded AckRequest, or the error that a call of its own would have.
+// ask returns the node's answer to an encoded AckRequest, or the error that a separate call would have returned.
 func (g *gatherer) ask(ctx context.Context, to way, request []byte) (answer, error) {
 	a := &ack{request: request, done: make(chan struct{})}
 	if !g.join(to, a) {
@@ -154,8 +154,8 @@ func (g *gatherer) fill(to way, l *line, gr *group) *nodev1.FinishRequest {
 	return req
 }
 
-// land answers the acks of gr, which took that long. It then gives their workers a moment to come back: otherwise
-// two halves of the workers would take turns, and each would wait for the commit of the other.
+// land answers the acks of gr, whose call lasted took. It then waits briefly for their workers' next acks.
+// Otherwise two halves of the workers would take turns, and each would wait for the other's commit.
 func (g *gatherer) land(l *line, gr *group, took time.Duration) {
 	g.mu.Lock()
 	l.enough = min(len(l.waiting)+len(gr.acks), record.MaxFinishes)

@@ -28,20 +28,20 @@ const (
 	Once
 )
 
-// Call is the way of one client's call from leader to leader. One goroutine uses it.
+// Call is the state of one client's call as it moves from leader to leader. One goroutine uses it.
 type Call struct {
 	Relay *relay.Relay
 	Kind  Kind
 	By    *string // gets the id of the node that was asked last
-	// Patient makes the call wait for a leader until its context ends. Otherwise it waits for the
-	// hold timeout, each time that it loses one.
+	// Patient makes the call wait for a leader until its context ends. Otherwise the call waits up to the
+	// hold timeout each time that it loses the leader.
 	Patient bool
 
 	unsure  bool
-	damaged time.Time // when the first attempt began that met damaged data
+	damaged time.Time // start of the first attempt that met damaged data
 }
 
-// Attempt asks one leader. Its ctx ends when another node leads, and when it returns.
+// Attempt asks one leader. Its ctx ends when another node leads, or when the Attempt returns.
 type Attempt func(ctx context.Context, conn grpc.ClientConnInterface) error
 
 // ErrAgain from an Attempt asks for another one, and says nothing about the node.
@@ -82,7 +82,7 @@ func (c *Call) Run(ctx context.Context, principal string, try Attempt) error {
 // Repeat runs try until a leader answers or ctx ends. The error is for the client.
 func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error {
 	ctx = relay.ForPrincipal(ctx, principal)
-	since := time.Now() // the call has had no leader
+	since := time.Now() // start of the wait for a leader
 	for round := 1; ctx.Err() == nil; round++ {
 		table := c.Relay.Tables.Load()
 		if err := relay.OtherCluster(table); err != nil {
@@ -145,8 +145,8 @@ func isUnknown(err error) bool {
 	return info.Code == codes.Unavailable || info.Code == codes.Canceled || info.Code == codes.DeadlineExceeded
 }
 
-// refusal returns the leader's err as the client gets it, or nil if the call goes on. It tells
-// control what err says about the node.
+// refusal returns the leader's err as the client gets it, or nil if the call continues. It also sends control
+// a hint if err concerns the node.
 func (c *Call) refusal(leader route.Upstream, err error) error {
 	info, ours := apierr.From(err)
 	var moved apierr.NotLeader
@@ -166,8 +166,8 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 	return nil
 }
 
-// awaitsRepair returns whether the call goes on although the attempt that began then has ended with err.
-// A leader with damaged data repairs it or hands over within seconds, and no other node can answer.
+// awaitsRepair returns whether the call continues after an attempt, started at began, has failed with err. A
+// leader with damaged data repairs it or hands over within seconds, and no other node can answer.
 func (c *Call) awaitsRepair(err error, began time.Time) bool {
 	if c.Kind == Once || status.Code(err) != codes.DataLoss {
 		return false
@@ -178,8 +178,8 @@ func (c *Call) awaitsRepair(err error, began time.Time) bool {
 	return time.Since(c.damaged) < c.Relay.HoldTimeout/2
 }
 
-// rest waits for a newer table. If table has a leader, a pause is enough. It returns false if the
-// call, which has had no leader since that time, has waited too long.
+// rest waits for a newer table, or only for a backoff if table has a leader. It returns false if the call has
+// waited too long for a leader, counted from since.
 func (c *Call) rest(ctx context.Context, table *route.Table, round int, since time.Time) bool {
 	var pause, over <-chan time.Time
 	if table.Leader != nil {

@@ -5,7 +5,7 @@
 // the topic empty and set as asked. Another change ends with OUTCOME_UNKNOWN, since the name may mean
 // a new topic by then. A change that reaches no leader in time ends with NOT_SENT.
 //
-// The leader decides who may do what. It lets no client of a proxy administer.
+// The leader checks permissions. It allows no client of a proxy to administer.
 package manage
 
 import (

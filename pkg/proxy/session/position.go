@@ -57,8 +57,8 @@ func (s *Store) Metadata(position record.Position) metadata.MD {
 	return metadata.MD{record.MetadataPosition: {string(strconv.AppendUint(b, uint64(position), 10))}}
 }
 
-// SetHeader puts the position of sess into the header of a unary reply, or asked if that is
-// higher: a client that sends the position it was told last must not lose what it sent.
+// SetHeader puts the position of sess, or asked if that is higher, into the header of a unary reply. A client
+// that always sends the last position it received must never fall behind one that it has sent.
 func (s *Store) SetHeader(ctx context.Context, sess *Session, asked record.Position) {
 	if md := s.Metadata(max(sess.Position(), asked)); md != nil {
 		_ = grpc.SetHeader(ctx, md) // fails only when the client has gone

@@ -27,8 +27,8 @@ import (
 type Session struct {
 	position atomic.Uint64 // a record.Position; never decreases
 	known    atomic.Bool   // position covers what was seen before this proxy started
-	// shrunk is the leader's word that the log ends before position. It is nil if the leader
-	// has not said so, or if a read was answered since.
+	// shrunk is the leader's answer that the log ends before position. It is nil if there was no such
+	// answer, or if a read has succeeded since.
 	shrunk atomic.Pointer[apierr.PositionUnknown]
 }
 
@@ -49,9 +49,9 @@ func (s *Session) Advance(position record.Position) {
 	}
 }
 
-// Appended notes that the leader has judged a write of the client, and that a node which shows
-// position shows the outcome. Unless the write is a duplicate, it came after everything that could
-// be read when it was sent.
+// Appended notes that the leader has accepted or refused a write of the client. A node that has reached
+// position shows the outcome. Unless the write is a duplicate, it is ordered after every record that was
+// readable when it was sent.
 func (s *Session) Appended(position record.Position, duplicate bool) {
 	s.Advance(position)
 	if !duplicate && !s.known.Load() {
@@ -59,7 +59,7 @@ func (s *Session) Appended(position record.Position, duplicate bool) {
 	}
 }
 
-// Learn notes that everything that anybody was told of lies below position.
+// Learn notes that every record that any client was told of lies below position.
 func (s *Session) Learn(position record.Position) {
 	s.Advance(position)
 	s.known.Store(true)
@@ -77,8 +77,8 @@ func (s *Session) Confirm(position record.Position, named bool, asked record.Pos
 	}
 }
 
-// Explain returns err, with which a read has ended, as the client gets it. A log that ends
-// before what the session was told of is not the client's fault.
+// Explain converts the error of a read to the error for the client. If the log ends before the session's
+// position, the error shows that the client is not at fault.
 func (s *Session) Explain(err error) error {
 	var unknown apierr.PositionUnknown
 	if seen := s.position.Load(); errors.As(err, &unknown) && unknown.Visible < seen {

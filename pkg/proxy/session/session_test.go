@@ -64,7 +64,7 @@ func TestSessionsAreApart(t *testing.T) {
 	require.EqualValues(t, 6, last())
 	c.Fill(10)
 	require.NoError(t, read("logd-session", "s1"))
-	require.EqualValues(t, 6, last()) // s1 was told of no more
+	require.EqualValues(t, 6, last()) // s1 has seen no more than that
 	// A position sent along binds the session that sends it, without asking the leader.
 	asks := p.Metric("session_asks_total")
 	require.NoError(t, read("logd-session", "s2", "logd-position", forwardtest.ClusterID+":12"))
@@ -110,7 +110,7 @@ func TestSessionsAreBounded(t *testing.T) {
 	require.Equal(t, asks+1, p.Metric("session_asks_total")) // forgotten, so it asks again
 }
 
-// A proxy that starts anew does not show a client less than it saw before.
+// A restarted proxy does not show a client less than it saw before.
 func TestFirstReadAsksTheLeader(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
@@ -258,8 +258,7 @@ func TestFirstReadAsksOneThatReallyLeads(t *testing.T) {
 	}
 }
 
-// A stream that has delivered a few records does not say what its session had seen before this
-// proxy started.
+// Delivering a few records on a stream does not reveal what the session had seen before this proxy started.
 func TestAStreamDoesNotMakeASessionKnown(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
