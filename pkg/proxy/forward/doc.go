@@ -7,9 +7,9 @@
 //	           └─▶ consume ──┴───────────┘
 //	                  produce, consumer and consume note in session what a client has seen
 //
-// The proxy's composition makes one Forwarder, and registers it with a gRPC server made with
-// relay.ServerCodec. Routing comes in as immutable route.Tables. What the data path learns
-// about the cluster goes out through relay.Hints, and no call waits for that.
+// Package proxy makes one Forwarder, and registers it with a gRPC server made with relay.ServerCodec. Routing
+// comes in as immutable route.Tables. The data path reports what it learns about the cluster through
+// relay.Hints, and no call waits for that.
 //
 // The data path never decides which node leads, never dials, never encodes a record again, and
 // never passes a client's metadata on.

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/session"
 )
 
-// What GetServers answers.
+// The values of Config.GetServers.
 const (
 	ServersProxy   = "proxy"   // the proxy itself, as leader
 	ServersCluster = "cluster" // the nodes of the routing table
@@ -71,15 +71,15 @@ func New(cfg Config) (*Forwarder, error) {
 	}, nil
 }
 
-// Drain ends the open streams with DRAINING: consume streams at once, produce streams when
-// each record that was taken from them has its outcome. New streams end the same way. Unary
-// calls go on, but wait for records no longer.
+// Drain ends the open streams with DRAINING. Consume streams end at once, and produce streams once every
+// record received from them has an outcome. New streams end the same way. Unary calls continue, but stop
+// waiting for records.
 func (f *Forwarder) Drain() { f.relay.Drain() }
 
 // EndStreams does what Drain does. A second later it also ends the calls, unary ones included,
 // whose records no leader has taken or acknowledged.
 func (f *Forwarder) EndStreams() { f.relay.EndStreams() }
 
-// Close ends what is still held and waits for every goroutine. The gRPC server must have
-// stopped before. Produces that come later are refused with DRAINING.
+// Close ends the calls that are still held and waits for every goroutine. The gRPC server must have stopped
+// before. Later produces are refused with DRAINING.
 func (f *Forwarder) Close() error { return f.relay.Close() }

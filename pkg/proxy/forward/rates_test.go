@@ -39,8 +39,7 @@ func rated(t *testing.T, c *forwardtest.Cluster, rates throttle.Rates) *forwardt
 	})
 }
 
-// A call past the rate is refused before it is queued, and a gRPC client that retries is told
-// when.
+// A call past the rate is refused before it is queued, and a gRPC client is told when to retry.
 func TestProduceRateRefusesCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
@@ -104,8 +103,8 @@ func TestProduceRateSlowsStreams(t *testing.T) {
 	})
 }
 
-// A consume stream past the rate waits between records, and single reads are refused. A stream
-// of another principal at the same place does not wait.
+// A consume stream past the rate waits between records, and single reads are refused. A stream of another
+// principal at the same offset does not wait.
 func TestConsumeRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const records, size = 200, 60 << 10
@@ -165,8 +164,8 @@ func TestNodesRateIsFinal(t *testing.T) {
 	require.Empty(t, failed, "the node is as good as it was")
 }
 
-// If a node is overloaded, another one is asked. If all nodes are, until the client's time is
-// up, the client gets that error.
+// If a node is overloaded, the proxy asks another one. If all nodes stay overloaded until the client's
+// deadline, the client gets that error.
 func TestANodeWithoutRoomIsPassedOver(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")

@@ -83,8 +83,8 @@ func bothWays(name string, answer func(grpc.ServerStream) error) grpc.StreamDesc
 	}}
 }
 
-// unary returns the method of that full name as generated code has it. The function answer sets
-// *by to the id of the node that served the call.
+// unary returns the MethodDesc for a full method name, as generated code would. The function answer sets *by
+// to the id of the node that served the call.
 func unary[Req, Resp any](method string, answer func(ctx context.Context, req *Req, by *string) (Resp, error)) grpc.MethodDesc {
 	handler := func(srv any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 		in := new(call[Req])

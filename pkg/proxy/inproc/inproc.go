@@ -26,7 +26,7 @@ type Config struct {
 	Codec  encoding.CodecV2
 	Unary  []grpc.UnaryServerInterceptor  // the outermost first
 	Stream []grpc.StreamServerInterceptor // likewise
-	Stats  stats.Handler                  // hears the begin and the end of each call; may be nil
+	Stats  stats.Handler                  // is told of the start and the end of each call; may be nil
 }
 
 // Server is a grpc.ServiceRegistrar. Register all services before the first call.

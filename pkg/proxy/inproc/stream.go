@@ -21,15 +21,16 @@ var ErrEnough = errors.New("the caller has all the messages that it wants")
 type Sink struct {
 	Header  func(metadata.MD) error // called once, before the first message; may be nil
 	Message func([]byte) error
-	// Abort makes a blocked Header or Message return. Stream calls it if an interceptor has ended
-	// the stream under its handler.
+	// Abort makes a blocked Header or Message return. Stream calls it if an interceptor has ended the stream
+	// while its handler still runs.
 	Abort func()
 }
 
-// Source gives the requests of a stream. Next runs as the functions of a Sink do, and beside them.
+// Source supplies the requests of a stream. Next follows the same rules as the functions of a Sink, and may
+// run concurrently with them.
 type Source struct {
 	Next func() ([]byte, error) // the error is a status, or io.EOF after the last request
-	// Stop makes Next return, also one that is about to begin. Stream calls it if the stream ends
+	// Stop makes Next return, including a call that is about to begin. Stream calls it if the stream ends
 	// while its handler waits for a request.
 	Stop func()
 }
@@ -138,7 +139,7 @@ func (s *stream) begin() error {
 	return s.sink.Header(header)
 }
 
-// end returns when the source and the sink run no more.
+// end returns once neither the source nor the sink is running.
 func (s *stream) end() {
 	if !s.receiving.TryLock() {
 		s.source.Stop()

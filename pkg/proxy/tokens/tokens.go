@@ -2,7 +2,7 @@
 //
 //	<SHA-256 of the token, in hex> <principal>   # a comment
 //
-// A token is a long random string and no password, so a fast hash without salt protects it.
+// A token is a long random string and not a password, so a fast hash without salt protects it.
 package tokens
 
 import (
@@ -68,7 +68,7 @@ func (f *File) Find(token string) (found *Grant) {
 	return found
 }
 
-// Prepare reads the file again. To call use puts its tokens in use.
+// Prepare reads the file again. Calling use activates its tokens.
 func (f *File) Prepare() (use func(), err error) {
 	lines, err := read(f.path)
 	if err != nil {
@@ -81,8 +81,9 @@ func (f *File) Prepare() (use func(), err error) {
 	}, nil
 }
 
-// Run follows changes of the file until ctx ends. It takes what two checks in a row have read, so
-// that a half-written file revokes nothing. While the file has a mistake, the old tokens stay.
+// Run follows changes of the file until ctx ends. It applies a change only after two checks in a row have
+// read the same lines, so that a half-written file revokes nothing. While the file has a mistake, the old
+// tokens stay.
 func (f *File) Run(ctx context.Context, log hclog.Logger) error {
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()

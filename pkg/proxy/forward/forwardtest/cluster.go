@@ -163,13 +163,13 @@ func (n *Node) Kill() {
 	})
 }
 
-// Revive ends what Kill did.
+// Revive undoes Kill.
 func (n *Node) Revive() { n.Set(func() { n.dead = make(chan struct{}) }) }
 
 // Freeze stops the progress of all calls to the node, until Thaw.
 func (n *Node) Freeze() { n.Set(func() { n.frozen = make(chan struct{}) }) }
 
-// Thaw ends what Freeze did.
+// Thaw undoes Freeze.
 func (n *Node) Thaw() {
 	n.Set(func() {
 		if n.frozen != nil {

@@ -206,7 +206,7 @@ func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.
 		if v, err = n.look(name, v.id, r.Positions); err != nil {
 			return err
 		}
-		n.Mu.Lock() // after the log was looked at: what a test sets counts for what it appends then
+		n.Mu.Lock() // after look, so that a test's settings apply to the records that it appends next
 		dead, edit, noBeat := n.dead, n.OnBatch, n.NoHeartbeat
 		n.Mu.Unlock()
 		if at < v.next {

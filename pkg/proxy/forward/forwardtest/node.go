@@ -103,10 +103,10 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, largest int) (*nodev1
 	return resp, nil
 }
 
-// frame is a record as batches have it.
+// frame returns rec with its length prefix, as in a batch.
 func frame(rec []byte) []byte { return append(binary.AppendUvarint(nil, uint64(len(rec))), rec...) }
 
-// notLeader needs mu.
+// notLeader returns the NOT_LEADER error. Mu is held.
 func (c *Cluster) notLeader() error {
 	e := apierr.NotLeader{Leader: c.Leader, Term: c.term}
 	if c.Leader != "" {

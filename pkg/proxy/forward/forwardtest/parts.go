@@ -18,8 +18,7 @@ type keyedGroup struct {
 	offsets []uint64
 }
 
-// Refuse has leaders refuse writes to a topic with err, as for a missing right or a limit. Nil
-// allows them again.
+// Refuse makes leaders refuse writes to a topic with err, as for a missing right or a limit. Nil allows them again.
 func (c *Cluster) Refuse(name string, err error) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()

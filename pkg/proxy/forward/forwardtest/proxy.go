@@ -24,7 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// Hints records what the data path says of the cluster.
+// Hints records the hints of the data path.
 type Hints struct {
 	mu     sync.Mutex
 	leads  []string
@@ -64,8 +64,8 @@ type Proxy struct {
 	Dial      func(...grpc.DialOption) *grpc.ClientConn // opens another connection
 }
 
-// NewProxy returns a proxy before c, with the default settings after edit, which may be nil. It
-// stops with the test.
+// NewProxy returns a proxy in front of c. edit may change the default settings, or be nil. The proxy stops
+// with the test.
 func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	p := &Proxy{Hints: &Hints{}, Registry: prometheus.NewRegistry()}
 	cfg := forward.Config{
@@ -151,7 +151,7 @@ func Context(t testing.TB, d time.Duration, kv ...string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, kv...)
 }
 
-// Run runs a subtest in virtual time, where a busy machine makes no timeout pass.
+// Run runs a subtest in virtual time, so that a busy machine causes no timeouts.
 func Run(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
