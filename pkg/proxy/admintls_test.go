@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// The admin port shows the certificate that nodes are shown, not that of the listener.
+// The admin port presents the upstream certificate, not that of the listener.
 func TestAdminSpeaksTLS(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
 	c := conf(t, ca, startNode(t, ca))

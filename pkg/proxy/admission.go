@@ -19,12 +19,11 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward"
 )
 
-// pushback is how long a client that met a limit is asked to stay away.
+// pushback is how long a client that hit a limit is asked to wait.
 const pushback = 250 * time.Millisecond
 
-// admission bounds the calls that are open at a time, in all and of each client,
-// and refuses new ones while memory is short. Health and reflection always get in:
-// whoever asks how the proxy is must be told, and they hold nothing.
+// admission bounds the open calls, in total and per client, and refuses new ones while memory is short.
+// Health and reflection calls are exempt: the proxy must always report its state, and they hold nothing.
 type admission struct {
 	gate   *netlimit.Gate
 	waits  *netlimit.Gate // in place of gate for calls that wait for records, so that they leave room for produces and Ack
@@ -36,10 +35,10 @@ type admission struct {
 
 func exempt(method string) bool { return strings.HasPrefix(method, "/grpc.") }
 
-// early refuses a call while memory is short or as many are open as there may be. It is
-// asked before anything of the call is read, and before the other interceptors. A tap
-// handle would be earlier still, but gRPC forgets to cancel the context of a call that
-// one refuses, and holds it until the client's deadline (v1.85.0, operateHeaders).
+// early refuses a call while memory is short or the limit of open calls is reached. It runs before any of the
+// call is read, and before the other interceptors. A tap handle would run earlier still. But gRPC does not
+// cancel the context of a call that a tap handle refuses, and holds it until the client's deadline (v1.85.0,
+// operateHeaders).
 func (a *admission) early(method string) error {
 	switch {
 	case exempt(method):
@@ -54,7 +53,7 @@ func (a *admission) early(method string) error {
 	return overloaded()
 }
 
-// earlyStream applies early to streams, those passed through among them.
+// earlyStream applies early to streams, including passed-through calls.
 func (a *admission) earlyStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if err := a.early(info.FullMethod); err != nil {
 		return err
@@ -62,8 +61,8 @@ func (a *admission) earlyStream(srv any, ss grpc.ServerStream, info *grpc.Stream
 	return handler(srv, ss)
 }
 
-// guarded registers services whose unary methods ask early before they read their
-// request. An interceptor is called after that.
+// guarded registers services so that their unary methods call early before they read the request. An
+// interceptor would run only after the read.
 type guarded struct {
 	grpc.ServiceRegistrar
 	calls *admission
@@ -141,13 +140,13 @@ func (a *admission) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 
 func overloaded() error { return apierr.Overloaded{RetryAfter: pushback}.GRPCStatus().Err() }
 
-// memory says whether objects on the heap take more than a limit.
+// memory tracks whether the objects on the heap exceed a limit.
 type memory struct {
 	limit uint64
-	over  atomic.Bool // what was seen at the last look
+	over  atomic.Bool // the result of the last look
 }
 
-// newMemory watches nothing, and answers nil, where there is no limit.
+// newMemory returns nil if there is no limit. A nil *memory is never short.
 func newMemory(limit uint64) *memory {
 	if limit == 0 {
 		return nil
@@ -157,8 +156,8 @@ func newMemory(limit uint64) *memory {
 
 func (m *memory) short() bool { return m != nil && m.over.Load() }
 
-// look counts garbage only when it has been collected: what looks like too much
-// may be nothing else.
+// look updates over. If the heap exceeds the limit, it collects garbage and measures again, since the excess
+// may be only garbage.
 func (m *memory) look() {
 	if m == nil {
 		return

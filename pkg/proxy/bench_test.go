@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// BenchmarkProduce is a whole proxy with a leader that acknowledges at once: the
-// listener, its limits, metrics and the forwarder.
+// BenchmarkProduce measures a whole proxy (listener, limits, metrics and forwarder) in front of a leader that
+// acknowledges at once.
 func BenchmarkProduce(b *testing.B) {
 	ca := tlstest.NewCA(b, cluster)
 	r := run(b, conf(b, ca, startNode(b, ca)))

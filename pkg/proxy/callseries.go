@@ -13,17 +13,16 @@ import (
 )
 
 const (
-	// mostUpstreams bounds the values of the label upstream. Nodes that have left make
-	// room for new ones: their ids never come back.
+	// mostUpstreams bounds the values of the label upstream. Nodes that have left make room for new ones,
+	// since their ids never come back.
 	mostUpstreams = 64
-	// none is the label of calls in whose outcome no node had a part, and other that of
-	// methods, or nodes, that have none of their own.
+	// none labels calls in whose outcome no node had a part. other labels methods and nodes that have no
+	// label of their own.
 	none  = "none"
 	other = "other"
 )
 
-// callSeries finds the series of a call without asking the vecs, which costs more
-// than all else that is counted of it.
+// callSeries caches the series of calls. A lookup in the vecs would cost more than all the other counting for a call.
 type callSeries struct {
 	calls   *prometheus.CounterVec
 	seconds *prometheus.HistogramVec
@@ -45,7 +44,7 @@ type callKey struct {
 type callHandles struct {
 	total   prometheus.Counter
 	seconds prometheus.Observer // nil for a stream
-	past    prometheus.Counter  // nil but for RESOURCE_EXHAUSTED
+	past    prometheus.Counter  // nil except for RESOURCE_EXHAUSTED
 }
 
 // count counts a call that ended with err.
@@ -65,7 +64,7 @@ func (s *callSeries) init(calls *prometheus.CounterVec, seconds *prometheus.Hist
 	s.upstreams = map[string]bool{}
 }
 
-// of is where such a call is counted. A method is either unary or not.
+// of returns the series in which such a call is counted. unary must always be the same for a method.
 func (s *callSeries) of(method string, unary bool, code codes.Code, upstream string) callHandles {
 	key := callKey{method, code, upstream}
 	if h, ok := (*s.known.Load())[key]; ok {

@@ -26,7 +26,7 @@ func Check(cfg config.Proxy) error {
 		if d.Kind != "zookeeper" {
 			continue
 		}
-		// The proxy would start without, and look for them again.
+		// The proxy would start without these files, and look for them again.
 		password, tls := serverset(d).Files()
 		if password != nil {
 			found = append(found, config.Finding{Path: "discovery.zookeeper.password_file", Err: password})
@@ -38,9 +38,9 @@ func Check(cfg config.Proxy) error {
 	return cfg.Found(append(found, registrar.CheckFiles(cfg.Register)...))
 }
 
-// certificates loads what the proxy shows to nodes, and to clients (nil: plaintext).
+// certificates loads the proxy's certificates for nodes (up) and for clients (down, nil for plaintext).
 func certificates(cfg *config.Proxy) (up, down *tlsconf.Source, found config.Findings) {
-	// Nodes take a proxy's word for who its clients are only with its role.
+	// Nodes accept a forwarded principal only from a certificate with the proxy role.
 	up, found = named.Certificate("upstream.tls", cfg.Upstream.TLS, named.Holder{Role: tlsconf.RoleProxy, Name: cfg.Name, Cluster: cfg.Cluster})
 	if !cfg.Listener.TLS.IsZero() {
 		var more config.Findings

@@ -10,12 +10,10 @@ import (
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
-// clusterFile is the file in data_dir with the uuid of the cluster that was served
-// last, in a line.
+// clusterFile is the file in data_dir whose one line is the uuid of the last served cluster.
 const clusterFile = "cluster"
 
-// servedBefore answers which cluster a proxy on dir served last; empty if that
-// cannot be told.
+// servedBefore returns the cluster that a proxy on dir served last, or "" if that is unknown.
 func servedBefore(dir string) string {
 	if dir == "" {
 		return ""
@@ -31,9 +29,9 @@ func servedBefore(dir string) string {
 	return id.String()
 }
 
-// noteCluster waits for the cluster to be found and keeps its uuid for the next start.
-// Within one life a proxy keeps to one cluster; a restart is how an operator lets it
-// serve another. But processes are restarted for other reasons, too, so it is told.
+// noteCluster waits until the cluster is found and stores its uuid for the next start. A running proxy stays
+// with one cluster, and an operator restarts it to serve another. Processes also restart for other reasons,
+// so noteCluster warns if the cluster has changed.
 func (p *Proxy) noteCluster(ctx context.Context) error {
 	t := p.holder.Load()
 	for ; t.ClusterID == ""; t = p.holder.Load() {
@@ -54,7 +52,7 @@ func (p *Proxy) noteCluster(ctx context.Context) error {
 		p.events.Addf("another_cluster", events.Warning, "",
 			"this is another cluster than before the restart: then it was %s", before)
 	}
-	// After it was told: who is killed in between tells it again.
+	// Write after the warning, so that a proxy that is killed in between warns again.
 	path := filepath.Join(p.cfg.DataDir, clusterFile)
 	err := os.WriteFile(path+".tmp", []byte(t.ClusterID+"\n"), 0o600)
 	if err == nil {
@@ -66,8 +64,7 @@ func (p *Proxy) noteCluster(ctx context.Context) error {
 	return nil
 }
 
-// formerCluster is the cluster that was served before the last restart, if it was
-// another; else empty.
+// formerCluster returns the cluster that was served before the last restart if it was another one, or "".
 func (p *Proxy) formerCluster() string {
 	if id := p.former.Load(); id != nil {
 		return *id

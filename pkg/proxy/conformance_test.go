@@ -29,7 +29,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// plays are what methods of the node do that the conformance table calls.
+// plays are the node's methods that the conformance table calls.
 var plays = map[string]func(*node, grpc.ServerStream) error{
 	"/test.Play/Echo": func(_ *node, ss grpc.ServerStream) error {
 		md, _ := metadata.FromIncomingContext(ss.Context())
@@ -101,7 +101,7 @@ var plays = map[string]func(*node, grpc.ServerStream) error{
 		}
 		return status.Error(codes.Aborted, "after 100")
 	},
-	// Ends well after one message, however many there are.
+	// Succeeds after one message, however many the client sends.
 	"/test.Play/Enough": func(_ *node, ss grpc.ServerStream) error {
 		var m wrapperspb.StringValue
 		if err := ss.RecvMsg(&m); err != nil {
@@ -121,7 +121,7 @@ var plays = map[string]func(*node, grpc.ServerStream) error{
 		}
 		return ss.SendMsg(wrapperspb.Bytes(make([]byte, n)))
 	},
-	// Waits for its end, and tells why it came.
+	// Waits until the call ends, and reports why.
 	"/test.Play/Wait": func(n *node, ss grpc.ServerStream) error {
 		if err := ss.SendHeader(nil); err != nil {
 			return err
@@ -130,7 +130,7 @@ var plays = map[string]func(*node, grpc.ServerStream) error{
 		n.told <- ss.Context().Err()
 		return ss.Context().Err()
 	},
-	// Says things that are about its own hop.
+	// Sends hop-by-hop metadata.
 	"/test.Play/Hops": func(_ *node, ss grpc.ServerStream) error {
 		md := metadata.Pairs("x-mine", "kept", "proxy-authenticate", "x", "logd-original-principal", "x")
 		ss.SetTrailer(md)
@@ -174,7 +174,7 @@ func echoAll(ss grpc.ServerStream) error {
 
 // outcome is what a client sees of one call.
 type outcome struct {
-	Header, Trailer map[string][]string // our own keys of them; Header nil: there was none
+	Header, Trailer map[string][]string // only the test's own keys; Header nil: there was none
 	Got             []string            // messages
 	Code            codes.Code
 	Message         string
@@ -182,7 +182,7 @@ type outcome struct {
 	Compressed      string // how the answer's messages were compressed
 }
 
-// sight notes what a client's connection tells of its only call.
+// sight records the compression of the only call on a client's connection.
 type sight struct{ compression atomic.Value }
 
 func (s *sight) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
@@ -223,7 +223,7 @@ func (o *outcome) ends(s grpc.ClientStream, err error) {
 	}
 }
 
-// exchange sends messages, closes the half, and takes what comes.
+// exchange sends messages, half-closes the stream, and reads the answers.
 func exchange(method string, sent []proto.Message, opts ...grpc.CallOption) func(context.Context, *grpc.ClientConn) outcome {
 	return func(ctx context.Context, cc *grpc.ClientConn) (o outcome) {
 		s, err := cc.NewStream(ctx, bidi, method, opts...)
@@ -233,7 +233,7 @@ func exchange(method string, sent []proto.Message, opts ...grpc.CallOption) func
 		}
 		for _, m := range sent {
 			if s.SendMsg(m) != nil {
-				break // the reason is in what comes
+				break // the next receive returns the reason
 			}
 		}
 		_ = s.CloseSend()
@@ -268,7 +268,7 @@ func with(pairs ...string) func(context.Context) context.Context {
 	return func(ctx context.Context) context.Context { return metadata.AppendToOutgoingContext(ctx, pairs...) }
 }
 
-// A passed-through call is to its client what it is without a proxy.
+// A client sees the same outcome from a passed-through call as from a direct one.
 func TestPassedThroughIsAsDirect(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
@@ -304,7 +304,7 @@ func TestPassedThroughIsAsDirect(t *testing.T) {
 	}
 }
 
-// broken is protobuf that writes nonsense.
+// broken is a protobuf codec that writes invalid bytes.
 type broken struct{}
 
 func (broken) Name() string { return "proto" }
@@ -315,7 +315,7 @@ func (broken) Unmarshal(b mem.BufferSlice, v any) error {
 	return encoding.GetCodecV2("proto").Unmarshal(b, v)
 }
 
-// heard is why the call that waited for its end ended.
+// heard returns why the call of Wait ended.
 func (n *node) heard(t *testing.T) error {
 	t.Helper()
 	select {

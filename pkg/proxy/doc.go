@@ -1,10 +1,10 @@
-// Package proxy is logproxy put together: certificates, gossip, discovery, control, the data
-// path, the listener for clients and the admin server, with one life.
+// Package proxy assembles logproxy and runs its parts together: certificates, gossip, discovery, control, the
+// data path, the listener for clients and the admin server.
 //
 // Invariants:
 //
-//   - Without TLS it listens on loopback addresses and unix sockets only, by what
-//     was really bound.
+//   - Without TLS it listens only on loopback addresses and unix sockets. It checks the address that was
+//     actually bound.
 //   - No client's call reaches a node's node.* or grpc.* services; no
 //     metadata that only a proxy may set reaches a node from a client.
 //   - Run drains before it returns, in this order: health says NOT_SERVING; drain_delay passes

@@ -15,21 +15,19 @@ import (
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
-// lastWords is how long a client may take to read what ended its calls.
+// lastWords is how long a client may take to read the final status of its calls.
 const lastWords = 2 * time.Second
 
-// leaderPatience is how long a drain waits for a leader that calls need, at most: longer
-// than an election takes, and short enough for all of a stop to fit into the 10 s that
-// Docker gives it.
+// leaderPatience is the longest that a drain waits for a leader that calls need. It is longer than an
+// election, and short enough for the whole stop to fit into the 10 s that Docker allows.
 const leaderPatience = 5 * time.Second
 
-// errDraining is why a stream ends that outlived its last chance.
+// errDraining is the cause with which a drain ends a stream.
 var errDraining = errors.New("the proxy is shutting down")
 
-// drainServer stops the server in the order of the package's invariant. Streams that
-// have no end of their own end at once; produces, unary calls and calls that the proxy
-// does not know have the drain timeout. Closed, deaf tells that the server accepts
-// nothing more anyway.
+// drainServer stops the server in the order of the package's invariant. Endless streams end at once.
+// Produces, unary calls and passed-through calls get the drain timeout. deaf is closed if the server has
+// already stopped accepting connections.
 func (p *Proxy) drainServer(deaf <-chan struct{}) {
 	p.draining.Store(true)
 	p.log.Info("draining", "drain_delay", p.cfg.DrainDelay, "drain_timeout", p.cfg.DrainTimeout)
@@ -55,7 +53,7 @@ func (p *Proxy) drainServer(deaf <-chan struct{}) {
 		p.server.GracefulStop()
 		door.Wait()
 	}()
-	// Clients that come back at once go elsewhere: this proxy takes no connection.
+	// Clients that reconnect at once go elsewhere, since this proxy accepts no more connections.
 	p.forward.Drain()
 	most, cancel := context.WithTimeout(context.Background(), p.cfg.DrainTimeout)
 	defer cancel()
@@ -71,7 +69,7 @@ func (p *Proxy) drainServer(deaf <-chan struct{}) {
 			p.flush(done)
 			break
 		}
-		// A call may have come before its client heard that none should.
+		// A client may have sent a call before it received GOAWAY.
 		if p.flush(done); p.ends.open.calls.Load() == 0 {
 			break
 		}
@@ -82,8 +80,8 @@ func (p *Proxy) drainServer(deaf <-chan struct{}) {
 	p.bounds.unread.wait()
 }
 
-// flush waits until the server is done, but not for long: a client that does not read
-// keeps its connection open for ever.
+// flush waits until the server is done, for at most lastWords. A client that does not read would keep its
+// connection open for ever.
 func (p *Proxy) flush(done <-chan struct{}) {
 	t := time.NewTimer(lastWords)
 	defer t.Stop()
@@ -97,7 +95,7 @@ func (p *Proxy) flush(done <-chan struct{}) {
 // underway counts the calls that a drain waits for.
 type underway struct {
 	calls atomic.Int64
-	none  chan struct{} // room for one: calls has come down to 0
+	none  chan struct{} // capacity 1: signals that calls has dropped to 0
 }
 
 func (u *underway) enter() { u.calls.Add(1) }
@@ -111,8 +109,7 @@ func (u *underway) leave() {
 	}
 }
 
-// wait blocks until no call is open, and answers false when ctx ended or abort was
-// closed before that.
+// wait blocks until no call is open. It returns false if ctx ends or abort is closed first.
 func (u *underway) wait(ctx context.Context, abort <-chan struct{}) bool {
 	for u.calls.Load() > 0 {
 		select {
@@ -126,11 +123,10 @@ func (u *underway) wait(ctx context.Context, abort <-chan struct{}) bool {
 	return true
 }
 
-// endings say when the open streams end in a drain. Watchers of health and reflection
-// would stay for ever and end at once; calls that are passed through end when their
-// last chance is over. forward ends its own.
+// endings ends the open streams in a drain. Health and reflection streams would stay for ever, so they end at
+// once. Passed-through calls end when the drain stops waiting. Package forward ends its own streams.
 type endings struct {
-	open                   underway        // without what ends at once
+	open                   underway        // excludes the streams that end at once
 	watchers, passed       context.Context //nolint:containedctx // events, not anybody's request
 	endWatchers, endPassed context.CancelCauseFunc
 }

@@ -30,7 +30,7 @@ func refuses(t *testing.T, addr string) {
 	testutil.Eventually(t, bound, func() error {
 		conn, err := net.Dial("tcp", addr)
 		if err != nil {
-			return nil // that is what is waited for
+			return nil // the expected outcome
 		}
 		_ = conn.Close()
 		return status.Error(codes.Unavailable, "it still listens")
@@ -46,7 +46,7 @@ func TestDrainFinishesUnaryCalls(t *testing.T) {
 		ended <- cc.Invoke(ctx, "/test.Other/Slow", text(""), &out)
 	}()
 	n.came(t)
-	// Stays for ever, and must not keep the drain.
+	// This stream never ends, and must not delay the drain.
 	watch, err := healthv1.NewHealthClient(cc).Watch(ctx, &healthv1.HealthCheckRequest{})
 	require.NoError(t, err)
 	_, err = watch.Recv()
@@ -76,8 +76,8 @@ func TestDrainFinishesUnaryCalls(t *testing.T) {
 	require.Error(t, err)
 }
 
-// A consumer is told at once, so that it goes on elsewhere, and nobody waits for it:
-// neither when it is idle nor when it does not read.
+// A drain ends a consumer's stream at once, so that the consumer continues elsewhere. The drain waits neither
+// for an idle consumer nor for one that does not read.
 func TestDrainEndsConsumers(t *testing.T) {
 	n, r, cc := through(t)
 	ctx := testutil.Context(t, bound)
@@ -95,7 +95,7 @@ func TestDrainEndsConsumers(t *testing.T) {
 	begin := time.Now()
 	r.stop()
 	_, err = tail.Recv()
-	for err == nil { // what was on its way
+	for err == nil { // records that were in transit
 		_, err = tail.Recv()
 	}
 	require.Equal(t, codes.Unavailable, status.Code(err), "what gRPC clients retry")
@@ -127,7 +127,7 @@ func TestDrainEndsUnknownStreamsAfterTheirLastChance(t *testing.T) {
 	require.NoError(t, <-r.done)
 }
 
-// A call that the proxy does not know may be a stream, or one that takes its time.
+// A call that the proxy does not know may be a stream or a slow unary call.
 func TestDrainLeavesUnknownStreamsTheirTime(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
@@ -147,7 +147,7 @@ func TestDrainLeavesUnknownStreamsTheirTime(t *testing.T) {
 	require.NoError(t, <-r.done)
 }
 
-// A balancer goes on making connections until it has noticed.
+// A load balancer keeps making connections until it notices the drain.
 func TestDrainTakesCallsForItsDelay(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
@@ -197,8 +197,7 @@ func TestDrainGoesOnAfterItsDelay(t *testing.T) {
 	require.NoError(t, <-r.done)
 }
 
-// Calls that wait for a leader in vain hold up a drain for a while, and not for as long as
-// they would wait else.
+// Calls that wait for a missing leader delay a drain only briefly, not for the whole hold timeout.
 func TestDrainDoesNotWaitForALeader(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)

@@ -12,11 +12,11 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// Accepted is lis as Run serves it.
+// Accepted wraps lis as Run does.
 func Accepted(lis net.Listener) net.Listener { return accepted{lis, netlimit.NewNewest(8, nil), nil} }
 
-// UpstreamSeries counts a call of each of n nodes, of which the table has one at a time,
-// and gives the number of series of calls after each.
+// UpstreamSeries counts one call for each of n nodes, with one node in the table at a time. It returns the
+// number of series after each call.
 func UpstreamSeries(n int) (counts []int) {
 	calls := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "x_total"}, []string{"method", "code", "upstream"})
 	var s callSeries

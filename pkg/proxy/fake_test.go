@@ -36,9 +36,9 @@ import (
 const (
 	cluster = "test"
 	uuid    = "7b1f4a52-6c3e-4b53-9d0c-0e8f5b8f1a11"
-	bound   = 30 * time.Second // a machine that hangs, not a claim
+	bound   = 30 * time.Second // only detects a hang; not a speed requirement
 
-	mostBytes = 1<<20 + 64<<10 // what proxy and node take of one message
+	mostBytes = 1<<20 + 64<<10 // the largest message that proxy and node accept
 )
 
 var gossipKey = base64.StdEncoding.EncodeToString(make([]byte, 32))
@@ -55,11 +55,11 @@ type node struct {
 	cluster string // guarded by mu
 	visible uint64 // guarded by mu
 
-	endless atomic.Bool // FetchStream sends large records for as long as they are taken
+	endless atomic.Bool // FetchStream sends large records as long as the caller reads them
 
 	calls chan call     // each passed-through call that came in; 16 are more than a test makes
 	let   chan struct{} // closed: calls of Slow finish
-	told  chan error    // why the calls of plays that wait for their end ended; 16 are more than a test makes
+	told  chan error    // why each call of Wait ended; 16 are more than a test makes
 }
 
 // call is a call as the node saw it.
@@ -92,7 +92,7 @@ func startNode(t testing.TB, ca *tlstest.CA) *node {
 
 func (n *node) leads(id string) { n.says(func() { n.leader = id }) }
 
-// says changes what its views say.
+// says changes the content of the node's views.
 func (n *node) says(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -136,7 +136,7 @@ func (n *node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 	}
 }
 
-// FetchStream sends the one record, and then that there is nothing.
+// FetchStream sends the one record, and then responses without records.
 func (n *node) FetchStream(req *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
 	send := func(offset uint64, value []byte) error {
 		body, err := proto.Marshal(&logv1.Record{Value: value})
@@ -176,7 +176,7 @@ func (n *node) Offsets(context.Context, *nodev1.OffsetsRequest) (*nodev1.Offsets
 	return &nodev1.OffsetsResponse{Visible: n.visible}, nil
 }
 
-// unknown is every method the node's other services have.
+// unknown handles all methods of the node's other services.
 func (n *node) unknown(_ any, ss grpc.ServerStream) error {
 	ctx := ss.Context()
 	method, _ := grpc.MethodFromServerStream(ss)
@@ -223,7 +223,7 @@ func (n *node) unknown(_ any, ss grpc.ServerStream) error {
 	return status.Errorf(codes.Unimplemented, "the node does not know %s", method)
 }
 
-// call1 answers the next call that came in.
+// came returns the next call that the node received.
 func (n *node) came(t *testing.T) call {
 	t.Helper()
 	select {
@@ -235,7 +235,7 @@ func (n *node) came(t *testing.T) call {
 	}
 }
 
-// conf is a proxy's configuration on free ports with one static node.
+// conf returns a proxy's configuration with free ports and one static node.
 func conf(t testing.TB, ca *tlstest.CA, n *node) config.Proxy {
 	t.Helper()
 	c := config.DefaultProxy()
@@ -251,7 +251,7 @@ func conf(t testing.TB, ca *tlstest.CA, n *node) config.Proxy {
 type running struct {
 	*proxy.Proxy
 	stop func()
-	done chan error // what Run answered
+	done chan error // the result of Run
 }
 
 func run(t testing.TB, c config.Proxy) *running {

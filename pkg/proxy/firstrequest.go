@@ -15,20 +15,20 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// What a client may send before its first request is known.
+// Limits on what a client may send before its first request is known.
 const (
 	maxEarlyBytes = 256 << 10
 	maxEarlyPings = 16
 )
 
-// errUnused ends a connection on which no request came. That is no failure: clients connect ahead.
+// errUnused ends a connection on which no request came. That is not a failure: clients connect in advance.
 var errUnused = errors.New("the client has made no request")
 
 // firstRequest reads an HTTP/2 connection up to its first request, and returns whether that is a
 // call of gRPC. A server can take the returned connection as a new one.
 //
-// Some clients wait for the server's settings, so firstRequest sends some. It takes their
-// acknowledgement out, which net/http would refuse. gRPC ignores one that comes later.
+// Some clients wait for the server's settings, so firstRequest sends some. It removes the client's
+// acknowledgement, which net/http would refuse. gRPC ignores an acknowledgement that comes later.
 func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err error) {
 	var said bytes.Buffer
 	in := io.TeeReader(io.LimitReader(conn, maxEarlyBytes), &said)
@@ -49,7 +49,7 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 		before := said.Len()
 		frame, err := frames.ReadFrame()
 		if !asked && (errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, io.EOF)) {
-			// After this word, the client repeats a request that is just on its way.
+			// After GOAWAY, the client repeats a request that it has just sent.
 			return nil, false, errors.Join(errUnused, conn.SetWriteDeadline(time.Now().Add(time.Second)), frames.WriteGoAway(0, http2.ErrCodeNo, nil))
 		}
 		switch f := frame.(type) {

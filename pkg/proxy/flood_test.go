@@ -20,7 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// serving is a proxy with a registry and a log of the test's.
+// serving returns a node and a running proxy with the test's registry and logger.
 func serving(t *testing.T, deps proxy.Deps) (*node, *running) {
 	t.Helper()
 	ca := tlstest.NewCA(t, cluster)
@@ -38,8 +38,7 @@ func serving(t *testing.T, deps proxy.Deps) (*node, *running) {
 	return n, r
 }
 
-// Nobody makes up series: not by methods, nor by request ids, sessions and whom one
-// says to be.
+// A caller cannot create new series through methods, request ids, sessions or claimed principals.
 func TestNoCallerMakesUpSeries(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	n, r := serving(t, proxy.Deps{Registry: reg})
@@ -48,7 +47,7 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 	done := make(chan struct{})
 	defer func() { <-done }()
 	defer close(n.calls)
-	go func() { // nobody looks at the calls that come to the node
+	go func() { // discards the calls that reach the node
 		defer close(done)
 		for range n.calls {
 			continue
@@ -83,8 +82,7 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 	t.Logf("%d series", before)
 }
 
-// Of upstreams there are only so many series, and those of nodes that have gone make
-// room.
+// The number of upstream series is bounded, and those of removed nodes make room.
 func TestSeriesOfNodesThatHaveGoneMakeRoom(t *testing.T) {
 	for i, n := range proxy.UpstreamSeries(500) {
 		require.LessOrEqual(t, n, 66, "after %d nodes", i) // 64, none and other

@@ -17,7 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// preface is what an HTTP/2 client says first (RFC 9113, 3.4).
+// preface is what an HTTP/2 client sends first (RFC 9113, 3.4).
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 // useHTTPS answers a plaintext request on a listener with TLS.
@@ -29,7 +29,7 @@ const useHTTPS = "HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\n
 type greeting struct {
 	credentials.TransportCredentials
 	tls     *tls.Config // nil: plaintext
-	http    bool        // the door is open
+	http    bool        // the HTTP door is enabled
 	streams int         // of an HTTP/2 connection of the door
 }
 
@@ -94,8 +94,8 @@ func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	return conn, info, err
 }
 
-// expectPreface reads until conn has said the preface or something else, and returns a connection
-// that says it again. A whole HTTP/1.0 request can be shorter than the preface.
+// expectPreface reads until conn has sent the preface or something else, and returns a connection that
+// replays those bytes. A whole HTTP/1.0 request can be shorter than the preface.
 func (g greeting) expectPreface(conn net.Conn) (net.Conn, error) {
 	said := make([]byte, 0, len(preface))
 	for len(said) < len(preface) && strings.HasPrefix(preface, string(said)) {
@@ -120,7 +120,7 @@ func beginsMethod(said []byte) bool { return 'A' <= said[0] && said[0] <= 'Z' }
 // again is a connection whose first bytes are read twice.
 type again struct {
 	net.Conn
-	said []byte // not read again yet; the reader's alone
+	said []byte // bytes still to replay; only the reader uses it
 }
 
 func (a *again) Read(b []byte) (int, error) {
@@ -134,12 +134,12 @@ func (a *again) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// fork is the outermost handshake of the gRPC server. It gives HTTP connections to take.
+// fork is the outermost handshake of the gRPC server. It passes HTTP connections to the function take.
 type fork struct {
 	credentials.TransportCredentials
 	take func(*netlimit.Conn, *speaksHTTP)
-	// stopping ends the handshakes, for which gRPC's stop would wait: browsers open connections
-	// ahead and say nothing on them.
+	// stopping ends the handshakes, which gRPC's stop would wait for. Browsers open connections in advance
+	// and send nothing on them.
 	stopping context.Context //nolint:containedctx // an event, not a request
 }
 

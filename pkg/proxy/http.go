@@ -35,8 +35,8 @@ func (p *Proxy) newDoor(tls *tlsconf.Source, m *metrics, reg prometheus.Register
 // httpStreams returns how many requests an HTTP/2 connection of the door may have open.
 func (p *Proxy) httpStreams() int { return min(100, p.cfg.Limits.MaxConcurrentStreams) }
 
-// isOwnHost returns whether the operator has given the listener that name, in the configuration or
-// in its certificate. A unix socket has every name, since no browser reaches it.
+// isOwnHost returns whether the operator has given the listener that name, in the configuration or in its
+// certificate. A unix socket accepts every name, since no browser reaches it.
 func (p *Proxy) isOwnHost(tls *tlsconf.Source, name string) bool {
 	if tls != nil {
 		if leaf, _ := tls.Certificates(); leaf.VerifyHostname(name) == nil {
@@ -49,8 +49,8 @@ func (p *Proxy) isOwnHost(tls *tlsconf.Source, name string) bool {
 	})
 }
 
-// takeHTTP gives a connection to the door. It stays among the unknown ones until a request has
-// passed the guards, so that strangers take no place of a client.
+// takeHTTP gives a connection to the door. It counts as unknown until a request has passed the guards, so
+// that unidentified peers cannot use up the clients' connections.
 func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *speaksHTTP) {
 	if tcp, ok := raw.Conn.(*net.TCPConn); ok {
 		// A busy HTTP/1 client can only pause a stream by not reading. The door bounds each write.

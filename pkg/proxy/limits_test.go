@@ -32,7 +32,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// limited is a proxy with limits of its own.
+// limited returns a node and a proxy with custom limits.
 func limited(t testing.TB, set func(*config.ProxyLimits)) (*node, *running) {
 	t.Helper()
 	ca := tlstest.NewCA(t, cluster)
@@ -44,7 +44,7 @@ func limited(t testing.TB, set func(*config.ProxyLimits)) (*node, *running) {
 	return n, r
 }
 
-// gauge is what a metric says.
+// gauge returns the value of a metric.
 func (r *running) gauge(t *testing.T, name string) float64 {
 	t.Helper()
 	_, body := get(t, r.AdminAddr(), "/metrics")
@@ -75,7 +75,7 @@ func echo(ctx context.Context, cc *grpc.ClientConn) error {
 	return cc.Invoke(ctx, "/test.Play/Count", text("x"), &out)
 }
 
-// open begins a call that stays, and returns when the node has it.
+// open starts a call that stays open, and returns when the node has it.
 func open(t testing.TB, cc *grpc.ClientConn) grpc.ClientStream {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -96,7 +96,7 @@ func requireOverloaded(t *testing.T, err error) {
 	require.Positive(t, info.RetryAfter())
 }
 
-// A client past its rate is refused, until it was told to come again; health is not.
+// A client past its rate is refused until the retry time. Health calls are not refused.
 func TestRequestRate(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.RequestRate = 20 })
 	ctx := testutil.Context(t, bound)
@@ -121,7 +121,7 @@ func TestRequestRate(t *testing.T) {
 	testutil.Eventually(t, bound, func() error { return echo(ctx, cc) })
 }
 
-// Who connects and says nothing takes no place of a client.
+// Silent connections do not count against the limit of client connections.
 func TestTheSilentTakeNoPlace(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxConnections = 4 })
 	var silent []*http2test.Conn
@@ -199,7 +199,7 @@ func TestWaitingCallsLeaveRoomForOthers(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// With certificates, one client leaves half of everything to the others.
+// With certificates, one client gets at most half of each limit.
 func TestOneClientDoesNotTakeAll(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
@@ -231,7 +231,7 @@ func TestNoCallsWhileMemoryIsShort(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.Memory = 1 })
 	ctx := testutil.Context(t, bound)
 	cc := dial(t, r.Addr(), nil)
-	testutil.Eventually(t, bound, func() error { // it was ready before anybody looked
+	testutil.Eventually(t, bound, func() error { // the proxy was ready before the first memory check
 		if err := echo(ctx, cc); err != nil {
 			requireOverloaded(t, err)
 			return nil
@@ -243,8 +243,7 @@ func TestNoCallsWhileMemoryIsShort(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Of the clients that do not read only so many keep their streams, and who reads
-// keeps its own.
+// Only a limited number of unread streams stay open. A client that reads keeps its stream.
 func TestTheUnreadGiveWay(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
 	cc := dial(t, r.Addr(), nil, grpc.WithStaticStreamWindowSize(64<<10), grpc.WithStaticConnWindowSize(8<<20))
@@ -282,7 +281,7 @@ func TestTheUnreadGiveWay(t *testing.T) {
 	ended := 0
 	for _, s := range deaf {
 		var m wrapperspb.BytesValue
-		for range 100 { // far beyond what was on the way
+		for range 100 { // far more than was in transit
 			if err := s.RecvMsg(&m); err != nil {
 				requireOverloaded(t, err)
 				ended++
@@ -295,8 +294,7 @@ func TestTheUnreadGiveWay(t *testing.T) {
 	require.NoError(t, <-stopped)
 }
 
-// A connection with many streams that are not read goes as a whole, since gRPC holds
-// what was queued for them even when they have ended.
+// A connection with many unread streams is closed, since gRPC keeps their queued data even after they have ended.
 func TestAConnectionFullOfTheUnreadIsClosed(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
 	good := dial(t, r.Addr(), nil)
@@ -313,8 +311,7 @@ func TestAConnectionFullOfTheUnreadIsClosed(t *testing.T) {
 	require.NoError(t, echo(ctx, good))
 }
 
-// A client may open so many calls on one connection; those it opens all the same
-// are refused, and the rest goes on.
+// The calls on one connection are limited. Calls beyond the limit are refused, and the others continue.
 func TestCallsOfOneConnection(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxConcurrentStreams = 5 })
 	c := http2test.Connect(t, r.Addr(), bound)
@@ -339,8 +336,7 @@ func TestCallsOfOneConnection(t *testing.T) {
 	r.comesTo(t, "logproxy_calls", 0)
 }
 
-// Calls that are reset as soon as they are made are work for nothing; they do not
-// pile up, and others are served meanwhile.
+// Calls that are reset as soon as they are made do not pile up, and other calls are served meanwhile.
 func TestRapidReset(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxConcurrentStreams = 20 })
 	bystander := dial(t, r.Addr(), nil)
@@ -379,7 +375,7 @@ func TestHeadersAreBounded(t *testing.T) {
 	require.Equal(t, "/test.Other/Echo", n.came(t).method, "the connection is as good as before")
 	require.NoError(t, c.WriteRSTStream(next, http2.ErrCodeCancel))
 
-	// A block that never ends ends the connection.
+	// An endless header block closes the connection.
 	c.EndlessHeaders(next + 2)
 }
 
@@ -389,7 +385,7 @@ func TestPingsAreBounded(t *testing.T) {
 	c.PingsTooMuch()
 }
 
-// Who does not get on with the handshake loses the connection, however it dawdles.
+// A client that does not finish the handshake in time loses the connection, wherever it stalls.
 func TestSlowHandshakes(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
@@ -448,7 +444,7 @@ func TestTheOldestOfTheSilentGivesWay(t *testing.T) {
 	r.comesTo(t, "logproxy_connections_unknown", 0)
 }
 
-// What a client said it would compress with, and nobody can unpack.
+// A client names a compression that the proxy does not know.
 func TestACompressionNobodyKnows(t *testing.T) {
 	_, r := limited(t, func(*config.ProxyLimits) {})
 	c := http2test.Connect(t, r.Addr(), bound)

@@ -16,15 +16,15 @@ import (
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
-// PlaintextError refuses to serve without TLS where others could reach it.
+// PlaintextError refuses to serve without TLS on an address that other machines can reach.
 type PlaintextError struct{ Addr string }
 
 func (e *PlaintextError) Error() string {
 	return fmt.Sprintf("listener.address: %s can be reached from outside this machine, where plaintext is not served: bind a loopback address or a unix socket, or add a tls block to listener", e.Addr)
 }
 
-// listen binds the clients' listener. Whether plaintext is allowed is decided by
-// what was bound, since a name may resolve to anything.
+// listen binds the clients' listener. The bound address decides whether plaintext is allowed, since a name
+// may resolve to anything.
 func listen(l config.Listener) (net.Listener, error) {
 	network, addr := l.Network()
 	if network == "unix" {
@@ -42,17 +42,17 @@ func listen(l config.Listener) (net.Listener, error) {
 	return lis, nil
 }
 
-// accepted is a listener whose connections are in fresh until they are known: the
-// oldest of those gives way.
+// accepted is a listener that keeps its connections in fresh until they are identified. When fresh is full,
+// its oldest connection is closed.
 type accepted struct {
 	net.Listener
 	fresh *netlimit.Newest
 	turns *netlimit.Turns // of the handshakes; nil without TLS
 }
 
-// Accept answers a *netlimit.Conn. A peer that does not take what was sent to it
-// within pingTimeout loses the connection, as gRPC would have it if it saw that
-// this is TCP: else one that keeps talking and never reads is never asked.
+// Accept returns a *netlimit.Conn. A peer that does not accept sent data within pingTimeout loses the
+// connection. gRPC would set this timeout itself if it could see that the connection is TCP. Without it, a
+// peer that keeps sending and never reads is never pinged.
 func (a accepted) Accept() (net.Conn, error) {
 	if a.turns != nil {
 		a.turns.Accept()
@@ -62,13 +62,13 @@ func (a accepted) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	if tcp, ok := c.(*net.TCPConn); ok {
-		_ = setUserTimeout(tcp, pingTimeout) // where there is no such thing, keepalive has to do
+		_ = setUserTimeout(tcp, pingTimeout) // where this is unsupported, keepalive has to do
 	}
 	return a.fresh.Add(c), nil
 }
 
-// removeStale removes the socket that a process left behind which no longer
-// listens on it. Anything else at that path is left alone, for Listen to report.
+// removeStale removes the socket at path if no process listens on it. It leaves anything else there for
+// Listen to report.
 func removeStale(path string) error {
 	info, err := os.Lstat(path)
 	if err != nil || info.Mode()&fs.ModeSocket == 0 {
@@ -84,7 +84,7 @@ func removeStale(path string) error {
 	return os.Remove(path)
 }
 
-// listening is what lis is bound to: host:port, or unix:// and a path.
+// listening returns the address that lis is bound to: host:port, or unix:// and a path.
 func listening(lis net.Listener) string {
 	if lis.Addr().Network() == "unix" {
 		return "unix://" + lis.Addr().String()
@@ -92,7 +92,7 @@ func listening(lis net.Listener) string {
 	return lis.Addr().String()
 }
 
-// address is how a client on this machine, or with TLS any machine, reaches lis.
+// address returns where a client reaches lis: from this machine, or with TLS from any machine.
 func address(lis net.Listener, cfg *config.Proxy) string {
 	tcp, ok := lis.Addr().(*net.TCPAddr)
 	switch {
@@ -116,8 +116,7 @@ type Addrs struct {
 
 const addrsFile = "addrs.json"
 
-// readAddrs answers what was bound when a proxy last ran on dir; nothing if that
-// cannot be told.
+// readAddrs returns the addresses that were bound when a proxy last ran on dir. They are empty if unknown.
 func readAddrs(dir string) (a Addrs) {
 	if dir == "" {
 		return a
@@ -129,8 +128,8 @@ func readAddrs(dir string) (a Addrs) {
 	return a
 }
 
-// reuse answers addr with the port it had before, if its own is 0: a proxy that
-// starts again is where its clients look for it.
+// reuse returns addr with the port of before if its own port is 0. Clients then find a restarted proxy at the
+// same address.
 func reuse(addr, before string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port != "0" {
@@ -142,8 +141,8 @@ func reuse(addr, before string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// write puts a into dir's addrs.json, whole or not at all. It is for whoever
-// started the process with port 0, and not worth a sync.
+// write replaces dir's addrs.json with a, atomically. The file tells the ports of a process that was started
+// with port 0, and is not worth a sync.
 func (a Addrs) write(dir string) error {
 	if dir == "" {
 		return nil

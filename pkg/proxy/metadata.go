@@ -9,14 +9,14 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// clientKeys are the keys of ours that clients may send. Any other is a proxy's to
-// say, also one that a newer node knows and we do not.
+// clientKeys are the logd- keys that clients may send. Only a proxy may set any other, including keys that
+// only a newer node knows.
 var clientKeys = map[string]bool{
 	record.MetadataRequestID: true, record.MetadataSession: true, record.MetadataRoutingKey: true, record.MetadataPosition: true,
 }
 
-// hopKeys are about one connection and not about the call (RFC 9110, 7.6.1, and the
-// gRPC protocol's own), so they end here; each hop says its own.
+// hopKeys describe one connection and not the call (RFC 9110, 7.6.1, and gRPC's own). The proxy drops them,
+// and each hop sets its own.
 var hopKeys = map[string]bool{
 	"connection": true, "keep-alive": true, "proxy-authenticate": true, "proxy-authorization": true,
 	"proxy-connection": true, "te": true, "trailer": true, "transfer-encoding": true, "upgrade": true,
@@ -24,9 +24,9 @@ var hopKeys = map[string]bool{
 	"grpc-accept-encoding": true, "grpc-encoding": true, "grpc-internal-encoding-request": true,
 }
 
-// onward is what a node gets of a client's metadata, whose call it is, and of which
-// cluster the node is to be. The name is encoded, since the node decodes it: as it is,
-// a '%' in one client's name would make it another's.
+// onward returns the metadata for a node: the client's allowed keys, the principal, and the expected cluster.
+// It encodes the principal because the node decodes it. Unencoded, a '%' could turn one client's name into
+// another's.
 func onward(in metadata.MD, principal, cluster string) metadata.MD {
 	out := make(metadata.MD, len(in)+2)
 	for k, v := range in {
@@ -41,8 +41,7 @@ func onward(in metadata.MD, principal, cluster string) metadata.MD {
 	return out
 }
 
-// back is what a client gets of a node's metadata. It answers md itself when that
-// has nothing to take out.
+// back returns the part of a node's metadata that a client gets. It returns md itself if nothing has to be removed.
 func back(md metadata.MD) metadata.MD {
 	for k := range md {
 		if hopKeys[k] || k == record.MetadataPrincipal {

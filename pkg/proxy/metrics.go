@@ -20,9 +20,8 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// metrics counts the calls of clients. Labels are bounded: methods that are not
-// the proxy's own are "other", there are 17 codes, and of upstreams no more than
-// mostUpstreams.
+// metrics counts the calls of clients. Labels are bounded: methods that are not the proxy's own are "other",
+// there are 17 codes, and there are at most mostUpstreams upstreams.
 type metrics struct {
 	calls   *prometheus.CounterVec   // by method, code and upstream
 	seconds *prometheus.HistogramVec // likewise; unary calls only
@@ -40,8 +39,8 @@ type metrics struct {
 	unreadEnded  prometheus.Counter
 }
 
-// services are those the listener knows. Methods of one name share the label method, so that
-// alerts cover topics too.
+// services returns the services that the listener knows. Methods with the same name share one value of the
+// label method, so that alerts cover topics too.
 func services() []grpc.ServiceDesc {
 	return []grpc.ServiceDesc{
 		logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, healthv1.Health_ServiceDesc,
@@ -114,7 +113,7 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, who func
 	return m, nil
 }
 
-// watch shows how much is open, and how much may be.
+// watch registers gauges for the open connections and calls, their limits, and the unread streams.
 func (m *metrics) watch(reg prometheus.Registerer, b *bounds) error {
 	for _, g := range []struct {
 		name, help string
@@ -193,6 +192,6 @@ func (m *metrics) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 }
 
 func (m *metrics) note(ctx context.Context, method string, code codes.Code, took time.Duration, by string) {
-	who, _ := m.who(ctx) // empty for one that was refused for it
+	who, _ := m.who(ctx) // empty if the call was refused for lack of an identity
 	m.access.Note(telemetry.Call{Method: method, Code: code, Took: took, Principal: who, Upstream: by})
 }

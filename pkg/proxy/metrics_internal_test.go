@@ -17,8 +17,8 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// A refusal for the caller's own rate is told from one for want of room, whichever of
-// proxy and node refused.
+// The metrics distinguish a refusal for the caller's own rate from one for overload, whether the proxy or a
+// node refused.
 func TestCallsPastARateAreCounted(t *testing.T) {
 	m, err := newMetrics(prometheus.NewRegistry(), telemetry.NewAccessLog(hclog.NewNullLogger()),
 		func(context.Context) (string, error) { return "", nil }, &route.Holder{})

@@ -15,8 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// Whatever tells of the nodes, a proxy finds them by their names though the first nameserver
-// is silent.
+// With every kind of discovery, a proxy finds nodes by their names even if the first nameserver is silent.
 func TestNodesWithNamesAndASilentNameserver(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
 	n := startNode(t, ca)

@@ -18,47 +18,45 @@ import (
 
 const (
 	observeEvery = time.Second
-	// rateOver is how far back rates and durations go.
+	// rateOver is the number of seconds over which rates and durations are computed.
 	rateOver = 10
-	// holdShown is how long a hold lasts before it is told of while it lasts. An
-	// election takes less.
+	// holdShown is how long a hold must last before it is reported as ongoing. An election takes less.
 	holdShown = time.Second
-	// waitsShown and the like are how many of a kind a second are worth an event: below
-	// it, they are what goes on all the time.
+	// waitsShown is how often per second a routine occurrence must happen to be worth an event.
 	waitsShown = 20
 )
 
-// observer looks once a second at what is counted anyway, so that what happens in every
-// call costs no call anything: it makes rates of it, and events of what stands out.
+// observer reads the existing counters once a second, so it adds no cost to a call. It computes rates from
+// them, and adds events for unusual counts.
 type observer struct {
 	events   *events.Log
 	forward  *forward.Forwarder
 	holder   *route.Holder
-	newest   func() uint64 // the highest position that a node has told
+	newest   func() uint64 // the highest position that a node has reported
 	metrics  *metrics
 	throttle *throttle.Throttle // nil: there are no rates
 
 	rates   atomic.Pointer[observed]
-	samples []sample // the newest last, at most rateOver+1; of run alone
-	holding bool     // the hold that lasts has been told of; of run alone
-	before  tallies  // of run alone
+	samples []sample // the newest last, at most rateOver+1; only run uses it
+	holding bool     // the current hold has been reported; only run uses it
+	before  tallies  // only run uses it
 }
 
-// observed is what was seen over the last seconds.
+// observed holds the rates of the last seconds, and the totals.
 type observed struct {
-	calls, errors, records float64 // a second
+	calls, errors, records float64 // per second
 	nodes                  map[string]nodeRates
 	total                  tallies
-	now                    tallies // a second
+	now                    tallies // per second
 }
 
-// nodeRates are of the unary calls that a node had a part in.
+// nodeRates describes the unary calls that a node had a part in.
 type nodeRates struct {
-	calls, errors float64 // a second
+	calls, errors float64 // per second
 	p50, p99      time.Duration
 }
 
-// sample is what had been counted at a time.
+// sample holds the counters at one time.
 type sample struct {
 	at      time.Time
 	newest  uint64
@@ -89,7 +87,7 @@ func (o *observer) tallies() tallies {
 	}
 }
 
-// over returns t a second, if t was counted in that many seconds.
+// over returns t per second, given that t was counted in that many seconds.
 func (t tallies) over(seconds float64) tallies {
 	return t.with(t, func(a, _ float64) float64 { return a / seconds })
 }
@@ -111,7 +109,7 @@ func (t tallies) with(o tallies, f func(a, b float64) float64) tallies {
 	}
 }
 
-// run looks until ctx ends.
+// run samples the counters until ctx ends.
 func (o *observer) run(ctx context.Context) error {
 	tick := time.NewTicker(observeEvery)
 	defer tick.Stop()
@@ -141,7 +139,7 @@ func (o *observer) look() {
 	o.rates.Store(ratesOf(o.samples[0], s))
 }
 
-// tell makes events of what was counted since the last look.
+// tell adds events for d, the counts since the last look.
 func (o *observer) tell(d tallies) {
 	since, held := o.forward.Produces.Holding()
 	switch {
@@ -161,8 +159,8 @@ func (o *observer) tell(d tallies) {
 		severity events.Severity
 		count    float64
 		from     float64
-		one      string // what it says of one
-		more     string // and of how many
+		one      string // the text for a count of one
+		more     string // the format for a higher count
 	}{
 		{"refused", events.Warning, d.RefusedCalls, 1, "a call was refused for a limit of calls or of memory", "%.0f calls were refused for a limit of calls or of memory"},
 		{"throttled", events.Warning, d.Throttled, 1, "a client was slowed down or refused, as it was past its rate", "clients were slowed down or refused %.0f times, as they were past their rates"},
@@ -190,7 +188,7 @@ func (o *observer) tell(d tallies) {
 	}
 }
 
-// ratesOf is what was counted between two samples.
+// ratesOf returns the rates between two samples.
 func ratesOf(from, to sample) *observed {
 	r := &observed{nodes: map[string]nodeRates{}, total: to.tallies}
 	seconds := to.at.Sub(from.at).Seconds()
@@ -218,8 +216,8 @@ func ratesOf(from, to sample) *observed {
 	return r
 }
 
-// quantile is as Prometheus estimates it, by what is counted up to each bound; 0: there
-// is nothing. What lies above the last bound counts as that.
+// quantile estimates the q-quantile from cumulative buckets, as Prometheus does. It returns 0 if they are
+// empty. Values above the last bound count as that bound.
 func quantile(q float64, le []float64, cumulative []uint64) time.Duration {
 	if len(cumulative) == 0 || cumulative[len(cumulative)-1] == 0 {
 		return 0
@@ -234,14 +232,14 @@ func quantile(q float64, le []float64, cumulative []uint64) time.Duration {
 	return time.Duration((lower + (le[i]-lower)*(rank-below)/within) * float64(time.Second))
 }
 
-// failures are the codes that speak against a node or the proxy, and not the client.
+// failures marks the codes that indicate a fault of a node or the proxy, and not of the client.
 var failures = map[string]bool{
 	"Unknown": true, "DeadlineExceeded": true, "ResourceExhausted": true, "Aborted": true,
 	"Unimplemented": false, "Internal": true, "Unavailable": true, "DataLoss": true,
 }
 
-// byNode adds up the calls by the node that had a part in them. Calls that none had a
-// part in are under none. A client that is past a rate is no failure.
+// byNode adds up the calls by the node that had a part in them. Calls without a node are under the key none.
+// A call that was refused for a client's rate does not count as an error.
 func (m *metrics) byNode() map[string]nodeCounts {
 	nodes := map[string]nodeCounts{}
 	each(m.calls, func(x *dto.Metric) {
@@ -297,7 +295,7 @@ func each(c prometheus.Collector, f func(x *dto.Metric)) {
 	}
 }
 
-// label is the value of a series' label; empty: it has none of that name.
+// label returns the value of a series' label, or "" if it has no label of that name.
 func label(x *dto.Metric, name string) string {
 	for _, l := range x.GetLabel() {
 		if l.GetName() == name {
@@ -313,7 +311,7 @@ func sum(c prometheus.Collector) (total float64) {
 	return total
 }
 
-// seen is the newest look; of a proxy that has not begun, none.
+// seen returns the newest observation, or an empty one before the first.
 func (o *observer) seen() *observed {
 	if r := o.rates.Load(); r != nil {
 		return r

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Rates and durations are of the time between two looks, and of the node's own calls.
+// Rates and durations cover the time between two samples, and only the node's own calls.
 func TestRatesByNode(t *testing.T) {
 	calls := prometheus.NewCounterVec(prometheus.CounterOpts{Name: "c"}, []string{"method", "code", "upstream"})
 	took := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "h", Buckets: []float64{.001, .01, .1}}, []string{"method", "upstream"})
@@ -26,7 +26,7 @@ func TestRatesByNode(t *testing.T) {
 	from := sample{at: begin, nodes: m.byNode(), newest: 100}
 
 	call(90, "OK", "a", .0005)
-	call(5, "OutOfRange", "a", .05) // what the client asked for
+	call(5, "OutOfRange", "a", .05) // caused by the client's request
 	call(5, "Unavailable", "a", .05)
 	call(10, "OK", "b", 5) // above the last bound
 	call(20, "ResourceExhausted", "c", .0005)

@@ -29,8 +29,8 @@ func (p *Proxy) newPage() (*adminpage.Page, error) {
 	return adminpage.New(conf)
 }
 
-// principal is who the proxy itself reads as: what its clients without a certificate
-// are, or its own name.
+// principal returns the principal of the proxy's own reads: that of its clients without a certificate, or
+// else its own name.
 func (p *Proxy) principal() string {
 	if p.cfg.Principal != "" && p.cfg.Listener.TLS.IsZero() {
 		return p.cfg.Principal
@@ -52,7 +52,7 @@ func (p *Proxy) readForPage(ctx context.Context, offset uint64) (adminpage.Recor
 	}, nil
 }
 
-// view is the proxy for the page.
+// view returns the proxy's state for the admin page.
 func (p *Proxy) view() *adminpage.View {
 	st, seen, now := p.Status(), p.observer.seen(), time.Now()
 	v := &adminpage.View{
@@ -121,7 +121,7 @@ func roleOf(n NodeStatus) string {
 	return "unused"
 }
 
-// stateOf is how n stands, in a few words.
+// stateOf returns the state of n in a few words.
 func stateOf(n NodeStatus) (string, adminpage.Tone) {
 	switch {
 	case n.Problem != "":
@@ -180,7 +180,7 @@ func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 	return t
 }
 
-// loadTable is what the proxy takes on itself and what it refuses.
+// loadTable returns the table of the work that the proxy accepts and refuses.
 func (p *Proxy) loadTable(st Status, seen *observed) adminpage.Table {
 	total, now := seen.total, seen.now
 	t := adminpage.Table{
@@ -219,7 +219,7 @@ func (p *Proxy) loadTable(st Status, seen *observed) adminpage.Table {
 	return t
 }
 
-// rate is a number a second for people.
+// rate formats a per-second rate.
 func rate(r float64) string {
 	if r == 0 || r >= 10 {
 		return count(r)
@@ -227,7 +227,7 @@ func rate(r float64) string {
 	return strconv.FormatFloat(r, 'f', 1, 64)
 }
 
-// count is a whole number with its thousands apart.
+// count formats n as a whole number with thousands separators.
 func count(n float64) string {
 	s := strconv.FormatFloat(math.Round(n), 'f', 0, 64)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -236,7 +236,7 @@ func count(n float64) string {
 	return s
 }
 
-// seconds is a duration for people; a dash for none.
+// seconds formats a duration, or returns a dash for nil.
 func seconds(s *float64) string {
 	if s == nil {
 		return "–"
@@ -250,10 +250,10 @@ func seconds(s *float64) string {
 	return fmt.Sprintf("%.1f s", *s)
 }
 
-// certificateSoon is how much is left of a certificate that somebody should look after.
+// certificateSoon is the remaining validity below which the page warns about a certificate.
 const certificateSoon = 7 * 24 * time.Hour
 
-// days is how much there is left until end.
+// days formats the time left until end.
 func days(end *time.Time, now time.Time) (string, adminpage.Tone) {
 	if end == nil {
 		return "–", ""

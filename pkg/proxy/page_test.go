@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// stream reads server-sent events of the proxy until until says so, and answers what
-// kinds there were. It is over when the stream is.
+// stream reads the proxy's server-sent events until the function until returns true or the stream ends. It
+// returns the kinds of the events.
 func stream(t *testing.T, addr, path string, until func(kind, data string) bool) (kinds []string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), bound)
@@ -81,7 +81,7 @@ func TestPageSaysWhatCanBeDone(t *testing.T) {
 	_, body = get(t, p.AdminAddr(), "/")
 	require.Regexp(t, `(?s)You can write</dt>\s*<dd class="text">No</dd>`, body)
 
-	// A drain is told of, and then there is an end.
+	// The stream reports the drain and then ends.
 	kinds := stream(t, p.AdminAddr(), "/api/events", func(kind, _ string) bool {
 		if kind == "status" {
 			p.stop()
@@ -92,7 +92,7 @@ func TestPageSaysWhatCanBeDone(t *testing.T) {
 	require.NoError(t, <-p.done)
 }
 
-// Records are shown where whoever sees the page may read them anyway.
+// The page shows records if all its viewers may read them anyway.
 func TestTailIsShownWhereEverybodyMayRead(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)

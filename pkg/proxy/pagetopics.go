@@ -16,14 +16,14 @@ import (
 // extentWait is how long the page waits for the offsets of a topic.
 const extentWait = time.Second
 
-// extent is the range of the listener's topic, as a node told it last. Viewers of the page share it.
+// extent is the range of the listener's topic, as a node last reported it. Viewers of the page share it.
 type extent struct {
 	mu               sync.Mutex
 	at               uint64 // the newest position before the node was asked; guarded by mu, as is the rest
 	id, lowest, next uint64
 }
 
-// newest returns the highest position that any node speaks of.
+// newest returns the highest position that any node reports.
 func (p *Proxy) newest() (position uint64) {
 	for _, n := range p.control.Status().Nodes {
 		position = max(position, n.Visible)

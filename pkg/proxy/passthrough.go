@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// methodPattern is what passes: a node must read the name as we did.
+// methodPattern matches the method names that may pass. It is strict, so that a node parses a name as the proxy did.
 var methodPattern = regexp.MustCompile(`^/([A-Za-z_][A-Za-z0-9_.]*)/[A-Za-z_][A-Za-z0-9_]*$`)
 
 // passthrough carries calls that the proxy does not know to the leader. Messages
@@ -61,8 +61,7 @@ func (p *passthrough) direct(ctx context.Context, method string, down *downstrea
 	return metadata.NewOutgoingContext(ctx, onward(in, principal, t.ClusterID)), &passed{leader, down}, nil
 }
 
-// allowed refuses what clients have no business asking of a node, and what only
-// the proxy itself answers.
+// allowed refuses the methods that clients must not call on a node, and those that only the proxy answers.
 func allowed(method string) error {
 	m := methodPattern.FindStringSubmatch(method)
 	if m == nil {
@@ -128,8 +127,8 @@ func (c *passed) Invoke(ctx context.Context, method string, args, reply any, opt
 // downstream is the client's end of a passed-through call.
 type downstream struct {
 	grpc.ServerStream
-	// failed is why bytes could not be taken from the client or given to the node,
-	// if that is what ended the call. The library calls it internal.
+	// failed is the error of receiving from the client or sending to the node, if that ended the call. The
+	// library would report it as Internal.
 	failed atomic.Pointer[error]
 }
 
@@ -141,19 +140,19 @@ func (d *downstream) RecvMsg(m any) error {
 	return err
 }
 
-// SendHeader does nothing: the library means to send the header with the first
-// message, and the other end has sent it already.
+// SendHeader does nothing. The library calls it with the first message, but onwards.RecvMsg has already sent
+// the header.
 func (d *downstream) SendHeader(metadata.MD) error { return nil }
 
 // onwards is the node's end of a passed-through call.
 type onwards struct {
 	grpc.ClientStream
 	down *downstream
-	told bool // the client has the header; the receiving goroutine's alone
+	told bool // the client has the header; only the receiving goroutine uses it
 }
 
-// RecvMsg waits for the header before it waits for a message, so that the client
-// has the header when the node sent it. An answer of trailers only has none.
+// RecvMsg waits for the header before it waits for a message, so that the client gets the header as soon as
+// the node sends it. A trailers-only answer has no header.
 func (o *onwards) RecvMsg(m any) error {
 	if !o.told {
 		o.told = true
@@ -172,7 +171,7 @@ func (o *onwards) RecvMsg(m any) error {
 
 func (o *onwards) SendMsg(m any) error {
 	err := o.ClientStream.SendMsg(m)
-	if err != nil && !errors.Is(err, io.EOF) { // at EOF, the status is the receiver's to tell
+	if err != nil && !errors.Is(err, io.EOF) { // at EOF, RecvMsg returns the status
 		o.down.failed.CompareAndSwap(nil, &err)
 	}
 	return err

@@ -52,8 +52,8 @@ func TestAnUnknownUnaryMethodReachesTheLeader(t *testing.T) {
 	require.WithinDuration(t, want, deadline, 10*time.Second)
 }
 
-// What only a proxy may say, and what is about one hop, does not get through; the
-// node's own such keys do not come back.
+// Proxy-only and hop-by-hop metadata does not reach the node, and the node's keys of those kinds do not reach
+// the client.
 func TestMetadataThatStaysHere(t *testing.T) {
 	n, _, cc := through(t)
 	ctx := metadata.AppendToOutgoingContext(testutil.Context(t, bound),
@@ -125,7 +125,7 @@ func TestTheStatusOfTheLeaderComesBack(t *testing.T) {
 	require.ErrorContains(t, err, "the node does not know /test.Other/Nope")
 	require.Equal(t, []string{"trailer"}, trailer["said-at-the-end"])
 
-	// A method of log.v1 that is newer than the proxy is the node's affair too.
+	// A method of log.v1 that is newer than the proxy also goes to the node.
 	err = cc.Invoke(ctx, "/log.v1.Log/Newer", text(""), &out)
 	require.ErrorContains(t, err, "the node does not know /log.v1.Log/Newer")
 

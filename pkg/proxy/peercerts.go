@@ -7,17 +7,16 @@ import (
 	"time"
 )
 
-// peerCerts remembers the certificates that nodes have shown last, by the names in
-// them. There are as many as there are nodes, and gone ones until there are too many.
+// peerCerts remembers each node's last certificate, by name. Entries of removed nodes stay until there are too many.
 type peerCerts struct {
 	mu     sync.Mutex
 	byName map[string]*x509.Certificate // guarded by mu
 }
 
-// mostPeerCerts bounds them. Names come from certificates of our own CA.
+// mostPeerCerts bounds the entries of peerCerts. Names come from certificates of our own CA.
 const mostPeerCerts = 256
 
-// watch has the handshakes of conf, towards the node of that name, remembered.
+// watch changes conf so that each verified handshake records the certificate of the named node.
 func (p *peerCerts) watch(name string, conf *tls.Config) *tls.Config {
 	verify := conf.VerifyConnection
 	conf.VerifyConnection = func(cs tls.ConnectionState) error {
@@ -35,14 +34,14 @@ func (p *peerCerts) watch(name string, conf *tls.Config) *tls.Config {
 	return conf
 }
 
-// of is what the node of that name has shown, or nil.
+// of returns the last certificate of the named node, or nil.
 func (p *peerCerts) of(name string) *x509.Certificate {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.byName[name]
 }
 
-// ends is when that certificate ends; nil: none was shown.
+// ends returns when the named node's last certificate expires, or nil if there is none.
 func (p *peerCerts) ends(name string) *time.Time {
 	if c := p.of(name); c != nil {
 		return &c.NotAfter

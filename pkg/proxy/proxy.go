@@ -52,10 +52,10 @@ type Deps struct {
 	Logger   hclog.Logger         // nil: quiet
 	Registry *prometheus.Registry // nil: one of its own
 	Version  string
-	Tracing  *telemetry.Tracing // nil: nothing is traced. It is closed with what it is given to.
+	Tracing  *telemetry.Tracing // nil: nothing is traced. The Proxy closes it.
 	// Nameserver connects to a nameserver; nil: the operating system does.
 	Nameserver func(ctx context.Context, network, address string) (net.Conn, error)
-	// Load reads the configuration anew, for POST /api/reload; nil: that is not there.
+	// Load reads the configuration again, for POST /api/reload; nil: there is no such endpoint.
 	Load func() (config.Proxy, error)
 }
 
@@ -89,7 +89,7 @@ type Proxy struct {
 
 	reloading sync.Mutex // held by Reload
 	reloader  *reload.Reloader
-	live      config.Proxy // cfg as given, with what Reload has taken since; its alone
+	live      config.Proxy // cfg as given, plus reloaded changes; only Reload uses it
 
 	events   *events.Log
 	observer *observer
@@ -102,11 +102,11 @@ type Proxy struct {
 
 	former atomic.Pointer[string] // see formerCluster
 
-	patience time.Duration // leaderPatience, but in tests
+	patience time.Duration // leaderPatience, except in tests
 	draining atomic.Bool
 	begun    atomic.Bool   // Run was called
-	drain    chan struct{} // closed by Drain: Run is to drain
-	abort    chan struct{} // closed by Close: Run is to end without a last chance
+	drain    chan struct{} // closed by Drain: Run must drain
+	abort    chan struct{} // closed by Close: Run must end without waiting for calls
 	over     chan struct{} // closed when Run returns
 
 	drainOnce, closeOnce sync.Once
@@ -218,8 +218,8 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	return p, nil
 }
 
-// certificates loads what the proxy shows to nodes, and to clients (nil:
-// plaintext), and settles its name.
+// certificates loads the proxy's certificates for nodes (up) and for clients (down, nil for plaintext), and
+// sets its id.
 func (p *Proxy) certificates(reg prometheus.Registerer) (up, down *tlsconf.Source, err error) {
 	up, down, found := certificates(&p.cfg)
 	if err := found.Err(); err != nil {
@@ -241,8 +241,7 @@ func (p *Proxy) certificates(reg prometheus.Registerer) (up, down *tlsconf.Sourc
 			return nil, nil, err
 		}
 	}
-	// Several proxies may share a certificate, and one that starts again is, to
-	// gossip, another.
+	// Several proxies may share a certificate, and gossip must see a restarted proxy as a new member.
 	var suffix [4]byte
 	_, _ = rand.Read(suffix[:]) // never fails
 	p.id = up.Identity().Name + "." + hex.EncodeToString(suffix[:])
@@ -264,7 +263,7 @@ func (p *Proxy) discover(id tlsconf.Identity, reg prometheus.Registerer) ([]disc
 			}
 			advertise = net.JoinHostPort(host, "0") // the port that is bound
 		}
-		snapshot := "" // who was there, for a start while nobody of retry_join is
+		snapshot := "" // remembers the members, for a start while all of retry_join are down
 		if p.cfg.DataDir != "" {
 			if err := os.MkdirAll(p.cfg.DataDir, 0o700); err != nil {
 				return nil, fmt.Errorf("data_dir: %w", err)

@@ -176,7 +176,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 
 	var text string
 	var st proxy.Status
-	testutil.Eventually(t, bound, func() error { // where the log ends is heard in its own time
+	testutil.Eventually(t, bound, func() error { // the node reports its position asynchronously
 		var code int
 		code, text = get(t, r.AdminAddr(), "/api/status")
 		require.Equal(t, http.StatusOK, code)
@@ -204,7 +204,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	require.Empty(t, problems)
 }
 
-// What is not known is null or missing, and no zero that could be true.
+// An unknown value is null or missing, never a zero that could be real.
 func TestStatusOfANodeThatIsDown(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
@@ -232,7 +232,7 @@ func TestStatusOfANodeThatIsDown(t *testing.T) {
 	}
 }
 
-// What a configuration may name is what there is.
+// The configuration accepts exactly the policies that exist.
 func TestEveryPolicyCanBeConfigured(t *testing.T) {
 	require.Equal(t, balance.Names(), config.Policies())
 	ca := tlstest.NewCA(t, cluster)
@@ -302,7 +302,7 @@ func TestListenerWithTLS(t *testing.T) {
 		return dial(t, addr, creds).Invoke(testutil.Context(t, bound), "/test.Other/Echo", text("hello"), &out)
 	}
 
-	// Listening on every address, the proxy is to each client at the one it came to.
+	// A proxy that listens on all addresses gives each client the address that the client connected to.
 	for _, host := range []string{"127.0.0.1", "127.0.0.7"} {
 		came := net.JoinHostPort(host, port)
 		servers, err := logv1.NewLogClient(dial(t, came, as(tlsconf.RoleClient, "app", ca))).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
@@ -333,8 +333,8 @@ func TestListenerWithTLS(t *testing.T) {
 	require.Empty(t, n.calls)
 }
 
-// foreign is a client's configuration with a certificate of a CA that the proxy
-// does not know, and no check of the proxy's.
+// foreign returns a client's configuration with a certificate from a CA that the proxy does not know. It does
+// not verify the proxy's certificate.
 func foreign(t *testing.T) *tls.Config {
 	f := tlstest.NewCA(t, cluster).Files(t, tlsconf.RoleClient, "app")
 	return &tls.Config{

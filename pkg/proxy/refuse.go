@@ -5,8 +5,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// What the proxy refuses before a request means anything to it. Everything else
-// it answers is apierr's.
+// Errors for requests that the proxy refuses before it handles them. All its other errors come from apierr.
 
 func notForClients(service string) error {
 	return status.Errorf(codes.PermissionDenied, "%s is not for clients of a proxy", service)

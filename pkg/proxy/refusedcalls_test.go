@@ -31,7 +31,7 @@ var refusals = map[string]func(context.Context, *grpc.ClientConn) error{
 	"passed through": echo,
 }
 
-// full is a connection to a proxy that has as many calls open as there may be.
+// full returns a proxy that has reached its limit of open calls, and a connection to it.
 func full(t testing.TB) (*running, *grpc.ClientConn) {
 	t.Helper()
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxCalls = 1 })
@@ -67,7 +67,7 @@ func TestRefusedCallsLeaveNothing(t *testing.T) {
 	}
 }
 
-// BenchmarkRefusedCall has what a refusal costs client and proxy together.
+// BenchmarkRefusedCall measures what a refusal costs client and proxy together.
 func BenchmarkRefusedCall(b *testing.B) {
 	for name, call := range refusals {
 		b.Run(name, func(b *testing.B) {
@@ -85,7 +85,7 @@ func BenchmarkRefusedCall(b *testing.B) {
 	}
 }
 
-// cpu is the time this process has had on processors.
+// cpu returns the CPU time that this process has used.
 func cpu(b *testing.B) time.Duration {
 	var u syscall.Rusage
 	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))

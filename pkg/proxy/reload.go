@@ -8,9 +8,9 @@ import (
 	"github.com/logd-io/logd/pkg/internal/throttle"
 )
 
-// Reload takes what a running proxy takes from the configuration that load reads, and
-// reads certificates and tokens again: all of it, or nothing and the reason. It answers the
-// settings that have changed; the log has what came of it too.
+// Reload applies the reloadable settings of the configuration that load returns, and reads certificates and
+// tokens again. It applies everything, or nothing and returns the reason. It returns the changed settings,
+// and also logs the outcome.
 func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err error) {
 	p.reloading.Lock()
 	defer p.reloading.Unlock()

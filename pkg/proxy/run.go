@@ -21,15 +21,15 @@ type part struct {
 // stop ends the part and waits for it.
 func (p part) stop() { p.cancel(); <-p.done }
 
-// Run serves until ctx ends or Drain is called, then drains and answers nil. When
-// a part of the proxy fails it drains too, and answers why. It is called once.
+// Run serves until ctx ends or Drain is called, then drains and returns nil. If a part of the proxy fails,
+// Run also drains, and returns the error. Call it only once.
 func (p *Proxy) Run(ctx context.Context) error {
 	if p.begun.Swap(true) {
 		return errors.New("proxy: Run was called before")
 	}
 	defer close(p.over)
 
-	// What serves a call must outlive ctx, whose end is only the wish to stop.
+	// The parts that serve calls must outlive ctx, whose end only requests the stop.
 	base := context.WithoutCancel(ctx)
 	failed := make(chan error, 12+len(p.certs)) // one from each part
 	start := func(what string, run func(context.Context) error) part {
@@ -80,9 +80,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 		p.log.Error("a part of the proxy has failed; draining", "err", err)
 	}
 
-	// Outside in: the word that no new calls should come, then none, then those there are,
-	// then what they went through, then the word to others that we are gone. The admin
-	// server sees it all.
+	// Stop from the outside in: announce the drain, refuse new calls, finish the open ones, close the data
+	// path, then leave gossip. The admin server runs until the end.
 	begin := time.Now()
 	registering.cancel() // a silent ZooKeeper does not hold up the drain
 	p.drainServer(serving.done)
@@ -109,13 +108,13 @@ func (p *Proxy) Run(ctx context.Context) error {
 		errs = append(errs, p.gossip.Close())
 	}
 	observing.stop()
-	_ = p.page.Close() // it has nothing to fail
+	_ = p.page.Close() // cannot fail
 	admin.stop()
 	p.log.Info("logproxy has stopped", "took", time.Since(begin).Round(time.Millisecond))
 	return errors.Join(errs...)
 }
 
-// reportHealth keeps the health service at what the table allows.
+// reportHealth updates the health service whenever the proxy's readiness may have changed.
 func (p *Proxy) reportHealth(ctx context.Context) error {
 	p.follow(ctx, func(t *route.Table) {
 		s := healthv1.HealthCheckResponse_NOT_SERVING
@@ -125,7 +124,7 @@ func (p *Proxy) reportHealth(ctx context.Context) error {
 		p.health.SetServingStatus("", s) // of no effect once draining
 		p.health.SetServingStatus(logv1.Log_ServiceDesc.ServiceName, s)
 		p.health.SetServingStatus(logv1.Topics_ServiceDesc.ServiceName, s)
-		p.health.SetServingStatus("leader", s) // as a node that leads says
+		p.health.SetServingStatus("leader", s) // as on a node that leads
 	})
 	return nil
 }
@@ -167,7 +166,7 @@ func (p *Proxy) Close() error {
 	return p.closeErr
 }
 
-// release closes what Open opened, in reverse; what Run has closed stays closed.
+// release closes what Open opened, in reverse order. Parts that Run has closed stay closed.
 func (p *Proxy) release() error {
 	var errs []error
 	if p.admin != nil {

@@ -14,15 +14,14 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// situation is a row of the table: what is done, and what must be seen of it,
-// straight and through the proxy.
+// situation is a row of the table: a call and its expected outcome, both direct and through the proxy.
 type situation struct {
 	name string
 	md   func(context.Context) context.Context
 	do   func(context.Context, *grpc.ClientConn) outcome
 	ok   func(*testing.T, *node, outcome)
 
-	refused bool // by whoever is in front: the node's trailer is no part of it
+	refused bool // by the first server that it reaches, so trailers are not compared
 }
 
 func situations() []situation {
@@ -50,7 +49,7 @@ func situations() []situation {
 					o.ends(nil, err)
 					return o
 				}
-				// Nothing is sent before it is there, so nothing comes before it.
+				// The client sends nothing until it has the header, so no message can precede the header.
 				if md, err := s.Header(); err != nil || md["early"] == nil {
 					o.ends(s, fmt.Errorf("no early header: %v, %w", md, err))
 					return o
@@ -184,7 +183,7 @@ func situations() []situation {
 						continue
 					}
 					o.takes(s)
-					o.Header, o.Message = nil, "" // who says so differs
+					o.Header, o.Message = nil, "" // these depend on which side reports the deadline
 					return o
 				}
 			},
@@ -219,7 +218,7 @@ func situations() []situation {
 			name: "bytes that are no protobuf", refused: true,
 			do: func(ctx context.Context, cc *grpc.ClientConn) outcome {
 				o := exchange("/test.Play/Echo", texts(""), grpc.ForceCodecV2(broken{}))(ctx, cc)
-				o.Message = "" // a parser's words
+				o.Message = "" // the text comes from a parser
 				return o
 			},
 			ok: func(t *testing.T, _ *node, o outcome) { require.Equal(t, codes.Internal, o.Code) },

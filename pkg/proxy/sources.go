@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/zk"
 )
 
-// sources makes the sources of the discovery blocks. There is one of a kind at most.
+// sources returns the sources of the discovery blocks. There is at most one of each kind.
 func (p *Proxy) sources(reg prometheus.Registerer) ([]discovery.Source, error) {
 	failures := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "logproxy", Name: "discovery_failures_total", Help: "Failed reads of a discovery source. The proxy keeps its last result.",

@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// A proxy is ready once somebody has registered a node, and goes on when ZooKeeper has
-// gone; its failures are counted.
+// A proxy is ready once a node is registered, and keeps working when ZooKeeper is gone. ZooKeeper's failures
+// are counted.
 func TestANodeThatIsRegisteredInZooKeeper(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
 	n := startNode(t, ca)

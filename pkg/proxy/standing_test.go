@@ -35,7 +35,7 @@ func (r *running) stands(t *testing.T, ready bool, why string) {
 	})
 }
 
-// What the proxy says of reads is what becomes of them, also while there is no leader.
+// The proxy's status for reads matches their outcome, even without a leader.
 func TestStandingWithoutALeader(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
@@ -71,14 +71,14 @@ func TestStandingWithoutALeader(t *testing.T) {
 	testutil.Eventually(t, bound, offsets) // a machine that stalls misses the hold timeout
 }
 
-// Nodes that wait for others before they begin a cluster are not said to be out of reach.
+// Nodes that wait for others to form a cluster are not reported as unreachable.
 func TestNodesInNoCluster(t *testing.T) {
 	n, r, _ := through(t)
 	n.says(func() { n.cluster, n.leader = "", "" })
 	r.stands(t, false, "are in no cluster yet")
 }
 
-// A tail that waits, and whoever comes then, hear that another cluster is there now.
+// A waiting tail and later calls are told that another cluster has replaced ours.
 func TestAnotherClusterInThePlaceOfOurs(t *testing.T) {
 	n, r, cc := through(t)
 	ctx := testutil.Context(t, bound)

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Event is something that happened, as /api/events tells it.
+// Event is an entry of /api/events.
 type Event = events.Event
 
 // Status is what /api/status answers.
@@ -24,17 +24,17 @@ type Status struct {
 	Ready     bool     `json:"ready"`
 	Reasons   []string `json:"reasons"` // why it is not ready
 	ClusterID string   `json:"cluster_id,omitempty"`
-	// FormerID is the cluster it served before it was restarted, where that was another.
+	// FormerID is the cluster that it served before its restart, if that was another one.
 	FormerID string `json:"former_cluster_id,omitempty"`
-	// OtherID is a cluster that nodes belong to which should be of ours, if there is one.
+	// OtherID is a foreign cluster that some of our nodes belong to, if there is one.
 	OtherID  string       `json:"other_cluster_id,omitempty"`
 	Term     uint64       `json:"term"`
-	LeaderID string       `json:"leader_id,omitempty"` // empty: none can be reached, nor is heard of by another node
+	LeaderID string       `json:"leader_id,omitempty"` // empty: none is reachable or named by another node
 	Write    Can          `json:"write"`
 	Read     Can          `json:"read"`
-	Held     uint64       `json:"held_produces"`      // produces of the hold that lasts
-	HeldFor  float64      `json:"held_for_seconds"`   // 0: none lasts
-	Records  float64      `json:"records_per_second"` // that the log grows by
+	Held     uint64       `json:"held_produces"`      // produces in the current hold
+	HeldFor  float64      `json:"held_for_seconds"`   // 0: there is no hold
+	Records  float64      `json:"records_per_second"` // the growth of the log
 	Topic    string       `json:"listener_topic"`     // that log.v1.Log reads and writes
 	Addrs    Addrs        `json:"addresses"`
 	Nodes    []NodeStatus `json:"nodes"`
@@ -47,36 +47,36 @@ type NodeStatus struct {
 	Connection string `json:"connection"` // grpc's name of the state
 	Leader     bool   `json:"leader"`     // produces go there
 	Readable   bool   `json:"readable"`   // reads go there, as to a follower
-	Watched    bool   `json:"watched"`    // it tells of the cluster now
+	Watched    bool   `json:"watched"`    // it is sending views
 	Ready      bool   `json:"ready"`
 	Draining   bool   `json:"draining"`
-	Ejected    bool   `json:"ejected"` // it rests after failed requests
+	Ejected    bool   `json:"ejected"` // suspended after failed requests
 	CutOff     bool   `json:"cut_off"` // there is a leader, and it has known none for a while
-	// Position, Visible and Lag are as it said last; null: it never has. Visible is also null in a
-	// cluster with topics, where each has a next offset of its own.
+	// Position, Visible and Lag are from the node's last view, and null without one. Visible is also null in
+	// a cluster with topics, where each topic has its own next offset.
 	Position *uint64 `json:"position"`
 	Visible  *uint64 `json:"next_offset"`
 	Lag      *uint64 `json:"lag_records"`
 	InFlight int64   `json:"in_flight"`
-	Problem  string  `json:"problem,omitempty"` // why it gets nothing at all
+	Problem  string  `json:"problem,omitempty"` // why it gets no request at all
 	Failure  string  `json:"failure,omitempty"` // why it is ejected
 
-	// Of clients' unary calls that it had a part in, over the last ten seconds.
+	// These cover the clients' unary calls that the node had a part in, over the last ten seconds.
 	Calls  float64  `json:"calls_per_second"`
 	Errors float64  `json:"errors_per_second"`
 	P50    *float64 `json:"p50_seconds"` // null: there were none
 	P99    *float64 `json:"p99_seconds"`
-	// CertificateEnds is when the certificate ends that it showed last.
+	// CertificateEnds is when the node's last certificate expires.
 	CertificateEnds *time.Time `json:"certificate_ends,omitempty"`
 }
 
-// Can says whether something can be done now, and with whom or why not.
+// Can says whether an operation is possible now. Why names the nodes that serve it, or the obstacle.
 type Can struct {
 	OK  bool   `json:"ok"`
 	Why string `json:"why"`
 }
 
-// Status answers how the proxy stands. It does not block.
+// Status returns the proxy's state. It does not block.
 func (p *Proxy) Status() Status {
 	known, seen := p.control.Status(), p.observer.seen()
 	since, held := p.forward.Produces.Holding()
@@ -107,7 +107,7 @@ func (p *Proxy) Status() Status {
 	return st
 }
 
-// measured is a duration in seconds, or nil when there was nothing to measure.
+// measured returns d in seconds, or nil if there was nothing to measure.
 func measured(d time.Duration) *float64 {
 	if d == 0 {
 		return nil
@@ -116,7 +116,7 @@ func measured(d time.Duration) *float64 {
 	return &s
 }
 
-// canWrite tells whether a produce would go somewhere now.
+// canWrite reports whether a produce would go to a leader now.
 func (p *Proxy) canWrite() Can {
 	t := p.holder.Load()
 	leader := t.Leader
@@ -136,7 +136,7 @@ func (p *Proxy) canWrite() Can {
 	return Can{OK: true, Why: "produces go to " + upstream.Name(leader.ID())}
 }
 
-// canRead tells whether a read of a single record would be answered now.
+// canRead reports whether a read of a single record would be answered now.
 func (p *Proxy) canRead() Can {
 	t, shrunk := p.holder.Load(), p.forward.Sessions.Shared().Shrunk()
 	switch {
@@ -156,8 +156,8 @@ func (p *Proxy) canRead() Can {
 	return Can{Why: "no node can be read from" + p.strayed()}
 }
 
-// canReadLeaderless is canRead while no leader can be reached. A follower then answers
-// clients of which the proxy knows what they have seen, if the follower has all of that.
+// canReadLeaderless is canRead while no leader is reachable. A follower can then answer only if the proxy
+// knows how far the clients have seen the log, and the follower has reached that position.
 func (p *Proxy) canReadLeaderless(t *route.Table) Can {
 	seen, known := p.forward.Sessions.Seen()
 	if !known {
@@ -179,7 +179,7 @@ func (p *Proxy) canReadLeaderless(t *route.Table) Can {
 	return Can{OK: true, Why: "reads go to " + names(whole) + ", without a leader"}
 }
 
-// names are those of nodes, for people.
+// names returns the names of nodes as a list for messages.
 func names(nodes []route.Upstream) string {
 	all := make([]string, len(nodes))
 	for i, n := range nodes {
@@ -188,8 +188,8 @@ func names(nodes []route.Upstream) string {
 	return strings.Join(all, ", ")
 }
 
-// strayed says that nodes belong to another cluster than the one that is served, and
-// what to do about it; empty when none does.
+// strayed returns a remark with advice if nodes belong to another cluster than the served one, or to none
+// yet. Otherwise it returns "".
 func (p *Proxy) strayed() string {
 	st := p.control.Status()
 	if st.OtherID == "" {
@@ -201,8 +201,8 @@ func (p *Proxy) strayed() string {
 	return fmt.Sprintf(" (nodes that answer are of cluster %s, and this proxy serves %s, and no other until it is restarted)", st.OtherID, st.ClusterID)
 }
 
-// NotReady answers why nothing can be served now; empty: something can. Without a leader
-// that is so for as long as calls wait for one, and beyond it while reads are answered. It
+// NotReady returns the reasons why the proxy can serve nothing now, or none if it is ready. Without a leader,
+// the proxy stays ready for as long as calls wait for one, and after that while reads are answered. NotReady
 // does not block.
 func (p *Proxy) NotReady() []string {
 	reasons := []string{}
@@ -215,7 +215,7 @@ func (p *Proxy) NotReady() []string {
 	return reasons
 }
 
-// unready is why a proxy with table t cannot serve; empty: it can.
+// unready returns why a proxy with table t cannot serve, or "" if it can.
 func (p *Proxy) unready(t *route.Table) string {
 	switch {
 	case t.Leader != nil:
@@ -233,14 +233,13 @@ func (p *Proxy) unready(t *route.Table) string {
 	return ""
 }
 
-// leaderDue is for how long calls still wait for a leader that began when the last one was
-// lost, or when the proxy was started.
+// leaderDue returns how much of the hold timeout remains, counted from the loss of the last leader or from
+// the start of the proxy.
 func (p *Proxy) leaderDue() time.Duration {
 	return p.cfg.Produce.HoldTimeout - time.Since(p.control.Status().LedAt)
 }
 
-// follow calls f with the newest table, at once and whenever unready may answer
-// otherwise, until ctx ends.
+// follow calls f with the newest table, at once and whenever the result of unready may have changed, until ctx ends.
 func (p *Proxy) follow(ctx context.Context, f func(*route.Table)) {
 	for ctx.Err() == nil {
 		t, due := p.holder.Load(), p.leaderDue()
@@ -259,8 +258,8 @@ func (p *Proxy) follow(ctx context.Context, f func(*route.Table)) {
 	}
 }
 
-// Follow calls f at once and whenever NotReady may answer otherwise, until ctx ends;
-// a drain, which Run's caller began, is no occasion.
+// Follow calls f at once and whenever the result of NotReady may have changed, until ctx ends. The start of a
+// drain does not trigger f, since Run's caller begins it.
 func (p *Proxy) Follow(ctx context.Context, f func()) {
 	p.follow(ctx, func(*route.Table) { f() })
 }

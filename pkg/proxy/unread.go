@@ -12,15 +12,13 @@ import (
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
-// unread bounds the streams whose clients do not read. Each makes the proxy hold
-// the windows of a call, for as long as its client pleases. A few may: a consumer
-// may be busy with a record. When there are more than most, those that have not
-// read for longest are ended to make room.
+// unread bounds the streams whose clients do not read. Each makes the proxy hold a call's flow-control
+// windows for as long as its client likes. A few are allowed, since a consumer may be busy with a record.
+// When there are more than most, unread ends those that have been stuck longest.
 //
-// A send waits for its client inside gRPC, where nothing but the end of the stream
-// ends it. So a handler runs on a goroutine of its own, and the stream ends under it.
-// What gRPC has queued for it stays, though, until the client makes room or the
-// connection goes: so one that gives us many such streams is closed.
+// A send blocks inside gRPC, and only the end of the stream interrupts it. So each handler runs on its own
+// goroutine, and the stream can end while the handler is blocked. gRPC keeps the queued data until the client
+// reads it or the connection closes. So unread closes a connection that has had many such streams.
 type unread struct {
 	most int
 	m    *metrics
@@ -28,23 +26,23 @@ type unread struct {
 	mu      sync.Mutex
 	streams map[*sending]struct{} // guarded by mu
 
-	handlers sync.WaitGroup // that run
+	handlers sync.WaitGroup // the running handlers
 	stuck    atomic.Int64   // at the last look
 }
 
-// endedOfOne is how many streams of one connection are ended before it is closed. One
-// of them is forgotten an hour.
+// endedOfOne is how many streams of one connection are ended before the connection is closed. The count drops
+// by one every hour.
 const endedOfOne = 64
 
 // sending is a stream that notes when it is in a send.
 type sending struct {
 	grpc.ServerStream
 	turns atomic.Uint64 // odd: in a send
-	end   chan struct{} // closed to end the stream; by look alone
+	end   chan struct{} // closed to end the stream; only look closes it
 	conn  *netlimit.Conn
 
-	seen  uint64 // turns at the last look; look's alone
-	looks int    // looks at which it was in that same send; look's alone
+	seen  uint64 // turns at the last look; only look uses it
+	looks int    // looks that found it in the same send; only look uses it
 }
 
 func (s *sending) SendMsg(m any) error {
@@ -68,7 +66,7 @@ func (u *unread) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo,
 	u.mu.Lock()
 	u.streams[s] = struct{}{}
 	u.mu.Unlock()
-	done := make(chan error, 1) // the one result, which nobody may wait for
+	done := make(chan error, 1) // buffered, since stream may have returned
 	u.handlers.Go(func() {      // waited for by wait; ends with the stream
 		done <- handler(srv, s)
 		u.mu.Lock()
@@ -84,7 +82,7 @@ func (u *unread) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo,
 	}
 }
 
-// look ends the streams that are too many.
+// look ends the longest-stuck streams beyond the limit.
 func (u *unread) look() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -113,5 +111,5 @@ func (u *unread) look() {
 	}
 }
 
-// wait blocks until no handler runs. The server is to be stopped before.
+// wait blocks until no handler runs. Stop the server first.
 func (u *unread) wait() { u.handlers.Wait() }

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setUserTimeout is TCP_USER_TIMEOUT (RFC 5482): how long what was sent may stay
-// unacknowledged, or the peer's window closed.
+// setUserTimeout sets TCP_USER_TIMEOUT (RFC 5482): how long sent data may stay unacknowledged, or the peer's
+// window may stay closed.
 func setUserTimeout(c *net.TCPConn, d time.Duration) error {
 	raw, err := c.SyscallConn()
 	if err != nil {

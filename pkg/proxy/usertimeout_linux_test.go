@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy"
 )
 
-// gRPC sets it only on what it sees to be TCP, and does not see it through ours.
+// gRPC sets the user timeout only on a connection that it recognizes as TCP, and our wrapper hides that.
 func TestAPeerThatTakesNothingIsGivenUp(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
