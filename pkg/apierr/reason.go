@@ -45,7 +45,7 @@ const (
 	KeyOffset       = "offset"         // the offset that was asked for, or of the record that has the request id
 	KeyLowest       = "lowest"         // first readable offset
 	KeyNext         = "next"           // offset after the last readable one
-	KeyVisible      = "visible"        // the answering node's next offset
+	KeyVisible      = "visible"        // the answering node's position; a next offset for callers that know no positions
 	KeyWant         = "want"           // the sequence number that would have been accepted
 	KeyGot          = "got"            // the sequence number that was sent
 	KeyEpoch        = "epoch"          // the producer's current epoch
