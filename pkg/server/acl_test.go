@@ -26,10 +26,10 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// lines is a log of which a test looks for lines.
+// lines is a log in which a test searches for lines.
 type lines struct{ testutil.Log }
 
-// with are the lines with all of parts.
+// with returns the lines that contain all of parts.
 func (l *lines) with(parts ...string) (found []string) {
 next:
 	for line := range strings.Lines(l.String()) {
@@ -109,12 +109,12 @@ func TestAPolicyDecides(t *testing.T) {
 	requireDenied(t, err, "bob, for whom p1 speaks, may not produce")
 }
 
-// What streams were allowed is asked again after a reload, and only then.
+// The rights of open streams are checked again after a reload, and only then.
 func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
 	p := startPoliced(t, everybody)
 	p.put("one")
 	type stream struct {
-		// next says that the stream goes on: that it was told of another record.
+		// next returns nil if the stream goes on, that is, if it gets an answer about another record.
 		next func() error
 	}
 	produceOn := func(name string) stream {
@@ -180,10 +180,10 @@ func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
 	}
 }
 
-// A read that has waited shows nothing that came after its caller was shut out.
+// A read that has waited returns no record that arrived after its caller lost the right.
 func TestAReadThatWaitsIsDecidedAgain(t *testing.T) {
 	p := startPoliced(t, everybody)
-	p.follow()                 // it waits: one that leads would say that there is no such position
+	p.follow()                 // a follower waits; a leader would answer that there is no such position
 	got := make(chan error, 1) // 1: the result
 	go func() {
 		_, err := p.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MinPosition: 1, WaitMs: 20_000})
@@ -195,7 +195,7 @@ func TestAReadThatWaitsIsDecidedAgain(t *testing.T) {
 	requireDenied(t, <-got, "bob, for whom p1 speaks, may not consume")
 }
 
-// The same for everybody behind a proxy that may speak for nobody any more.
+// Streams also end when their proxy loses the right to impersonate.
 func TestAProxyThatMayNotSpeakAnyMore(t *testing.T) {
 	p := startPoliced(t, everybody)
 	s, err := p.proxyFor("p1", "alice").FetchStream(ctxOf(t), &nodev1.FetchRequest{HeartbeatMs: 10})
@@ -209,8 +209,7 @@ func TestAProxyThatMayNotSpeakAnyMore(t *testing.T) {
 	requireDenied(t, err, "p1 may not impersonate")
 }
 
-// A batch that was taken is acknowledged before its stream ends: nothing that was
-// appended is told to have been refused.
+// A submitted batch is acknowledged before its stream ends, so no appended batch is reported as refused.
 func TestWhatWasTakenIsAcknowledgedBeforeTheEnd(t *testing.T) {
 	p := startPoliced(t, everybody)
 	p.hold()
@@ -234,20 +233,20 @@ func TestWhatWasTakenIsAcknowledgedBeforeTheEnd(t *testing.T) {
 	require.Equal(t, 3, p.count(), "a batch was taken after the rules had changed")
 }
 
-// A reader that does not read is told too, and soon.
+// The stream of a reader that does not read also ends, and soon.
 func TestAStuckReaderIsCutOff(t *testing.T) {
 	p := startPoliced(t, everybody) // with a send timeout of half a minute
 	for range 64 {
 		p.put(strings.Repeat("x", 64<<10))
 	}
-	narrow := p.dial(tlsconf.RoleClient, "bob", grpc.WithStaticStreamWindowSize(64<<10)) // else it may hold it all
+	narrow := p.dial(tlsconf.RoleClient, "bob", grpc.WithStaticStreamWindowSize(64<<10)) // a larger window might hold all records
 	s, err := logv1.NewLogClient(narrow).ConsumeStream(ctxOf(t), &logv1.ConsumeRequest{})
 	require.NoError(t, err)
 	_, err = s.Recv()
 	require.NoError(t, err)
 	p.reload("p, alice, *, consume\n")
 	require.Eventually(t, func() bool { return len(p.log.with("denied", "bob")) == 1 }, 20*time.Second, 5*time.Millisecond)
-	// Its handler is over, though nobody reads, and long before the send timeout.
+	// The handler returns although the client does not read, and long before the send timeout.
 	require.Eventually(t, func() bool { return handled(t, p.reg, "ConsumeStream", "PermissionDenied") == 1 }, 20*time.Second, 5*time.Millisecond)
 	for err == nil {
 		_, err = s.Recv()
@@ -284,7 +283,7 @@ func TestAuditNamesBoth(t *testing.T) {
 	require.Empty(t, p.log.with("audit: allowed", "Produce"), "one line for every record would be no audit")
 }
 
-// One who is refused ten thousand times does not fill the disk, nor hide others.
+// A caller that is refused ten thousand times neither fills the disk nor hides other callers' lines.
 func TestAuditIsBounded(t *testing.T) {
 	p := startPoliced(t, "p, ops, *, admin\n")
 	mallory := p.as("mallory")
@@ -303,8 +302,8 @@ func TestAuditIsBounded(t *testing.T) {
 	require.Len(t, p.log.with("audit: allowed", "ops"), 1)
 }
 
-// Calls and streams that come while the rules change are decided by the old ones or
-// by the new ones, and none that the new ones refuse goes on under the old.
+// Calls and streams that arrive during a reload are decided by the old rules or by the new ones. A stream
+// that the new rules refuse does not go on under the old ones.
 func TestCallsRaceReloads(t *testing.T) {
 	p := startPoliced(t, everybody)
 	p.put("one")
@@ -330,7 +329,7 @@ func TestCallsRaceReloads(t *testing.T) {
 		p.put("more")
 		p.reload("p, alice, *, consume\n")
 	}
-	// What has been open is over: a record that comes now is no more bob's.
+	// After the last reload, bob may not read any more.
 	denied, err := p.as("bob").ConsumeStream(ctx, &logv1.ConsumeRequest{})
 	require.NoError(t, err)
 	_, err = denied.Recv()

@@ -21,18 +21,17 @@ import (
 )
 
 const (
-	// appendWindow is how many batches of an Append stream may be. A proxy keeps
-	// to five, of 256 KiB or of one record.
+	// appendWindow and appendBytes limit the unacknowledged batches of an Append stream. A proxy sends at
+	// most five, each of 256 KiB or of one record.
 	appendWindow = 16
 	appendBytes  = 8 << 20
-	// appendPatience is how long a batch on it may wait for its principal's rate. A
-	// proxy takes a leader that is silent for three seconds to be gone; one that says
-	// OVERLOADED it asks again when told, with the same sequences.
+	// appendPatience is how long a batch may wait for its principal's rate. A proxy treats a leader that is
+	// silent for three seconds as gone. After OVERLOADED, it retries at the given time with the same
+	// sequences.
 	appendPatience = time.Second
 )
 
-// appendStream answers Node.Append. Whose producer ids these are is settled when
-// the stream opens.
+// appendStream answers Node.Append. The owner of its producer ids is fixed when the stream opens.
 func (s *Server) appendStream(stream grpc.ServerStream) error {
 	by := callerOf(stream.Context())
 	owner := by.owner()
@@ -66,8 +65,8 @@ func (s *Server) parseAppend(ctx context.Context, by caller, in []byte) (w write
 	return w, err
 }
 
-// appendDefault returns the write of a batch without parts. Its refusal ends the stream, which is why
-// a proxy sends parts on another one.
+// appendDefault returns the write of a batch without parts. Refusing such a batch ends the stream, so a proxy
+// sends batches with parts on another stream.
 func (s *Server) appendDefault(by caller, r *record.AppendRequest) (write, error) {
 	if _, err := s.permit(by, record.DefaultTopic); err != nil {
 		return write{}, err
@@ -80,8 +79,8 @@ func (s *Server) appendDefault(by caller, r *record.AppendRequest) (write, error
 	return write{batch: replica.Batch{Count: r.Count, Key: r.Key, Records: records, Timestamp: now}}, nil
 }
 
-// appendParts returns the write of a batch with parts. The proxy has had topics enabled, but the cluster
-// may have been put back to an older copy since. Then any group that may be written enables them again.
+// appendParts returns the write of a batch with parts. The proxy has enabled topics, but the cluster may have
+// been restored from an older copy since. Any permitted group then enables them again.
 func (s *Server) appendParts(ctx context.Context, by caller, parts []record.Part) (w write, err error) {
 	w = s.judge(by, parts)
 	if s.topics.IsEnabled() {

@@ -21,7 +21,7 @@ import (
 	"github.com/logd-io/logd/pkg/server"
 )
 
-// batch is an AppendRequest of one record a value.
+// batch returns an AppendRequest with one record per value.
 func batch(seq uint64, values ...string) *nodev1.AppendRequest {
 	var recs []byte
 	for _, v := range values {
@@ -234,8 +234,7 @@ func TestAppendBoundsWhatIsInFlight(t *testing.T) {
 	}
 }
 
-// Large records wait for each other, where many of them would be more than the node
-// has in flight for everybody.
+// Large records wait for each other, because many of them would exceed the node's limit of bytes in flight.
 func TestProduceStreamBoundsItsBytes(t *testing.T) {
 	r := start(t)
 	r.hold()
@@ -271,10 +270,10 @@ func TestProduceStreamBoundsItsBytes(t *testing.T) {
 	require.NoError(t, <-sent)
 }
 
-// A stream's window takes room when it is used: there may be thousands that are idle.
+// A stream allocates its window only when it is used, because thousands of streams may be idle.
 func TestAnIdleProduceStreamIsSmall(t *testing.T) {
 	const streams = 100
-	least := uint64(math.MaxUint64) // of several tries: what others allocate counts too
+	least := uint64(math.MaxUint64) // of several tries, since other goroutines' allocations count too
 	for range 5 {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// auditWindow is what the bounds on lines are for.
+	// auditWindow is the period to which the limits on lines apply.
 	auditWindow = time.Second
-	// auditLines are the lines of one kind in a window, and auditShare those about one
-	// certificate, so that one certificate's lines do not crowd out the others'.
+	// auditLines limits the lines of one kind in a window. auditShare limits the lines about one certificate,
+	// so that they do not crowd out the others.
 	auditLines = 50
 	auditShare = 5
 )
 
-// audit logs refused calls, and calls that changed the cluster, with their certificates. Refusals
-// have bounds of their own, so that no number of them hides the rest.
+// audit logs refused calls, and calls that changed the cluster, with their certificates. Refusals have their
+// own limits, so that they cannot crowd out the other lines.
 type audit struct {
 	logger   hclog.Logger
 	left     prometheus.Counter
@@ -41,7 +41,7 @@ func newAudit(logger hclog.Logger, reg prometheus.Registerer) *audit {
 	return a
 }
 
-// denied tells of a call or stream that was refused.
+// denied logs a refused call or stream.
 func (a *audit) denied(by caller, method string, err error) {
 	if out, ok := a.refusals.take(time.Now(), by.identity.Name); ok {
 		a.logger.Warn("denied", about(by, method, out, "why", err)...)
@@ -50,12 +50,12 @@ func (a *audit) denied(by caller, method string, err error) {
 	a.left.Inc()
 }
 
-// allowed tells of a call that was let through. more are further pairs for the line.
+// allowed logs a permitted call. more holds further key-value pairs for the line.
 func (a *audit) allowed(by caller, method string, more ...any) {
 	a.allowedWithin(&a.changes, by, method, more...)
 }
 
-// consumer tells of a call that may change a cursor or a queue. Clients' lines do not crowd out the operators'.
+// consumer logs a call that may change a cursor or a queue. Clients' lines do not crowd out the operators'.
 func (a *audit) consumer(by caller, name record.Consumer, more ...any) {
 	q := &a.users
 	if by.identity.Role == tlsconf.RoleAdmin {
@@ -72,8 +72,7 @@ func (a *audit) allowedWithin(q *quota, by caller, method string, more ...any) {
 	a.left.Inc()
 }
 
-// about are the pairs of a line. left_out is how many there would have been since
-// the last one.
+// about returns the key-value pairs of a line. left_out counts the lines dropped since the last one.
 func about(by caller, method string, out uint64, more ...any) []any {
 	pairs := append([]any{"method", method, "certificate", by.identity.String(), "principal", by.principal}, more...)
 	if out > 0 {
@@ -82,12 +81,12 @@ func about(by caller, method string, out uint64, more ...any) []any {
 	return pairs
 }
 
-// quota bounds lines, in windows that begin with a line.
+// quota limits the lines in a window. A window begins with its first line.
 type quota struct {
 	mu    sync.Mutex
 	until time.Time      // end of the window; guarded by mu
-	lines int            // in it; guarded by mu
-	by    map[string]int // those of a certificate's name, no more names than lines; guarded by mu
+	lines int            // lines in the window; guarded by mu
+	by    map[string]int // lines by certificate name, so no more names than lines; guarded by mu
 	out   uint64         // left out since the last line; guarded by mu
 }
 

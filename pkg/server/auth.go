@@ -21,14 +21,14 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// maxPrincipal bounds what a proxy may claim in bytes.
+// maxPrincipal limits the bytes of the principal that a proxy claims.
 const maxPrincipal = 2048
 
 // caller is the identity on a request's connection, and the principal that the request is for.
 type caller struct {
 	identity tlsconf.Identity
-	// principal is the client a proxy speaks for, and for everybody else the
-	// name in the certificate.
+	// principal is the client for which a proxy makes the call. For other callers it is the name in the
+	// certificate.
 	principal string
 	grant     authz.Grant
 	rates     *throttle.Throttle // of principal; nil: it has none
@@ -94,8 +94,8 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 			return nil, err
 		}
 	}
-	// A proxy's own calls, such as to watch the cluster, are not its clients'. Peers and
-	// operators are to get through above all when there is much to do.
+	// A proxy's own calls, such as watching the cluster, do not count against its clients' rates. Peers and
+	// operators have no rates, because they must get through especially under load.
 	if id.Role == tlsconf.RoleClient || ask.Proxied {
 		by.rates = s.rates
 		if err := by.rates.Call(by.principal); err != nil {
@@ -108,10 +108,9 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 	return context.WithValue(ctx, callerKey{}, by), nil
 }
 
-// ours refuses a call that a proxy meant for another cluster. Everybody of that one may
-// have been wiped, and this one begun at their addresses: what the proxy's clients wrote
-// there has not been read here, and what they would write here is not meant for it. The
-// proxy tries elsewhere, as with a node that is not ready.
+// ours refuses a call that a proxy meant for another cluster. All nodes of that cluster may have been wiped,
+// and this cluster started at their addresses. It lacks the records that the proxy's clients wrote, and their
+// new records are not meant for it. The proxy tries another node, as it does when a node is not ready.
 func (s *Server) ours(ctx context.Context, by caller, method string) error {
 	meant := metadata.ValueFromIncomingContext(ctx, record.MetadataCluster)
 	if len(meant) == 0 {
@@ -129,12 +128,12 @@ func (s *Server) ours(ctx context.Context, by caller, method string) error {
 	return apierr.Draining{}
 }
 
-// principalOf is the one name in what a proxy has said.
+// principalOf returns the principal that a proxy claims. There must be exactly one.
 func principalOf(claimed []string) (string, error) {
 	if len(claimed) != 1 || claimed[0] == "" || len(claimed[0]) > maxPrincipal {
 		return "", apierr.PermissionDenied{Why: record.MetadataPrincipal + ": exactly one name is needed"}
 	}
-	// What a header cannot hold comes percent-encoded.
+	// Characters that a header cannot hold are percent-encoded.
 	name, err := url.PathUnescape(claimed[0])
 	if err != nil {
 		return "", apierr.PermissionDenied{Why: record.MetadataPrincipal + ": not percent-encoded"}
@@ -142,22 +141,22 @@ func principalOf(claimed []string) (string, error) {
 	return name, nil
 }
 
-// refused is a denial as the caller is told it.
+// refused audits a denial and returns the error for the caller.
 func (s *Server) refused(by caller, method string, err error) error {
 	s.audit.denied(by, method, err)
 	return apierr.PermissionDenied{Why: err.Error()}
 }
 
-// standing watches over a grant for as long as a stream goes by it.
+// standing keeps checking the grant of an open stream.
 type standing struct {
 	s  *Server
 	by caller
 }
 
-// changed is closed when the rules have changed since the last look.
+// changed returns a channel that is closed when the rules have changed since the last look.
 func (g *standing) changed() <-chan struct{} { return g.by.grant.Changed() }
 
-// look asks again, and gives the refusal if the stream may not go on.
+// look renews the grant. It returns the refusal if the stream may not go on.
 func (g *standing) look() error {
 	grant, err := g.s.authz.Renew(g.by.grant)
 	if err != nil {
@@ -167,7 +166,7 @@ func (g *standing) look() error {
 	return nil
 }
 
-// still refuses a read whose caller may not read any more after what it has waited for.
+// still refuses a read whose caller has lost the right while the read waited.
 func (s *Server) still(by caller) error {
 	leave := standing{s, by}
 	select {
@@ -197,8 +196,8 @@ func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	return resp, nil
 }
 
-// note writes the access log's line of a call that has ended. One that was refused is
-// told under the certificate's name.
+// note writes the access log's line for a call that has ended. A refused call is logged under the
+// certificate's name.
 func (s *Server) note(ctx *context.Context, method string, begin time.Time, err *error) {
 	by := callerOf(*ctx).principal
 	if p, ok := peer.FromContext(*ctx); ok && by == "" {
@@ -232,8 +231,8 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	return nil
 }
 
-// untilStop ends a stream of a handler that is not ours when the server stops: a
-// health watch would otherwise last until its client goes, and hold up a drain.
+// untilStop runs a library's stream handler, and ends the stream when the server stops. A health watch would
+// otherwise last until its client leaves, and hold up a drain.
 func (s *Server) untilStop(handler func() error) error {
 	done := make(chan error, 1) // room for the one result, which may not be waited for
 	s.helpers.Go(func() { done <- handler() })

@@ -21,9 +21,9 @@ const (
 	backupBatches = 8192
 )
 
-// PlanBackup returns the topics at one position, behind everything acknowledged before the call. The log
-// shows whole entries only, so that position cuts no atomic batch. The cursors and queues are those of the
-// same entry, so the backup has the output or the dead letter of a record if and only if they have finished it.
+// PlanBackup returns the topics at one position, after everything acknowledged before the call. The log shows
+// whole entries only, so that position cuts no atomic batch. The cursors and queues come from the same entry.
+// So the backup has the output or the dead letter of a record if and only if they have finished that record.
 func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
 	by, name := callerOf(ctx), req.GetTopic()
 	if name != "" { // first, so that only a caller with the right learns whether the topic exists
@@ -68,7 +68,7 @@ func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
 	return &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), RetainNanos: int64(t.Age)}
 }
 
-// planConsumers adds the consumers of the topic only, or of all topics, to the plan.
+// planConsumers adds consumers to the plan: those of the topic named by only, or all if only is empty.
 func planConsumers(plan *nodev1.BackupPlan, only string, consumers []*machine.Consumer, topics []catalog.Topic) {
 	for _, c := range consumers {
 		if only != "" && c.Topic != only {
@@ -96,14 +96,15 @@ func (s *Server) permitBackup(by caller, plan *nodev1.BackupPlan) (changed <-cha
 		if err != nil {
 			return nil, err
 		}
-		if i == 0 { // the oldest rules that were asked
+		if i == 0 { // the first check used the oldest rules
 			changed = granted.grant.Changed()
 		}
 	}
 	return changed, nil
 }
 
-// refusePartialBackup refuses the backup of a program without topics if it would leave out a topic or a cursor.
+// refusePartialBackup refuses a backup by a program that knows no topics, if it would leave out a topic or a
+// cursor.
 func (s *Server) refusePartialBackup() error {
 	topics, err := s.topics.List()
 	if len(topics) > 1 || len(s.topics.Consumers()) > 0 {

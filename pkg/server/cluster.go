@@ -17,7 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// answerTime bounds the question to the voters whether they are there.
+// answerTime limits the wait for the voters to confirm that they are alive.
 const answerTime = 2 * time.Second
 
 // GetServers lists the storage nodes of the Raft configuration whose address is
@@ -33,9 +33,8 @@ func (s *Server) GetServers(context.Context, *logv1.GetServersRequest) (*logv1.G
 	return resp, nil
 }
 
-// WatchCluster sends the view at once and whenever it changes, and as often as the request
-// says if nothing but the offsets does. It ends when the server stops, after a view that says
-// so.
+// WatchCluster sends the view at once and whenever it changes. If only the offsets change, the request
+// decides how often it is sent. When the server stops, the stream ends after a view that reports this.
 func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.ServerStreamingServer[nodev1.ClusterView]) error {
 	heartbeat, step := time.Duration(req.GetHeartbeatMs())*time.Millisecond, req.GetOffsetsStep()
 	if heartbeat == 0 {
@@ -47,7 +46,7 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 		draining := s.draining
 		for {
 			changed := s.replica.Changes()
-			var grown <-chan struct{} // asked for before the log is looked at, so that nothing is missed
+			var grown <-chan struct{} // obtained before reading the log's end, so that no growth is missed
 			if step > 0 {
 				grown = s.growth.next(s)
 			}
@@ -76,7 +75,7 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 					draining, due = nil, true // closed for good
 				case <-ctx.Done():
 					if draining != nil {
-						_ = snd.send(s.clusterView(req.GetPositions())) // the last word; the stream ends either way
+						_ = snd.send(s.clusterView(req.GetPositions())) // the last view; the stream ends either way
 					}
 					return context.Cause(ctx)
 				}
@@ -85,8 +84,8 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 	})
 }
 
-// growth tells that the log has grown, at most once in an OffsetsInterval: a thousand proxies
-// need not be woken for each record, nor look by themselves.
+// growth signals that the log has grown, at most once per OffsetsInterval. The streams of a thousand proxies
+// thus neither wake for each record nor poll.
 type growth struct {
 	once sync.Once
 
@@ -135,7 +134,7 @@ func (g *growth) follow(s *Server) {
 }
 
 // bounds returns where this node's log begins and ends: as positions, or else as offsets of the topic
-// "default". An offset that the node cannot tell is 0.
+// "default". An offset that the node cannot determine is 0.
 func (s *Server) bounds(positions bool) (lowest, visible uint64) {
 	if positions {
 		return s.log.Lowest(), s.log.Visible()
@@ -166,8 +165,8 @@ func (s *Server) peers(v replica.View) []*nodev1.Peer {
 	return peers
 }
 
-// Join takes the caller's node into the configuration as a non-voter. A node
-// that is in it already stays what it is, and one that was removed stays out.
+// Join adds the caller's node to the configuration as a non-voter. A node that is already in it keeps its
+// role, and a removed node is refused.
 func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
 	name := callerOf(ctx).identity.Name
 	if !idOf(req.GetId(), name) {
@@ -190,13 +189,13 @@ func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 		case idOf(p.ID, name):
 			why := fmt.Sprintf("%s is in the configuration as %s; remove that id first: logd operator raft remove-peer %s", name, p.ID, p.ID)
 			if at := s.address(s.cfg.NodeID); at != "" {
-				why += " -address " + at // the node that is told this can pass nothing on
+				why += " -address " + at // the joining node cannot forward the command to the leader
 			}
 			return nil, apierr.Invalid{Field: "id", Why: why}
 		}
 	}
-	// Only a node that was in the configuration is bound to the cluster. A leader that was
-	// deposed, and does not know, may not know that it has been taken in either.
+	// Only a node that was in the configuration is bound to the cluster. But a leader that is deposed without
+	// knowing it may have missed the node's addition, so confirm leadership first.
 	if req.GetClusterId() != "" {
 		if _, err := s.replica.ReadIndex(ctx); err != nil {
 			return nil, fmt.Errorf("join %s: %w", req.GetId(), err)
@@ -235,7 +234,7 @@ func (s *Server) Promise(ctx context.Context, req *nodev1.PromiseRequest) (*node
 	return &nodev1.PromiseResponse{}, nil
 }
 
-// Stats tells how this node's Raft and log stand.
+// Stats returns the state of this node's Raft and log.
 func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResponse, error) {
 	st, v := s.replica.Stats(), s.view()
 	var pilot *nodev1.Autopilot
@@ -257,8 +256,8 @@ func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 	}, nil
 }
 
-// TransferLeadership hands leadership on and returns the next leader. A follower has its leader
-// do so, for a caller that asks for that.
+// TransferLeadership transfers leadership and returns the next leader. A follower forwards the request to its
+// leader if the caller asks for that.
 func (s *Server) TransferLeadership(ctx context.Context, req *nodev1.TransferLeadershipRequest) (*nodev1.TransferLeadershipResponse, error) {
 	follows := s.leaderOnly()
 	if follows != nil && !req.GetPassOn() {
@@ -320,11 +319,10 @@ func (s *Server) RemovePeer(ctx context.Context, req *nodev1.RemovePeerRequest) 
 	return &nodev1.RemovePeerResponse{}, nil
 }
 
-// bearable refuses a removal that the voters that are left could not commit, since too few of
-// them answer. Raft goes by the new configuration at once: it would have no leader until
-// the others are back, though the node that was to go is alive. So it is when an operator
-// names one that lives in place of one that died. They are asked now, and not looked up:
-// that leads since a moment ago knows of no node that it is dead.
+// bearable refuses a removal that the remaining voters could not commit because too few of them answer. This
+// happens when an operator names a live node instead of a dead one. Raft uses the new configuration at once,
+// so the cluster would have no leader until the others are back, although the removed node is alive. bearable
+// asks the voters directly, because a new leader does not know yet which nodes are dead.
 func (s *Server) bearable(ctx context.Context, id string) error {
 	if s.cfg.Answers == nil {
 		return nil

@@ -64,7 +64,7 @@ func TestWatchClusterTicksForOffsets(t *testing.T) {
 	}
 }
 
-// A proxy that says so hears of offsets only when they have moved far, and otherwise a heartbeat.
+// On request, a proxy gets new offsets only when they have moved far, and otherwise a heartbeat.
 func TestWatchClusterIsQuiet(t *testing.T) {
 	r := start(t, func(c *server.Config) { c.OffsetsInterval = 5 * time.Millisecond })
 	w, err := r.proxy().WatchCluster(ctxOf(t), &nodev1.WatchClusterRequest{HeartbeatMs: uint32(time.Hour.Milliseconds()), OffsetsStep: 3})
@@ -193,7 +193,7 @@ func TestAdministration(t *testing.T) {
 	_, err = a.RemovePeer(ctxOf(t), &nodev1.RemovePeerRequest{Id: otherID})
 	require.Equal(t, apierr.ReasonNotLeader, apierr.ReasonOf(err))
 
-	// As a follower it passes on what it is asked to pass on.
+	// A follower forwards the request if PassOn is set.
 	_, err = a.TransferLeadership(ctxOf(t), &nodev1.TransferLeadershipRequest{PassOn: true, TargetId: "n9.00000009"})
 	require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
 	got, err = a.TransferLeadership(ctxOf(t), &nodev1.TransferLeadershipRequest{PassOn: true, TargetId: selfID})
@@ -220,8 +220,7 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 	}
 }
 
-// With one of three dead, the loss of another that lives would be the end: it is the
-// dead one that was meant.
+// With one of three voters dead, removing a live one would lose the majority. The operator meant the dead one.
 func TestRemovalThatNobodyCouldCommitIsRefused(t *testing.T) {
 	const third, fourth = "n3.00000003", "n4.00000004"
 	var dead atomic.Pointer[string]
@@ -251,7 +250,7 @@ func TestRemovalThatNobodyCouldCommitIsRefused(t *testing.T) {
 	nobody := ""
 	dead.Store(&nobody)
 	require.NoError(t, remove(otherID))
-	// Of four the loss of one alive and one dead leaves two of three.
+	// With four voters, removing a live one while another is dead leaves two of three.
 	dead.Store(&died)
 	r.set(func(v *replica.View) { v.Peers[3].Voter = true })
 	require.NoError(t, remove(otherID))

@@ -11,21 +11,21 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
-// frame is a message in its wire format. The hot methods take and give frames,
-// so that records are neither decoded nor encoded on their way through.
+// frame is a message in its wire format. The hot methods take and return frames, so that records are neither
+// decoded nor encoded on their way through.
 type frame struct {
 	// in is a received message; it belongs to the receiver.
 	in []byte
-	// borrows asks that a large message be received into pooled, which the receiver gives back.
+	// borrows asks the codec to put a large message into pooled. The receiver returns that to the pool.
 	borrows bool
 	pooled  *[]byte
-	// waits says that the request asks to wait for a record.
+	// waits is true if the request asks to wait for a record.
 	waits bool
 	// out is a message to send, in pieces that do not change any more, unless they
 	// lie in room.
 	out [][]byte
-	// room, which may be nil, is where pieces of out lie. It is gRPC's from the
-	// sending on, which is done once, and free for the next read when all is written.
+	// room, which may be nil, holds pieces of out. The frame is sent only once, and gRPC then owns room. gRPC
+	// frees it for the next read when everything is written.
 	room mem.Buffer
 }
 

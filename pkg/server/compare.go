@@ -6,8 +6,8 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// CompareHash tells a peer this node's hash of the state at an announced entry. A
-// difference makes this node ask the voters as well.
+// CompareHash returns this node's hash of the state at an announced entry to a peer. If the hashes differ,
+// this node asks the voters as well.
 func (s *Server) CompareHash(ctx context.Context, req *nodev1.CompareHashRequest) (*nodev1.CompareHashResponse, error) {
 	known, hash, err := s.replica.CompareHash(callerOf(ctx).identity.Name, req.GetIndex(), req.GetHash())
 	if err != nil {

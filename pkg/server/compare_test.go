@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// CompareHash of the fake knows the entries below 10, at each of which its hash is
-// ten times the index, and says who asked it.
+// CompareHash of the fake knows the entries below 10, where its hash is ten times the index. It checks the
+// caller's name.
 func (n *node) CompareHash(name string, index, _ uint64) (bool, uint64, error) {
 	switch {
 	case name != "n2":

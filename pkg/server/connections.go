@@ -11,10 +11,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// connections are what others hold of the RPC port. Clients and proxies have a bound
-// each, so that a client that forgets to close keeps no proxy out; one client has half
-// of theirs at most, so that it does not keep out all others. Nodes and admins always get
-// in, and are only counted.
+// connections counts and limits the connections to the RPC port. Clients and proxies have separate limits, so
+// that a client that forgets to close keeps no proxy out. One client may use at most half of the clients'
+// limit, so that it does not keep out all others. Nodes and admins are only counted.
 type connections struct {
 	fresh   *netlimit.Newest // have shown no certificate yet
 	known   map[tlsconf.Role]*netlimit.Gate
@@ -64,7 +63,7 @@ func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections,
 	return c, nil
 }
 
-// keep lets a connection stay for as long as it likes, now that it is known whose it is.
+// keep lets a connection stay open indefinitely, once its caller is identified.
 func (c *connections) keep(conn *netlimit.Conn, id tlsconf.Identity) error {
 	err := conn.KeepFor(c.known[id.Role], id.Name)
 	var full *netlimit.FullError

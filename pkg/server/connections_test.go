@@ -17,8 +17,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// Clients that keep too many connections open are refused more, one of them before the
-// others; proxies, nodes and admins still get in, and a place that is given back is free.
+// Clients with too many open connections are refused further ones, and a single client reaches its own limit
+// first. Proxies, nodes and admins still get in, and closing a connection frees its slot.
 func TestConnectionsAreBounded(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	r := start(t, func(c *server.Config) { c.Connections, c.Registerer = netlimit.Budget{New: 8, Kept: 4}, reg })

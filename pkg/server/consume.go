@@ -122,7 +122,7 @@ func (s *Server) streamFrom(stream grpc.ServerStream, q reading) error {
 type responder func(rec []byte, offset record.Offset) *frame
 
 // sendSome waits for the record at q.offset and for the caller's rate. It sends some of the records from
-// there on, and moves q.offset behind them.
+// there on, and moves q.offset past them.
 func (s *Server) sendSome(ctx context.Context, snd *sender, q *reading, respond responder) error {
 	if err := q.wait(ctx, q.offset); err != nil {
 		return err

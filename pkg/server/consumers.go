@@ -71,8 +71,8 @@ func (s *Server) changeConsumer(ctx context.Context, name record.Consumer, chang
 	return state, err
 }
 
-// listConsumers calls add for each of a page of the queues, or else of the cursors, that the caller may see. It
-// returns whether another page follows.
+// listConsumers calls add for one page of the queues, or else of the cursors, that the caller may see. It
+// reports whether another page follows.
 func (s *Server) listConsumers(ctx context.Context, req *logv1.ListConsumersRequest, queues bool, add func(consumerState)) (more bool, _ error) {
 	by, topic, name := callerOf(ctx), req.GetTopic(), req.GetName()
 	if err := s.openList(ctx, by, topic); err != nil {
@@ -91,7 +91,7 @@ func (s *Server) listConsumers(ctx context.Context, req *logv1.ListConsumersRequ
 			return true, nil
 		}
 		switch state, err := s.stateOf(c); {
-		case err == nil, state.lag.Records > 0: // retention may just have taken the record that tells the age
+		case err == nil, state.lag.Records > 0: // retention may just have removed the record that gives the age
 			add(state)
 			room--
 		case !errors.Is(err, catalog.ErrNotFound):

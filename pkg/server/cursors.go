@@ -50,7 +50,7 @@ func (s *Server) consumeCursor(ctx context.Context, req *logv1.TopicConsumeReque
 	})
 }
 
-// tokenRoom is what the fields around a record usually take in a response, beside the names in its token.
+// tokenRoom is the usual size of the fields around a record in a response, without the names in its token.
 const tokenRoom = 64
 
 // cursorResponse returns a ConsumeResponse with the record before done.

@@ -23,19 +23,19 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// alive checks that the server still serves somebody well-behaved, at the first attempt
-// unless it may come late.
+// alive checks that the server still serves a well-behaved client. The first attempt must succeed, unless
+// opts has late.
 func (r *rig) alive(opts ...grpc.CallOption) {
 	r.t.Helper()
 	_, err := r.client().Produce(ctxOf(r.t), &logv1.ProduceRequest{}, opts...)
 	require.NoError(r.t, err)
 }
 
-// late tries again where a handshake has 200 ms, for which a busy machine is too slow.
+// late makes a call retry its connection. It is for tests that allow a handshake 200 ms, which a busy machine
+// may miss.
 func late() grpc.CallOption { return grpc.WaitForReady(true) }
 
-// shaken is a connection whose handshake was in time, which may take a few on a busy
-// machine.
+// shaken returns a connection whose handshake finished in time. That may take a few attempts on a busy machine.
 func (r *rig) shaken(conf *tls.Config) (conn *tls.Conn) {
 	r.t.Helper()
 	testutil.Eventually(r.t, testBound, func() (err error) {
@@ -75,7 +75,7 @@ func TestDispatchByALPN(t *testing.T) {
 	_, err := got.Read(buf)
 	require.NoError(t, err)
 	require.Equal(t, "raft", string(buf))
-	// Nor does closing the server: it is not the server's any more.
+	// Closing the server does not affect it either, because the server has handed it over.
 	r.alive(late())
 	r.end()
 	_, err = got.Write([]byte("back"))

@@ -78,7 +78,7 @@ func TestDrain(t *testing.T) {
 	_, err = watch.Recv()
 	require.Equal(t, apierr.Draining{}, reasonOf(t, err))
 
-	// What had begun ends well: acknowledgements, then the reason.
+	// The batches under way are acknowledged, and then the stream ends with the reason.
 	r.settle(a, nil)
 	r.settle(b, nil)
 	r.settle(c, nil)
@@ -116,7 +116,7 @@ func TestMetrics(t *testing.T) {
 	require.Zero(t, handled(t, reg, "Produce", "Internal"))
 }
 
-// handled is how often a method has ended with a code.
+// handled returns how often a method has ended with a code.
 func handled(t *testing.T, reg *prometheus.Registry, method, code string) (n float64) {
 	families, err := reg.Gather()
 	require.NoError(t, err)

@@ -13,7 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// EnableTopics switches the cluster to topics for good, unless the caller may not write those it names.
+// EnableTopics switches the cluster to topics for good. The caller must have the right to write the named
+// topics.
 func (s *Server) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsRequest) (*nodev1.EnableTopicsResponse, error) {
 	if n := len(req.GetTopics()); n == 0 || n > record.MaxParts {
 		return nil, apierr.Invalid{Field: "topics", Why: fmt.Sprintf("%d names, not 1 to %d", n, record.MaxParts)}
@@ -29,8 +30,8 @@ func (s *Server) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsReque
 	return &nodev1.EnableTopicsResponse{}, s.enableFor(ctx, by, parts...)
 }
 
-// enableFor enables topics if there are parts, on whose topics the caller has the right. The switch has
-// no way back, so a request that would fail after it is refused before it.
+// enableFor enables topics if there are parts. The caller already has the right on their topics. The switch
+// cannot be undone, so enableFor first refuses a request that would fail after it.
 func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part) error {
 	if len(parts) == 0 || s.topics.IsEnabled() {
 		return nil

@@ -4,7 +4,7 @@ import (
 	"io"
 )
 
-// NewProduceStream makes what a ProduceStream has from its first moment on.
+// NewProduceStream allocates the state that a ProduceStream has from its start.
 func NewProduceStream() any { return newPipeline(produceWindow, produceBytes, nil, stages{}) }
 
 // TakenAfterEnd counts the messages a stream submits after its end is queued.
@@ -20,14 +20,14 @@ func TakenAfterEnd(messages int) (submissions int) {
 	return submissions
 }
 
-// RequestsUnderWay is how many records with a request id are remembered.
+// RequestsUnderWay returns how many records with a request id are remembered.
 func (s *Server) RequestsUnderWay() int {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
 	return max(len(s.requests.queue), len(s.requests.byKey))
 }
 
-// ToConnectAnew is how many clients will be told to when another node leads.
+// ToConnectAnew returns how many clients will be told to reconnect when another node leads.
 func (s *Server) ToConnectAnew() (n int) {
 	s.clients.mu.Lock()
 	defer s.clients.mu.Unlock()

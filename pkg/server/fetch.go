@@ -32,8 +32,8 @@ func fetchBytes(asked uint32) int {
 type fetching struct {
 	reading
 	req     nodev1.FetchRequest
-	named   bool   // the method is one whose request names the topic
-	cluster string // named for a backup
+	named   bool   // the request names the topic
+	cluster string // the cluster id, set for a backup
 }
 
 // parseFetch returns the read that a FetchRequest asks for.
@@ -79,7 +79,7 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetching) (*frame, error) {
 	return s.fetched(f)
 }
 
-// fetched returns a response with the batches from f.offset on, and moves f.offset behind them.
+// fetched returns a response with the batches from f.offset on, and moves f.offset past them.
 func (s *Server) fetched(f *fetching) (*frame, error) {
 	var r room
 	batches, err := s.read(f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()), &r)
@@ -145,8 +145,8 @@ func (s *Server) fetchStream(named bool) streamHandler {
 	}
 }
 
-// sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate
-// allows none for so long.
+// sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate allows
+// none within the heartbeat interval.
 func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetching, heartbeat time.Duration) (err error) {
 	may := f.offset < f.topic.Next
 	if may {
@@ -184,9 +184,9 @@ func (s *Server) follow(stream grpc.ServerStream, q *reading, seen uint64, bound
 	})
 }
 
-// tail runs a stream that reads: headers go out at once, and its context is
-// cancelled, after the message under way, with DRAINING when the server stops, and
-// with PERMISSION_DENIED when its caller may not read any more.
+// tail runs a stream that reads, and sends its headers at once. It cancels the context of work with DRAINING
+// when the server stops, and with PERMISSION_DENIED when the caller loses its right. This takes effect after
+// the message under way.
 func (s *Server) tail(stream grpc.ServerStream, work func(context.Context, *sender) error) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(errEnded)

@@ -20,8 +20,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// Nobody makes up series: not by methods, nor by the principals that a proxy names,
-// nor by request ids.
+// A caller cannot create metric series: not by method names, by the principals that a proxy names, or by
+// request ids.
 func TestNoCallerMakesUpSeries(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	r := start(t, func(c *server.Config) { c.Registerer = reg })
@@ -60,7 +60,7 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 	t.Logf("%d series", before)
 }
 
-// A line a call, of those that were refused too.
+// The access log has one line per call, also for refused calls.
 func TestAccessLog(t *testing.T) {
 	log := new(lines)
 	r := start(t, func(c *server.Config) {

@@ -49,8 +49,8 @@ type pending struct {
 func (p *pending) Done() <-chan struct{}           { return p.done }
 func (p *pending) Result() (replica.Result, error) { return p.res, p.err }
 
-// node is a replica and its log in memory. Batches are appended at once unless
-// held, and then when the test settles them.
+// node is a replica and its log in memory. It appends a batch at once or, if batches are held, when the test
+// settles it.
 type node struct {
 	server.Replica // nil: this node has no named topics
 	topics         *catalog.Catalog
@@ -77,7 +77,7 @@ type node struct {
 	confirm   func(context.Context) (record.Position, error) // what ReadIndex does, if set
 	waits     atomic.Int64                                   // in Wait now
 	keys      map[[16]byte]uint64                            // offsets by request key
-	elected   bool                                           // just now: OffsetOf knows of nothing
+	elected   bool                                           // just elected: OffsetOf knows no keys
 }
 
 func newNode() *node {
@@ -256,7 +256,7 @@ func (n *node) Stats() replica.Stats {
 	return replica.Stats{State: v.State, Term: v.Term, LeaderID: v.LeaderID, Visible: n.Visible(), LastContact: -1}
 }
 
-// Peers is what View shows, and what the test says View does not show yet.
+// Peers returns the peers of View, and those that the test has added but View does not show yet.
 func (n *node) Peers() []replica.Peer {
 	v := n.View()
 	n.mu.Lock()
@@ -354,8 +354,7 @@ func (n *node) Wait(ctx context.Context, off uint64) error {
 	}
 }
 
-// ReadInto puts every batch into memory of the reader's, as a log that comes from
-// the disk does.
+// ReadInto puts every batch into the reader's memory, as a log does that reads from the disk.
 func (n *node) ReadInto(off uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -437,7 +436,7 @@ func start(t *testing.T, tweak ...func(*server.Config)) *rig {
 	return r
 }
 
-// dial connects as somebody.
+// dial connects with a certificate of that role and name.
 func (r *rig) dial(role tlsconf.Role, name string, opts ...grpc.DialOption) *grpc.ClientConn {
 	r.t.Helper()
 	src := r.ca.Source(r.t, role, name)
@@ -459,7 +458,7 @@ func (r *rig) client() logv1.LogClient {
 
 func (r *rig) proxy() nodev1.NodeClient { return r.proxyFor("p1", "alice") }
 
-// proxyFor is a proxy that speaks for principal in every call.
+// proxyFor returns a proxy that makes every call for principal.
 func (r *rig) proxyFor(name, principal string) nodev1.NodeClient {
 	with := func(ctx context.Context) context.Context {
 		return metadata.AppendToOutgoingContext(ctx, "logd-original-principal", principal)
@@ -473,7 +472,7 @@ func (r *rig) proxyFor(name, principal string) nodev1.NodeClient {
 		})))
 }
 
-// testBound is for what should not take a second.
+// testBound is the timeout for steps that should take less than a second.
 const testBound = 20 * time.Second
 
 func ctxOf(t *testing.T) context.Context {
@@ -488,7 +487,7 @@ func drainConn(c net.Conn) ([]byte, error) {
 	return io.ReadAll(c)
 }
 
-// ReadIndex confirms the leadership of a node that leads, unless the test says else.
+// ReadIndex confirms the leadership of a node that leads, unless the test overrides it.
 func (n *node) ReadIndex(ctx context.Context) (record.Position, error) {
 	n.mu.Lock()
 	confirm := n.confirm

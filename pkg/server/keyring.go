@@ -7,24 +7,24 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// ListKeys tells how far each gossip key has got.
+// ListKeys reports how far each gossip key has spread.
 func (s *Server) ListKeys(context.Context, *nodev1.ListKeysRequest) (*nodev1.Keyring, error) {
 	return s.keyring(Keyring.ListKeys)
 }
 
-// InstallKey returns all members of gossip a key.
+// InstallKey gives a key to all members of gossip.
 func (s *Server) InstallKey(ctx context.Context, req *nodev1.InstallKeyRequest) (*nodev1.Keyring, error) {
 	s.logger.Info("gossip key to be installed", "by", callerOf(ctx).identity.Name)
 	return s.keyring(func(k Keyring) (*nodev1.Keyring, error) { return k.InstallKey(req.GetKey()) })
 }
 
-// UseKey has all members of gossip encrypt with a key.
+// UseKey makes all members of gossip encrypt with a key.
 func (s *Server) UseKey(ctx context.Context, req *nodev1.UseKeyRequest) (*nodev1.Keyring, error) {
 	s.logger.Info("gossip key to be used", "by", callerOf(ctx).identity.Name, "key", req.GetId(), "force", req.GetForce())
 	return s.keyring(func(k Keyring) (*nodev1.Keyring, error) { return k.UseKey(req.GetId(), req.GetForce()) })
 }
 
-// RemoveKey has all members of gossip forget a key.
+// RemoveKey makes all members of gossip forget a key.
 func (s *Server) RemoveKey(ctx context.Context, req *nodev1.RemoveKeyRequest) (*nodev1.Keyring, error) {
 	s.logger.Info("gossip key to be removed", "by", callerOf(ctx).identity.Name, "key", req.GetId(), "force", req.GetForce())
 	return s.keyring(func(k Keyring) (*nodev1.Keyring, error) { return k.RemoveKey(req.GetId(), req.GetForce()) })

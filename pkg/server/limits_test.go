@@ -22,7 +22,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// rawConn is a connection of a client that no gRPC library made.
+// rawConn returns a client's HTTP/2 connection without a gRPC library.
 func (r *rig) rawConn() *http2test.Conn {
 	r.t.Helper()
 	conf := r.ca.Source(r.t, tlsconf.RoleClient, "app").Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "n1")
@@ -73,13 +73,13 @@ func TestPingsAreBounded(t *testing.T) {
 	r.alive()
 }
 
-// A client that minds the limit waits for its turn; what does not mind it is refused.
+// A client that respects the limit waits for its turn. Streams beyond the limit are refused.
 func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 	r := start(t, func(c *server.Config) { c.MaxConcurrentStreams = 5 })
 	c := r.rawConn()
 	for range 10 {
 		id := c.Call(logv1.Log_ConsumeStream_FullMethodName)
-		require.NoError(t, c.WriteData(id, true, []byte{0, 0, 0, 0, 0})) // a request that says nothing
+		require.NoError(t, c.WriteData(id, true, []byte{0, 0, 0, 0, 0})) // an empty request
 	}
 	refused := map[uint32]bool{}
 	c.Until("the refusals", func(f http2.Frame) bool {
@@ -113,14 +113,14 @@ func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 	select {
 	case err := <-answered:
 		t.Fatalf("a sixth call got in: %v", err)
-	case <-time.After(50 * time.Millisecond): // nothing tells that it waits
+	case <-time.After(50 * time.Millisecond): // no event shows that it waits
 	}
 	cancel()
 	require.NoError(t, <-answered)
 }
 
-// A connection ends at its age, so that a certificate that is replaced, or a node that
-// is back, is looked at again; nobody's calls fail of it.
+// A connection ends at its age, so that a replaced certificate or a node that is back gets noticed. No call
+// fails because of that.
 func TestConnectionsEndAtTheirAge(t *testing.T) {
 	r := start(t, func(c *server.Config) { c.ConnectionAge = 200 * time.Millisecond })
 	c := r.rawConn()

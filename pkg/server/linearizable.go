@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// linearWait bounds a linearizable read, unless the caller's deadline does: the
-	// leader's answer, and on a follower the wait for what the leader said.
+	// linearWait limits a linearizable read, unless the caller's deadline is earlier. It covers the leader's
+	// answer and, on a follower, the wait to catch up with that answer.
 	linearWait = 5 * time.Second
 	// askTimeout bounds one question to the leader, for all reads that wait for it.
 	askTimeout = 2 * time.Second
@@ -25,8 +25,8 @@ const (
 // a caller.
 var errUnconfirmed = errors.New("no majority has confirmed who leads in time")
 
-// linearTime bounds what a linearizable read may take. A caller with a deadline
-// gets a little less, so that it hears a reason and not only that time was up.
+// linearTime returns a context that limits a linearizable read. It ends a little before the caller's
+// deadline, so that the caller gets a reason instead of a plain timeout.
 func linearTime(ctx context.Context) (context.Context, context.CancelFunc) {
 	left := linearWait
 	if d, ok := ctx.Deadline(); ok {
@@ -38,7 +38,7 @@ func linearTime(ctx context.Context) (context.Context, context.CancelFunc) {
 // ReadPoint is what a node must show before it answers a linearizable read.
 type ReadPoint struct {
 	Position     record.Position
-	TopicChanges uint64 // topics created, set or deleted, which takes no position
+	TopicChanges uint64 // counts creations, changes and deletions of topics, which take no position
 }
 
 // confirm returns what this node shows after a majority has confirmed that it leads.
@@ -90,8 +90,8 @@ func (r *reader) linearize(ctx context.Context) (point ReadPoint, err error) {
 	return point, err
 }
 
-// askLeader is one round of questions to the leader. What is wrong on the way to it
-// is nothing that the caller of this node can act on but by asking another.
+// askLeader asks the leader once for its ReadPoint. If the leader cannot be reached, the caller gets BEHIND,
+// because all it can do is ask another node.
 func (r *reader) askLeader(ctx context.Context, _ int) (point ReadPoint, err error) {
 	v := r.replica.View()
 	if v.LeaderID == "" || v.LeaderID == r.self || r.readIndex == nil {
@@ -112,7 +112,7 @@ func (r *reader) askLeader(ctx context.Context, _ int) (point ReadPoint, err err
 	return point, r.behind()
 }
 
-// ReadIndex tells a follower, on the leader, what a read that begins now has to see.
+// ReadIndex runs on the leader, and returns to a follower the point that a read which begins now has to see.
 func (s *Server) ReadIndex(ctx context.Context, _ *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
 	point, err := s.reader.confirm(ctx)
 	if err != nil {
@@ -121,8 +121,8 @@ func (s *Server) ReadIndex(ctx context.Context, _ *nodev1.ReadIndexRequest) (*no
 	return &nodev1.ReadIndexResponse{Term: s.replica.View().Term, Position: uint64(point.Position), TopicChanges: point.TopicChanges}, nil
 }
 
-// unaryOnly refuses linearizable on a stream: what one shows moves on with the log,
-// and its first record would be the only one the word could be about.
+// unaryOnly refuses linearizable on a stream. A stream follows the log, so the guarantee could apply only to
+// its first record.
 func unaryOnly(linearizable bool) error {
 	if linearizable {
 		return apierr.Invalid{Field: "linearizable", Why: "is for a single read, not for a stream"}

@@ -35,7 +35,7 @@ var linearReads = map[string]func(*rig, context.Context, uint64) error{
 	},
 }
 
-// leaderSays makes the other node, which leads, answer like that.
+// leaderSays makes the other node, which leads, answer with say.
 func leaderSays(say func(ctx context.Context, leader string) (record.Position, error)) func(*server.Config) {
 	return func(c *server.Config) {
 		if say == nil {
@@ -56,7 +56,7 @@ func TestLinearizableReadOnTheLeader(t *testing.T) {
 			require.NoError(t, read(r, ctxOf(t), 1))
 			require.Equal(t, apierr.OutOfRange{Offset: 2, Next: 2}, reasonOf(t, read(r, ctxOf(t), 2)))
 
-			// It is asked to confirm itself, whether the record is there or not.
+			// The leader confirms its leadership, whether the record is there or not.
 			r.confirmWith(func(context.Context) (record.Position, error) {
 				return 0, &replica.NotLeaderError{LeaderID: otherID, Term: 5}
 			})
@@ -92,14 +92,14 @@ func TestLinearizableReadOnAFollower(t *testing.T) {
 			r.follow()
 			r.put("0", "1")
 
-			// Stale: without the flag it answers what it has, or that it does not know.
+			// Without the flag, the follower answers from its own log, which may be stale.
 			_, err := r.client().Consume(ctxOf(t), &logv1.ConsumeRequest{Offset: 1})
 			require.NoError(t, err)
 			require.Zero(t, asked.Load())
 			_, err = r.client().Consume(ctxOf(t), &logv1.ConsumeRequest{Offset: 2})
 			require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, err))
 
-			// With it, it waits for what the leader said, whatever is read.
+			// With the flag, it waits for the leader's position, whichever offset is read.
 			got := make(chan error, 1)
 			go func() { got <- read(r, ctxOf(t), 0) }()
 			if name == "Fetch" {
@@ -112,15 +112,14 @@ func TestLinearizableReadOnAFollower(t *testing.T) {
 				require.NoError(t, <-got)
 			}
 			require.NoError(t, read(r, ctxOf(t), 2))
-			// It has come as far as the leader had: it may say that there is no more.
+			// It has caught up with the leader, so it may answer that there are no more records.
 			require.Equal(t, apierr.OutOfRange{Offset: 3, Next: 3}, reasonOf(t, read(r, ctxOf(t), 3)))
 			require.Equal(t, apierr.OutOfRange{Offset: 9, Next: 3}, reasonOf(t, read(r, ctxOf(t), 9)))
 		})
 	}
 }
 
-// What the leader says against it reaches the caller by a reason, and so does what
-// goes wrong on the way to it.
+// The caller gets an error with a reason if the leader refuses or cannot be reached.
 func TestLinearizableReadRefused(t *testing.T) {
 	for name, tc := range map[string]struct {
 		say  func(context.Context, string) (record.Position, error)
@@ -216,8 +215,7 @@ func TestFollowersShareQuestions(t *testing.T) {
 		return 0
 	}
 	require.Eventually(t, func() bool { return started() == 21 }, 20*time.Second, time.Millisecond)
-	// All are in their handlers, or just before them: they need one question more, or
-	// a few.
+	// All reads are in their handlers, or about to be, so they need only one more question, or a few.
 	answer <- 1
 	questions := 1
 	done := make(chan struct{})
@@ -233,7 +231,7 @@ func TestFollowersShareQuestions(t *testing.T) {
 	require.LessOrEqual(t, questions, 8)
 }
 
-// A drain ends whoever waits for the leader.
+// A drain ends the reads that wait for the leader.
 func TestDrainEndsQuestions(t *testing.T) {
 	r := start(t, leaderSays(func(ctx context.Context, _ string) (record.Position, error) {
 		<-ctx.Done()

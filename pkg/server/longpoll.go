@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 )
 
-// A wait ends early enough for its empty answer to arrive: by a tenth of the time that the call has left, within
-// these bounds.
+// A wait ends early, so that its empty answer arrives in time. The margin is a tenth of the time that the
+// call has left, within these bounds.
 const (
 	minAnswerTime = 20 * time.Millisecond
 	maxAnswerTime = time.Second

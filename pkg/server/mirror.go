@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// mirrorReplica is what node.v1.Mirror needs of the replicated log besides Replica.
+// mirrorReplica has the methods that node.v1.Mirror needs besides those of Replica.
 type mirrorReplica interface {
 	StartTopic(ctx context.Context, name string, first record.Offset) error
 	ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error)
@@ -33,7 +33,7 @@ func (s *Server) registerMirror() {
 	}
 }
 
-// StartTopic gives the next record of an empty or missing topic an offset.
+// StartTopic sets the next offset of an empty or missing topic.
 func (m *mirrorServer) StartTopic(ctx context.Context, req *nodev1.StartTopicRequest) (*nodev1.StartTopicResponse, error) {
 	by, err := m.s.permit(callerOf(ctx), req.GetTopic())
 	if err != nil {

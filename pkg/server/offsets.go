@@ -9,11 +9,10 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// electedWait bounds how long a new leader may take to apply its first entry
-// before it is asked in vain.
+// electedWait limits how long a call waits for a new leader to apply its first entry.
 const electedWait = time.Second
 
-// GetOffsets tells where the topic "default" begins and ends on this node.
+// GetOffsets returns where the topic "default" begins and ends on this node.
 func (s *Server) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
 	q := s.readDefault(callerOf(ctx))
 	o, err := s.offsets(ctx, &q, req.Time)
@@ -23,7 +22,7 @@ func (s *Server) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest) (
 	return &logv1.GetOffsetsResponse{Lowest: o.Lowest, Next: o.Next, AtTime: o.AtTime}, nil
 }
 
-// GetOffsets tells where a topic begins and ends on this node.
+// GetOffsets returns where a topic begins and ends on this node.
 func (t *topicsServer) GetOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest) (*logv1.TopicOffsetsResponse, error) {
 	q, err := t.s.readTopic(callerOf(ctx), req.GetTopic(), 0)
 	if err != nil {
@@ -81,9 +80,9 @@ func (s *Server) offsets(ctx context.Context, q *reading, unixNano *int64) (*log
 	return resp, nil
 }
 
-// caughtUp waits, on a node that has just been elected, until it has applied an
-// entry of its own term. Before that its log may end below what the leader before
-// it acknowledged, while the caller takes a leader's word for the end of the log.
+// caughtUp waits, on a node that has just been elected, until it has applied an entry of its own term. Until
+// then its log may end below the records that the previous leader acknowledged, and callers trust the end
+// that a leader reports.
 func (s *Server) caughtUp(ctx context.Context) error {
 	var bound <-chan time.Time
 	for {

@@ -15,10 +15,10 @@ import (
 // refusal is why this node has refused a part. The zero value means that it has not.
 type refusal struct {
 	err     error
-	records []byte // that the part had
+	records []byte // the records that the part had
 }
 
-// judge makes a write of parts, which it changes. A group that this node refuses stays in the batch
+// judge returns the write for parts, and modifies them. A group that this node refuses stays in the batch
 // without its records, so that the producer's sequence moves on and the other groups keep their outcome.
 func (s *Server) judge(by caller, parts []record.Part) write {
 	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.cfg.Clock().UnixNano()}}
@@ -44,8 +44,8 @@ func (s *Server) judge(by caller, parts []record.Part) write {
 	return w
 }
 
-// storeGroup gives the records of a group the form in which the log stores them, in at most room bytes,
-// or returns why the group is refused.
+// storeGroup converts the records of a group to their stored form, in at most room bytes, or returns why the
+// group is refused.
 func (s *Server) storeGroup(by caller, group []record.Part, now int64, room int) error {
 	for i := range group {
 		p := &group[i]
@@ -108,8 +108,8 @@ func (p *parted) refusalOf(r replica.Result, at, end int) error {
 	case refused && first.Refused:
 		return p.refused[at].err
 	case refused && e.Verdict == machine.KeyReused && p.s.reused(e.Topic, e.Next, r.Position, p.parts[e.Part].Records) == nil:
-		// It may be an honest repeat, of which a topic is deleted or a key forgotten. A refusal would have
-		// the client send it again under another id.
+		// This may be a true repeat, if one of its topics was deleted or a key was forgotten. After a
+		// refusal, the client would send it again under another id.
 		return fmt.Errorf("%w: this request id has appended these records to topic %q at offset %d, but is not known for every part",
 			apierr.OutcomeUnknown{}, e.Topic, e.Next)
 	case result.Err != nil || !result.Duplicate || first.Key == record.Key{}:

@@ -15,22 +15,22 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// submitted is a batch of a stream on its way through Raft, or, with err, the end
-// of the stream: io.EOF for a clean one.
+// submitted is a batch of a stream on its way through Raft. If err is set, it marks the end of the stream
+// instead; io.EOF is a clean end.
 type submitted struct {
-	seq     uint64 // what the stream calls the batch
+	seq     uint64 // the stream's sequence number for the batch
 	number  uint64 // among the batches of the stream, from 1
 	count   uint32
-	cost    int64 // of the stream's bytes
+	cost    int64 // bytes taken from the pipeline's room
 	pending Pending
 	trace   *traced
 	err     error
 }
 
-// stages is what a kind of stream does with each message. An error of a stage ends the stream.
+// stages are the steps that a kind of stream applies to each message. An error of a stage ends the stream.
 type stages struct {
-	// prepare makes a write of a received message. It may wait. The write must not refer to in, whose
-	// memory takes another message afterwards.
+	// prepare turns a received message into a write. It may wait. The write must not refer to in, whose
+	// memory is reused for another message.
 	prepare func(ctx context.Context, in []byte) (write, error)
 	// submit hands the write to the replica. It does not wait.
 	submit func(w write) (submitted, error)
@@ -41,17 +41,17 @@ type stages struct {
 // pipeline is an ordered stream of batches: one goroutine receives and submits
 // them, another acknowledges them, in the order they came.
 type pipeline struct {
-	// pace, unless it is nil, waits until a message of n bytes may be submitted. Nothing
-	// behind that is received meanwhile, so the order stays. Its error ends the stream.
+	// pace, unless it is nil, waits until a message of n bytes may be submitted. No later message is received
+	// meanwhile, which keeps the order. Its error ends the stream.
 	pace func(ctx context.Context, n int) error
 	stages
 
-	// slots holds a token for every batch submitted and not acknowledged, and room
-	// their bytes, so that both bound what one stream has in flight. Who sends more
-	// is not refused but waits.
+	// slots holds a token for every batch that is submitted and not acknowledged, and room counts their
+	// bytes. Together they limit what one stream has in flight. A client that sends more is not refused but
+	// waits.
 	slots chan struct{}
 	room  *semaphore.Weighted
-	bytes int64 // all there is of room
+	bytes int64 // the capacity of room
 
 	mu    sync.Mutex
 	ended bool          // guarded by mu; once true, nothing is submitted or queued
@@ -69,8 +69,8 @@ func newPipeline(window int, bytes int64, pace func(context.Context, int) error,
 	}
 }
 
-// run ends with the stream: nil after the client closed its side and everything
-// is acknowledged, otherwise why.
+// run serves the stream until it ends. It returns nil if the client has closed its side and everything is
+// acknowledged, and otherwise the cause.
 func (p *pipeline) run(s *Server, stream grpc.ServerStream) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(errEnded)
@@ -80,8 +80,8 @@ func (p *pipeline) run(s *Server, stream grpc.ServerStream) error {
 	}
 	s.helpers.Go(func() { p.receive(ctx, stream) })
 	snd := newSender(stream)
-	// Whatever ends the stream, what was submitted is acknowledged before. Acknowledgements
-	// that are not read say nothing about it.
+	// Submitted batches are acknowledged before the stream ends, whatever ends it. If the client does not
+	// read the acknowledgements, their outcome is unknown to it.
 	ending := func(why error) (cut bool) {
 		p.end(why)
 		return false
@@ -116,7 +116,7 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 			p.end(err)
 			return
 		}
-		cost := min(int64(len(in.in)), p.bytes) // a larger one alone
+		cost := min(int64(len(in.in)), p.bytes) // a larger message takes all the room
 		if w.alone {
 			cost = p.bytes
 		}
@@ -126,8 +126,8 @@ func (p *pipeline) receive(ctx context.Context, stream grpc.ServerStream) {
 	}
 }
 
-// take submits and queues under one lock, so that nothing is submitted behind
-// the end of the stream. It says whether the stream goes on.
+// take submits and queues under one lock, so that nothing is submitted after the end of the stream. It
+// reports whether the stream goes on.
 func (p *pipeline) take(w write, cost int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -154,8 +154,8 @@ func (p *pipeline) put(b submitted) {
 	}
 }
 
-// taken is all that is queued. It leaves the place of what was taken before to the next,
-// so that a stream has places for what it has had in flight, and none for its window.
+// taken empties the queue and returns its batches. The queue reuses before, the result of the previous call.
+// A stream thus allocates only for the batches that it has had in flight, not for its whole window.
 func (p *pipeline) taken(before []submitted) []submitted {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,8 +212,8 @@ func (p *pipeline) settle(ctx context.Context, snd *sender, b submitted) error {
 	r, err := b.pending.Result()
 	b.trace.settled(r, err)
 	if err != nil {
-		// What was submitted behind it is not acknowledged either: its outcome
-		// is unknown to the client, and a sequence settles it.
+		// Later batches are not acknowledged either. Their outcome is unknown to the client, and their
+		// sequences let a retry settle it.
 		p.end(err)
 		return settled(err)
 	}
@@ -229,8 +229,8 @@ func (p *pipeline) settle(ctx context.Context, snd *sender, b submitted) error {
 	return nil
 }
 
-// refuse ends the stream at b, and returns the client's error. A refusal promises that nothing behind b
-// is appended. So the outcome is unknown if more is in flight, as when b's topic was deleted under it.
+// refuse ends the stream at b, and returns the client's error. A refusal promises that no later batch is
+// appended. So the outcome is unknown if more are in flight, as when b's topic was deleted meanwhile.
 func (p *pipeline) refuse(b submitted, refusal error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

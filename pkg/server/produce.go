@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	// produceWindow is how many records of a ProduceStream may be unacknowledged, and
-	// produceBytes of how many bytes: a sixteenth of what a node has in flight, by
-	// default.
+	// produceWindow and produceBytes limit the unacknowledged records of a ProduceStream. produceBytes is a
+	// sixteenth of what a node may have in flight by default.
 	produceWindow = 1024
 	produceBytes  = 2 << 20
 )
@@ -26,8 +25,8 @@ type write struct {
 	batch replica.Batch
 	// refused has an element for each part if this node has refused any, and is nil otherwise.
 	refused []refusal
-	// alone says that the state machine may well refuse the batch. A ProduceStream then has nothing else
-	// in flight, so that it appends no record behind a refusal.
+	// alone is true if the state machine may well refuse the batch. A ProduceStream then has nothing else in
+	// flight, so that it appends no record after a refusal.
 	alone       bool
 	traceparent []byte // of a batch from a proxy
 }
@@ -44,7 +43,7 @@ func (s *Server) logRecord(_ caller, in []byte) (write, error) {
 	return s.one(rec)
 }
 
-// one makes a batch without parts of a single record.
+// one returns the write of a single record, as a batch without parts.
 func (s *Server) one(rec []byte) (write, error) {
 	now := s.cfg.Clock().UnixNano()
 	stored, err := record.Store(rec, s.cfg.MaxRecordBytes, now)
@@ -179,8 +178,8 @@ func (s *Server) submit(w write, t *traced) (Pending, error) {
 	return &parted{p, s, w.batch.Parts, w.refused}, nil
 }
 
-// pace makes what comes on a stream wait for the rates of its caller, each message
-// most at most (0: as long as it takes). It is nil when there are none.
+// pace returns a function that makes a stream's message wait for the caller's rates. most limits each wait; 0
+// means no limit. pace returns nil if the caller has no rates.
 func (c caller) pace(most time.Duration) func(ctx context.Context, n int) error {
 	if c.rates == nil {
 		return nil

@@ -76,7 +76,7 @@ func TestRequestRate(t *testing.T) {
 	require.Equal(t, taken, r.count(), "what was refused has not been submitted")
 	require.Positive(t, throttled(t, reg, "request_rate", "refused"))
 
-	// Whose rate it is not: other clients, operators, a proxy's own calls.
+	// The rate does not apply to other clients, operators, or a proxy's own calls.
 	_, err := logv1.NewLogClient(r.dial(tlsconf.RoleClient, "other")).Produce(ctxOf(t), &logv1.ProduceRequest{Record: &logv1.Record{}})
 	require.NoError(t, err)
 	admin := nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "ops"))
@@ -87,7 +87,7 @@ func TestRequestRate(t *testing.T) {
 		_, err = own.Stats(ctxOf(t), &nodev1.StatsRequest{})
 		require.NoError(t, err)
 	}
-	// Whose it is, by whatever way in.
+	// It applies to the principal also through a proxy.
 	proxied := r.proxyFor("p1", "app")
 	r.put("x")
 	testutil.Eventually(t, 20*time.Second, func() error {
@@ -100,8 +100,8 @@ func TestRequestRate(t *testing.T) {
 	})
 }
 
-// A call with too much is refused before anything of it is submitted, and gets in when
-// it was told to come again.
+// A call above the rate is refused before anything is submitted. It succeeds after the retry delay that it
+// was given.
 func TestProduceRateOfCalls(t *testing.T) {
 	r, _ := rated(t, throttle.Rates{Produce: 4 * mib})
 	app := r.client()
@@ -122,8 +122,8 @@ func TestProduceRateOfCalls(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Streams with too much wait: all of it is submitted, in its order, and another
-// principal on the same proxy's connection notices nothing.
+// A stream above the rate waits, and all its batches are submitted in order. Another principal on the same
+// proxy's connection is not affected.
 func TestProduceRateOfStreams(t *testing.T) {
 	const batches = 6
 	r, reg := rated(t, throttle.Rates{Produce: mib}) // less than the slowest machine takes
@@ -176,9 +176,8 @@ func TestProduceRateOfStreams(t *testing.T) {
 	}
 }
 
-// A batch that would wait for so long that a proxy takes its leader for dead is
-// refused, and with it what is behind it: there is no gap, and the same sequence is
-// taken later.
+// A batch is refused if it would wait so long that a proxy takes its leader for dead. The batches after it
+// are refused too, so there is no gap, and the same sequence is accepted later.
 func TestProduceRateLeavesNoGap(t *testing.T) {
 	r, reg := rated(t, throttle.Rates{Produce: 1024})
 	stream := r.append()
@@ -201,8 +200,8 @@ func TestProduceRateLeavesNoGap(t *testing.T) {
 	}
 }
 
-// A stream that may not have what there is keeps saying that it is alive, and misses
-// nothing; single reads are refused meanwhile, and others read on.
+// A stream above its rate keeps sending heartbeats, and misses no record. Single reads are refused meanwhile,
+// and other principals go on reading.
 func TestConsumeRate(t *testing.T) {
 	const records = 7
 	r, reg := rated(t, throttle.Rates{Consume: 1})
@@ -245,7 +244,7 @@ func TestConsumeRate(t *testing.T) {
 	require.GreaterOrEqual(t, time.Since(begun), 500*time.Millisecond)
 }
 
-// A drain does not wait for who waits.
+// A drain ends the calls that wait for their rate.
 func TestDrainEndsWaits(t *testing.T) {
 	r, reg := rated(t, throttle.Rates{Produce: 1024, Consume: 1024})
 	for range 6 {

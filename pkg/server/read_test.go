@@ -72,7 +72,7 @@ func TestFetchIsSlicedToTheOffset(t *testing.T) {
 	}
 }
 
-// What a node says of the end of the log depends on whether it leads.
+// A node's answer at the end of the log depends on whether it leads.
 func TestEndOfTheLog(t *testing.T) {
 	const end = 2
 	read := map[string]func(*rig, uint64) error{
@@ -151,7 +151,7 @@ func TestADeposedLeaderDeniesNoOffset(t *testing.T) {
 				return 0, &replica.NotLeaderError{LeaderID: otherID, Term: 5}
 			})
 			require.Equal(t, apierr.Behind{Visible: 2}, reasonOf(t, read(r)))
-			r.confirmWith(func(ctx context.Context) (record.Position, error) { // nobody answers it
+			r.confirmWith(func(ctx context.Context) (record.Position, error) { // no voter answers
 				<-ctx.Done()
 				return 0, context.Cause(ctx)
 			})
@@ -300,7 +300,7 @@ func TestConsumerThatDoesNotReadIsCutOff(t *testing.T) {
 			}
 			cc := r.dial(tlsconf.RoleAdmin, "slow")
 			stream, resp := open(r, cc)
-			// Not a message is read until the server has given up.
+			// The client reads no message until the server has given up.
 			testutil.Eventually(t, 20*time.Second, func() error {
 				if handled(t, reg, method, "ResourceExhausted") == 0 {
 					return errors.New("still sending")
@@ -337,8 +337,7 @@ func TestOffsetsAtATime(t *testing.T) {
 	}
 }
 
-// For a backup, and for nothing else, batches come with their timestamps and the cluster
-// is named.
+// Only a stream for a backup has the batches' timestamps and the cluster's id.
 func TestFetchStreamForBackup(t *testing.T) {
 	r := start(t)
 	r.mu.Lock()

@@ -14,10 +14,10 @@ import (
 
 const (
 	defaultWait = 50 * time.Millisecond
-	// confirmTime bounds the question whether this node still leads: a round of
-	// heartbeats, on a path that is an error anyway.
+	// confirmTime limits the check that this node still leads. The check takes a round of heartbeats, on a
+	// path that is an error anyway.
 	confirmTime = 2 * time.Second
-	// maxWait bounds what a request may ask for.
+	// maxWait limits the wait that a request may ask for.
 	maxWait = 30 * time.Second
 )
 

@@ -10,8 +10,8 @@ import (
 // readersLinger is how long a reader counts after its call. It covers the pauses of a client that polls.
 const readersLinger = time.Minute
 
-// Readers knows whether clients read from a node. A leader spares itself the announcement of each commit
-// while no follower has readers. The zero value is ready for concurrent use.
+// Readers tracks whether clients read from a node. A leader does not announce each commit while no follower
+// has readers. The zero value is ready for concurrent use.
 type Readers struct {
 	calls atomic.Int64              // reads under way
 	last  atomic.Pointer[time.Time] // when the last one ended

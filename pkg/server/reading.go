@@ -23,12 +23,12 @@ type reading struct {
 	*reader
 	by     caller // its grant is for this topic
 	name   string
-	id     uint64        // that the topic must have; 0: any, until the first look
+	id     uint64        // the id that the topic must have; 0: any, until the first look
 	offset record.Offset // to read next
 	linear bool          // once open, this node has come as far as the leader, and may answer like it
-	// positions says that the caller counts in positions. For any other, the topic is the whole log.
+	// positions is true if the caller counts in positions. Other callers see the topic as the whole log.
 	positions bool
-	// movesOn says that the caller tries another node after BEHIND, as a proxy does.
+	// movesOn is true if the caller tries another node after BEHIND, as a proxy does.
 	movesOn bool
 
 	topic catalog.Topic // at the last look
@@ -51,7 +51,7 @@ type proxyRequest interface {
 	GetPositions() bool
 }
 
-// readForProxy begins a read of node.v1. named says that the method reads the request's topic.
+// readForProxy begins a read of node.v1. named is true if the method reads the request's topic.
 func (s *Server) readForProxy(by caller, req proxyRequest, named bool) (q reading, err error) {
 	switch topic := req.GetTopic(); {
 	case named:
@@ -134,8 +134,9 @@ func (q *reading) awaitTopic(ctx context.Context, bound time.Duration) {
 	}
 }
 
-// look updates q.topic. This node may lack a topic that the cluster has, so it says TOPIC_NOT_FOUND only
-// after it has caught up with a confirmed leader. A follower leaves that round to a caller that moves on.
+// look updates q.topic. This node may lack a topic that the cluster has, so it returns TOPIC_NOT_FOUND only
+// after it has caught up with a confirmed leader. If q.movesOn, a follower returns BEHIND instead of catching
+// up.
 func (q *reading) look(ctx context.Context) error {
 	err := q.peek()
 	if errors.Is(err, catalog.ErrNotFound) && !q.linear {
@@ -184,11 +185,11 @@ func (q *reading) waitFor(ctx context.Context, off record.Offset, bound time.Dur
 // beyond returns the error for an offset that could not be read at the last look. It returns nil if the
 // offset can be read by now, or has become the next one.
 //
-// Only some nodes know that a record does not exist: a leader that has applied an entry of its own term,
-// and a node that has come as far as a linearizable read must. On any other node the log may just
-// not have come that far. A deposed leader that does not know of its successor would deny an offset that
-// the successor has. So a leader denies an offset behind the next one only after a majority has confirmed
-// that it leads. That the next one is not there yet was true a moment ago in any case.
+// Only some nodes know that a record does not exist: a leader that has applied an entry of its own term, and
+// a node that has caught up for a linearizable read. Any other node may just be behind. A deposed leader that
+// does not know of its successor would deny an offset that the successor has. So a leader denies an offset
+// above the next one only after a majority has confirmed that it leads. Denying the next offset needs no
+// confirmation, because that answer was true a moment ago in any case.
 func (q *reading) beyond(ctx context.Context, off record.Offset) error {
 	leads, far := q.linear || q.replica.View().IsLeader, off > q.topic.Next
 	if leads && far && !q.linear {

@@ -8,32 +8,29 @@ import (
 	"time"
 )
 
-// A client that balances by itself asks for the servers when a connection breaks, and
-// then only. So when leadership has moved, the node that led lets its clients connect anew:
-// it sends them an HTTP/2 GOAWAY that names the highest stream there can be. The client
-// goes on with every stream it has, opens new ones on another connection, and closes this
-// one after the last of them. gRPC sends the same at the end of a connection's age, but
-// offers no way to ask for it: a server's GracefulStop is for all its connections at once,
-// and MaxConnectionAge is set before there are any. So the frame is written between two of
-// gRPC's own.
+// A client that balances by itself asks for the servers only when a connection breaks. So when leadership has
+// moved, the former leader makes its clients reconnect: it sends them an HTTP/2 GOAWAY that names the highest
+// possible stream. The client continues its open streams, opens new ones on another connection, and closes
+// this one after its last stream. gRPC sends the same frame at the end of a connection's age, but offers no
+// way to ask for it: GracefulStop affects all connections at once, and MaxConnectionAge is set before there
+// are any. So this file writes the frame between two of gRPC's own.
 
 const (
-	// movedAfter is how long another node must have led before clients are told. One that
-	// gets leadership back meanwhile tells no client, and by then the other followers know the
-	// leader too, whichever the client asks.
+	// movedAfter is how long another node must have led before clients are told. A node that regains
+	// leadership meanwhile tells no client. By then all followers know the leader, so the client may ask any.
 	movedAfter = 250 * time.Millisecond
-	// movedPace is the time between two clients, since each of them makes handshakes with
-	// several nodes.
+	// movedPace is the pause between telling two clients, since each of them makes handshakes with several
+	// nodes.
 	movedPace = 2 * time.Millisecond
 )
 
-// clients are the connections of clients that are to connect anew when another node leads.
+// clients holds the connections of clients, which must reconnect when another node leads.
 type clients struct {
 	mu  sync.Mutex
-	all map[*clientConn]bool // true: it was here while this node led, or knew no leader; guarded by mu
+	all map[*clientConn]bool // true if it was open while this node led or knew no leader; guarded by mu
 }
 
-// client is a client's new connection as gRPC gets it.
+// client registers a client's new connection, and wraps it for gRPC.
 func (s *Server) client(conn net.Conn) net.Conn {
 	c := &s.clients
 	cc := &clientConn{Conn: conn, of: c}
@@ -42,7 +39,7 @@ func (s *Server) client(conn net.Conn) net.Conn {
 	if c.all == nil {
 		c.all = make(map[*clientConn]bool)
 	}
-	leader := s.replica.View().LeaderID // with mu held, so that led does not come between
+	leader := s.replica.View().LeaderID // under mu, so that led cannot run in between
 	c.all[cc] = leader == "" || leader == s.cfg.NodeID
 	return cc
 }
@@ -53,7 +50,7 @@ func (c *clients) remove(cc *clientConn) {
 	delete(c.all, cc)
 }
 
-// led notes that this node leads: the clients that are here produce here.
+// led marks all connections when this node leads, because their clients then produce here.
 func (c *clients) led() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,7 +59,7 @@ func (c *clients) led() {
 	}
 }
 
-// next takes out one that is to connect anew; nil: there is none.
+// next removes and returns a connection whose client must reconnect, or nil if there is none.
 func (c *clients) next() *clientConn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,14 +72,14 @@ func (c *clients) next() *clientConn {
 	return nil
 }
 
-// followLeader lets clients connect anew after another node has taken the lead, one after
-// the other in no particular order, until done is closed.
+// followLeader makes clients reconnect after another node has become leader, one at a time and in no
+// particular order. It runs until done is closed.
 func (s *Server) followLeader(done <-chan struct{}) {
-	var telling sync.WaitGroup // ends with the connections, which gRPC closes before done is
+	var telling sync.WaitGroup // ends with the connections, which gRPC closes before done is closed
 	defer telling.Wait()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	moved := false // the timer runs for clients to be told
+	moved := false // true while the timer runs to tell clients
 	told := 0
 	for {
 		changed := s.replica.Changes()
@@ -137,13 +134,12 @@ func (c *clientConn) Write(b []byte) (int, error) {
 	n, err := c.write(b)
 	c.mu.Unlock()
 	if err == nil {
-		c.tell() // leave may have come while mu was held
+		c.tell() // leave may have been called while mu was held
 	}
 	return n, err
 }
 
-// write writes b, and the GOAWAY before the first frame that begins in it if one is wanted.
-// mu is held.
+// write writes b. If a GOAWAY is wanted, it goes before the first frame that begins in b. mu is held.
 func (c *clientConn) write(b []byte) (n int, err error) {
 	if c.wanted.Load() {
 		if n = c.frames.rest(b); n < len(b) {
@@ -170,14 +166,14 @@ func (c *clientConn) pass(b []byte) (int, error) {
 	return n, err
 }
 
-// leave tells the client to connect anew. It may wait for the client to read.
+// leave tells the client to reconnect. It may wait for the client to read.
 func (c *clientConn) leave() {
 	c.wanted.Store(true)
 	c.tell()
 }
 
-// tell sends the GOAWAY that is wanted, unless a write is under way or ended within a frame:
-// then that write or the next one does.
+// tell sends the GOAWAY if one is wanted. If a write is under way or has ended within a frame, that write or
+// the next one sends it instead.
 func (c *clientConn) tell() {
 	for c.wanted.Load() && c.mu.TryLock() {
 		between := c.frames.between()
@@ -207,26 +203,26 @@ func (c *clientConn) goAway() error {
 	return err
 }
 
-// frames follows where HTTP/2 frames begin in what is written.
+// frames tracks the boundaries of HTTP/2 frames in the written bytes.
 type frames struct {
-	begun bool    // the first frame, which has to be gRPC's settings, was written in part at least
+	begun bool    // at least part of the first frame, which must be gRPC's settings, was written
 	head  [9]byte // of the frame under way
 	have  int     // how much of head was written
 	body  int     // how much of the frame is still to come after head
 }
 
-// between reports that the last frame is complete, and that there was one.
+// between reports whether a frame has been written and the last one is complete.
 func (f *frames) between() bool { return f.begun && f.have == 0 && f.body == 0 }
 
-// wrote takes note of b.
+// wrote advances f over the written bytes b.
 func (f *frames) wrote(b []byte) {
 	for len(b) > 0 {
 		b = b[f.step(b):]
 	}
 }
 
-// rest is how much of b belongs to the frame that was under way before it, which is the
-// first one at least. It may be all.
+// rest returns how many bytes of b belong to the frame under way, which may be all. Before any write, the
+// first frame counts as under way.
 func (f frames) rest(b []byte) (n int) {
 	for n < len(b) && !f.between() {
 		n += f.step(b[n:])
@@ -237,7 +233,7 @@ func (f frames) rest(b []byte) (n int) {
 	return n
 }
 
-// step takes a part of b, which is not empty, and of one frame at most.
+// step advances f over a prefix of b within one frame, and returns its length. b must not be empty.
 func (f *frames) step(b []byte) (n int) {
 	f.begun = true
 	if f.body > 0 {

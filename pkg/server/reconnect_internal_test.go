@@ -23,8 +23,8 @@ type taken struct {
 func (c *taken) Write(b []byte) (int, error) { return c.Buffer.Write(b) }
 func (c *taken) Read(b []byte) (int, error)  { return c.Buffer.Read(b) }
 
-// However gRPC's frames are cut into writes, and whenever the client is told, it reads the
-// same frames, and one GOAWAY among them, which is not the first.
+// However gRPC's frames are split into writes, and whenever the GOAWAY is requested, the client reads the
+// same frames and one GOAWAY. The GOAWAY is never the first frame.
 func TestAGoAwayComesBetweenFrames(t *testing.T) {
 	for seed := range uint64(300) {
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -81,7 +81,7 @@ func TestAGoAwayComesBetweenFrames(t *testing.T) {
 	}
 }
 
-// A client is told while gRPC writes without a pause, whichever comes first.
+// A client gets its GOAWAY while gRPC writes without a pause, whichever begins first.
 func TestAGoAwayBesideWrites(t *testing.T) {
 	var frame bytes.Buffer
 	require.NoError(t, http2.NewFramer(&frame, nil).WriteSettings())

@@ -30,8 +30,8 @@ func (r *rig) counted(role tlsconf.Role, name string) (logv1.LogClient, *atomic.
 	}))), dials
 }
 
-// A node that does not lead any more lets its clients connect anew, each once. Their
-// streams go on, no call fails, and proxies, which know who leads, stay.
+// A node that has lost leadership makes each of its clients reconnect once. Their streams go on and no call
+// fails. Proxies know the leader, and stay connected.
 func TestClientsConnectAnewWhenLeadershipMoves(t *testing.T) {
 	r := start(t)
 	r.put("one")
@@ -69,7 +69,7 @@ func TestClientsConnectAnewWhenLeadershipMoves(t *testing.T) {
 		})
 	}
 
-	// Gone for a moment, it tells nobody; nor does an election that has not ended.
+	// Neither a short loss of leadership nor an unfinished election makes clients reconnect.
 	for range 10 {
 		r.follow()
 		r.leadAgain()
@@ -80,7 +80,7 @@ func TestClientsConnectAnewWhenLeadershipMoves(t *testing.T) {
 	r.put("two")
 	next() // on the connection it was opened on
 
-	// That one follower takes over from another disturbs nobody here.
+	// A change of leader between two other nodes does not disturb this node's clients.
 	require.Zero(t, r.srv.ToConnectAnew())
 	r.set(func(v *replica.View) { v.LeaderID = "n3.00000003" })
 	r.leadAgain()
@@ -97,8 +97,7 @@ func TestClientsConnectAnewWhenLeadershipMoves(t *testing.T) {
 	require.EqualValues(t, 1, proxyDials.Load())
 }
 
-// A client that came while no leader was known may have been told of none, and asks again
-// when there is one.
+// A client that connected while no leader was known may not know one. It reconnects when there is a leader.
 func TestClientsOfALeaderlessNodeConnectAnew(t *testing.T) {
 	r := start(t)
 	r.set(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = "", false, replica.StateFollower })
@@ -117,7 +116,7 @@ func TestClientsOfALeaderlessNodeConnectAnew(t *testing.T) {
 	})
 }
 
-// Health says who leads, to clients that go by it.
+// The health service "leader" shows whether this node leads, for clients that balance by it.
 func TestHealthOfTheLeader(t *testing.T) {
 	r := start(t)
 	watch, err := healthv1.NewHealthClient(r.dial(tlsconf.RoleClient, "app")).Watch(ctxOf(t), &healthv1.HealthCheckRequest{Service: "leader"})

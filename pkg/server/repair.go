@@ -22,9 +22,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// FetchEntries streams stored entries to a peer that lost its own. It needs
-// neither a leader nor Raft: a node that is being repaired itself answers too, as
-// far as its log is whole.
+// FetchEntries streams stored entries to a peer that lost its own. It needs neither a leader nor Raft. A node
+// that is under repair itself also answers, as far as its log is intact.
 func (s *Server) FetchEntries(req *nodev1.FetchEntriesRequest, stream grpc.ServerStreamingServer[nodev1.FetchEntriesResponse]) error {
 	if req.GetFirst() == 0 || req.GetFirst() > req.GetLast() {
 		return apierr.Invalid{Field: "first", Why: "want 0 < first <= last"}
@@ -65,8 +64,7 @@ func (s *Server) FetchEntries(req *nodev1.FetchEntriesRequest, stream grpc.Serve
 	})
 }
 
-// FetchCheckpoint returns the newest checkpoint at or below an entry; one with
-// index 0 when there is none.
+// FetchCheckpoint returns the newest checkpoint at or below an entry. Its index is 0 if there is none.
 func (s *Server) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointRequest) (*nodev1.FetchCheckpointResponse, error) {
 	leave, err := s.extracting()
 	if err != nil {
@@ -83,7 +81,7 @@ func (s *Server) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointR
 	}, nil
 }
 
-// extracting takes one of the places for peers that repair.
+// extracting takes one of the maxExtracts slots for peers under repair. leave frees it.
 func (s *Server) extracting() (leave func(), err error) {
 	select {
 	case s.extracts <- struct{}{}:

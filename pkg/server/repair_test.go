@@ -131,7 +131,7 @@ func TestFetchCheckpoint(t *testing.T) {
 	resp, err := r.peer("n2").FetchCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 6})
 	require.NoError(t, err)
 	require.Zero(t, resp.Index)
-	large := grpc.MaxCallRecvMsgSize(8 << 20) // a checkpoint is more than gRPC takes unasked
+	large := grpc.MaxCallRecvMsgSize(8 << 20) // a checkpoint exceeds gRPC's default limit
 	resp, err = r.peer("n2").FetchCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 7}, large)
 	require.NoError(t, err)
 	require.Equal(t, []uint64{7, 2, 30, 400, 1}, []uint64{resp.Index, resp.Term, resp.NextOffset, resp.LogBytes, resp.ConfigurationIndex})

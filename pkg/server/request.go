@@ -11,7 +11,7 @@ import (
 // produceRecord returns the record of a log.v1.ProduceRequest, unchecked.
 func produceRecord(req []byte) ([]byte, error) {
 	rec, err := record.OfRequest(req)
-	if err == nil { // before wrong, which is on the heap
+	if err == nil { // return early, because declaring wrong allocates
 		return rec, nil
 	}
 	var wrong *record.StructureError

@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// requests are the records under way that came with a request id. They are as many bytes
-// at most as the replica takes before it says OVERLOADED.
+// requests holds the records in flight that came with a request id. Their bytes are bounded, because the
+// replica returns OVERLOADED at its own limit.
 type requests struct {
 	mu      sync.Mutex
 	byKey   map[[16]byte]*request // the last one of each key; guarded by mu
@@ -31,10 +31,9 @@ type request struct {
 }
 
 // submitKeyed hands a batch without parts, but with a request id, to the replica.
-// A record whose request id belongs to another record is refused with
-// [apierr.RequestIDReused] before it is submitted: a proxy takes what it has
-// sent behind a refused batch to be refused, too, and sends it again under other
-// sequences. Only a repeat costs a look into the log.
+// A record whose request id belongs to another record is refused with [apierr.RequestIDReused] before it is
+// submitted. This is because a proxy assumes that the batches after a refused one are refused too, and
+// resends them under other sequences. Only a repeat costs a read of the log.
 func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
@@ -103,7 +102,7 @@ func (s *Server) forgetSettled() {
 	r.watched = false
 }
 
-// over reports that the outcome is known. What was appended the replica knows by then.
+// over reports whether the outcome is known. By then the replica knows the key of an appended batch.
 func (q *request) over() bool {
 	select {
 	case <-q.pending.Done():
@@ -129,12 +128,12 @@ func (k *keyed) Result() (replica.Result, error) {
 	return r, err
 }
 
-// anywhere is a position behind every record.
+// anywhere is a position after every record.
 const anywhere record.Position = math.MaxUint64
 
-// reused returns the refusal of records whose request id belongs to those at offset in a topic, or nil
-// if both are the same. The earlier ones lie below end, unless the name means a new topic by now. Records
-// that cannot be read count as the same: they were removed, or are damaged.
+// reused compares records with the earlier ones of the same request id, at offset in a topic. It returns a
+// refusal if they differ. The earlier records lie below end, unless the name has passed to a new topic.
+// Records that cannot be read, because they were removed or are damaged, count as the same.
 func (s *Server) reused(topic string, offset record.Offset, end record.Position, records []byte) error {
 	var r room
 	defer r.free()

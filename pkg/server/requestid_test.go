@@ -23,8 +23,8 @@ func asRequest(t *testing.T, id string) context.Context {
 
 func header(key, value string) *logv1.Header { return &logv1.Header{Key: key, Value: []byte(value)} }
 
-// A repeat gets the first offset if it is the same record to a reader, and is refused if
-// it is another one, which would else be acknowledged and be nowhere.
+// A repeat gets the first offset if a reader would see the same record. A different record is refused,
+// because it would otherwise be acknowledged without being stored.
 func TestARequestIDIsForOneRecord(t *testing.T) {
 	r := start(t)
 	c := r.client()
@@ -82,7 +82,7 @@ func TestAnEmptyRecordIsRepeated(t *testing.T) {
 	}
 }
 
-// What cannot be compared any more is taken for the same.
+// A repeat counts as the same record if the first one is gone.
 func TestARepeatOfWhatIsGone(t *testing.T) {
 	r := start(t)
 	_, err := r.client().Produce(asRequest(t, "1"), &logv1.ProduceRequest{})
@@ -146,8 +146,7 @@ func TestRequestIDsOfClientsThatGaveUp(t *testing.T) {
 	require.Eventually(t, func() bool { return r.srv.RequestsUnderWay() == 0 }, testBound, time.Millisecond)
 }
 
-// A proxy takes what it sent behind a refused batch to be refused with it, so that nothing
-// of that may be in the log.
+// A proxy assumes that the batches after a refused one are refused too, so none of them may reach the log.
 func TestAReusedRequestIDOnAnAppendStream(t *testing.T) {
 	r := start(t)
 	key := bytes.Repeat([]byte{1}, 16)
@@ -175,9 +174,9 @@ func TestAReusedRequestIDOnAnAppendStream(t *testing.T) {
 	require.Equal(t, 2, r.count())
 }
 
-// A leader that was just elected learns with the result that the id is another record's.
-// A client's call is refused then; on a proxy's stream more may be in the log already, so
-// that the proxy has to ask again.
+// A leader that was just elected learns only from the result that the id belongs to another record. It then
+// refuses a client's call. On a proxy's stream, later batches may be in the log already, so the proxy has to
+// ask again.
 func TestAReusedRequestIDFoundLate(t *testing.T) {
 	r := start(t)
 	_, err := r.client().Produce(asRequest(t, "1"), &logv1.ProduceRequest{})

@@ -42,8 +42,8 @@ func (c caller) canSee(topic string) bool { return c.grant.CanSee(topic) }
 
 func (c caller) canAdminister(topic string) bool { return c.grant.Can(topic, authz.Admin) }
 
-// creator returns the number under which the cluster counts the topics that the parts create. It is 0,
-// which has no limits of its own, if the caller administers all of them.
+// creator returns the number under which the cluster counts the topics that the parts create. If the caller
+// administers all of them, it returns 0, which has no limits of its own.
 func (c caller) creator(parts ...record.Part) uint64 {
 	if slices.ContainsFunc(parts, func(p record.Part) bool { return !c.canAdminister(p.Topic) }) {
 		return max(hash(c.principal), 1)

@@ -23,8 +23,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// Every method of the services, and who may call it. A new method fails this
-// test until it is put here.
+// mayCall lists every method of the services, and the roles that may call it. A new method fails this test
+// until it is added here.
 var mayCall = map[string]string{
 	"/log.v1.Log/Produce": "client proxy admin", "/log.v1.Log/Consume": "client proxy admin",
 	"/log.v1.Log/ConsumeStream": "client proxy admin", "/log.v1.Log/ProduceStream": "client proxy admin",
@@ -83,8 +83,7 @@ func TestRolesPerMethod(t *testing.T) {
 					require.ErrorIs(t, err, io.EOF, "refused before it was sent, or not at all")
 				}
 				require.NoError(t, cs.CloseSend())
-				// Headers come at once from whoever is let in. An Append without a
-				// record is refused after them.
+				// An admitted caller gets the headers at once. An Append without a record is refused after them.
 				if md, herr := cs.Header(); herr != nil || md == nil {
 					var resp nodev1.StatsResponse
 					err = cs.RecvMsg(&resp)
@@ -211,8 +210,8 @@ func TestHealthAndReflection(t *testing.T) {
 	require.Subset(t, names, []string{"log.v1.Log", "log.v1.Topics", "node.v1.Node", "grpc.health.v1.Health"})
 }
 
-// A proxy says which cluster it takes the node for one of. Behind the address of a node
-// that it knew there may be one of another cluster.
+// A proxy names the cluster that it means to call, because a node of another cluster may have taken over a
+// known address.
 func TestACallMeantForAnotherClusterIsRefused(t *testing.T) {
 	r := start(t)
 	p := r.proxy()
@@ -242,7 +241,7 @@ func TestACallMeantForAnotherClusterIsRefused(t *testing.T) {
 		_, err := p.Stats(metadata.AppendToOutgoingContext(ctxOf(t), md...), &nodev1.StatsRequest{})
 		require.NoError(t, err)
 	}
-	// On the way into a cluster it is of none yet.
+	// A node that is about to join belongs to no cluster yet.
 	r.set(func(v *replica.View) { v.ClusterID = "" })
 	_, err := p.Stats(metadata.AppendToOutgoingContext(ctxOf(t), "logd-cluster", cluster), &nodev1.StatsRequest{})
 	require.NoError(t, err)

@@ -6,16 +6,15 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
-// room is where one read puts what comes from the disk: memory that is used again.
-// New memory is zeroed, mapped in page by page and collected again, which costs as
-// much as reading into it. The zero value is ready.
+// room is the pooled memory for the data that one read takes from the disk. New memory must be zeroed, mapped
+// page by page and collected, which costs as much as reading into it. The zero value is ready.
 type room struct {
-	// buf is empty, and holds on to the memory: the last one to free it gives that
-	// back. Nil when nothing came from the disk.
+	// buf is empty, and only holds a reference to the memory. Freeing the last reference returns the memory
+	// to the pool. buf is nil if nothing came from the disk.
 	buf mem.Buffer
 }
 
-// get is memory of n bytes, whatever is in them.
+// get returns n bytes with arbitrary content.
 func (r *room) get(n int) []byte {
 	if r.buf != nil {
 		return make([]byte, n) // a read that had to look twice; it is rare

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What gRPC has written is read into again, and not before: the frame's pieces are
-// read to their end while another read asks for room.
+// The memory of a frame is reused only after gRPC has written it. The test reads the frame's pieces to their
+// end while another read asks for room.
 func TestRoomIsFreeWhenAllIsWritten(t *testing.T) {
 	var r room
 	b := r.get(100_000)
@@ -22,7 +22,7 @@ func TestRoomIsFreeWhenAllIsWritten(t *testing.T) {
 
 	var second room
 	other := second.get(100_000)
-	clear(other) // would be the first's, had it been given back
+	clear(other) // this would be the first room's memory if that had been freed
 	got := make([]byte, reader.Remaining())
 	n, err := reader.Read(got)
 	require.NoError(t, err)

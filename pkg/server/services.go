@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
-// The service descriptions are the generated ones; the methods records go through
-// get handlers that take and give frames.
+// The service descriptions are the generated ones. The methods that carry records get handlers that take and
+// return frames.
 
 func (s *Server) logService() *grpc.ServiceDesc {
 	return describe(logv1.Log_ServiceDesc,
@@ -81,8 +81,8 @@ func frameMethod(full string, h frameHandler) grpc.MethodHandler {
 	}
 }
 
-// plainMethod is the generated handler, with our answer to what cannot be
-// decoded. gRPC's own would be INTERNAL, which says that the fault is ours.
+// plainMethod wraps a generated handler, and refuses a request that cannot be decoded as invalid. gRPC would
+// answer INTERNAL, which blames the server.
 func plainMethod(h grpc.MethodHandler) grpc.MethodHandler {
 	return func(srv any, ctx context.Context, dec func(any) error, chain grpc.UnaryServerInterceptor) (any, error) {
 		return h(srv, ctx, func(v any) error {

@@ -20,11 +20,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// crowdedRetry is when a caller should ask again that has met a limit of waiting calls or of records in flight.
+// crowdedRetry is the retry delay for a caller that has met a limit of waiting calls or of records in flight.
 const crowdedRetry = 100 * time.Millisecond
 
-// status is err as the caller gets to see it. What the caller cannot act on goes
-// into the log here, and nowhere else.
+// status converts err to the error that the caller sees. Errors that the caller cannot act on are logged
+// here, and nowhere else.
 func (s *Server) status(method string, err error) error {
 	if kind := s.kind(err); kind != nil {
 		var damaged apierr.Corrupt
@@ -46,7 +46,7 @@ func (s *Server) status(method string, err error) error {
 	return status.Error(codes.Internal, "internal error; the node's log has it")
 }
 
-// kind translates domain errors; nil for what is none.
+// kind translates a domain error. It returns nil for any other error.
 func (s *Server) kind(err error) error {
 	var (
 		notLeader *replica.NotLeaderError
@@ -192,9 +192,9 @@ func consumerLimit(e *dispatch.RefusedError) error {
 	return apierr.ConsumerLimit{Topic: e.Topic, Name: e.Name, Limit: limit.Limit, Why: why}
 }
 
-// settled is the error a submitted batch ended with. It was proposed, so unless
-// the error says that it was certainly not appended, its outcome is unknown: a
-// caller takes every other reason for leave to send it again.
+// settled returns the error to report for a submitted batch. The batch was proposed, so its outcome is
+// unknown unless err shows that it was certainly not appended. A caller takes every other reason as
+// permission to send the batch again.
 func settled(err error) error {
 	var (
 		notLeader *replica.NotLeaderError

@@ -10,12 +10,12 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// sender sends on one stream and knows since when it has been at it, because
-// gRPC's Send has no deadline of its own: it waits for the receiver's window.
+// sender sends on one stream and records when the current send began. gRPC's Send has no deadline of its own:
+// it waits for the receiver's window.
 type sender struct {
 	stream grpc.ServerStream
-	born   time.Time    // what since counts from, on the clock that never jumps
-	since  atomic.Int64 // when the send under way began, in ns; 0: none is
+	born   time.Time    // the origin of since, on the monotonic clock
+	since  atomic.Int64 // when the current send began, in ns; 0: no send is under way
 }
 
 func newSender(stream grpc.ServerStream) *sender { return &sender{stream: stream, born: time.Now()} }
@@ -34,15 +34,13 @@ func (s *sender) stuckFor() time.Duration {
 	return time.Since(s.born) - time.Duration(since)
 }
 
-// cutTimeout is how long the last message to a reader that may not read any more may
-// wait for it.
+// cutTimeout limits how long the last message may wait for a reader that has lost its right.
 const cutTimeout = time.Second
 
-// supervise runs work on a goroutine of its own and returns what it returns,
-// unless a send is stuck for longer than the limit: then the stream is ended
-// under it, with stuck. ending is called once, with the reason, when the server
-// begins to stop, or when the caller may not go on by rules that have changed; with
-// cut a send that is stuck then is not waited for.
+// supervise runs work on its own goroutine and returns its result. If a send is stuck for longer than
+// SendTimeout, supervise ends the stream with the error stuck, without waiting for work. It calls ending
+// once, with the reason, when the server begins to stop or when changed rules refuse the caller. If ending
+// returns true, a stuck send gets at most cutTimeout.
 func (s *Server) supervise(snd *sender, stuck error, ending func(why error) (cut bool), work func() error) error {
 	done := make(chan error, 1) // room for the one result, which may not be waited for
 	s.helpers.Go(func() { done <- work() })
@@ -78,5 +76,5 @@ func (s *Server) supervise(snd *sender, stuck error, ending func(why error) (cut
 	}
 }
 
-// errEnded reports that a handler is over; it never reaches a caller.
+// errEnded reports that a handler has returned. It never reaches a caller.
 var errEnded = errors.New("stream is over")

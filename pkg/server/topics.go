@@ -20,8 +20,8 @@ const (
 	maxListed = 1000
 	// maxRetainSeconds is a hundred years.
 	maxRetainSeconds = 100 * 365 * 24 * 60 * 60
-	// A call that meets a damaged index looks again so often, and for so long. The node rebuilds a file
-	// of the index within seconds, and a proxy waits ten by default.
+	// A call that meets a damaged index retries every repairPause, for up to repairPatience. The node repairs
+	// a file of the index within seconds, and a proxy waits ten by default.
 	repairPause    = 100 * time.Millisecond
 	repairPatience = 8 * time.Second
 )
@@ -145,8 +145,8 @@ func ageOf(seconds uint64) (time.Duration, error) {
 	return time.Duration(seconds) * time.Second, nil
 }
 
-// describeChanged returns a topic that this node has just created or set, unless it is deleted by now.
-// No other error tells the caller that the change was refused.
+// describeChanged returns a topic that this node has just created or set, unless it was deleted meanwhile.
+// Other errors become an unknown outcome, so that the caller does not take the change as refused.
 func (s *Server) describeChanged(ctx context.Context, name string) (described *logv1.Topic, _ error) {
 	t, err := s.topics.Find(name)
 	if err == nil {

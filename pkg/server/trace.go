@@ -11,16 +11,15 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// traced is a batch's part in a trace. Nil, it is a batch that is not traced, and its
-// methods do nothing.
+// traced holds the trace of one batch. It is nil if the batch is not traced, and its methods then do nothing.
 type traced struct {
 	ctx    context.Context //nolint:containedctx // whose span the commit's is below
 	tracer trace.Tracer
-	span   trace.Span // of an append; nil where the call has one
+	span   trace.Span // the append's own span; nil if the call's span is used
 	commit replica.Commit
 }
 
-// traceCall is for the batch of a call that has a span, if that is recorded.
+// traceCall returns the trace for the batch of a call, or nil if the call's span is not recorded.
 func (s *Server) traceCall(ctx context.Context) *traced {
 	if s.tracer == nil || !trace.SpanFromContext(ctx).IsRecording() {
 		return nil
@@ -28,7 +27,8 @@ func (s *Server) traceCall(ctx context.Context) *traced {
 	return &traced{ctx: ctx, tracer: s.tracer}
 }
 
-// traceAppend is for a batch of an Append stream, by what the proxy sent along.
+// traceAppend starts the trace for a batch of an Append stream, or returns nil unless the proxy's traceparent
+// is sampled.
 func (s *Server) traceAppend(parent []byte, count uint32, bytes int) *traced {
 	if s.tracer == nil || len(parent) == 0 {
 		return nil
@@ -42,7 +42,7 @@ func (s *Server) traceAppend(parent []byte, count uint32, bytes int) *traced {
 	return &traced{ctx: ctx, tracer: s.tracer, span: span}
 }
 
-// into is where the replica notes how the batch is committed.
+// into returns where the replica records how the batch is committed.
 func (t *traced) into() *replica.Commit {
 	if t == nil {
 		return nil
@@ -50,7 +50,7 @@ func (t *traced) into() *replica.Commit {
 	return &t.commit
 }
 
-// refused ends it for a batch that was not taken.
+// refused ends the trace of a batch that was not submitted.
 func (t *traced) refused(err error) {
 	if t != nil && t.span != nil {
 		t.span.SetStatus(codes.Error, err.Error())
@@ -58,7 +58,7 @@ func (t *traced) refused(err error) {
 	}
 }
 
-// settled ends it with the outcome. The commit has a span from Raft's Apply until the
+// settled ends the trace with the batch's outcome. The commit's span lasts from Raft's Apply until the
 // records are visible.
 func (t *traced) settled(r replica.Result, err error) {
 	if t == nil {
