@@ -166,9 +166,9 @@ func TestReadsWhileCutting(t *testing.T) {
 	requireEntries(t, l, es[:29])
 }
 
-// The log looks how far damage reaches while a new leader cuts the damaged entries off and
-// stores others in their place. These are not damaged. The cut comes at each read that the look
-// makes.
+// The log examines how far damage reaches, while a new leader cuts the damaged entries off and stores others
+// in their place. The new entries must not count as damaged. The test puts the cut at each read of the
+// examination in turn.
 func TestDamageThatIsCutWhileItIsLookedInto(t *testing.T) {
 	for n := int64(1); ; n++ {
 		mem := memfs.New()
@@ -192,7 +192,7 @@ func TestDamageThatIsCutWhileItIsLookedInto(t *testing.T) {
 			require.NoError(t, l.TruncateSuffix(8))
 			require.NoError(t, l.Append(want[7:]))
 		}
-		var place int64 // of the frame of entry 9, all being as long
+		var place int64 // of the frame of entry 9; all frames have the same length
 		first, err := vfs.ReadFile(mem, dir+"/"+segments(t, mem)[0])
 		require.NoError(t, err)
 		place = int64(bytes.Index(first, es[8].Data))

@@ -108,7 +108,7 @@ func (l *topicLog) asRead(b commitlog.Applied) commitlog.RecordBatch {
 		Records: l.entries[b.Index-1].Data[b.Pos:][:b.Len], Topic: b.Link.Topic, TopicOffset: b.Link.Offset}
 }
 
-// seek is SeekChain by a look at every record.
+// seek is SeekChain by a scan of every record.
 func (l *topicLog) seek(c commitlog.Chain, position uint64) (offset, bytes uint64) {
 	position = max(position, c.Floor, l.Lowest())
 	for _, b := range l.of(c.Topic) {

@@ -20,12 +20,12 @@ import (
 //   - committed: there is only one committed entry at an index, on all nodes.
 type Damage struct {
 	First, Last uint64
-	// Pinned says that only the payload of one entry is damaged. Term is that entry's term.
+	// Pinned is true if only the payload of one entry is damaged. Term is that entry's term.
 	Pinned bool
 	Term   uint64
-	// Open says that the end of the log is damaged, and that entries behind Last may have
-	// been stored, too: Last is only what is known for sure. When all entries up to Last
-	// are repaired, First is Last+1, until DropDamagedTail is called.
+	// Open is true if the end of the log is damaged. Entries after Last may then have been stored, too: Last
+	// is only the last certain one. When all entries up to Last are repaired, First is Last+1, until
+	// DropDamagedTail is called.
 	Open bool
 	// Before is the entry First-1. After is the entry Last or Last+1, whichever is known.
 	Before, After Anchor
@@ -82,12 +82,12 @@ func (d *damage) corrupt(index uint64) error {
 type damageList struct {
 	metrics *metrics
 	runs    []*damage // rising, apart; replaced, never changed in place
-	// quarantined says that damage keeps the log from taking entries. Open sets it.
-	// The repairer clears it when no damage is left that blocks the log.
+	// quarantined is true while damage keeps the log from taking entries. Open sets it. The repairer clears
+	// it when no damage is left that blocks the log.
 	quarantined bool
 }
 
-// at returns the damage that the entry at index is in, nil if none is known.
+// at returns the known damage that includes the entry at index, or nil.
 func (l *damageList) at(index uint64) *damage {
 	n, _ := slices.BinarySearchFunc(l.runs, index, func(d *damage, i uint64) int { return cmp.Compare(d.Last, i) })
 	if n < len(l.runs) && l.runs[n].First <= index {
@@ -110,9 +110,8 @@ func (l *damageList) set(runs []*damage) {
 	l.metrics.damaged.Set(float64(l.entries()))
 }
 
-// replace puts found in the place of all damage in [first, last], and of what of it
-// reached further. start is the entry below the log's first. It returns the damage
-// that was not known before.
+// replace replaces all damage that overlaps [first, last] with found. start is the entry below the log's
+// first. It returns the damage that was not known before.
 func (l *damageList) replace(first, last uint64, found []*damage, start uint64) (fresh []*damage) {
 	var kept []*damage
 	for _, d := range l.runs {
@@ -134,8 +133,7 @@ func (l *damageList) replace(first, last uint64, found []*damage, start uint64) 
 	return fresh
 }
 
-// forget drops the damage of entries that the log has no more: those up to start and
-// those from the entry from on.
+// forget drops the damage of entries that have left the log: those up to start, and those at or above from.
 func (l *damageList) forget(start, from uint64) {
 	if len(l.runs) == 0 {
 		return
@@ -155,8 +153,7 @@ func (l *damageList) forget(start, from uint64) {
 	l.set(kept)
 }
 
-// isCorrupt reports whether err says that data is damaged, and not that the disk
-// cannot be read.
+// isCorrupt reports whether err means damaged data, rather than a disk that cannot be read.
 func isCorrupt(err error) bool {
 	var c *CorruptError
 	return errors.As(err, &c)

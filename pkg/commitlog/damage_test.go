@@ -220,7 +220,7 @@ func TestCrashDuringRepair(t *testing.T) {
 	} {
 		fs := mem.Kill()
 		harm(fs)
-		put(t, fs, dir+"/durable-end", get(t, fs, dir+"/durable-end")) // a power loss is not to make it old as well
+		put(t, fs, dir+"/durable-end", get(t, fs, dir+"/durable-end")) // so that a power loss cannot also make it old
 		require.NoError(t, fs.SyncDir(dir))
 		fs.Record()
 		l, err := damaged(fs, 0)

@@ -13,13 +13,11 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// disk is the directory of a log. It remembers the first failure of any of its
-// operations: from then on nothing in the directory counts until the log is
-// opened again (I4).
+// disk is the directory of a log. It remembers the first failure of any of its operations. From then on,
+// nothing in the directory is trusted until the log is opened again (I4).
 //
-// An operation that fails returns the *FatalError to its caller, who holds locks.
-// The exported method that began it passes the error to report when it has
-// released them. Only that tells the operator.
+// An operation that fails returns the *FatalError to its caller, which holds locks. The exported method
+// passes the error to report after it has released them. Only report tells the operator.
 type disk struct {
 	fs      vfs.FS
 	dir     string
@@ -33,7 +31,7 @@ type disk struct {
 	slowSyncs atomic.Uint64 // syncs of entries that took SlowSync or longer
 }
 
-// lockFile is what an open log has locked.
+// lockFile is the file that an open log keeps locked.
 const lockFile = "lock"
 
 // firstFailure carries the FatalError from the operation that met it to report.

@@ -30,7 +30,7 @@ type durableEnd struct {
 	index, term uint64 // of the newest entry
 	id          uint64 // of its segment
 	place       int64  // behind the entry's frame
-	cut         uint64 // 1: what follows in the segment counts for nothing
+	cut         uint64 // 1: the rest of the segment is void
 }
 
 // durableEndFile writes the durable end. The log's writing lock guards it.
@@ -81,7 +81,7 @@ func (f *durableEndFile) write(d durableEnd) error {
 	return f.flush()
 }
 
-// lower makes d durable. It comes before whatever shortens the log to d (I10).
+// lower makes d durable. It must be called before the log is shortened to d (I10).
 func (f *durableEndFile) lower(d durableEnd) error {
 	if err := f.write(d); err != nil {
 		return err
@@ -89,8 +89,8 @@ func (f *durableEndFile) lower(d durableEnd) error {
 	return f.sync()
 }
 
-// restore makes durable what the file held before a call of lower whose log was
-// not shortened after all. was is buf from before that call.
+// restore durably undoes a call of lower, if the log was not shortened after all. was is buf from before that
+// call.
 func (f *durableEndFile) restore(was [smallBytes]byte) error {
 	f.buf = was
 	if err := f.flush(); err != nil {

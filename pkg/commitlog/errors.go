@@ -13,9 +13,8 @@ var (
 	ErrClosed = errors.New("log closed")
 )
 
-// FatalError says that the disk failed and that the log accepts nothing any more.
-// What is durable is only known again when the log is reopened. Every call after the
-// first failure returns the same *FatalError.
+// FatalError reports that the disk has failed and that the log accepts nothing any more. Only reopening the
+// log shows which data is durable. Every call after the first failure returns the same *FatalError.
 type FatalError struct {
 	Op   string // "write", "sync", "rename", …
 	Path string // the file; empty when Fail was called
@@ -82,9 +81,8 @@ func (e *CommittedError) Error() string {
 	return fmt.Sprintf("truncation from entry %d, but %d is committed", e.From, e.Committed)
 }
 
-// OffsetGapError reports an offset that does not follow the offset index. If Rewind
-// returns it, the index lacks, through damage, what the checkpoint holds: the caller has
-// to restore an earlier checkpoint.
+// OffsetGapError reports an offset that does not follow the offset index. If Rewind returns it, the index is
+// damaged and does not reach the checkpoint. The caller then has to restore an earlier checkpoint.
 type OffsetGapError struct{ Want, Got uint64 }
 
 func (e *OffsetGapError) Error() string {

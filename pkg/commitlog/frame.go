@@ -31,7 +31,7 @@ import (
 const (
 	frameHeaderBytes = 48
 	frameAlign       = 8
-	// maxOrdinal limits the frames of one write. Append makes several writes of more.
+	// maxOrdinal limits the frames of one write. Append splits more frames into several writes.
 	maxOrdinal = 1<<16 - 1
 )
 

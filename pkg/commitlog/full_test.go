@@ -107,7 +107,7 @@ func TestSetStartOnAFullDisk(t *testing.T) {
 	var full *commitlog.NoSpaceError
 	require.ErrorAs(t, l.SetStart(start), &full)
 	require.Equal(t, uint64(1), l.First())
-	q.Outside(1<<20 - used) // what is left is what the spare has
+	q.Outside(1<<20 - used) // no space is left, except what the spare takes
 	require.ErrorAs(t, l.SetStart(start), &full)
 	require.NoError(t, l.DropSpare())
 	require.NoError(t, l.SetStart(start))

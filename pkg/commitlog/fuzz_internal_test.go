@@ -7,8 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Each target puts the checksum right before it decodes, or the decoder would refuse nearly
-// all inputs.
+// Each target corrects the checksum before it decodes, or the decoder would refuse nearly all inputs.
 
 func FuzzFrame(f *testing.F) {
 	e := Entry{Index: 7, Term: 3, Data: []byte("hello")}

@@ -35,7 +35,7 @@ func (h *handle) acquire() bool {
 	}
 }
 
-// release removes a holder. The last one closes the file and gets the error of that.
+// release removes a holder. The last one closes the file and gets the error of the close.
 func (h *handle) release() error {
 	if h.refs.Add(-1) != 0 {
 		return nil

@@ -33,7 +33,7 @@ type DurableEnd struct {
 	Index, Term uint64
 	Segment     uint64 // id
 	Place       int64  // behind the entry's frame
-	Cut         bool   // what the segment has behind Place counts for nothing
+	Cut         bool   // the segment's bytes after Place are void
 }
 
 // SegmentState says what Open does with a segment.
@@ -47,7 +47,7 @@ const (
 	SegmentOld    SegmentState = "emptied" // of a log that was emptied
 )
 
-// SegmentInfo describes a segment. Last is 0 if only the frames could tell it.
+// SegmentInfo describes a segment. Last is 0 if it is not known without reading the frames.
 type SegmentInfo struct {
 	File        string
 	ID          uint64
@@ -87,8 +87,8 @@ type Finding struct {
 	What  string
 }
 
-// Frame is an entry and where it is. Data is valid until the function returns that Frames
-// passes the Frame to. If Damaged is set, only the header verifies.
+// Frame is an entry and its place. Data is valid only during the callback of Frames. If Damaged is set, only
+// the header verifies.
 type Frame struct {
 	Entry
 	Segment    string
@@ -108,8 +108,8 @@ type OffsetRecord struct {
 	FilePlace int64
 }
 
-// Inspect reads the small files and the headers in dir. It calls found for each piece of
-// damage. Its error says that the disk cannot be read. The caller closes the Inspection.
+// Inspect reads the small files and the headers in dir. It calls found for each piece of damage. An error
+// means that the disk cannot be read. The caller closes the Inspection.
 func Inspect(fsys vfs.FS, dir string, found func(Finding)) (_ *Inspection, err error) {
 	n := &Inspection{fs: fsys, dir: dir, found: found}
 	defer func() {
@@ -181,8 +181,8 @@ func (n *Inspection) readSmall() error {
 	return err
 }
 
-// small reads one of the small files. f is nil if the file is absent or does not verify.
-// zero says that the file was created and never written to.
+// small reads one of the small files. f is nil if the file is absent or does not verify. zero is true if the
+// file was created and never written to.
 func (n *Inspection) small(name, magic string, kind FindingKind) (f *[5]uint64, zero bool, err error) {
 	b, err := vfs.ReadFile(n.fs, n.path(name))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -4,9 +4,9 @@ import (
 	"fmt"
 )
 
-// Frames reads every byte of the segments that Open would open, in order, except for
-// segments that end before the entry from. It calls each for every frame whose header
-// verifies, and ends with an error of each. It reports damage and goes on behind it.
+// Frames reads every byte of the segments that Open would open, in order, except for segments that end before
+// the entry from. It calls each for every frame whose header verifies, and stops if each returns an error. It
+// reports damage and continues after it.
 func (n *Inspection) Frames(from uint64, each func(*Frame) error) error {
 	// The log must begin behind this entry. Its first segment may reach further back.
 	prev, known := tail{n.Start.Index, n.Start.Term}, false

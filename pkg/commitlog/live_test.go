@@ -36,7 +36,7 @@ func TestRepairBesideEverything(t *testing.T) {
 	all := &model{entries: entries(1, 60+rounds, 2, 60)}
 	require.NoError(t, l.Append(all.entries[:60]))
 	require.NoError(t, l.Publish(batches(all.entries[:60], 0, 1)))
-	var last atomic.Uint64 // entries there are for sure
+	var last atomic.Uint64 // the newest entry that certainly exists
 	last.Store(60)
 	var done atomic.Bool
 	var repaired atomic.Uint64
@@ -81,7 +81,7 @@ func TestRepairBesideEverything(t *testing.T) {
 		for _, d := range l.Damage() {
 			n, err := l.Repair(all.slice(d.First, d.Last+1), d.Last)
 			var proof *commitlog.ProofError
-			if err != nil && !errors.As(err, &proof) { // what is not there any more proves nothing
+			if err != nil && !errors.As(err, &proof) { // ProofError is expected for entries that are gone
 				return err
 			}
 			repaired.Add(n)
@@ -120,7 +120,7 @@ func TestRepairBesideEverything(t *testing.T) {
 		}
 	}
 	done.Store(true)
-	o.OnDamage(commitlog.Damage{}) // wakes who waits for some
+	o.OnDamage(commitlog.Damage{}) // wakes the goroutine that waits for damage
 	wg.Wait()
 	close(fail)
 	require.NoError(t, <-fail)
@@ -145,7 +145,7 @@ func TestRepairOnATroubledDisk(t *testing.T) {
 		for _, errno := range []error{syscall.ENOSPC, syscall.EIO} {
 			for _, op := range []faultfs.Kind{faultfs.Write, faultfs.Sync} {
 				if errors.Is(errno, syscall.ENOSPC) && op == faultfs.Sync {
-					continue // no room is told by the write
+					continue // a full disk shows at the write
 				}
 				fs := mem.Kill()
 				harm(fs)

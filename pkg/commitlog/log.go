@@ -40,7 +40,7 @@ type Log struct {
 	active   *segment       // gets the next frame; nil: the next write begins a new segment
 	buf      []byte         // encode buffer of Append, reused
 	placed   []int64        // places of the frames of one Append, reused
-	points   []point        // the same of the frames that are not written yet
+	points   []point        // index and place of the frames that are not written yet
 	released bool           // the files are closed
 
 	sweeping sync.Mutex // held by Sweep, across I/O; Close takes it under writing, Sweep takes neither
@@ -209,9 +209,8 @@ func (l *Log) Stats() Stats {
 	return s
 }
 
-// Close closes the files. A caller that does not call it loses nothing. After Fail, Close
-// does not wait for a write that hangs: the call that made the write closes the files when
-// the disk lets go of it.
+// Close closes the files. No data is lost if Close is never called. After Fail, Close does not wait for a
+// write that hangs: the call that made the write closes the files when the write returns.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	again := l.closed

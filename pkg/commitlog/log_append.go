@@ -20,8 +20,7 @@ func (l *Log) Append(entries []Entry) error {
 	if err := l.append(entries); err != nil {
 		return l.disk.report(err)
 	}
-	// Fail may have been called while the disk was still writing. No caller may hear of
-	// success after that.
+	// Fail may have been called while the disk was still writing. Append must not report success after that.
 	return l.disk.failure()
 }
 
@@ -72,7 +71,7 @@ func (l *Log) append(entries []Entry) error {
 	return l.prepareNext()
 }
 
-// follow returns an error unless the entries may stand behind prev.
+// follow returns an error unless the entries may follow prev.
 func follow(prev tail, entries []Entry) error {
 	for i := range entries {
 		e := &entries[i]

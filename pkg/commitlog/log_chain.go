@@ -84,7 +84,7 @@ func (l *Log) readWithEntry(b *batch, offset uint64, room func(int) []byte) ([]R
 	return out[:1], nil
 }
 
-// partGap is how many bytes between two parts are cheaper to read than a second read is.
+// partGap is the largest gap between two parts that is cheaper to read than to skip with a second read.
 const partGap = 4 << 10
 
 // stretch is a run of one topic's batches in a segment, which one read fetches.
@@ -115,7 +115,7 @@ func (b *batch) recordsPlace() int64 { return b.place + frameHeaderBytes + int64
 func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 	out := make([]RecordBatch, 0, len(found))
 	l.mu.RLock()
-	out, _ = l.cutCached(out, found) // a batch that its entry lacks ends them
+	out, _ = l.cutCached(out, found) // stops at a batch that its entry lacks
 	segments, damage, start := l.segments, l.damage, l.start.Index
 	l.mu.RUnlock()
 	if len(out) > 0 {
@@ -179,8 +179,8 @@ func (s *stretch) take(b *batch) bool {
 	return true
 }
 
-// read appends the batches that verify to out, with their records in memory. whole reports whether
-// these are all.
+// read appends the batches that verify to out, with their records in memory. whole is true if all of them
+// verify.
 func (s *stretch) read(out []RecordBatch, memory []byte) (_ []RecordBatch, whole bool) {
 	buf, dense := memory, s.isDense()
 	if !dense {

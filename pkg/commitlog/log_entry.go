@@ -66,8 +66,8 @@ func (l *Log) acquire(index uint64) *segment {
 	return s
 }
 
-// hasChanged reports whether entries were taken away or put back since the log had this
-// shape. What a read found meanwhile counts for nothing then.
+// hasChanged reports whether entries were removed or put back since the log had this shape. If so, the result
+// of a read in between is void.
 func (l *Log) hasChanged(shape uint64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -129,7 +129,7 @@ func (l *Log) misplacement(b *batch) string {
 	l.mu.RLock()
 	if b.Index <= l.start.Index || l.closed {
 		l.mu.RUnlock()
-		return "" // below the start: it goes with its file
+		return "" // below the start: the record is removed with its file
 	}
 	if b.Index > l.last.index {
 		l.mu.RUnlock()

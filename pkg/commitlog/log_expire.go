@@ -89,14 +89,14 @@ func (l *Log) dropSpare() error {
 	return l.disk.syncDir()
 }
 
-// Expiry is how far Expired has come: everything below Below is old, and a later call need
-// not look at anything below Scanned.
+// Expiry is the progress of Expired. Everything below Below is old, and a later call need not look at
+// anything below Scanned.
 type Expiry struct{ Below, Scanned uint64 }
 
-// Expired returns up to where batches are older than cutoff. was is what an earlier call with
-// an earlier cutoff returned. Batches are old up to the first one that is stamped in [cutoff,
-// future]. A stamp beyond future comes from a wrong clock and counts for nothing: such a batch
-// is old as soon as one is that was stamped after it.
+// Expired returns up to where batches are older than cutoff. was is the result of an earlier call with an
+// earlier cutoff. Batches are old up to the first one that is stamped in [cutoff, future]. A stamp beyond
+// future comes from a wrong clock and is ignored: such a batch is old as soon as a later batch in the log is
+// old.
 //
 // A call does not take long. It looks at single batches only where there are stamps beyond
 // future, and at a limited number of them.

@@ -2,7 +2,7 @@ package commitlog
 
 import "context"
 
-// This file is the part of Log's methods that the offset index answers.
+// This file has the methods of Log that delegate to the offset index.
 
 // Publish makes batches readable, in offset order: it extends the offset index,
 // moves Visible, and wakes the callers of Wait. It skips batches below Visible, since
@@ -17,11 +17,10 @@ func (l *Log) Publish(batches []Applied) error {
 	return nil
 }
 
-// Rewind drops the offset index from the offset next on. The caller has restored the
-// state machine to a checkpoint that ends there, and will publish the rest again. It
-// calls Rewind once after Open, before anything is served. An *OffsetGapError says
-// that the index does not reach next, through damage, or that no batch begins there:
-// the caller has to restore an earlier checkpoint.
+// Rewind drops the offset index from the offset next on. The caller has restored the state machine to a
+// checkpoint that ends there, and will publish the rest again. It calls Rewind once after Open, before
+// anything is served. An *OffsetGapError means that the index is damaged and does not reach next, or that no
+// batch begins there. The caller then has to restore an earlier checkpoint.
 func (l *Log) Rewind(next uint64) error {
 	applied, err := l.offsets.rewind(next)
 	if err != nil {
@@ -35,9 +34,8 @@ func (l *Log) Rewind(next uint64) error {
 // newest batch that was published, or that Rewind kept.
 func (l *Log) Applied() uint64 { return l.offsets.lastApplied() }
 
-// SyncOffsets makes the offset index durable as far as it is published. Every
-// checkpoint needs that. Publish may be called meanwhile. A *NoSpaceError says that a
-// part of the index is in memory alone.
+// SyncOffsets makes the offset index durable as far as it is published. Every checkpoint needs that. Publish
+// may be called meanwhile. A *NoSpaceError means that a part of the index is only in memory.
 func (l *Log) SyncOffsets() error { return l.disk.report(l.offsets.sync()) }
 
 // Wait blocks until the record at off is readable, the log closes or fails, or
@@ -71,12 +69,11 @@ func (l *Log) TimeAt(off uint64) (unixNano int64, ok bool) {
 // DamagedOffsets returns the files of the offset index known to be damaged, rising.
 func (l *Log) DamagedOffsets() []OffsetDamage { return l.offsets.damage() }
 
-// RepairOffsets writes the sealed file of the offset index that begins at first
-// again, durably. batches are what the state machine accepted of its offsets, as
-// published before: the caller replays them from a checkpoint at or below first. An
-// *OffsetGapError says that they are not exactly the file's, and changes nothing.
-// Readers go on meanwhile. For a file that begins below the log's start, first and
-// the batches may begin at the start, as OffsetDamage.First does.
+// RepairOffsets durably rewrites the sealed file of the offset index that begins at first. batches are the
+// file's batches, as published before: the caller replays them from a checkpoint at or below first. If they
+// are not exactly the file's, RepairOffsets returns an *OffsetGapError and changes nothing. Readers go on
+// meanwhile. For a file that begins below the log's start, first and the batches may begin at the start, as
+// OffsetDamage.First does.
 func (l *Log) RepairOffsets(first uint64, batches []Applied) error {
 	return l.disk.report(l.offsets.repair(first, batches))
 }

@@ -29,10 +29,9 @@ func (l *Log) Read(off uint64, maxBytes int) ([]RecordBatch, error) {
 
 func heap(n int) []byte { return make([]byte, n) }
 
-// ReadInto is Read into memory of the caller's. It calls room for n bytes, with any
-// content, each time something comes from the disk: once as a rule, and never for what the
-// tail cache has. The batches' records are in that memory, or in memory that is
-// never changed. The caller may use what room returned again when it no longer needs the
+// ReadInto is Read into the caller's memory. It calls room for n bytes, with any content, each time it reads
+// from the disk: usually once, and never for entries in the tail cache. The batches' records are in that
+// memory, or in memory that never changes. The caller may reuse the memory when it no longer needs the
 // batches.
 func (l *Log) ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]RecordBatch, error) {
 	if err := l.check(); err != nil {
@@ -135,8 +134,8 @@ func near(found []batch, maxBytes int64) []batch {
 // frameEnd returns the lowest place at which the frame that b is in can end.
 func (b *batch) frameEnd() int64 { return b.place + frameBytes(int(b.Pos)+int(b.Len)) }
 
-// readFrames appends to out the records of the batches, whose entries are in s. It reads s
-// once, and again only if the first frame is longer than its batches tell.
+// readFrames appends to out the records of the batches, whose entries are in s. It reads s once, and again
+// only if the first frame is longer than its batches suggest.
 func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func(int) []byte) ([]RecordBatch, error) {
 	begin := point{found[0].Index, found[0].place}
 	last := &found[len(found)-1]

@@ -14,15 +14,15 @@ import (
 // openAtOnce is how many segments Open opens at the same time.
 const openAtOnce = 16
 
-// recover brings up the entries: all that Append acknowledged, and a prefix of those that it
-// was writing when the process ended.
+// recover restores the entries: all that Append acknowledged, and a prefix of those that it was writing when
+// the process ended.
 func (l *Log) recover() error {
 	var err error
 	if l.start, err = l.starts.read(); err != nil {
 		return err
 	}
-	// After a kill the name of the start record may not be durable yet. It has to be, before
-	// the files are removed that the record outlaws.
+	// After a kill, the name of the start record may not be durable yet. It must be durable before the files
+	// that the record invalidates are removed.
 	if err := l.disk.syncDir(); err != nil {
 		return err
 	}
@@ -77,8 +77,8 @@ func (l *Log) recoverOrQuarantine(d durableEnd) error {
 	return err
 }
 
-// listSegments returns the names of the segment files. It removes files that are in no log:
-// those never finished, and spares, which get new ids.
+// listSegments returns the names of the segment files. It removes unfinished files, and spares, which get new
+// ids.
 func (l *Log) listSegments() (segments []string, err error) {
 	if l.options.AllowDamage {
 		if err := renameSegments(l.disk); err != nil {
@@ -150,8 +150,7 @@ func (l *Log) openSegments(names []string) error {
 	return nil
 }
 
-// openFiles opens the segments, many at once: a cold disk takes its time for each header, and
-// a long log has many.
+// openFiles opens the segments in parallel, because a cold disk is slow for each header and a long log has many.
 func (l *Log) openFiles(names []string) error {
 	opened := make([]*segment, len(names))
 	var g errgroup.Group
@@ -320,8 +319,8 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 	end := durableEnd{index: v.last.index, term: v.last.term, id: s.id, place: v.next.place}
 	switch {
 	case v.next.place == segmentHeaderBytes:
-		// No entry is left in the segment. It has to go, even if it is whole: it may be too
-		// short for the next entry, and then a second segment would begin with that entry.
+		// No entry is left in the segment. Remove it even if it is intact: it may be too short for the next
+		// entry, and then a second segment would begin with that entry.
 		if err := l.lowerBeforeCut(s, d); err != nil {
 			return err
 		}
@@ -357,7 +356,7 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 		return err
 	}
 	if d.cut != 0 {
-		return l.durable.lower(end) // what is appended here from now on counts
+		return l.durable.lower(end) // clears cut, so that entries appended here count
 	}
 	return l.durable.write(end)
 }
@@ -371,8 +370,8 @@ func (l *Log) lowerBeforeCut(s *segment, d durableEnd) error {
 	return l.durable.lower(d)
 }
 
-// judge returns nil if damage at v.next in the last segment is a torn write: one that a crash
-// interrupted, and that no caller was told of. It returns a *CorruptError otherwise.
+// judge returns nil if damage at v.next in the last segment is a torn write: one that a crash interrupted
+// before it was acknowledged. It returns a *CorruptError otherwise.
 //
 // Damage is a torn write only above the durable end, above every known commit, and if no later
 // write made a frame behind it: a write begins when the one before it is synced. A good frame

@@ -2,9 +2,9 @@ package commitlog
 
 import "context"
 
-// This file is the part of Log's methods that the scrubber and the repairer answer.
+// This file has the methods of Log that delegate to the scrubber and the repairer.
 
-// Damage returns what is known to be damaged, rising. The slice is the caller's.
+// Damage returns the known damage, in rising order. The caller owns the slice.
 func (l *Log) Damage() []Damage {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -29,9 +29,8 @@ func (l *Log) Quarantined() bool {
 // when the pass is over, ctx ends (with its cause), the log closes, or the disk cannot be
 // read.
 //
-// The pass begins with the segment that has the entry from. A caller passes what an
-// earlier pass had reached when it was cut short (Scrubbed.Position). If the log has no
-// such entry, the pass begins at the start, as with 0.
+// The pass begins with the segment that has the entry from. To resume an interrupted pass, the caller passes
+// its Scrubbed.Position. If the log has no such entry, the pass begins at the start, as with 0.
 //
 // Scrub calls pace before it reads that many bytes, and holds no lock meanwhile: pace
 // sets the speed by blocking. Scrub may run beside everything else. It fills no cache,
@@ -40,10 +39,9 @@ func (l *Log) Scrub(ctx context.Context, from uint64, pace func(ctx context.Cont
 	return l.disk.report(l.scrubber.scrub(ctx, from, pace))
 }
 
-// Repair puts entries that came from a peer in the place of damaged ones, durably, and
-// returns how many. The entries follow each other. Those that are not damaged here are
-// only compared with this log's. committed is up to where the peer knows its entries to
-// be committed.
+// Repair durably replaces damaged entries with entries from a peer, and returns how many it replaced. The
+// entries must be consecutive. Entries that are not damaged here are only compared with this log's. committed
+// is the peer's commit index.
 //
 // Repair needs one of the proofs that Damage describes: the damaged entry is pinned; or
 // the entries reach to After, and agree with it; or they are committed. Committed entries
@@ -51,9 +49,9 @@ func (l *Log) Scrub(ctx context.Context, from uint64, pace func(ctx context.Cont
 // Damage before that one is repaired all the same. Repair returns no error if it repaired
 // something and the rest is only unproven. *NoSpaceError changes no entry that was whole.
 //
-// The same bytes go where they were. A crash on the way leaves the damage, or less of it.
-// When no damage above the newest checkpoint is left, the log is what it was before the
-// damage, and Quarantined ends.
+// Repair writes the same bytes to their old places. A crash during it leaves the damage, or less of it. When
+// no damage above the newest checkpoint is left, the log is as it was before the damage, and the quarantine
+// ends.
 func (l *Log) Repair(entries []Entry, committed uint64) (n uint64, err error) {
 	n, err = l.repairs.repair(entries, committed)
 	return n, l.disk.report(err)

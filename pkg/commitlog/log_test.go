@@ -326,7 +326,7 @@ func TestWait(t *testing.T) {
 		require.NoError(t, err)
 		es := entries(1, 5, 1, 20)
 		require.NoError(t, l.Append(es))
-		got := make(chan error, 4) // one a waiter
+		got := make(chan error, 4) // one per waiter
 		wait := func(ctx context.Context, off uint64) { go func() { got <- l.Wait(ctx, off) }() }
 
 		wait(t.Context(), 1)

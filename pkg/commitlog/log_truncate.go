@@ -99,8 +99,8 @@ func (l *Log) cutAt(n int, from uint64, end durableEnd) error {
 	return l.disk.syncDir()
 }
 
-// discard removes the file of a segment that is no part of the log any more, and lets go of
-// it even if that fails. Readers that hold the file read on.
+// discard removes the file of a segment that has left the log, and releases its handle even if that fails.
+// Readers that hold the file can go on reading.
 func (l *Log) discard(s *segment) error {
 	if err := l.disk.remove(s.name); err != nil {
 		s.handle.drop()
@@ -113,16 +113,16 @@ func (l *Log) discard(s *segment) error {
 	return nil
 }
 
-// letGoSegments closes segments that are no part of the log any more and that a failure
-// keeps from being removed. Close does not know them.
+// letGoSegments closes segments that have left the log and that a failure keeps from being removed. Close
+// does not know them.
 func letGoSegments(segments []*segment) {
 	for _, s := range segments {
 		s.handle.drop()
 	}
 }
 
-// discardAll removes files that are no part of the log any more, durably. It lets go of all
-// of them even if a removal fails.
+// discardAll durably removes files that have left the log. It releases all their handles even if a removal
+// fails.
 func (l *Log) discardAll(segments []*segment, files []*offsetFile) error {
 	for i, s := range segments {
 		if err := l.discard(s); err != nil {
@@ -137,10 +137,10 @@ func (l *Log) discardAll(segments []*segment, files []*offsetFile) error {
 	return l.disk.syncDir()
 }
 
-// Reset empties the log, durably: the next entry is s.Index+1 and the next offset s.Offset.
-// The caller has installed a checkpoint from elsewhere. The new start record outlaws the old
-// files before any of them is removed. *NoSpaceError says that there was no room for the
-// record, and changes nothing but the preallocated segments.
+// Reset empties the log, durably: the next entry is s.Index+1 and the next offset s.Offset. The caller has
+// installed a checkpoint from elsewhere. The new start record invalidates the old files before any of them is
+// removed. A *NoSpaceError means that there was no room for the record, and changes nothing but the
+// preallocated segments.
 func (l *Log) Reset(s Start) error { return l.disk.report(l.reset(s)) }
 
 func (l *Log) reset(s Start) error {
@@ -167,12 +167,11 @@ func (l *Log) reset(s Start) error {
 	return l.discardAll(segments, files)
 }
 
-// outlaw makes a start record durable under which no present file counts, and returns it. A
-// *NoSpaceError changes nothing but the preallocated segments.
+// outlaw durably writes a start record that invalidates all present files, and returns it. A *NoSpaceError
+// changes nothing but the preallocated segments.
 func (l *Log) outlaw(s Start) (startRecord, error) {
 	was := l.durable.buf
-	// While it is open whether the old log counts or the new one, the durable end claims
-	// nothing.
+	// Until it is decided whether the old log or the new one counts, the durable end must claim nothing.
 	if err := l.durable.lower(durableEnd{}); err != nil {
 		return startRecord{}, err
 	}

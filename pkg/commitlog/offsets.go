@@ -79,9 +79,9 @@ func (x *offsetIndex) check() error {
 	return nil
 }
 
-// rewind drops the index from the offset next on. An *OffsetGapError says that the
-// index ends before next, or that no batch begins there. Otherwise rewind returns the entry
-// of the last batch that is left, and that below the log's first one if none is.
+// rewind drops the index from the offset next on. It returns the entry of the last remaining batch, or the
+// entry below the log's first if none remains. An *OffsetGapError means that the index ends before next, or
+// that no batch begins there.
 func (x *offsetIndex) rewind(next uint64) (applied uint64, err error) {
 	x.publishing.Lock()
 	defer x.publishing.Unlock()
@@ -89,7 +89,7 @@ func (x *offsetIndex) rewind(next uint64) (applied uint64, err error) {
 		return 0, err
 	}
 	if x.unwritten > 0 {
-		// No checkpoint covers these batches: one syncs the index first.
+		// No checkpoint covers these batches, because a checkpoint syncs the index first.
 		written := len(x.recent) - x.unwritten
 		x.mu.Lock()
 		x.next = x.recent[written].FirstOffset
@@ -138,8 +138,8 @@ func (x *offsetIndex) rewind(next uint64) (applied uint64, err error) {
 	return applied, nil
 }
 
-// unseal makes the newest sealed file the one that gets the next batch. Readers see
-// its batches in one of the two, at any moment. publishing is held.
+// unseal makes the newest sealed file the one that gets the next batch. At any moment, readers find its
+// batches either in sealed or in recent. publishing is held.
 func (x *offsetIndex) unseal() error {
 	sealed := x.sealed[len(x.sealed)-1]
 	f, ok, err := x.openFile(sealed.name)
@@ -168,8 +168,8 @@ func (x *offsetIndex) unseal() error {
 	return nil
 }
 
-// sync makes the index durable as far as it is published. Publishing goes on
-// meanwhile. A *NoSpaceError says that a part is in memory alone.
+// sync makes the index durable as far as it is published. Publishing goes on meanwhile. A *NoSpaceError means
+// that a part is only in memory.
 func (x *offsetIndex) sync() error {
 	x.publishing.Lock()
 	if err := x.check(); err != nil {
@@ -221,8 +221,7 @@ func (x *offsetIndex) wait(ctx context.Context, off uint64) error {
 		}
 		grew := x.grew
 		x.mu.Unlock()
-		// A failure that is noted from here on closes grew. One that was noted before
-		// there was a channel to close shows here.
+		// A failure from here on closes grew. This check catches a failure from before the channel existed.
 		if err := x.disk.failure(); err != nil {
 			return err
 		}
@@ -273,8 +272,8 @@ func (x *offsetIndex) raiseLowest(off uint64) {
 	x.lowest = max(x.lowest, off)
 }
 
-// pause waits until nothing changes the index and keeps it so until resume. The log
-// pauses the index while it moves its start.
+// pause waits for changes of the index to end, and blocks new ones until resume. The log pauses the index
+// while it moves its start.
 func (x *offsetIndex) pause() { x.publishing.Lock() }
 
 // resume ends a pause.
@@ -316,9 +315,8 @@ func (x *offsetIndex) reset(start startRecord) []*offsetFile {
 	return files
 }
 
-// takeExpired returns the oldest files below the start, up to the one with which
-// they take size bytes, for the caller to discard. more reports whether others are
-// left.
+// takeExpired returns the oldest files below the start, for the caller to discard. It stops once they take at
+// least size bytes. more reports whether others are left.
 func (x *offsetIndex) takeExpired(size int64) (files []*offsetFile, more bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

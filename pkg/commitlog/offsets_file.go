@@ -171,8 +171,8 @@ func (x *offsetIndex) createFile(first uint64, format offsetFormat) (*offsetFile
 	return f, nil
 }
 
-// openFile opens a file of the index. ok is false if its name or header does not
-// verify, or if it belongs to a log that was emptied. f is nil if the name does not.
+// openFile opens a file of the index. ok is false if its name or header does not verify, or if it belongs to
+// a log that was emptied. f is nil if the name is invalid.
 func (x *offsetIndex) openFile(name string) (f *offsetFile, ok bool, err error) {
 	first, err := strconv.ParseUint(strings.TrimSuffix(name, offsetSuffix), 10, 64)
 	if err != nil || offsetFileName(first) != name {
@@ -194,8 +194,8 @@ func (x *offsetIndex) openFile(name string) (f *offsetFile, ok bool, err error) 
 	return f, ok && h.first == first && h.floor == x.start.floor, nil
 }
 
-// remove removes a file that is no part of the index any more, and lets go of it
-// even if that fails. Readers that hold the file read on.
+// remove removes a file that has left the index, and releases its handle even if that fails. Readers that
+// hold the file can go on reading.
 func (x *offsetIndex) remove(f *offsetFile) error {
 	if err := x.disk.remove(f.name); err != nil {
 		f.handle.drop()
@@ -207,7 +207,7 @@ func (x *offsetIndex) remove(f *offsetFile) error {
 	return nil
 }
 
-// discard is remove for many files. It lets go of all even if a removal fails.
+// discard is remove for many files. It releases all handles even if a removal fails.
 func (x *offsetIndex) discard(files []*offsetFile) error {
 	for i, f := range files {
 		if err := x.remove(f); err != nil {
@@ -218,8 +218,7 @@ func (x *offsetIndex) discard(files []*offsetFile) error {
 	return nil
 }
 
-// letGo closes files that are no part of the index any more and that a failure
-// keeps from being removed.
+// letGo closes files that have left the index and that a failure keeps from being removed.
 func letGo(files []*offsetFile) {
 	for _, f := range files {
 		f.handle.drop()

@@ -109,8 +109,8 @@ func (x *offsetIndex) findEntry(index uint64) uint64 {
 	return max(firstOffset(recent, in, next), lowest)
 }
 
-// firstOffset returns the first offset of the first batch for which in is true, and
-// otherwise if there is none.
+// firstOffset returns the first offset of the first batch for which in is true. If there is none, it returns
+// the argument otherwise.
 func firstOffset(batches []batch, in func(*batch) bool, otherwise uint64) uint64 {
 	n := sort.Search(len(batches), func(i int) bool { return in(&batches[i]) })
 	if n == len(batches) {
@@ -128,7 +128,7 @@ func (x *offsetIndex) findExpired(cutoff, future int64, was Expiry) (Expiry, err
 	now := Expiry{Below: max(was.Below, x.findTime(cutoff))}
 	now.Scanned = max(was.Scanned, now.Below)
 	var found []batch
-	// The first look is at one batch: as a rule that one is young.
+	// The first round reads only one batch, because that one is usually not expired.
 	for files, bytes := 0, 1; files < scanFiles; files, bytes = files+1, math.MaxInt {
 		var err error
 		found, err = x.find(now.Scanned, bytes, found[:0])

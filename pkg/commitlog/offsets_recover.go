@@ -25,7 +25,7 @@ func (x *offsetIndex) recover(start startRecord) error {
 		case usable && x.current == nil:
 			continue
 		case usable:
-			// It gets the next batch, so nothing can follow it. What does is left of a
+			// This file gets the next batch, so no file can follow it. Any later files are left over from a
 			// rewind that a crash interrupted.
 			rest = rest[1:]
 		default:
@@ -58,8 +58,8 @@ func (x *offsetIndex) recoverFile(name string, later []string) (usable bool, err
 	case err != nil:
 		return giveUp()
 	case !ok:
-		// It is damaged, or of a log that was emptied. Whether the files behind it fit
-		// without it shows when their turn comes.
+		// The file is damaged, or belongs to a log that was emptied. Later calls check whether the following
+		// files fit without it.
 		if _, err := giveUp(); err != nil {
 			return false, err
 		}
@@ -77,7 +77,7 @@ func (x *offsetIndex) recoverFile(name string, later []string) (usable bool, err
 		sealed = err == nil
 	}
 	if sealed && f.next <= x.start.Offset {
-		return true, x.remove(f) // retention had removed it but for a crash
+		return true, x.remove(f) // a crash kept retention from removing it
 	}
 	if sealed {
 		x.sealed = append(x.sealed, f)
@@ -95,12 +95,11 @@ func (x *offsetIndex) recoverFile(name string, later []string) (usable bool, err
 	return true, nil
 }
 
-// openSealed reads the first and the last record of a sealed file, maps it, and sets
-// what a sealed file has. It reads nothing else, so that a long log opens as fast as
-// a short one. That suffices: the file was synced before another one began, and
-// later damage shows when it is read or scrubbed. errDamagedFile if the file is not
-// whole. A file that is not full is whole if the file named following begins at its end,
-// as after the change of formats, or if the log needs nothing of it.
+// openSealed reads the first and the last record of a sealed file, maps it, and sets the fields of a sealed
+// file. It reads nothing else, so that a long log opens as fast as a short one. That suffices: the file was
+// synced before another one began, and later damage shows when it is read or scrubbed. It returns
+// errDamagedFile if the file is not whole. A file that is not full is whole if the file named following
+// begins at its end, as after the change of formats, or if the log needs nothing of it.
 func (x *offsetIndex) openSealed(f *offsetFile, following string) error {
 	size, err := f.handle.file.Size()
 	if err != nil {

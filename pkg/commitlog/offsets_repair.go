@@ -7,9 +7,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// OffsetDamage is a sealed file of the offset index that cannot be read
-// everywhere: some of the offsets in [First, Next) are not found. The entries
-// are not concerned. First is the log's start if the file begins below that.
+// OffsetDamage is a sealed file of the offset index that is partly unreadable: some of the offsets in [First,
+// Next) are not found. The entries are not affected. First is the log's start if the file begins below that.
 type OffsetDamage struct {
 	First, Next uint64
 	Path        string
@@ -27,8 +26,8 @@ func (x *offsetIndex) damage() []OffsetDamage {
 	return list
 }
 
-// noteIfDamaged notes damage to f if err, which a read of f met, says so. It
-// returns err. The caller holds no lock.
+// noteIfDamaged notes f as damaged if err, from a read of f, reports damage. It returns err. The caller holds
+// no lock.
 func (x *offsetIndex) noteIfDamaged(f *offsetFile, err error) error {
 	if isCorrupt(err) {
 		x.noteDamage(f, err.Error())
@@ -69,9 +68,9 @@ func (x *offsetIndex) forgetDamage(from, to uint64) {
 	x.setDamaged(slices.DeleteFunc(slices.Clone(x.damaged), func(d OffsetDamage) bool { return from <= d.First && d.First < to }))
 }
 
-// repair writes the sealed file that has the offset first again, durably,
-// from the batches that were published for it. An *OffsetGapError says that these
-// are not exactly the file's, and changes nothing. Readers go on meanwhile.
+// repair durably rewrites the sealed file that has the offset first, from the batches that were published for
+// it. If these are not exactly the file's, it returns an *OffsetGapError and changes nothing. Readers go on
+// meanwhile.
 func (x *offsetIndex) repair(first uint64, batches []Applied) error {
 	x.publishing.Lock()
 	defer x.publishing.Unlock()

@@ -8,11 +8,9 @@ import (
 	"slices"
 )
 
-// scrub verifies the whole index: every record, and that it leads to the entry that
-// it names and to earlier batches of its topic.
-// It notes damage to sealed files and writes the current file again if that
-// is damaged. step is called before that many bytes are read; its error ends the
-// scrub.
+// scrub verifies the whole index: every record, and that it leads to the entry that it names and to earlier
+// batches of its topic. It notes damage to sealed files, and rewrites the current file if that is damaged. It
+// calls step with the size of each read beforehand. An error of step ends the scrub.
 func (x *offsetIndex) scrub(step func(bytes int64) error) error {
 	for from := uint64(0); ; {
 		x.mu.RLock()
@@ -56,8 +54,7 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 	var b batch
 	for n := range f.count {
 		if n%some == 0 {
-			// It reads the file, not the mapping: a disk that cannot be read is then an
-			// error and no signal.
+			// Read the file, not the mapping, so that an unreadable disk gives an error instead of a signal.
 			buf = make([]byte, min(some, f.count-n)*size)
 			if err := step(int64(len(buf))); err != nil {
 				return err

@@ -7,7 +7,7 @@ import (
 	"sort"
 )
 
-// errStaleView says that a file of a view was removed or replaced. The caller takes a new view.
+// errStaleView reports that a file of a view was removed or replaced. The caller takes a new view.
 var errStaleView = errors.New("the offset index has changed")
 
 // noSlot stands for a slot that the caller does not know.

@@ -6,12 +6,11 @@ import (
 	"slices"
 )
 
-// repairer replaces damaged entries by those of a peer, if one of the proofs holds that
-// Damage describes (I12). quarantine.go is the part of it that decides whether the log
-// may take entries meanwhile, repairwrite.go the part that writes.
+// repairer replaces damaged entries with those of a peer, if one of the proofs that Damage describes holds
+// (I12). repair_quarantine.go decides whether the log may take entries meanwhile, and repair_write.go does
+// the writing.
 //
-// Log.writing is held for all methods that say nothing else, so the repairer is the only
-// one that changes entries.
+// Log.writing is held for all methods unless their comment says otherwise, so only the repairer changes entries.
 type repairer struct {
 	log *Log
 	// openEnd is the durable end that Open found, while the log is quarantined: the
@@ -62,9 +61,8 @@ func (r *repairer) repair(entries []Entry, committed uint64) (n uint64, err erro
 	return 0, unproven
 }
 
-// matchedTo returns up to where the entries are this log's own for sure, by Raft's Log
-// Matching: up to the last one whose term is known here. A *ProofError says that one of
-// them has another term here.
+// matchedTo returns the index up to which the entries are certainly this log's own, by Raft's Log Matching:
+// that of the last one whose term is known here. A *ProofError means that one of them has another term here.
 func matchedTo(runs []*damage, entries []Entry) (matched uint64, err error) {
 	for _, d := range runs {
 		a := d.After
@@ -80,9 +78,9 @@ func matchedTo(runs []*damage, entries []Entry) (matched uint64, err error) {
 	return matched, nil
 }
 
-// repairRun replaces what is damaged in d by what entries have for it, and returns how
-// many entries it replaced. The entries are this log's own up to matched, and committed
-// up to committed. A *ProofError says that this does not suffice.
+// repairRun replaces the damaged entries of d from entries, and returns how many it replaced. The entries are
+// this log's own up to matched, and committed up to committed. A *ProofError means that this does not
+// suffice.
 func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint64) (uint64, error) {
 	head, end := entries[0].Index, entries[len(entries)-1].Index
 	if d.First < head || d.First > end || d.Last < d.First && !d.Open {

@@ -9,13 +9,12 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// lostSuffix ends the name of a segment on its way from a wrong name to its own.
+// lostSuffix marks a segment that has left a wrong name and does not have its right name yet.
 const lostSuffix = ".lost"
 
-// renameSegments gives segments that have another name, as after two were swapped, the
-// name that their headers tell: a header names first entry and id under a checksum. All
-// of them leave their wrong names before any gets its own, so that a crash leaves no file
-// under the name of another one, and loses none.
+// renameSegments corrects the names of misnamed segments, as after two were swapped. A header has the first
+// entry and the id under a checksum, which gives the right name. All segments leave their wrong names before
+// any gets its right one, so that a crash leaves no file under the name of another one, and loses none.
 func renameSegments(d *disk) error {
 	names, err := d.fs.List(d.dir)
 	if err != nil {
@@ -78,8 +77,8 @@ func canBeSegment(name string) bool {
 	return name != startFile && name != durableFile && name != lockFile && name != startCopy
 }
 
-// readIdentity returns first entry and id that a segment's header tells. ok is false if
-// the file does not begin with such a header.
+// readIdentity returns the first entry and the id in a segment's header. ok is false if the file does not
+// begin with such a header.
 func readIdentity(d *disk, name string) (first, id uint64, ok bool, err error) {
 	f, err := d.fs.Open(d.path(name))
 	if err != nil {

@@ -129,7 +129,7 @@ func (r *repairer) missing(last uint64, after Anchor) *damage {
 	}}
 }
 
-// anchor returns what the durable end tells of the entry at index.
+// anchor returns the entry at index as an Anchor if it is the durable end, and else an unknown one.
 func (d durableEnd) anchor(index uint64) Anchor {
 	if d.index != index || index == 0 {
 		return Anchor{}
@@ -137,9 +137,9 @@ func (d durableEnd) anchor(index uint64) Anchor {
 	return Anchor{Index: d.index, Term: d.term, Known: true}
 }
 
-// isBlocking reports whether d keeps the log in quarantine: it reaches above the newest
-// checkpoint, or to the end of the log, behind which no entry can come while that is
-// missing. Log.writing or Log.mu is held.
+// isBlocking reports whether d keeps the log in quarantine. It does if it reaches above the newest
+// checkpoint, or to the end of the log, since no entry can follow a missing end. Log.writing or Log.mu is
+// held.
 func (r *repairer) isBlocking(d *damage) bool {
 	l := r.log
 	return d.Open || d.Last > max(l.options.VerifiedTo, l.start.Index) || d.Last >= l.last.index

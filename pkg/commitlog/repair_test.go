@@ -121,7 +121,7 @@ func build(t *testing.T, n uint64, size int) (*memfs.FS, *model) {
 	require.NoError(t, err)
 	for i := uint64(1); i <= n; i++ {
 		e := entry(i, 1+i/7, size+int(i%5)*8, 0)
-		if i == n/2 { // it was another first
+		if i == n/2 { // other entries are appended here first, and cut
 			require.NoError(t, l.Append([]commitlog.Entry{entry(i, 1+i/7, 33, 9), entry(i+1, 1+i/7, 44, 9)}))
 			require.NoError(t, l.TruncateSuffix(i))
 		}
@@ -207,7 +207,7 @@ func TestRepairNeedsAProof(t *testing.T) {
 		require.Equal(t, es[0].Term, d.Term)
 		refused(t, l, other(es, 0, func(e *commitlog.Entry) { e.Data = append([]byte("x"), e.Data[1:]...) }), 99, "another payload", false)
 		refused(t, l, other(es, 0, func(e *commitlog.Entry) { e.Term++ }), 99, "term", false)
-		n, err := l.Repair(es, 0) // its header here is proof enough
+		n, err := l.Repair(es, 0) // the local header is proof enough
 		require.NoError(t, err)
 		require.EqualValues(t, 1, n)
 		require.False(t, l.Quarantined())
@@ -269,8 +269,8 @@ func TestRepairInPieces(t *testing.T) {
 	}
 }
 
-// DropDamagedTail drops a damaged tail on the caller's word, but never entries that are
-// known to be committed here.
+// DropDamagedTail drops a damaged tail when the caller asks, but never entries that are known to be committed
+// here.
 func TestDropDamagedTail(t *testing.T) {
 	mem, m := build(t, 24, 50)
 	names := segments(t, mem)

@@ -27,8 +27,8 @@ func (r *repairer) writePayload(d *damage, e *Entry) error {
 	return nil
 }
 
-// writeFrames writes the frames of part, with which d begins, where they were. before is
-// the term of the entry before them.
+// writeFrames writes the frames of part, the first entries of d, to their old places. before is the term of
+// the entry before them.
 func (r *repairer) writeFrames(d *damage, part []Entry, before uint64) error {
 	l := r.log
 	need := int64(0)

@@ -13,13 +13,13 @@ import (
 // Scrubbed is the progress of Scrub, over all its passes.
 type Scrubbed struct {
 	Bytes    uint64    // read and verified since Open
-	Position uint64    // entry that the pass under way has reached; 0: no pass is
+	Position uint64    // entry that the current pass has reached; 0: no pass is under way
 	Passes   uint64    // finished since Open
 	LastPass time.Time // when the newest one finished
 }
 
-// scrubber finds damage in a log that is in use, and notes it in the log's damageList:
-// examine when a read has met some, scrub by reading everything.
+// scrubber finds damage in a log that is in use, and notes it in the log's damageList. examine does so after
+// a read has met damage, and scrub by reading everything.
 //
 // Its two locks are taken before all locks of the log.
 type scrubber struct {
@@ -34,7 +34,7 @@ type storedSegment struct {
 	*segment
 	next  *segment // the one behind it; nil: it is the last one
 	last  tail     // the log's newest entry
-	shape uint64   // Log.shape when all this was so
+	shape uint64   // Log.shape when the other fields were read
 }
 
 // lastIndex returns the index of the last entry in the segment.
@@ -88,10 +88,9 @@ func (c *scrubber) examine(index uint64, err error) error {
 	}
 }
 
-// note replaces what is known of the damage of s by what a survey of it found, and
-// tells the operator of damage that is new. It reports false, and changes nothing, if
-// entries were cut or repaired since the survey began: found may then be of entries
-// that are others now. The caller holds no lock of the log.
+// note replaces the known damage of s with the result of a survey, and tells the operator of new damage. It
+// reports false, and changes nothing, if entries were cut or repaired since the survey began, because found
+// may then be out of date. The caller holds no lock of the log.
 func (c *scrubber) note(s *storedSegment, found []*damage) bool {
 	l := c.log
 	l.mu.Lock()
@@ -208,8 +207,8 @@ func (c *scrubber) scrubSegment(index uint64, step func(int64) error) (uint64, e
 	}
 }
 
-// scrubHeader verifies the header of a segment. The open segment knows what it says,
-// so a damaged one is written again at once.
+// scrubHeader verifies the header of a segment. The open segment has the header's fields in memory, so a
+// damaged header is rewritten at once.
 func (c *scrubber) scrubHeader(s *segment) error {
 	if !s.handle.acquire() {
 		return nil

@@ -93,7 +93,7 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 			require.NoError(t, err, what)
 			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<rng.IntN(8)))
 			require.NoError(t, l.Scrub(t.Context(), 0, free), what)
-			require.NoError(t, l.Scrub(t.Context(), 0, free), what) // tells nothing twice
+			require.NoError(t, l.Scrub(t.Context(), 0, free), what) // reports no damage twice
 			if len(told) > 0 {
 				found["entries"]++
 				require.Len(t, told, 1, what)

@@ -117,8 +117,8 @@ func openSegment(fsys vfs.FS, dir, name string, first, id uint64, headless bool)
 	return s, nil
 }
 
-// readHeader sets what the header tells of the segment, and its size. A *CorruptError says that
-// the header is damaged.
+// readHeader sets the segment's size and the fields from its header. A *CorruptError means that the header is
+// damaged.
 func (s *segment) readHeader() error {
 	size, err := s.handle.file.Size()
 	if err != nil {
@@ -159,7 +159,7 @@ func (s *segment) termBefore() (term uint64, known bool) {
 	return s.prevTerm, !s.headless
 }
 
-// setTermBefore notes that the header was written and says term.
+// setTermBefore notes that the header was written, with term as the previous term.
 func (s *segment) setTermBefore(term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,10 +12,10 @@ type surveyed struct {
 	tail   string // why no frame is at next, although the file goes on there; "": a clean end
 }
 
-// survey verifies every frame of s, header and payload, up to the entry limit and the
-// place end, and goes on behind damage. Damage behind the last good frame is not in
-// the list, because the file does not tell which entries it concerns. pace, unless it
-// is nil, is called before that many bytes are read; its error ends the survey.
+// survey verifies every frame of s, header and payload, up to the entry limit and the place end, and
+// continues after damage. Damage after the last good frame is not in the list, because the file does not show
+// which entries it affects. survey calls pace, unless it is nil, with the size of each read beforehand. An
+// error of pace ends the survey.
 func (s *segment) survey(limit uint64, end int64, pace func(bytes int64) error) (v surveyed, err error) {
 	w := newWindow(s, end)
 	defer w.free()
@@ -114,8 +114,8 @@ func (v *surveyed) rest(s *segment, last uint64, after Anchor, end int64) *damag
 	}}
 }
 
-// anchorBefore returns what s tells of the entries before it: the entry before its
-// first one or, if the header is damaged, the first one itself.
+// anchorBefore returns the anchor for the entries before s: the entry before its first one or, if the header
+// is damaged, the first one itself.
 func (s *segment) anchorBefore() Anchor {
 	if term, known := s.termBefore(); known {
 		return Anchor{Index: s.prevIndex, Term: term, Known: true}

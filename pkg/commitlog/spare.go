@@ -18,8 +18,8 @@ type spare struct {
 	file vfs.File
 }
 
-// spares preallocates segments and gives ids to them. The log's writing lock
-// guards it, except for the two figures.
+// spares preallocates segments and gives ids to them. The log's writing lock guards it, except for ready and
+// bytes.
 type spares struct {
 	disk    *disk
 	planted planted.Storage
@@ -84,7 +84,7 @@ func (s *spares) allocate(nth int, size int64) error {
 // hasNext reports whether the next segment is preallocated.
 func (s *spares) hasNext() bool { return len(s.list) > 0 && s.list[0].size > 0 }
 
-// take gives up the first spare, which is a segment now.
+// take removes the first spare from the list, after it has become a segment.
 func (s *spares) take() {
 	s.bytes.Add(-s.list[0].size)
 	s.list = slices.Delete(s.list, 0, 1)

@@ -109,7 +109,7 @@ func TestARefusedResetKeepsTheDurableEnd(t *testing.T) {
 			for _, e := range entries(1, 5, 1, 60) {
 				require.NoError(t, l.Append([]commitlog.Entry{e}))
 			}
-			if reopened { // what the file held is known from there
+			if reopened { // Open reads the durable end from the file
 				require.NoError(t, l.Close())
 				l = faulty(t, disk, &fatal)
 			}

@@ -90,9 +90,9 @@ func (f startFiles) write(r startRecord) error {
 	return f.writeCopy(r)
 }
 
-// writeCopy makes r, which start holds durably, durable in start.copy as well. If
-// the disk is full it removes the copy: an older one would bring back what r
-// ended. Open and the scrub write it again when there is room.
+// writeCopy makes r, which start holds durably, durable in start.copy as well. If the disk is full, it
+// removes the copy, because an older record would bring back data that r has dropped. Open and the scrub
+// write the copy again when there is room.
 func (f startFiles) writeCopy(r startRecord) error {
 	err := f.writeFile(startCopy, r)
 	var full *NoSpaceError
@@ -119,8 +119,7 @@ func (f startFiles) writeFile(name string, r startRecord) error {
 	return nil
 }
 
-// ignoreFull returns err unless it says that the disk is full. One copy of the
-// start record is enough to go on with.
+// ignoreFull returns err unless it reports a full disk. One copy of the start record is enough to go on with.
 func (f startFiles) ignoreFull(err error) error {
 	var full *NoSpaceError
 	if !errors.As(err, &full) {

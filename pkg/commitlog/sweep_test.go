@@ -73,7 +73,7 @@ func TestSweepRemovesOneSegmentAtATime(t *testing.T) {
 	requireEntries(t, l, es[50:])
 }
 
-// The next process removes the files that this one did not come to.
+// The next process removes the files that this one has not swept.
 func TestOpenRemovesWhatWasNotSwept(t *testing.T) {
 	fs := memfs.New()
 	l := open(t, small(fs))
@@ -202,8 +202,8 @@ func TestOffsetWithin(t *testing.T) {
 	}
 }
 
-// Batches become old in the order of the log. Stamps from the future, by a leader with a
-// wrong clock, neither keep the batches before them nor take those behind.
+// Batches become old in the order of the log. Stamps from the future, by a leader with a wrong clock, neither
+// keep earlier batches from expiring nor make later ones expire.
 func TestExpired(t *testing.T) {
 	const cutoff, future = 100, 200
 	for name, tc := range map[string]struct {

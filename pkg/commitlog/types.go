@@ -60,7 +60,7 @@ type Options struct {
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: no metrics
 
-	Planted planted.Storage // bugs, in tests; none is set anywhere else
+	Planted planted.Storage // deliberate bugs, for tests only
 }
 
 // Entry is one entry of the replicated log. The log's cache, its callers and its
@@ -120,8 +120,8 @@ type RecordBatch struct {
 	Topic, TopicOffset uint64
 }
 
-// SlowSync is how long an fdatasync takes that an operator should hear of: about a
-// heartbeat timeout. Append waits for it.
+// SlowSync is the duration from which an fdatasync is slow enough to tell an operator: about a heartbeat
+// timeout. Append waits for the sync.
 const SlowSync = 250 * time.Millisecond
 
 // Stats describes a log at one moment.

@@ -67,8 +67,8 @@ func (w *window) at(place, n int64) ([]byte, error) {
 	return w.buf[place-w.off:][:n], nil
 }
 
-// wasCut reports whether the file is shorter than it was known to be, and lowers end to its
-// size. What is missing is then damage, and not the fault of a disk that cannot be read.
+// wasCut reports whether the file is shorter than it was known to be, and lowers end to its size. The missing
+// bytes then count as damage, not as a disk that cannot be read.
 func (w *window) wasCut() bool {
 	size, err := w.file.Size()
 	if err != nil || size >= w.end {
