@@ -27,8 +27,8 @@ func TestColdEntriesAreBoundedByBytes(t *testing.T) {
 	require.Zero(t, c.bytes)
 }
 
-// A reader is held up when it has read an entry, and meanwhile that is cut, another
-// is stored in its place and applied: what was read is not kept for the next reader.
+// A reader is paused after it has read an entry. Meanwhile the entry is cut, and another is stored in its
+// place and applied. The old entry must not be cached for the next reader.
 func TestAnEntryThatIsCutOnceItWasReadIsNotKept(t *testing.T) {
 	s, err := Open(Options{FS: memfs.New(), Dir: "data", SegmentBytes: 4096, CacheBytes: 1})
 	require.NoError(t, err)

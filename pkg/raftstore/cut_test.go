@@ -13,9 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Raft forgets that it cut the end of its log when what should come instead
-// cannot be stored. So a full disk refuses the cut, and where that was not
-// foreseen the node stops.
+// Raft forgets that it cut the end of its log if the replacing entries cannot be stored. So a full disk
+// refuses the cut. If the disk turns out to be full only after the cut, the node stops.
 func TestConflictOnAFullDisk(t *testing.T) {
 	var full faultfs.Switch
 	mem := memfs.New()
@@ -61,7 +60,7 @@ func TestRefusesADirectoryThatLostAPart(t *testing.T) {
 			} else {
 				require.NoError(t, fs.Remove("data/raft-state"))
 			}
-			for range 2 { // and says so again
+			for range 2 { // the second Open refuses, too
 				var corrupt *raftstore.CorruptError
 				_, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data"})
 				require.ErrorAs(t, err, &corrupt)

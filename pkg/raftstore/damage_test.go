@@ -33,7 +33,7 @@ func quarantine(fs vfs.FS) (*raftstore.Store, error) {
 	return raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048, AllowDamage: true})
 }
 
-// whole makes a store with a start that has moved, checkpoints, a vote.
+// whole makes an intact store with a moved start, checkpoints and a vote.
 func whole(t *testing.T) *memfs.FS {
 	fs := memfs.New()
 	s, err := quarantine(fs)
@@ -52,7 +52,7 @@ func whole(t *testing.T) *memfs.FS {
 	require.NoError(t, s.SetUint64([]byte("LastVoteTerm"), damageTerm))
 	require.NoError(t, s.Set([]byte("LastVoteCand"), []byte("b.00000002")))
 	require.NoError(t, s.Close())
-	s, err = quarantine(fs) // what lies below the start goes
+	s, err = quarantine(fs) // removes the files below the start
 	require.NoError(t, err)
 	d := s.Damage()
 	require.False(t, d.Any())
@@ -60,7 +60,7 @@ func whole(t *testing.T) *memfs.FS {
 	return fs
 }
 
-// stored gives entries as a peer would.
+// stored returns entries as a peer would send them.
 func stored(from, to uint64) (out []commitlog.Entry) {
 	for _, e := range entries(max(from, 1), min(to, damageLast), 2) {
 		out = append(out, commitlog.Entry{Index: e.Index, Term: e.Term, Type: uint8(e.Type), AppendedAt: e.AppendedAt.UnixNano(), Data: e.Data})
@@ -68,7 +68,7 @@ func stored(from, to uint64) (out []commitlog.Entry) {
 	return out
 }
 
-// heal does what a replica does with its peers' help, and says what it found.
+// heal repairs the store as a replica does with its peers' help, and reports what was damaged.
 func heal(t *testing.T, s *raftstore.Store, what string) (stable, base bool) {
 	t.Helper()
 	d := s.Damage()
@@ -137,7 +137,7 @@ func starts(t *testing.T, s *raftstore.Store, stable bool, what string) {
 	}
 }
 
-// reads checks that nothing wrong is read, and returns what is refused.
+// reads checks that no wrong entry is read, and returns how many reads are refused.
 func reads(t *testing.T, s *raftstore.Store, what string) (bad int) {
 	t.Helper()
 	for i := uint64(damageFirst); i <= damageLast; i++ {
@@ -165,9 +165,8 @@ func reads(t *testing.T, s *raftstore.Store, what string) (bad int) {
 	return bad
 }
 
-// P6: whatever happens to one file of a store, it is harmless or found, never
-// served, and repaired with what the peers have; and the store is then what it
-// was.
+// P6: any damage to one file of a store is harmless or is found. It is never served, and a repair from the
+// peers restores the store as it was.
 func TestEveryKindOfDamage(t *testing.T) {
 	mem := whole(t)
 	var files []string
@@ -244,8 +243,8 @@ func TestEveryKindOfDamage(t *testing.T) {
 	require.NotZero(t, votes, "damage to the term and vote")
 }
 
-// The checkpoints went back to an earlier time, and the log did not: it starts above all
-// of them, and Raft could restore nothing.
+// The checkpoints were restored from an earlier time, and the log was not. It starts above all of them, so
+// Raft could restore nothing.
 func TestCheckpointsOlderThanTheLogAreDamage(t *testing.T) {
 	fs := memfs.New()
 	s := open(t, fs, nil)

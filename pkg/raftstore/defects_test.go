@@ -23,7 +23,7 @@ func TestDefect03DeleteRangeCutsTheFront(t *testing.T) {
 	require.NoError(t, s.StoreLogs(want[6:]))
 	requireLog(t, s, want)
 
-	// The front goes by retention, never because Raft compacts.
+	// Only retention removes the front, never Raft's compaction.
 	require.ErrorIs(t, s.DeleteRange(1, 4), raftstore.ErrPrefix)
 	requireLog(t, s, want)
 	require.NoError(t, s.Close())

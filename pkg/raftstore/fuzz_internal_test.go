@@ -11,8 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// The checksums are put right before each decoder looks, or no bytes would get
-// past them.
+// Each target corrects the checksums before it decodes, or the decoders would refuse every input.
 
 func FuzzCheckpoint(f *testing.F) {
 	c := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}}

@@ -16,8 +16,8 @@ func installed() raftstore.Installed {
 	return raftstore.Installed{Index: 25, Term: 2, Next: 25, Config: config("a"), ConfigIndex: 1, State: []byte("state at 25")}
 }
 
-// An install that a full disk refused never comes back, whatever a crash leaves of
-// its files: what is acknowledged after it stays.
+// An install that a full disk refused never comes back, whatever a crash leaves of its files. Entries that
+// are acknowledged after it stay.
 func TestARefusedInstallDoesNotComeBack(t *testing.T) {
 	mem := memfs.New()
 	var full faultfs.Switch
@@ -44,9 +44,8 @@ func TestARefusedInstallDoesNotComeBack(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// A disk that is full only when the checkpoint is there already, at the sync of its
-// directory, has not refused the install: the node stops, and the next start is one
-// of before or after it.
+// If the disk is full only at the sync of the directory, the checkpoint is there already and the install is
+// not refused. The node stops, and the next start finds the state before or after the install.
 func TestAnInstallThatIsHalfDoneIsFatal(t *testing.T) {
 	mem := memfs.New()
 	var full faultfs.Switch
@@ -66,8 +65,8 @@ func TestAnInstallThatIsHalfDoneIsFatal(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// A store opens on a full disk though checkpoints go by each other's names, and
-// though the one at its start is there once: what is whole stays until there is room.
+// A store opens on a full disk even if checkpoints have each other's names and the one at its start has no
+// copy. Intact files stay until there is room.
 func TestOpenOnAFullDiskKeepsWholeCheckpoints(t *testing.T) {
 	mem := whole(t)
 	names := checkpointFiles(t, mem) // 10, its copy, 20 to 60

@@ -26,8 +26,8 @@ type model struct {
 	current          uint64 // Raft's
 }
 
-// drive makes the calls that a script encodes, on a store and on a map, crashes
-// it now and then, and holds the one against the other.
+// drive makes the calls that a script encodes on a store and on a map, and compares the two. It crashes the
+// store now and then.
 func drive(t *testing.T, script []byte) {
 	fs := memfs.New()
 	s := open(t, fs, nil)

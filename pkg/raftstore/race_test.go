@@ -41,9 +41,8 @@ func (f *afterFile) ReadAt(b []byte, off int64) (int, error) {
 	return n, err
 }
 
-// A reader is held up between its read and the end of GetLog, and meanwhile the
-// entry is cut, another is stored in its place and applied: what was read is not
-// kept for the next reader.
+// A reader is paused between its read and the end of GetLog. Meanwhile the entry is cut, and another is
+// stored in its place and applied. The old entry must not be cached for the next reader.
 func TestAnEntryThatWasCutIsNotKept(t *testing.T) {
 	fs := &after{FS: memfs.New()}
 	s, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 4096, CacheBytes: 1})

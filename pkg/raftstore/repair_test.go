@@ -18,8 +18,8 @@ import (
 
 func free(context.Context, int64) error { return nil }
 
-// Every byte of the term and vote, flipped, is found; Raft gets no answer from
-// what is left; and the new term is above all that can be known here.
+// Any flipped byte of the term and vote is found. Raft gets no answer from the rest of the file, and the new
+// term must be above every term that this node can know.
 func TestDamagedVote(t *testing.T) {
 	mem := whole(t)
 	const name = "data/raft-state"
@@ -65,7 +65,7 @@ func TestDamagedVote(t *testing.T) {
 	}
 }
 
-// Raft, started by mistake, does not get a term that nobody knows.
+// If Raft is started by mistake, it gets no term from a damaged file.
 func TestDamagedVoteEndsRaft(t *testing.T) {
 	fs := whole(t)
 	require.NoError(t, fs.Corrupt("data/raft-state", 20, 1))
@@ -121,8 +121,8 @@ func checkpointFiles(t *testing.T, fs vfs.FS) (names []string) {
 	return names
 }
 
-// Every byte of every checkpoint, flipped: the next older one is used, the base
-// comes back from its copy, and what is damaged is never restored.
+// If any byte of a checkpoint is flipped, the store uses the next older one, or the copy if it is the base. A
+// damaged checkpoint is never restored.
 func TestDamagedCheckpoint(t *testing.T) {
 	mem := whole(t)
 	names := checkpointFiles(t, mem)
@@ -191,8 +191,8 @@ func TestNoCheckpointLeft(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// Where the offset index is lost the store offers only checkpoints that it
-// reaches, none if need be, and verifies what will be replayed.
+// If the offset index is lost, the store offers only checkpoints that the index still reaches, possibly none.
+// It verifies the entries that will be replayed.
 func TestLostOffsetIndex(t *testing.T) {
 	fs := memfs.New()
 	s, err := quarantine(fs)
@@ -254,8 +254,8 @@ func TestLostOffsetIndex(t *testing.T) {
 	}
 }
 
-// Raft may ask for a damaged entry that is applied, for a follower: it gets an
-// error and lives, and the replica hears of it.
+// Raft may read a damaged entry that is applied, for a follower. It gets an error and keeps running, and the
+// replica is told of the damage.
 func TestGetLogInsideDamage(t *testing.T) {
 	fs := whole(t)
 	told := 0
@@ -333,9 +333,8 @@ func TestScrubOfAStore(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// Checkpoints that go by each other's names are found, and get their own again. A copy
-// that is there and does not verify is no copy. What was found damaged is damaged only
-// as long as it is there.
+// Checkpoints with swapped names are found and renamed. A copy that does not verify does not count. A damaged
+// file is reported only as long as it exists.
 func TestMisnamedCheckpoints(t *testing.T) {
 	mem := whole(t)
 	names := checkpointFiles(t, mem) // 10, its copy, 20 to 60

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Retention meets a checkpoint that rotted since it was made: the log begins at
-// an older one instead, and the node lives.
+// Retention meets a checkpoint that was damaged after it was written. The log begins at an older one instead,
+// and the node keeps running.
 func TestRetentionPassesOverADamagedCheckpoint(t *testing.T) {
 	fs := memfs.New()
 	var fatal error
@@ -42,9 +42,9 @@ func TestRetentionPassesOverADamagedCheckpoint(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// The checkpoint at the log's start rots, the one copy of it or both, whichever of
-// them was read when the store was opened: one is written again from the other, with
-// neither it is not used any more, and the node lives.
+// One or both copies of the checkpoint at the log's start are damaged, whichever of them Open has read. One
+// damaged copy is rewritten from the other. If both are damaged, the checkpoint is not used any more. The
+// node keeps running.
 func TestRetentionMendsTheCheckpointAtTheStart(t *testing.T) {
 	name := fmt.Sprintf("data/checkpoints/%020d-%d.ckp", 5, 2)
 	for _, reopened := range []bool{false, true} {

@@ -32,8 +32,7 @@ func entries(from, to, term uint64) (out []*raft.Log) {
 	return out
 }
 
-// publish makes a record of each entry readable, from offset first-1 on, as
-// checkpoint says that they are.
+// publish makes one record of each entry readable, from offset first-1 on, to match the helper checkpoint.
 func publish(t testing.TB, s *raftstore.Store, es []*raft.Log) {
 	var bs []commitlog.Applied
 	for _, e := range es {
@@ -43,7 +42,7 @@ func publish(t testing.TB, s *raftstore.Store, es []*raft.Log) {
 	require.NoError(t, s.Log().SyncOffsets())
 }
 
-// stray runs f on a goroutine of its own and says whether it came back.
+// stray runs f on its own goroutine and reports whether f returned.
 func stray(f func()) (returned bool) {
 	done := make(chan struct{})
 	go func() {
@@ -108,8 +107,7 @@ func TestStableStore(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// Every operation a set makes is a place for a crash; the store then has the
-// value before or the one after.
+// A crash at any operation of a set leaves the old value or the new one.
 func TestStableStoreCrashesAnywhere(t *testing.T) {
 	fs := memfs.New()
 	s := open(t, fs, nil)
@@ -280,8 +278,8 @@ func TestManyCheckpointsAreThinned(t *testing.T) {
 	}
 }
 
-// I7: at every operation of an install, and whatever a crash leaves of it, Open
-// finds the log as it was or as the checkpoint says; never something between.
+// I7: after a crash at any operation of an install, Open finds the log either as it was or as the checkpoint
+// says, never in between.
 func TestInstallSurvivesACrashAnywhere(t *testing.T) {
 	fs := memfs.New()
 	s := open(t, fs, nil)
@@ -369,8 +367,8 @@ func TestHolds(t *testing.T) {
 	}
 }
 
-// What a crash inside raft.BootstrapCluster leaves is not state, and can be
-// undone; anything more is state.
+// The remains of a crash inside raft.BootstrapCluster do not count as state, and can be undone. Anything more
+// is state.
 func TestInterruptedBootstrap(t *testing.T) {
 	s := open(t, memfs.New(), nil)
 	defer s.Close()
@@ -396,8 +394,8 @@ func FuzzDecodeConfiguration(f *testing.F) {
 	})
 }
 
-// A start that can read no checkpoint is fatal: told that there is none, Raft
-// would look for entry 1, and panic where the log starts later.
+// A start without a readable checkpoint is fatal. Told that there is none, Raft would look for entry 1, and
+// panic if the log starts later.
 func TestNoReadableCheckpointIsFatal(t *testing.T) {
 	fs := memfs.New()
 	s := open(t, fs, nil)
@@ -415,9 +413,8 @@ func TestNoReadableCheckpointIsFatal(t *testing.T) {
 	_ = s.Close()
 }
 
-// Entries that are known to be committed are not cut: better to stop than to
-// diverge. A planted bug cuts them, and the node goes on without what it said it
-// has.
+// Entries that are known to be committed are not cut: it is better to stop than to diverge. With a planted
+// bug they are cut, and the node goes on without entries that it has acknowledged.
 func TestCommittedEntriesAreNotCut(t *testing.T) {
 	for _, bug := range []bool{false, true} {
 		t.Run(fmt.Sprint("planted ", bug), func(t *testing.T) {
