@@ -13,7 +13,7 @@ type Batch struct {
 	Position  Position // of the first record
 	Count     uint32
 	Records   []byte // Count times {uvarint length, record}
-	Timestamp int64  // when the leader accepted it, in unix ns; 0 if the node does not say
+	Timestamp int64  // when the leader accepted it, in unix ns; 0 if the node does not send it
 }
 
 // Next returns the offset behind the batch.

@@ -16,7 +16,7 @@ type ReadRequest interface {
 }
 
 // CheckCursorFields returns an *InvalidError if the fields of req do not go with its cursor, or with the lack
-// of one. stream says that req is for ConsumeStream.
+// of one. stream is true if req is for ConsumeStream.
 func CheckCursorFields(req ReadRequest, stream bool) error {
 	switch {
 	case req.GetCursor() == "":

@@ -32,8 +32,8 @@ func FetchResponse(batches []Batch, visible Position, lowest Offset, cluster str
 	return fetchResponse(batches, visible, fetchLowest, uint64(lowest), cluster)
 }
 
-// TopicFetchResponse is FetchResponse for FetchTopic and FetchTopicStream, which tell the topic's
-// id in place of its lowest offset.
+// TopicFetchResponse is FetchResponse for FetchTopic and FetchTopicStream, which return the topic's id in
+// place of its lowest offset.
 func TopicFetchResponse(batches []Batch, visible Position, topicID uint64, cluster string) [][]byte {
 	return fetchResponse(batches, visible, fetchTopicID, topicID, cluster)
 }

@@ -75,7 +75,7 @@ func firstField(b []byte) field {
 	return field{num, typ, start, start + n}
 }
 
-// refusal returns the *StructureError for f, which is refused or has not the wanted type.
+// refusal returns the *StructureError for f, which is refused or does not have the wanted type.
 func (f field) refusal(in Message, want protowire.Type) error {
 	e := &StructureError{In: in, Field: f.num, Type: f.typ, Want: want}
 	switch {

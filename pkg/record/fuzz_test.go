@@ -15,8 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// The hand-written decoder takes less than protobuf does, and understands the
-// same.
+// The hand-written decoder accepts fewer inputs than protobuf does, and decodes those in the same way.
 func FuzzAppendRequest(f *testing.F) {
 	for _, r := range []*nodev1.AppendRequest{
 		{Count: 1, Records: []byte{1, 'a'}},
@@ -75,8 +74,8 @@ func FuzzProduceRequest(f *testing.F) {
 	})
 }
 
-// What a node stores can be decoded by everybody, holds what the client sent,
-// and nothing of what only the log may say.
+// Every decoder can read a stored record. It holds what the client sent, without the fields that only the log
+// may set.
 func FuzzStoredRecord(f *testing.F) {
 	full, err := proto.Marshal(&logv1.Record{
 		Value: []byte("v"), Offset: 1, Term: 2, Type: 3, Key: []byte("k"), Timestamp: 4, Headers: []*logv1.Header{{Key: "h"}},
@@ -101,7 +100,7 @@ func FuzzStoredRecord(f *testing.F) {
 			sent.Timestamp = 77
 		}
 		require.True(t, proto.Equal(&sent, &kept), "sent %v, kept %v", &sent, &kept)
-		// The offset behind the stored bytes is the one everybody reads.
+		// Decoders read the offset that follows the stored bytes.
 		out := protowire.AppendVarint(protowire.AppendTag(body, 2, protowire.VarintType), math.MaxUint64)
 		require.NoError(t, proto.Unmarshal(out, &kept))
 		require.Equal(t, uint64(math.MaxUint64), kept.Offset)
@@ -124,7 +123,7 @@ func FuzzStoredBatch(f *testing.F) {
 	})
 }
 
-// What the hand-written decoder makes of a node's answer is what protobuf does.
+// The hand-written decoder reads a node's answer as protobuf does.
 func FuzzFetchResponse(f *testing.F) {
 	b, err := proto.Marshal(&nodev1.FetchResponse{
 		Batches: []*nodev1.Batch{{FirstOffset: 3, Count: 2, Records: []byte{1, 'a', 0}}, {FirstOffset: 5, Count: 1, Records: []byte{0}, Position: proto.Uint64(0)}},

@@ -8,8 +8,8 @@ const (
 	MetadataSession = "logd-session"
 	// MetadataRoutingKey is the same for all reads that a client wants on the same node.
 	MetadataRoutingKey = "logd-routing-key"
-	// MetadataPosition is how far a client has seen the log: <cluster uuid>:<offset>. Proxies
-	// send it, and clients may send it back.
+	// MetadataPosition is how far a client has seen the log: <cluster uuid>:<position>. Proxies send it, and
+	// clients may send it back.
 	MetadataPosition = "logd-position"
 
 	// MetadataPrincipal is the principal that a proxy calls for, percent-encoded. Nodes

@@ -54,8 +54,8 @@ func ConsumeResponseSize(size int, offset Offset) int {
 //
 //	0x12 | length | rec as stored | 0x10 | offset
 //
-// Of a field that comes twice protobuf takes the last, so consumers see this offset and not
-// one that the record has. The record is copied, since all consumers share what is stored.
+// If a field comes twice, protobuf takes the last value, so consumers see this offset and not one that the
+// record has. The record is copied, since all consumers share the stored bytes.
 func AppendConsumeResponse(b, rec []byte, offset Offset) []byte {
 	return appendRecordField(b, consumeResponseRecord, rec, offset)
 }

@@ -22,7 +22,7 @@ func CheckTopic(name string) error {
 	return checkName("topic", name)
 }
 
-// checkName holds the name in a request's field to the rule of CheckTopic.
+// checkName applies the rule of CheckTopic to the name in a request's field.
 func checkName(field, name string) error {
 	switch {
 	case name == "":
@@ -54,12 +54,12 @@ type Part struct {
 	Expected    Offset // the offset that the first record must get, if Conditional
 	Conditional bool
 	Joined      bool // the part belongs to the group of the part before it
-	// Refused says that the leader has refused the part, and with it its group. The part has no
-	// records. It goes into the log all the same, so that its producer's sequence moves on.
+	// Refused is true if the leader has refused the part, and with it its group. The part has no records. It
+	// goes into the log all the same, so that its producer's sequence moves on.
 	Refused bool
 }
 
-// GroupLen returns how many parts the group has with which parts begin.
+// GroupLen returns the number of parts in the first group of parts.
 func GroupLen(parts []Part) int {
 	n := 1
 	for n < len(parts) && parts[n].Joined {

@@ -9,8 +9,8 @@ import (
 const (
 	// MaxProduceBatch bounds the records of a log.v1.ProduceBatchRequest, in bytes.
 	MaxProduceBatch = 1 << 20
-	// Overhead is what each record counts there beside its own bytes. It covers the length and the
-	// timestamp with which the log stores the record.
+	// Overhead is how many bytes each record counts towards MaxProduceBatch besides its own. It covers the
+	// length and the timestamp with which the log stores the record.
 	Overhead = 16
 )
 
