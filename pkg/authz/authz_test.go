@@ -27,7 +27,7 @@ func methods() (all []string) {
 
 func role(r tlsconf.Role) authz.Caller { return authz.Caller{Role: string(r), Name: "x"} }
 
-// through makes a proxy's caller.
+// through returns the Caller of a proxy's call for principal.
 func through(proxy, principal string) authz.Caller {
 	return authz.Caller{Role: string(tlsconf.RoleProxy), Name: proxy, Principal: principal, Proxied: true}
 }
@@ -37,7 +37,7 @@ func may(a *authz.Authorizer, c authz.Caller, method string) bool {
 	return err == nil
 }
 
-// Every method of ours is decided about; none by accident.
+// Every method of the services has an explicit rule.
 func TestEveryMethodHasARule(t *testing.T) {
 	a := authz.ByRole()
 	for _, m := range methods() {
@@ -96,7 +96,7 @@ func TestProxySaysForWhom(t *testing.T) {
 	}
 }
 
-// What operates the cluster or makes it another is audited, and nothing that comes often.
+// Methods that operate or change the cluster are audited. Frequent methods are not.
 func TestWhatChangesTheClusterIsAudited(t *testing.T) {
 	audited := map[string]bool{
 		"/node.v1.Node/Join": true, "/node.v1.Node/Promise": true,

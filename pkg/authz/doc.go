@@ -1,5 +1,5 @@
-// Package authz decides who may do what on a node. It goes by the role in the caller's
-// certificate and, if there are policy files, also by the name.
+// Package authz decides which calls a node allows. It goes by the role in the caller's certificate and, if
+// there are policy files, also by the name.
 //
 // Invariant: everything that is not allowed is refused.
 //

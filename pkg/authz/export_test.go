@@ -1,6 +1,6 @@
 package authz
 
-// Known is how many decisions are remembered.
+// Known returns how many decisions are remembered.
 func Known(a *Authorizer) int {
 	p := a.inForce.Load().policy
 	p.mu.RLock()

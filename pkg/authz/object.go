@@ -32,9 +32,9 @@ func (r right) covers(object string, a Action) bool {
 // canDeny returns whether the rules of a model have an effect, which may be deny.
 func canDeny(m model.Model) bool { return slices.Contains(m["p"]["p"].Tokens, "p_eft") }
 
-// anyTopicMatcher returns the model's matcher with every test of the request's object passed by the
-// rules that allow. A test is a comparison with ==, or a call whose first argument is the object.
-// The result only admits a call: the model's own matcher decides about each topic.
+// anyTopicMatcher returns the model's matcher, changed so that rules that allow pass every test of the
+// request's object. A test is a comparison with ==, or a call whose first argument is the object. The result
+// only admits a call: the model's own matcher decides about each topic.
 func anyTopicMatcher(m model.Model) string {
 	const operand = `(?:\w+|"[^"]*"|'[^']*')`
 	const sum = operand + `(?:\s*\+\s*` + operand + `)*`

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 )
 
-// Who may write the rules decides who may do what, so it is told of.
+// Open warns about files that others may write, because these files decide all rights.
 func TestFilesThatOthersMayWriteAreTold(t *testing.T) {
 	f := write(t, "", "p, alice, *, produce\n")
 	for mode, told := range map[os.FileMode]bool{0o600: false, 0o644: false, 0o664: true, 0o646: true} {

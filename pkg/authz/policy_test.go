@@ -180,7 +180,7 @@ func TestADenialSaysWhoMayNotWhat(t *testing.T) {
 	}
 }
 
-// A model of one's own may match as it likes.
+// An operator's own model may use any matcher.
 func TestAnotherModel(t *testing.T) {
 	a := open(t, strings.Replace(bookModel, "m = r.sub == p.sub && r.obj == p.obj && r.act == p.act",
 		"m = keyMatch(r.sub, p.sub) && regexMatch(r.act, p.act)", 1), "p, team-*, log, (produce)|(consume)\n")
@@ -190,7 +190,7 @@ func TestAnotherModel(t *testing.T) {
 	require.False(t, may(a, named("client", "team-a"), "/node.v1.Node/RemovePeer"))
 }
 
-// What is looked up is what casbin would have said.
+// The index decides as casbin would.
 func TestTheIndexDecidesAsTheModel(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	name := func() string { return string(rune('a' + rnd.IntN(8))) }
@@ -216,7 +216,7 @@ func TestTheIndexDecidesAsTheModel(t *testing.T) {
 		}
 	}
 	require.NotZero(t, allowed)
-	// As deep as casbin follows groups, and no deeper.
+	// The index follows groups as deep as casbin does, and no deeper.
 	text := "p, g10, *, produce\n"
 	for i := range 10 {
 		text += fmt.Sprintf("g, g%d, g%d\n", i, i+1)
@@ -228,7 +228,7 @@ func TestTheIndexDecidesAsTheModel(t *testing.T) {
 	}
 }
 
-// What is wrong with a policy under our model, and with a model.
+// Faulty policies under the default model, and faulty models, do not load.
 func TestFilesThatDoNotLoad(t *testing.T) {
 	for name, tc := range map[string]struct{ model, policy, want string }{
 		"nothing":                         {"", "", "has no rule"},
@@ -270,7 +270,7 @@ func TestFilesThatDoNotLoad(t *testing.T) {
 	require.ErrorIs(t, authz.Verify(authz.Files{Policy: f.Model}), os.ErrNotExist)
 }
 
-// Whatever stands in a file, it loads or it does not, and what loads can decide.
+// Any file either loads or is refused, and a policy that loads can decide.
 func FuzzFiles(f *testing.F) {
 	f.Add(bookModel, bookPolicy)
 	f.Add("", "p, \"a\", *, produce\ng, b, a\n")
@@ -288,7 +288,7 @@ func FuzzFiles(f *testing.F) {
 	})
 }
 
-// The names of callers are bounded by nothing, what is remembered of them is.
+// The number of callers' names is unbounded, but the remembered decisions are bounded.
 func TestManyNames(t *testing.T) {
 	a := open(t, "", "p, gateway, *, impersonate\np, u7, *, produce\n")
 	for range 2 {

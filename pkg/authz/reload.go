@@ -41,8 +41,8 @@ func Open(o Options) (*Authorizer, error) {
 	return a, nil
 }
 
-// warnOfWriters logs a warning about files that others than their owner may write, since those
-// decide who may do what.
+// warnOfWriters warns about acl files that users other than the owner may write, since these files decide all
+// rights.
 func (a *Authorizer) warnOfWriters() {
 	for _, path := range []string{a.files.Policy, a.files.Model} {
 		if info, err := os.Stat(path); path != "" && err == nil && info.Mode().Perm()&0o022 != 0 {
@@ -63,8 +63,8 @@ func (a *Authorizer) compile(src sources) (*policy, error) {
 	return p, nil
 }
 
-// checkEvery is the time between two checks of the files. To read them works everywhere, also if
-// they are symlinks that are swapped, as Kubernetes mounts them, and costs almost nothing.
+// checkEvery is the time between two checks of the files. Reading them costs almost nothing and works
+// everywhere, also with symlinks that are swapped, as Kubernetes mounts them.
 const checkEvery = time.Second
 
 // Run puts changed files in force until ctx ends. It waits until two checks find the same
@@ -96,8 +96,7 @@ func (a *Authorizer) Reload() error {
 	return err
 }
 
-// Prepare is the part of Reload that can fail. It logs the failure. To call use puts the files in
-// force.
+// Prepare is the part of Reload that can fail. It logs the failure. Calling use puts the files in force.
 func (a *Authorizer) Prepare() (use func(), err error) {
 	if a.files.Policy == "" {
 		return func() {}, nil

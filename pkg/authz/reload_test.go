@@ -20,7 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 )
 
-// alone is a policy that lets one produce.
+// alone returns a policy that lets only name produce.
 func alone(name string) string { return "p, " + name + ", *, produce\n" }
 
 // watched is an Authorizer that runs in a bubble.
@@ -31,7 +31,7 @@ type watched struct {
 	reg *prometheus.Registry
 }
 
-// watch runs test with files that are looked at, in a time of its own.
+// watch runs test in virtual time, with an Authorizer that checks its files.
 func watch(t *testing.T, policy string, test func(t *testing.T, w *watched)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &watched{files: write(t, "", policy), log: new(testutil.Log), reg: prometheus.NewRegistry()}
@@ -49,7 +49,7 @@ func watch(t *testing.T, policy string, test func(t *testing.T, w *watched)) {
 	})
 }
 
-// later is after the files have been looked at n times.
+// later waits until the files have been checked n times.
 func (w *watched) later(n int) {
 	time.Sleep(time.Duration(n) * time.Second)
 	synctest.Wait()
@@ -137,8 +137,8 @@ func TestABadFileKeepsTheOldRules(t *testing.T) {
 	})
 }
 
-// A file that is being written in place is not read half: it would load, and shut
-// out whoever stands in the other half.
+// A file that is being written in place is not used half-written. It would load, and shut out the subjects in
+// the other half.
 func TestAFileIsLeftUntilItIsWritten(t *testing.T) {
 	watch(t, alone("alice"), func(t *testing.T, w *watched) {
 		text := alone("bob")
@@ -165,7 +165,7 @@ func TestAnOrderIsAtOnce(t *testing.T) {
 	require.NoError(t, authz.ByRole().Reload(), "there is nothing to reload")
 }
 
-// Kubernetes mounts a ConfigMap as links to links, and turns one of them.
+// Kubernetes mounts a ConfigMap as links to links, and swaps one of them.
 func TestLinksThatAreTurned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -190,8 +190,8 @@ func TestLinksThatAreTurned(t *testing.T) {
 	})
 }
 
-// Whoever is told that the rules have changed, or was let in while they did, ends up
-// with the new ones: a grant that outlives its rules always hears of it.
+// A caller that is told of a reload, or is admitted during one, ends up with the new rules. A grant that
+// outlives its rules is always notified.
 func TestReloadsRaceCalls(t *testing.T) {
 	f := write(t, "", alone("alice"))
 	a, err := authz.Open(authz.Options{Files: f.Files})
