@@ -16,9 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// shake connects both ends over loopback, lets the client say one byte and the
-// server answer it, and returns what each end made of it. In TLS 1.3 the client
-// learns of a refusal only by reading.
+// shake connects both ends over loopback, lets the client send one byte and the server answer it, and returns
+// the result at each end. In TLS 1.3 the client learns of a refusal only by reading.
 func shake(t *testing.T, server, client *tls.Config) (cs tls.ConnectionState, serverErr, clientErr error) {
 	t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
@@ -203,7 +202,7 @@ func TestServerRefuses(t *testing.T) {
 	})
 }
 
-// The dialling side of them: a node must not be taken for another.
+// The client's side of the refusals: a node must not be taken for another.
 func TestClientRefuses(t *testing.T) {
 	ca, otherCA := tlstest.NewCA(t, "prod"), tlstest.NewCA(t, "prod")
 	proxy := ca.Source(t, tlsconf.RoleProxy, "p1")
@@ -262,7 +261,7 @@ func TestClientRefuses(t *testing.T) {
 	require.NoError(t, clientErr)
 }
 
-// A client that keeps tickets gets none to keep.
+// A client that caches session tickets gets none.
 func TestSessionsAreNotResumed(t *testing.T) {
 	ca := tlstest.NewCA(t, "prod")
 	server := ca.Source(t, tlsconf.RoleStorage, "n1").Server([]string{"h2"}, tlsconf.RoleClient)

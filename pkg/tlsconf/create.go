@@ -21,8 +21,7 @@ import (
 	"github.com/logd-io/logd/internal/owner"
 )
 
-// How long certificates are valid by default, and how far back they begin, for peers whose clocks
-// are behind.
+// The default validity of certificates. They begin backdate in the past, for peers whose clocks are behind.
 const (
 	DefaultCAValidity   = 10 * 365 * 24 * time.Hour
 	DefaultCertValidity = 365 * 24 * time.Hour

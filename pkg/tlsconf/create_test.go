@@ -45,7 +45,7 @@ func TestCreate(t *testing.T) {
 	require.Len(t, leaf.IPAddresses, 1)
 	require.NoError(t, leaf.VerifyHostname("n1.example"))
 
-	// Nothing is replaced without being told to, and then both halves are.
+	// Files are replaced only with Force, and then both the certificate and the key are.
 	read := func(name string) string {
 		b, err := os.ReadFile(at(name))
 		require.NoError(t, err)

@@ -86,7 +86,7 @@ func (s *Source) Reload() error {
 	return err
 }
 
-// Prepare is the part of Reload that can fail. To call use puts the new files in use.
+// Prepare is the part of Reload that can fail. Calling use puts the new files in use.
 func (s *Source) Prepare() (use func(), err error) {
 	m, err := load(s.files)
 	if err == nil {
