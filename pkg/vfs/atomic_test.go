@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Whatever step fails, the error tells whether the file is the old one: who sees a
-// full disk in it may go on as if nothing had been tried.
+// Whatever step fails, the error shows whether the file is still the old one. A caller that finds a full disk
+// in the error may go on as if nothing had been tried.
 func TestWriteFileAtomicSaysWhetherItChangedAnything(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT} {
 		for kind, changed := range map[faultfs.Kind]bool{

@@ -17,14 +17,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestConformance holds every implementation to the interface.
+// TestConformance checks every implementation against the interface.
 func TestConformance(t *testing.T) {
 	for name, fsys := range map[string]vfs.FS{"os": vfs.OS{}, "memfs": memfs.New(), "faultfs": faultfs.Wrap(memfs.New()), "overlay": overlay.New(memfs.New())} {
 		t.Run(name, func(t *testing.T) { conform(t, fsys, t.TempDir()+"/a/b") })
 	}
 }
 
-// conformLargeWrite holds a write that an implementation may make in pieces.
+// conformLargeWrite checks a write that an implementation may make in pieces.
 func conformLargeWrite(t *testing.T, fsys vfs.FS, name string) {
 	f, err := fsys.Create(name)
 	require.NoError(t, err)

@@ -189,9 +189,9 @@ func (n *inode) crashPiece(m *fate, left *content, first, last, kept int, stale 
 	}
 }
 
-// window returns which unsynced writes of a sector can be part of a file of whose sizes the first
-// kept survive: those from after on and before before. If after is 0, the synced bytes count,
-// too. low is the length below which the file was never truncated.
+// window returns which unsynced writes of a sector can survive if the file's first kept sizes do: those with
+// a seq in [after, before). If after is 0, the synced bytes count, too. low is the length below which the
+// file was never truncated.
 func (n *inode) window(sector, kept int) (after, before uint64, low int64) {
 	before, low = ^uint64(0), n.durable.size
 	for i, s := range n.sizes {

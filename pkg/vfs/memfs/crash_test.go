@@ -26,7 +26,7 @@ func all(t *testing.T, f *memfs.FS, name string) map[string]bool {
 	return left
 }
 
-// create makes a file that is durable but for its name.
+// create makes a file whose content is durable, but whose name is not.
 func create(t *testing.T, f *memfs.FS, name string, data []byte) vfs.File {
 	t.Helper()
 	file, err := f.Create(name)
@@ -45,7 +45,7 @@ func recording(t *testing.T) *memfs.FS {
 	return f
 }
 
-// Sectors that were written more than once are each as after any one write.
+// A sector that was written more than once may have the content after any of the writes.
 func TestCrashBetweenWrites(t *testing.T) {
 	f := recording(t)
 	file := create(t, f, "/d/f", append(sector('a'), sector('a')...))
@@ -77,8 +77,7 @@ func TestCrashOfSize(t *testing.T) {
 	}, all(t, f, "/d/f"))
 }
 
-// The zeros that a cut writes behind itself, up to the end of its block, may be
-// there while the old size is.
+// A cut zeroes the rest of its block. Those zeros may survive a crash together with the old size.
 func TestCrashInsideACut(t *testing.T) {
 	f := recording(t)
 	file := create(t, f, "/d/f", bytes.Repeat([]byte{'a'}, 5000))
@@ -98,8 +97,8 @@ func TestCrashInsideACut(t *testing.T) {
 	}
 }
 
-// Space that a file was given may hold what a removed file had there, until it
-// is synced; what was allocated and synced is zeros.
+// Newly allocated space may hold the data of a removed file until it is synced. Space that was allocated and
+// synced reads as zeros.
 func TestCrashShowsStaleSectors(t *testing.T) {
 	stale := func(synced bool) bool {
 		f := recording(t)
@@ -144,8 +143,7 @@ func TestCrashOfNamesInAnyOrder(t *testing.T) {
 	require.Len(t, left, 4)
 }
 
-// Clones share what they have and not what they do; equal states have equal
-// sums.
+// Clones share their content, but not their later changes. Equal states have equal sums.
 func TestClonesAreApart(t *testing.T) {
 	seed := maphash.MakeSeed()
 	f := recording(t)

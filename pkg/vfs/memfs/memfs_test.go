@@ -13,8 +13,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// A crash keeps what was synced, and over many seeds loses, keeps and tears
-// what was not.
+// A crash keeps synced bytes. Over many seeds, it loses, keeps and tears unsynced ones.
 func TestCrashOfBytes(t *testing.T) {
 	f := memfs.New()
 	require.NoError(t, f.MkdirAll("/d"))
