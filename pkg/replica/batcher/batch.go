@@ -34,7 +34,7 @@ type Batch struct {
 	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an
 	// administrator, with neither a share nor a rate.
 	Creator uint64
-	// Timestamp is the leader's clock, unix ns; it answers "offset at a time".
+	// Timestamp is the leader's clock in unix ns. It is used to look up offsets by time.
 	Timestamp int64
 	// Commit, if set, receives the details of the batch's commit. The replica owns it until the batch is
 	// done.
@@ -44,7 +44,7 @@ type Batch struct {
 // Commit has the times and the entry of a batch that was applied, for traces.
 type Commit struct {
 	Proposed time.Time // when Raft was given its entry
-	Visible  time.Time // when the state machine had applied that, and readers saw it
+	Visible  time.Time // when the state machine had applied the entry, and readers saw it
 	Index    uint64    // of the entry; 0: it was not applied
 	Term     uint64
 	Batches  int // in the entry

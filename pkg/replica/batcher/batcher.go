@@ -168,7 +168,7 @@ func (b *Batcher) landed(batches int) {
 	case g.rest > 0:
 		*g = gathering{rest: g.rest - 1}
 	case 4*batches < len(b.queue):
-		*g = gathering{} // too few to let the others wait for them
+		*g = gathering{} // too few to make the queued batches wait for them
 	default:
 		now := time.Now()
 		*g = gathering{
@@ -204,7 +204,7 @@ func (b *Batcher) propose() {
 				break
 			}
 			select {
-			case b.slots <- struct{}{}: // a slot first: what comes meanwhile fills the entry
+			case b.slots <- struct{}{}: // take a slot first, so that batches that arrive meanwhile fill the entry
 			case <-b.cfg.Stop:
 				b.close()
 				return

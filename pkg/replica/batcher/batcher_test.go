@@ -53,7 +53,7 @@ func (f *slowFuture) Response() any {
 }
 func (f *slowFuture) Index() uint64 { return 1 }
 
-// batching runs test in virtual time with a batcher whose entries take so long.
+// batching runs test in virtual time, with a batcher whose entries need the duration takes to commit.
 func batching(t *testing.T, takes time.Duration, test func(t *testing.T, b *Batcher, s *slowCommit)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slowCommit{takes: takes}
@@ -76,8 +76,8 @@ func produceOne(t *testing.T, b *Batcher, value string) time.Duration {
 	return time.Since(began)
 }
 
-// Producers that send again when they are answered share one entry after the other: none
-// waits for the entries of others behind its own.
+// Producers that send again as soon as they are answered share each successive entry. No producer waits for
+// other producers' entries that follow its own.
 func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
 	batching(t, 4*time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		const producers, rounds = 64, 20
@@ -109,8 +109,8 @@ func TestFullEntriesAreInFlightTogether(t *testing.T) {
 	})
 }
 
-// However many were answered together before, a record that comes alone waits for others no
-// longer than a quarter of a commit, and a millisecond at most; the next does not wait at all.
+// A lone record waits for others for at most a quarter of a commit, and at most a millisecond, however many
+// batches were answered together before. The next record does not wait at all.
 func TestALoneRecordHardlyWaits(t *testing.T) {
 	for _, takes := range []time.Duration{800 * time.Microsecond, 4 * time.Millisecond, 100 * time.Millisecond} {
 		batching(t, takes, func(t *testing.T, b *Batcher, s *slowCommit) {

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics are shared by the batchers that a node has one after the other.
+// Metrics are shared by a node's successive batchers.
 type Metrics struct {
 	inFlight   prometheus.Gauge
 	entryBytes prometheus.Histogram

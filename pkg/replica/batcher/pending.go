@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Pending is a submitted batch on its way.
+// Pending is a submitted batch that awaits its outcome.
 type Pending struct {
 	batch Batch
 	born  time.Time     // when it was submitted
