@@ -1,8 +1,9 @@
 // Package catalog shows the topics of one node to its readers. It finds a topic by name, reads it by
 // offset, and wakes the readers that wait at its end.
 //
-// The state machine knows where each topic ends, and the log knows what is readable. The catalog copies
-// the first and goes by the second, so that a reader waits neither for the machine nor for the disk:
+// The state machine knows where each topic ends, and the log knows which records are readable. The catalog
+// copies the machine's topics and shows them only as far as the log is readable, so a reader waits neither
+// for the machine nor for the disk:
 //
 //	c.Stage(m, changes)   // before the log publishes what m has accepted
 //	log.Publish(accepted) // the one step in which records of all topics appear
@@ -26,9 +27,9 @@ import (
 )
 
 var (
-	// ErrNotFound says that this node knows no such topic. The cluster may.
+	// ErrNotFound reports that this node knows no such topic. The topic may still exist in the cluster.
 	ErrNotFound = errors.New("no such topic on this node")
-	// ErrRestoring says that this node is restoring a checkpoint, and does not know its topics.
+	// ErrRestoring reports that this node is restoring a checkpoint, and does not know its topics.
 	ErrRestoring = errors.New("the node is restoring its state")
 )
 
@@ -191,7 +192,7 @@ func (c *Catalog) list() ([]Topic, error) {
 	return list, nil
 }
 
-// complete sorts a list, and adds what only the log knows.
+// complete sorts a list, and fills in the default topic's LastWrite from the log if it is missing.
 func (c *Catalog) complete(list []Topic) []Topic {
 	if list == nil {
 		return nil

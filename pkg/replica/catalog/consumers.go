@@ -118,8 +118,8 @@ func sorted(list []*machine.Consumer) []*machine.Consumer {
 	return list
 }
 
-// Moment is List and Consumers behind the same entry: an input is finished if and only if its output is in a
-// topic. It waits while entries are being applied.
+// Moment returns List and Consumers as of the same entry: an input is finished if and only if its output is
+// in a topic. It waits while entries are being applied.
 func (c *Catalog) Moment(ctx context.Context) ([]Topic, []*machine.Consumer, error) {
 	c.mu.Lock()
 	for c.isApplying {

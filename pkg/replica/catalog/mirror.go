@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Version returns the index of an entry whose effects later calls show in full.
+// Version returns the index of an entry whose effects are fully visible to later calls.
 func (c *Catalog) Version() uint64 { return c.version.Load() }
 
 // Links returns the links to other clusters. They are immutable, and include those of the topics that earlier calls returned.

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Update is what some entries did to the topics.
+// Update describes the effect of some entries on the topics.
 type Update struct {
 	Accepted []commitlog.Applied
 	Names    []string // of topics that control entries named
@@ -131,7 +131,7 @@ func (c *Catalog) consider(s *slot) {
 	c.holder = s
 }
 
-// Wake wakes the readers of the topics that the log has just published records of.
+// Wake wakes the readers of the topics whose records the log has just published.
 func (c *Catalog) Wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -154,7 +154,7 @@ func (c *Catalog) showChanges() {
 	}
 }
 
-// wakeAll has every waiting reader look again; mu is held.
+// wakeAll makes every waiting reader check again; mu is held.
 func (c *Catalog) wakeAll() {
 	for _, s := range c.slots {
 		s.grew.fire()

@@ -12,7 +12,7 @@ import (
 // Usage says how near the named topics are to their limits. MaxTopics is 0 until topics are enabled.
 type Usage struct{ Topics, MaxTopics, StateBytes, MaxStateBytes int }
 
-// Usage returns the figures of this moment.
+// Usage returns the current figures.
 func (c *Catalog) Usage() Usage {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
