@@ -1,5 +1,5 @@
-// Package datadir keeps the small files that name a data directory's node and cluster, and show what is
-// begun and not finished in it:
+// Package datadir keeps the small files that name a data directory's node and cluster, and that record
+// unfinished work in it:
 //
 //	node-id          last part of the node's id
 //	raft/cluster-id  uuid of its cluster
@@ -31,15 +31,14 @@ const (
 	ClusterIDFile = "cluster-id"
 )
 
-// UnreadableError reports a file that does not hold the name which belongs there.
+// UnreadableError reports a file that does not hold a valid id.
 type UnreadableError struct{ Path, Reason string }
 
 func (e *UnreadableError) Error() string { return fmt.Sprintf("%s is damaged: %s", e.Path, e.Reason) }
 
-// LoadNodeID returns the id of the node whose data lives in dir and whose
-// certificate has that name. The random part is made once, durably; a wiped
-// directory therefore is a new node under the old name. *UnreadableError: the file
-// does not say the id.
+// LoadNodeID returns the id of the node whose data lives in dir and whose certificate has that name. It
+// creates the random part once, durably, so a wiped directory is a new node under the old name. The error is
+// an *UnreadableError if the file does not hold a valid id.
 func LoadNodeID(fsys vfs.FS, dir, name string) (string, error) {
 	if name == "" || strings.ContainsAny(name, "/\x00 ") || len(name) > identity.MaxNodeID-1-identity.SuffixLen {
 		return "", &record.InvalidError{Field: "name", Why: fmt.Sprintf("%q cannot be part of a node id", name)}
@@ -81,8 +80,8 @@ func RemoveNodeID(fsys vfs.FS, dir string) error { return removeSmall(fsys, dir,
 // RemoveClusterID removes, durably, the cluster that the replica in dir is bound to.
 func RemoveClusterID(fsys vfs.FS, dir string) error { return removeSmall(fsys, dir, ClusterIDFile) }
 
-// LoadClusterID returns the uuid of the cluster that the replica in dir is bound to, "" for
-// none. *UnreadableError: the file does not say it.
+// LoadClusterID returns the uuid of the cluster that the replica in dir is bound to, or "" if there is none.
+// The error is an *UnreadableError if the file does not hold a valid uuid.
 func LoadClusterID(fsys vfs.FS, dir string) (string, error) {
 	file := path.Join(dir, ClusterIDFile)
 	uuid, ok, err := readSmall(fsys, file)

@@ -13,18 +13,17 @@ import (
 // divergedFile marks a data directory whose state cannot be trusted any more.
 const divergedFile = "diverged"
 
-// DivergenceError reports that this node's state machine is not what the others'
-// is. Run ends with it, within a FatalError, and Open refuses the data directory
-// with it from then on.
+// DivergenceError reports that this node's state machine differs from the others'. Run returns it inside a
+// FatalError, and from then on Open refuses the data directory with it.
 type DivergenceError struct {
 	Node     string `json:"node"`
 	Index    uint64 `json:"index"`    // announced entry at which states were compared
 	Own      uint64 `json:"own"`      // fingerprint of this node's state there
 	Majority uint64 `json:"majority"` // and of the majority's; 0 when there is none
-	Votes    int    `json:"votes"`    // voters with it; 0: no two halves agree, and every node stops
+	Votes    int    `json:"votes"`    // voters with that state; 0: no state has a majority, and every node stops
 	Voters   int    `json:"voters"`
-	// Lost is the first of the committed entries, up to Index, that this node has and the
-	// leader has others for. 0: states were compared.
+	// Lost is the first of this node's committed entries, up to Index, for which the leader has different
+	// entries. It is 0 if states were compared.
 	Lost uint64 `json:"lost,omitempty"`
 	Path string `json:"-"` // of the mark, when Open found it
 }
@@ -57,7 +56,7 @@ func (e *DivergenceError) Error() string {
 		"(logd operator raft remove-peer) and start it with an empty data_dir, as a new node", e.Path, what, e.Node)
 }
 
-// Mark writes the mark. Nothing but Open reads it.
+// Mark writes the file that marks dir as diverged. Only CheckDiverged reads it.
 func (e *DivergenceError) Mark(fsys vfs.FS, dir string) error {
 	b, err := json.Marshal(e)
 	if err != nil {
@@ -69,8 +68,7 @@ func (e *DivergenceError) Mark(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// CheckDiverged refuses a directory that a diverged node left. A mark that cannot be
-// read is one all the same.
+// CheckDiverged returns an error if dir is marked as diverged. An unreadable mark counts too.
 func CheckDiverged(fsys vfs.FS, dir string) error {
 	name := path.Join(dir, divergedFile)
 	b, err := vfs.ReadFile(fsys, name)

@@ -11,17 +11,16 @@ import (
 
 const ScrubFile = "scrubbed"
 
-// ScrubNote is how far the search for damage has come, in the file "scrubbed"
-// (see seal). It is written now and then, so that a node that is started again
-// goes on where it was, and a stopped one can tell. Nothing depends on it: one
-// that is lost, old or damaged costs a pass that begins anew.
+// ScrubNote records the progress of the search for damage, in the file "scrubbed" (see seal). It is written
+// periodically, so that a restarted node resumes the search, and a stopped node's progress can be inspected.
+// Nothing depends on it: a lost, old or damaged note only makes a pass begin anew.
 type ScrubNote struct {
-	Passes   uint64    `json:"passes"`             // finished, since there is this directory
-	Finished time.Time `json:"finished,omitzero"`  // when the newest one was
-	Began    time.Time `json:"began,omitzero"`     // the pass under way; zero: none is
+	Passes   uint64    `json:"passes"`             // finished since the directory was created
+	Finished time.Time `json:"finished,omitzero"`  // when the newest pass finished
+	Began    time.Time `json:"began,omitzero"`     // when the current pass began; zero: there is none
 	Position uint64    `json:"position,omitempty"` // entry that it has reached
 	Bytes    uint64    `json:"bytes,omitempty"`    // that it has read
-	Damaged  uint64    `json:"damaged"`            // entries known to be damaged, and not repaired, as this was written
+	Damaged  uint64    `json:"damaged"`            // entries known to be damaged and not repaired when the note was written
 }
 
 // ReadScrubNote reads the note in dir; nil when there is none.

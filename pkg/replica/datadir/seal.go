@@ -8,8 +8,8 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// seal is v as the contents of a small file: a line of JSON, then a line with the
-// CRC-32C of that line in hex.
+// seal encodes v as the contents of a small file: a line of JSON, then a line with the CRC-32C of that line
+// in hex.
 func seal(v any) ([]byte, error) {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -18,7 +18,7 @@ func seal(v any) ([]byte, error) {
 	return fmt.Appendf(b, "\n%08x\n", crc32.Checksum(b, castagnoli)), nil
 }
 
-// unseal reads what seal made, which the file is named for.
+// unseal decodes the output of seal into v. file is the name to use in errors.
 func unseal(file string, b []byte, v any) error {
 	const tail = len("\n12345678\n")
 	if len(b) <= tail || string(b[len(b)-tail:]) != fmt.Sprintf("\n%08x\n", crc32.Checksum(b[:len(b)-tail], castagnoli)) {

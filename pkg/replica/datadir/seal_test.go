@@ -28,8 +28,8 @@ func FuzzScrubNote(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line []byte) { fuzzSealed[ScrubNote](t, line) })
 }
 
-// fuzzSealed reads line as a small file, as it is and with the right checksum: what
-// is read can be written, and is then read as the same.
+// fuzzSealed reads line as a small file, both unchanged and with a correct checksum. A value that was read
+// can be written, and reads back the same.
 func fuzzSealed[T any](t *testing.T, line []byte) {
 	_ = unseal("f", line, new(T))
 	b := append(bytes.Clone(line), '\n')

@@ -11,19 +11,19 @@ import (
 
 const TaskFile = "unfinished"
 
-// The tasks that make a directory a node's, and leave it useless until they are
-// through.
+// The kinds of Task. Each prepares a directory for a node, and leaves it unusable until the task has
+// finished.
 const (
 	TaskRecover = "recover"
 	TaskImport  = "import"
 )
 
-// Task is what a command is doing to a directory. It is there, in the file
-// "unfinished" (see seal), from before the first change until after the last.
+// Task describes a command's work on a directory. It is stored in the file "unfinished" (see seal) from
+// before the first change until after the last.
 type Task struct {
 	Kind    string `json:"kind"`
-	Cluster string `json:"cluster"`          // uuid the node will be of
-	Former  string `json:"former,omitempty"` // uuid it was of; recover
+	Cluster string `json:"cluster"`          // uuid of the node's new cluster
+	Former  string `json:"former,omitempty"` // uuid of its former cluster; recover
 	NodeID  string `json:"node_id"`
 	Index   uint64 `json:"index,omitempty"` // of the first entry that is added; recover
 	Term    uint64 `json:"term,omitempty"`  // of those entries; recover
@@ -70,7 +70,7 @@ func (t *Task) Begin(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// End takes it away, durably: the directory is a node's.
+// End removes the task durably, so that a node may start in the directory.
 func (t *Task) End(fsys vfs.FS, dir string) error {
 	err := fsys.Remove(path.Join(dir, TaskFile))
 	if err == nil {
