@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Action is what a worker says about its records.
+// Action is what a worker asks the leader to do with its records.
 type Action uint8
 
 // The actions.
@@ -24,7 +24,7 @@ const (
 	Extend
 )
 
-// Ack is a worker's word on records that it has received.
+// Ack is a worker's answer for records that it has received.
 type Ack struct {
 	Receipts []string
 	Action   Action
@@ -39,7 +39,8 @@ const (
 	causeLease   = "lease-ended"
 )
 
-// maxReason is how many bytes of a reason a dead letter keeps. With them the largest record still fits a batch.
+// maxReason is how many bytes of a reason a dead letter keeps. The largest record still fits in a batch with
+// that many.
 const maxReason = 1024
 
 // Ack carries out a, and returns for each receipt machine.Accepted, AlreadyDone or Stale. After an error some

@@ -77,7 +77,7 @@ func (t *term) change(ctx context.Context, by Caller, name record.Consumer, c Ch
 	case v != machine.Accepted || c.Op == entry.Remove:
 		return catalog.Reading{}, refusal(name, v)
 	}
-	// The change has taken effect, so the end of the term is no reason to say that it has not.
+	// The change has taken effect, so it is reported as a success even if the term has ended.
 	if r, _ = t.topics.Consumer(name); r.Consumer == nil {
 		return r, refusal(name, machine.Moved)
 	}
@@ -96,13 +96,13 @@ func (t *term) start(topic catalog.Topic, offset *record.Offset) (record.Offset,
 	return *offset, nil
 }
 
-// Activity is what only the leader knows about a consumer.
+// Activity is the state of a consumer that only the leader knows.
 type Activity struct {
 	Owned             bool // an exclusive stream owns the cursor
 	InFlight, Waiting int  // records of the queue that are with workers; calls that wait for one
 }
 
-// Activity returns the figures of this moment. They are zero on a node that does not lead.
+// Activity returns the current figures. They are zero on a node that does not lead.
 func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
 	t := d.current.Load()
 	if t == nil {

@@ -21,7 +21,7 @@ type cursor struct {
 	reader
 	owner *Hold     // the exclusive stream; nil: none
 	epoch uint64    // of the owner; 0 while it takes over
-	left  time.Time // when the last owner went
+	left  time.Time // when the last owner left
 }
 
 // Step is the answer of Next.
@@ -33,8 +33,8 @@ type Step struct {
 	Position record.Position
 }
 
-// Next commits up to done within about 100 ms, and returns the first record behind both done and the cursor. It
-// waits at most wait for one. With an empty done it creates the cursor if need be.
+// Next commits up to done within about 100 ms, and returns the first record after both done and the cursor.
+// It waits at most wait for one. With an empty done it creates the cursor if need be.
 func (d *Dispatcher) Next(ctx context.Context, by Caller, name record.Consumer, done string, wait time.Duration) (Step, error) {
 	if err := checkTime("wait_ms", wait, MaxWait); err != nil {
 		return Step{}, err
@@ -91,7 +91,8 @@ func (t *term) resume(ctx context.Context, by Caller, name record.Consumer, done
 	return at, err
 }
 
-// standing returns the memory of the cursor c, and where c stands once the commits on the way are applied.
+// standing returns the leader's memory of the cursor c, and the offset that c will have once the pending
+// commits are applied.
 func (t *term) standing(c *machine.Consumer) (*cursor, record.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -124,7 +125,7 @@ func (t *term) step(r catalog.Reading, s *Step) error {
 	return nil
 }
 
-// overtaken returns the topic's lowest offset if err says that retention has taken the record to read.
+// overtaken returns the topic's lowest offset if err reports that retention has removed the record to read.
 func overtaken(err error) (lowest record.Offset, gone bool) {
 	if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && e.Offset < e.Lowest {
 		return record.Offset(e.Lowest), true
@@ -132,7 +133,7 @@ func overtaken(err error) (lowest record.Offset, gone bool) {
 	return 0, false
 }
 
-// commitSoon has the next flush commit at.
+// commitSoon schedules the mark at for the next flush.
 func (t *term) commitSoon(at record.Mark) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -151,7 +152,7 @@ func (t *term) isAhead(at record.Mark) bool {
 	return err == nil && at.Offset > r.Consumer.Next
 }
 
-// flush proposes the commits on the way. It runs again until all are applied or void, or the term ends.
+// flush proposes the pending commits. It runs again until all are applied or void, or the term ends.
 func (t *term) flush() {
 	t.mu.Lock()
 	var marks []record.Mark

@@ -1,8 +1,8 @@
 // Package dispatch hands the records of cursors and queues to consumers, on the leader.
 //
-// The state machine knows what is finished, and alone decides about it. This package adds what needs no Raft
-// entry: which worker holds which record, which stream owns a cursor, and which calls wait. It forgets all of
-// that when the node ceases to lead. DESIGN.md has the rules.
+// The state machine alone knows and decides which records are finished. This package adds the state that
+// needs no Raft entry: which worker holds which record, which stream owns a cursor, and which calls wait. It
+// forgets all of that when the node stops leading. DESIGN.md has the rules.
 //
 // Not promised to importers outside this repository.
 package dispatch
@@ -30,7 +30,8 @@ const (
 
 // Raft is what a Dispatcher needs of its replica. The Dispatcher returns its errors unchanged.
 type Raft interface {
-	// ReadIndex returns once this node is confirmed as leader, and shows all that was acknowledged before.
+	// ReadIndex returns once this node is confirmed as leader and shows everything acknowledged before the
+	// call.
 	ReadIndex(ctx context.Context) (record.Position, error)
 	// Change commits a change of a consumer.
 	Change(ctx context.Context, c entry.ConsumerChange) (machine.Verdict, error)
@@ -45,7 +46,7 @@ type Raft interface {
 // Proposal waits until queued marks are applied, and returns a verdict for each.
 type Proposal func(ctx context.Context) ([]machine.Verdict, error)
 
-// Caller says whose call it is.
+// Caller identifies the principal of a call.
 type Caller struct {
 	Principal string // separates the names of workers, and the shares of waiting calls
 	Creator   uint64 // as in entry.Batch
@@ -65,7 +66,7 @@ func New(raft Raft, topics *catalog.Catalog) *Dispatcher {
 	return &Dispatcher{raft: raft, topics: topics}
 }
 
-// Plant switches bugs on, for tests that must catch them. It comes before all other calls.
+// Plant switches bugs on, for tests that must catch them. Call it before any other method.
 func (d *Dispatcher) Plant(p planted.Dispatch) { d.planted = p }
 
 // term is the memory of a leader for one Raft term.
@@ -75,18 +76,18 @@ type term struct {
 	began  time.Time
 	ended  chan struct{}
 
-	creating sync.Map // for each record.Consumer on its way, a channel that is closed after the attempt
+	creating sync.Map // for each record.Consumer being created, a channel that is closed after the attempt
 
 	mu      sync.Mutex // guards all below, and the fields of cursors
 	cursors table[cursor]
 	queues  table[queue]
 	waiting int
 	shares  map[string]int                  // waiting, by principal
-	handled map[record.Consumer]record.Mark // commits on the way; a flush is due while there are any
+	handled map[record.Consumer]record.Mark // pending commits; a flush is due while there are any
 }
 
-// Lead says in which term the node serves as leader; 0 means in none. A change ends all waiting calls. One
-// goroutine at a time may call it.
+// Lead sets the term in which the node serves as leader, or 0 if it does not lead. A change ends all waiting
+// calls. One goroutine at a time may call it.
 func (d *Dispatcher) Lead(number uint64) {
 	old := d.current.Load()
 	if old != nil && old.number == number {

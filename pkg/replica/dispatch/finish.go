@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Finish is a worker's word that records are done, and the answer to it.
+// Finish is a worker's report that records are done, and the answer to it.
 type Finish struct {
 	Queue    record.Consumer
 	Receipts []string
@@ -60,8 +60,9 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 	return position
 }
 
-// next leases records for f, whose marks are applied. Their entry stands behind all that was confirmed before the
-// call, so it takes the place of ReadIndex. After a failure the worker gets no record, and its Receive says why.
+// next leases records for f, whose marks are applied. Their entry follows everything that was confirmed
+// before the call, so no ReadIndex is needed. After a failure the worker gets no record, and its Receive
+// reports why.
 func (t *term) next(ctx context.Context, principal string, f *Finish, room int) pick {
 	rc := &receiver{t: t, q: t.queue(f.Queue), name: f.Queue, epoch: f.marks[0].Epoch, max: f.Next, room: room}
 	if f.Worker != "" {

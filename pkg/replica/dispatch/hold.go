@@ -29,11 +29,11 @@ type Hold struct {
 	leave  func()
 }
 
-// Hold returns where a stream of the cursor begins: behind both done and the cursor. It commits nothing. The
-// caller has to call Release.
+// Hold returns where a stream of the cursor begins: after both done and the cursor. It commits nothing. The
+// caller must call Release.
 //
-// An exclusive stream waits until the cursor has no owner, and takes it over in a new epoch. With a done of that
-// epoch it is the owner, which comes back, and takes the place of its earlier Hold at once.
+// An exclusive stream waits until the cursor has no owner, and takes it over in a new epoch. A stream with a
+// done of that epoch is the returning owner, and replaces its earlier Hold at once.
 func (d *Dispatcher) Hold(ctx context.Context, by Caller, name record.Consumer, done string, exclusive bool) (*Hold, error) {
 	t, err := d.confirm(ctx, name)
 	if err != nil {
@@ -56,7 +56,7 @@ func (d *Dispatcher) Hold(ctx context.Context, by Caller, name record.Consumer, 
 	return h, nil
 }
 
-// own blocks until h owns its cursor. resumes says that h.At comes from the caller.
+// own blocks until h owns its cursor. resumes is true if h.At comes from the caller.
 func (h *Hold) own(ctx context.Context, by Caller, resumes bool) error {
 	t, name := h.term, h.At.Consumer
 	for {

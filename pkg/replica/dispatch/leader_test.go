@@ -92,7 +92,7 @@ func (l *leader) apply(data []byte) machine.Result {
 	return made
 }
 
-// fail has Raft refuse marks and dead letters with those errors.
+// fail makes Raft refuse marks and dead letters with those errors.
 func (l *leader) fail(marks, letters error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -185,7 +185,7 @@ func start[T any](f func() T) <-chan T {
 	return c
 }
 
-// pass lets virtual time pass, and everything happen that is due.
+// pass advances virtual time, and waits until everything that is due has happened.
 func pass(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()

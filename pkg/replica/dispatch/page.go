@@ -12,7 +12,7 @@ import (
 // pageBytes is how much a reader reads ahead.
 const pageBytes = 16 << 10
 
-// page is neighbouring records of a topic.
+// page holds consecutive records of a topic.
 type page struct {
 	topic   uint64
 	floor   record.Position // of the topic, when they were read

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// answerBytes is the size from which on an answer gets no more records.
+	// answerBytes is the size at which an answer takes no more records.
 	answerBytes = 1 << 20
 	// endAgain is the time after which the leader proposes the end of an attempt again.
 	endAgain = time.Second

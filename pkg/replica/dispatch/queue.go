@@ -34,7 +34,7 @@ type slot struct {
 	offset  record.Offset
 	attempt uint8     // the current or the next one
 	due     time.Time // it is not handed out before then
-	delayed time.Time // the exact due of a retry on its way; entries have whole seconds
+	delayed time.Time // the exact due time of a pending retry; entries have whole seconds
 
 	seen    bool   // the record was read, and the next two fields are set
 	key     uint64 // a hash of its key; 0: it has none
@@ -48,7 +48,8 @@ type lease struct {
 	term   uint64 // in the receipt
 	worker worker
 	until  time.Time
-	// ending says that an entry is to end the attempt. until is then the time to propose that again.
+	// ending is true if an entry is about to end the attempt. until is then the time to propose that entry
+	// again.
 	ending bool
 }
 
@@ -61,7 +62,7 @@ func (t *term) queue(name record.Consumer) *queue {
 	return t.queues.get(name, t.topics)
 }
 
-// refresh makes the slots those of the newest state, which must have that epoch, and returns it; mu is held.
+// refresh updates the slots to the newest state, which must have that epoch, and returns it; mu is held.
 func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Reading, error) {
 	r, err := t.lookAt(name, epoch)
 	if err != nil {
@@ -111,7 +112,7 @@ func (s *slot) follow(o entry.Open) {
 	s.attempt, s.lease, s.delayed = o.Failures+1, lease{}, time.Time{}
 }
 
-// dueOf returns the first whole second behind at, or 0 for the zero time.
+// dueOf returns the first whole second after at, or 0 for the zero time.
 func dueOf(at time.Time) uint32 {
 	if at.IsZero() {
 		return 0

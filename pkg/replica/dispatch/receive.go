@@ -35,7 +35,7 @@ type receiver struct {
 	epoch  uint64
 	worker worker
 	max    int
-	room   int                     // the bytes from which on it gets no more records
+	room   int                     // the number of bytes at which it gets no more records
 	stop   context.CancelCauseFunc // ends its waiting
 }
 
@@ -147,7 +147,7 @@ func (rc *receiver) wait(ctx context.Context, by Caller, until time.Time) (pick,
 	over := time.NewTimer(time.Until(until))
 	defer over.Stop()
 	select {
-	case turn <- struct{}{}: // also when the term ends, since all before it leave
+	case turn <- struct{}{}: // also when the term ends, since all receivers ahead of it leave
 		defer func() { <-turn }()
 	case <-over.C:
 	case <-ctx.Done():
@@ -177,7 +177,7 @@ func (q *queue) count(delta int) chan struct{} {
 	return q.turn
 }
 
-// limit returns a *LimitError if all records of the window are under way, and more wait behind it.
+// limit returns a *LimitError if all records of the window are under way, and more records wait beyond it.
 func (p *pick) limit() error {
 	if c := p.Consumer; p.underWay >= int(c.MaxOpen) && p.Topic.Next > c.WindowEnd() {
 		return &LimitError{fmt.Sprintf("%s has %d records with workers or waiting for a retry or their key, as many as its max_in_flight allows", p.name, c.MaxOpen)}
