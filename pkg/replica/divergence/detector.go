@@ -27,7 +27,8 @@ type Config struct {
 	Every time.Duration // between two calls of Announce; not positive: never
 	// Announce puts this node's state into the log, if it leads.
 	Announce func(context.Context)
-	// Compare tells another node this one's digest at an entry, and returns that node's. It may be nil.
+	// Compare sends another node this node's digest at an entry, and returns that node's digest. It may be
+	// nil.
 	Compare func(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error)
 	// Diverged ends this node. heir is a voter of the majority, or "".
 	Diverged func(ctx context.Context, err *datadir.DivergenceError, heir string)
@@ -42,10 +43,9 @@ type Config struct {
 // New returns a Detector without a doubt.
 func New(cfg Config) *Detector { return &Detector{cfg: cfg, wake: make(chan struct{}, 1)} }
 
-// Detector finds a state machine that is not what the others are. The leader
-// announces its state; each node compares it with its own. One that differs from
-// the leader, or from a node that asks it, is in doubt: until a majority of voters
-// has said what is right it takes no batches and is not ready.
+// Detector finds a state machine that differs from the others. The leader announces its state, and each node
+// compares it with its own. A node is in doubt if it differs from the leader, or from a node that asks it. It
+// then takes no batches and is not ready until a majority of voters has decided which state is right.
 type Detector struct {
 	cfg  Config
 	wake chan struct{} // capacity 1: "there is a doubt"
@@ -54,7 +54,7 @@ type Detector struct {
 	doubt *doubt // nil: none; guarded by mu
 }
 
-// doubt is a difference that is being looked into; guarded by detector.mu.
+// doubt is a difference under investigation; guarded by Detector.mu.
 type doubt struct {
 	index, own uint64
 	answers    map[string]answer // of the other nodes, by id
@@ -69,8 +69,9 @@ func (d *Detector) Doubted() bool {
 	return d.doubt != nil
 }
 
-// Differs begins a doubt about the state at an entry, or about a newer one. by
-// is the node that said so, with its digest; "" if an announcement did.
+// Differs begins a doubt about the state at an entry, or moves the current doubt to that entry if it is
+// newer. by is the node that reported the difference, and digest is that node's. by is "" if an announcement
+// showed the difference.
 func (d *Detector) Differs(at Note, by string, digest uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -89,8 +90,8 @@ func (d *Detector) Differs(at Note, by string, digest uint64) {
 	wait.Wake(d.cfg.Changed)
 }
 
-// agrees ends a doubt about an earlier entry: at a later one this node is as
-// another that leads.
+// agrees ends a doubt about an entry before index, because this node's state at index matches that of another
+// node that leads.
 func (d *Detector) agrees(index uint64) {
 	d.cfg.Metrics.agreed.Set(float64(index))
 	d.mu.Lock()
@@ -100,10 +101,9 @@ func (d *Detector) agrees(index uint64) {
 	}
 }
 
-// renew puts a newer entry in the place of one that the voters could not decide, be
-// it that too few remember it or that one is away. Who leads hears no other
-// announcement than its own: nothing else would end a doubt whose cause is gone, nor
-// move the leadership.
+// renew moves the doubt to a newer entry if the voters could not decide the old one, because too few remember
+// it or one is away. A leader hears only its own announcements. Without renew, it would never end a doubt
+// whose cause is gone, nor transfer leadership.
 func (d *Detector) renew(at Note) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -122,7 +122,7 @@ func (d *Detector) end(why string) {
 	wait.Wake(d.cfg.Changed)
 }
 
-// Compared takes what a batch of entries said; it must not block.
+// Compared handles the comparisons from one batch of entries. It must not block.
 func (d *Detector) Compared(seen []Comparison) {
 	for _, c := range seen {
 		switch {
@@ -135,7 +135,7 @@ func (d *Detector) Compared(seen []Comparison) {
 			d.cfg.Metrics.Agree.Inc()
 			if c.by != d.cfg.ID {
 				d.agrees(c.index)
-			} else { // by our own word we always agree
+			} else { // a node always agrees with its own announcement
 				d.renew(Note{c.index, c.own})
 			}
 		}
@@ -195,8 +195,8 @@ type question struct {
 	to []string
 }
 
-// question returns what to ask next. The leader is asked again and again: a node that is asked
-// makes the log say how things stand now, once it leads, though nothing is written.
+// question returns the next question. It always includes the leader, even after an answer, because a question
+// makes the leader announce its current state even if the log is idle.
 func (d *Detector) question() (q question, ok bool) {
 	voters := d.cfg.Voters()
 	leader := d.cfg.Leader()
@@ -211,11 +211,11 @@ func (d *Detector) question() (q question, ok bool) {
 			q.to = append(q.to, id)
 		}
 	}
-	// With no voter left to ask there is still a ruling to give, once.
+	// Even with no voter left to ask, judge must run once.
 	return q, !d.doubt.settled || len(q.to) > 0
 }
 
-// ask puts the question to all at once. Who is asked learns of the difference.
+// ask sends the question to all its recipients at once. They learn of the difference from it.
 func (d *Detector) ask(ctx context.Context, q question) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -227,14 +227,14 @@ func (d *Detector) ask(ctx context.Context, q question) {
 		wg.Go(func() {
 			known, digest, err := d.cfg.Compare(ctx, id, q.at.Index, q.at.Digest)
 			if err != nil {
-				return // it is away or has not come so far; it is asked again
+				return // the voter is away or has not reached the entry; a later round asks again
 			}
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			if known = known && machine.Comparable(digest); d.doubt == nil || d.doubt.index != q.at.Index {
 				return
 			}
-			if known || !d.doubt.answers[id].known { // what it once said counts
+			if known || !d.doubt.answers[id].known { // an earlier digest from this voter still counts
 				d.doubt.answers[id] = answer{known, digest}
 			}
 		})
@@ -265,7 +265,7 @@ func (d *Detector) judge(ctx context.Context, index uint64) bool {
 	case rulingInnocent:
 		d.end("a majority of voters agrees")
 	case rulingUndecided:
-		d.doubt.settled = true // the next announcement decides, or is asked about
+		d.doubt.settled = true // the next announcement decides it, or starts new questions
 	}
 	d.mu.Unlock()
 	if ruling != rulingGuilty && ruling != rulingNobody {

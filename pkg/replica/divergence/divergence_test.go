@@ -61,14 +61,14 @@ func TestNotes(t *testing.T) {
 				require.Equal(t, k*10, digest)
 			}
 		}
-		// The first of them owes its own comparison, and then all is said.
+		// The first of them still needs its own comparison. After that no announcement is due.
 		require.Equal(t, i == 1, s.Due(), i)
 	}
 	_, ok := s.Find(0)
 	require.False(t, ok)
 }
 
-// Where nodes of two versions meet, neither has anything to say of the other.
+// Nodes of different versions do not compare their fingerprints.
 func TestFingerprintsOfTwoVersionsAreNotCompared(t *testing.T) {
 	var s Notes
 	var seen []Comparison
@@ -90,8 +90,8 @@ func TestFingerprintsOfTwoVersionsAreNotCompared(t *testing.T) {
 	}, seen)
 }
 
-// A doubt ends when another leader's state at a later entry is this node's. One's
-// own word, at whatever entry, and another's at an earlier one, say nothing.
+// A doubt ends when another leader's state at a later entry matches this node's. The node's own announcements
+// do not end it, nor does another node's for an earlier entry.
 func TestWhatEndsADoubt(t *testing.T) {
 	const me, other = "n1.00000001", "n2.00000002"
 	d := New(Config{ID: me, Logger: hclog.NewNullLogger(), Metrics: NewMetrics(nil)})

@@ -2,7 +2,7 @@ package divergence
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Metrics are shared by the detectors that a node has one after the other.
+// Metrics are shared by a node's successive detectors.
 type Metrics struct {
 	Agree, Differ, Unknown prometheus.Counter
 	agreed, doubted        prometheus.Gauge

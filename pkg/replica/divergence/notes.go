@@ -8,17 +8,16 @@ import (
 // keptNotes is how many announced entries a node remembers its state at.
 const keptNotes = 64
 
-// Note is what the state machine was just after an announcement was applied.
+// Note is the state machine's digest just after it applied an announcement.
 type Note struct{ Index, Digest uint64 }
 
-// Notes are the newest ones, oldest overwritten first, and what is known of what
-// came since. They are no part of the machine: a node that starts, or takes over
-// a checkpoint, has none of what lies before.
+// Notes is a ring of the newest notes. It also tracks whether an announcement is due. Notes are not part of
+// the machine: a node that starts or installs a checkpoint has no earlier notes.
 type Notes struct {
 	ring  [keptNotes]Note
 	n     uint64 // noted so far
-	fresh bool   // something was applied since the newest
-	owed  bool   // and before it: its digest has not been announced yet
+	fresh bool   // an entry was applied after the newest note
+	owed  bool   // an entry was applied before the newest note, whose digest is not announced yet
 
 	wanted int // announcements that a node in doubt waits for
 }
@@ -49,15 +48,15 @@ func (s *Notes) add(n Note) {
 	s.wanted = max(s.wanted-1, 0)
 }
 
-// Due reports whether an announcement has something to say: entries were applied
-// since the newest, or those before it have not been compared. An idle log is
-// announced twice and then no more, but to a node in doubt.
+// Due reports whether the leader should announce: entries were applied after the newest note, or the entries
+// before it have not been compared. On an idle log the leader announces twice and then stops, unless a node
+// is in doubt.
 func (s *Notes) Due() bool { return s.fresh || s.owed || s.wanted > 0 }
 
 // Applied notes that an entry other than an announcement was applied.
 func (s *Notes) Applied() { s.fresh = true }
 
-// Want makes an announcement due, and the one that compares it.
+// Want makes two announcements due: one that notes the state, and one that compares it.
 func (s *Notes) Want() { s.wanted = 2 }
 
 // Comparison is an announced state beside this node's own at the same entry.
@@ -65,7 +64,7 @@ type Comparison struct {
 	index          uint64
 	announced, own uint64
 	by             string
-	known          bool // this node remembers its own
+	known          bool // this node remembers its own digest
 }
 
 // Heard notes this node's state at the entry of a. It returns seen with the comparison that a brings, if any.

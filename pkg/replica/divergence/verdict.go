@@ -1,7 +1,7 @@
 package divergence
 
-// answer is what a voter said of its state at an entry. A voter that does not
-// remember it will not say more of that entry later.
+// answer is a voter's report of its state at an entry. If the voter does not remember that state, it will not
+// remember it later either.
 type answer struct {
 	known  bool
 	digest uint64
@@ -11,15 +11,15 @@ type answer struct {
 type ruling int
 
 const (
-	rulingWait      ruling = iota // some have not answered, and they may decide it
-	rulingInnocent                // a majority of voters is as this node is
-	rulingGuilty                  // a majority of voters is as this node is not
-	rulingNobody                  // no majority of voters can be of one state
+	rulingWait      ruling = iota // the missing answers may decide it
+	rulingInnocent                // a majority of voters agrees with this node
+	rulingGuilty                  // a majority of voters agrees on a different state
+	rulingNobody                  // no state can have a majority of voters
 	rulingUndecided               // all answered, and too few remember
 )
 
-// rule weighs answers, this node's own digest, and, if self is a voter, its vote.
-// majority is the digest of the majority, with how many have it.
+// rule derives a ruling from the answers and this node's own digest, which counts only if self is a voter.
+// majority is the digest of the majority, and votes is the number of voters that have it.
 func rule(self string, own uint64, voters []string, answers map[string]answer) (r ruling, majority uint64, votes int) {
 	need := len(voters)/2 + 1
 	counts := make(map[uint64]int)
