@@ -127,7 +127,7 @@ func (w *file) open() (vfs.File, error) {
 	return w.fs.OpenReadWrite(w.path)
 }
 
-// sync makes what was written survive a loss of power.
+// sync makes the written marks durable.
 func (w *file) sync() error {
 	w.turn <- struct{}{}
 	defer func() { <-w.turn }()

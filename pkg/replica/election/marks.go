@@ -135,8 +135,8 @@ func (a *Marks) correct(id string, last raftstore.Mark, renewed uint64) {
 	}
 }
 
-// lower sets to end each of marks that is newer than end and has not changed since. It returns the newest
-// such mark, or the zero Mark. From then on, an entry after end of that mark's term or an earlier one
+// lower lowers to end each of marks that is newer than end and is still the current mark. It returns the
+// newest such mark, or the zero Mark. From then on, an entry after end of that mark's term or an earlier one
 // raises no mark, although a peer may still report it.
 func (a *Marks) lower(marks map[string]raftstore.Mark, end raftstore.Mark) (newest raftstore.Mark) {
 	a.mu.Lock()

@@ -23,8 +23,7 @@ func TestMarksOnlyRise(t *testing.T) {
 	}
 }
 
-// Whatever comes in the field for marks, only marks count, and there are never more than
-// maxNodes of them.
+// The node ignores anything but marks in the field for marks, and never keeps more than maxNodes of them.
 func TestMarksFromPeers(t *testing.T) {
 	a, b := newMarks("n"), newMarks("n")
 	for i := range 2 * maxNodes {
@@ -42,8 +41,8 @@ func TestMarksFromPeers(t *testing.T) {
 	}
 }
 
-// A write of the file that a crash cuts short leaves the marks from before it, or those
-// from before that where the file was not synced.
+// If a crash interrupts a write of the file, the previous marks remain, or older ones if the file was not
+// synced.
 func TestMarksSurviveACrash(t *testing.T) {
 	fs := memfs.NewRecording()
 	require.NoError(t, fs.MkdirAll("data"))

@@ -30,14 +30,14 @@ import (
 //     candidates that have the entry at the mark. One complete node is enough to go on.
 //   - No node votes for a candidate whose log ends before the candidate's mark. This
 //     also stops a candidate of an older version.
-//   - For a while after its start a node votes for no candidate that has less than
-//     another voter had when it was asked. That voter may have led when this node
-//     acknowledged something last, and may not have written the newest marks down.
-//   - Where every voter says that its log ends before a mark, the entry at the mark is
-//     lost, and the mark does not count any more.
-//   - A node whose term was below another's when it started neither votes nor stands in a
-//     term up to that one: it may have voted in it. It tells a candidate of such a term the
-//     first one after them, and the candidate goes on from there.
+//   - For a while after its start, a node votes for no candidate whose log is behind the log that another
+//     voter reported. That voter may have been the leader at this node's last acknowledgement, and may not
+//     have stored the newest marks.
+//   - If every voter reports that its log ends before a mark, the entry at the mark is lost, and the mark
+//     stops counting.
+//   - A node that started with a lower term than another node neither votes nor stands in any term up to the
+//     higher one, because it may have voted in those terms. It answers a candidate of such a term with the
+//     first later term, and the candidate continues from there.
 //
 // For a node that kept everything these rules are Raft's own.
 type Votes struct {
@@ -51,8 +51,8 @@ type Votes struct {
 	mu     sync.Mutex
 	asking bool           // the other voters are being asked; guarded by mu
 	best   raftstore.Mark // newest entry of any voter that was asked; counts until ends; guarded by mu
-	ends   time.Time      // when best does not count any more; guarded by mu
-	term   uint64         // the newest term in which this node may have voted and does not know it; guarded by mu
+	ends   time.Time      // when best stops counting; guarded by mu
+	term   uint64         // the newest term in which this node may have cast a vote that it lost; guarded by mu
 }
 
 const (
@@ -250,7 +250,7 @@ func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(cont
 	return said, true
 }
 
-// Answer is what a voter said to a node that started.
+// Answer is a voter's reply to a starting node.
 type Answer struct {
 	Term  uint64
 	Marks map[string]raftstore.Mark // see Votes.Answer; nil from an older version
@@ -266,8 +266,8 @@ func (a Answer) voters() (ids []string) {
 	return ids
 }
 
-// GiveUp forgets those of the marks that lie beyond the log of every voter: their
-// entries are lost, and waiting for them helps no node.
+// GiveUp drops the marks that lie beyond the log of every voter. Their entries are lost, so waiting for them
+// is useless.
 func (v *Votes) GiveUp(marks map[string]raftstore.Mark, said map[string]Answer) {
 	best := v.Newest()
 	for id, a := range said {
