@@ -31,7 +31,7 @@ const (
 type Settings struct {
 	Lease         time.Duration
 	MaxAttempts   uint8
-	MaxOpen       uint32 // only the first so many open records are handed out; clients call it max_in_flight
+	MaxOpen       uint32 // only the first MaxOpen open records are handed out; clients call it max_in_flight
 	ByKey, Paused bool
 }
 
@@ -52,7 +52,7 @@ const (
 	SetsPaused
 )
 
-// With returns s with those settings of to that sets names.
+// With returns s with the settings that sets names copied from to.
 func (s Settings) With(to Settings, sets Sets) Settings {
 	if sets&SetsLease != 0 {
 		s.Lease = to.Lease

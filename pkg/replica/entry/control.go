@@ -43,7 +43,7 @@ func (c Control) String() string {
 	return fmt.Sprintf("lowest offset %d", c.Lowest)
 }
 
-// Announcement is what a leader says of its state machine.
+// Announcement is a leader's report of its state.
 type Announcement struct {
 	Index  uint64 // of the announcement before, 0 for none
 	Digest uint64 // fingerprint of the leader's state just after that

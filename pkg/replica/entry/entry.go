@@ -17,7 +17,7 @@ const (
 	// MaxBatchBytes bounds the records of one batch: a largest record (1 MiB less
 	// 4 KiB) with what the leader adds fits, and four batches fit an RPC.
 	MaxBatchBytes = 1 << 20
-	// FullBytes is the size from which on an entry gets no more batches.
+	// FullBytes is the size at which an entry takes no more batches.
 	FullBytes = 256 << 10
 )
 
@@ -58,7 +58,7 @@ const (
 	keyBytes     = 16
 )
 
-// ErrMalformed refuses what is no entry of any version.
+// ErrMalformed reports data that is not a valid entry of any version.
 var ErrMalformed = errors.New("malformed entry payload")
 
 // unknownKind is the error for an entry that is whole, but of a kind that this version does not
@@ -94,7 +94,7 @@ func (e *UnknownError) Error() string {
 // that this version does not know.
 func IsControl(payload []byte) bool { return len(payload) > 0 && payload[0] == kindControl }
 
-// BeginData appends the beginning of a data entry. The caller appends as many batches as it says.
+// BeginData appends the beginning of a data entry. The caller must then append that number of batches.
 func BeginData(dst []byte, batches int) []byte {
 	return binary.AppendUvarint(append(dst, kindData), uint64(batches))
 }

@@ -38,7 +38,7 @@ func (f *Fields) Name() string { return string(f.Take(int(f.U8()))) }
 // IsDone reports whether the reads took exactly the bytes that were there.
 func (f *Fields) IsDone() bool { return !f.Short && len(f.Rest) == 0 }
 
-// AppendName appends a text of at most 255 bytes behind its length.
+// AppendName appends a text of at most 255 bytes, prefixed with its length.
 func AppendName(dst []byte, name string) []byte { return append(append(dst, byte(len(name))), name...) }
 
 // AppendU64 appends 8 bytes for each value.

@@ -97,7 +97,7 @@ func ChangeTopic(c TopicChange) []byte {
 	return AppendU64(b, c.ID, uint64(c.Age), uint64(c.First), c.Creator, uint64(c.Time))
 }
 
-// Floor has all topics with that age give up their records below Position.
+// Floor makes all topics with that age give up their records below Position.
 type Floor struct {
 	Age      time.Duration
 	Position record.Position
