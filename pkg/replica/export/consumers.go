@@ -74,7 +74,7 @@ func appendConsumer(b []byte, p *entry.Progress) []byte {
 	return summed(append(b, body...), at+consumerBytes)
 }
 
-// readConsumers reads the cursors and queues behind the topics.
+// readConsumers reads the cursors and queues that follow the topics.
 func (x *Reader) readConsumers() (all []entry.Progress, _ error) {
 	for room := uint32(maxConsumerBytes); ; {
 		if kind, err := x.peekKind(); err != nil || kind != kindConsumer {

@@ -87,7 +87,7 @@ type Batch struct {
 	Records     []byte
 }
 
-// Cut leaves the records before to, of which there is at least one.
+// Cut drops the records from the offset to on. The batch must have at least one record before it.
 func (e *Batch) Cut(to uint64) {
 	if e.FirstOffset+uint64(e.Count) <= to {
 		return
@@ -96,8 +96,8 @@ func (e *Batch) Cut(to uint64) {
 	e.Count, e.Records = uint32(count), record.Slice(e.Records, 0, count)
 }
 
-// Writer writes an export, of records that begin where its header says and go on
-// without a gap. Only End makes it one.
+// Writer writes an export. The records must begin at the offsets in the header and continue without a gap.
+// The output is a valid export only after End.
 type Writer struct {
 	w       *bufio.Writer
 	sum     hash.Hash32       // of everything written
@@ -135,7 +135,7 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	return x, x.write(b)
 }
 
-// summed appends the CRC of what b has from a place on.
+// summed appends the CRC of b[from:] to b.
 func summed(b []byte, from int) []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[from:], castagnoli))
 }
@@ -147,7 +147,7 @@ func (x *Writer) write(b []byte) error {
 	return err
 }
 
-// Batch writes a batch, and refuses one that a reader would.
+// Batch writes a batch. It refuses a batch that a reader would refuse.
 func (x *Writer) Batch(e *Batch) error {
 	number, known := x.numbers[cmp.Or(e.Topic, record.DefaultTopic)]
 	switch {
@@ -205,7 +205,7 @@ type Reader struct {
 	buf []byte
 }
 
-// NewReader reads the header. *ExportError: r is no export.
+// NewReader reads the header. The error is an *Error if r is not an export.
 func NewReader(r io.Reader) (*Reader, error) {
 	x := &Reader{r: bufio.NewReaderSize(r, 256<<10), sum: crc32.New(castagnoli)}
 	b, err := x.take(headerBytes)
@@ -240,7 +240,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	return x, nil
 }
 
-// sound reports whether b ends with the CRC of what is before it.
+// sound reports whether b ends with the CRC of its preceding bytes.
 func sound(b []byte) bool {
 	n := len(b) - 4
 	return crc32.Checksum(b[:n], castagnoli) == binary.LittleEndian.Uint32(b[n:])
@@ -280,8 +280,8 @@ func (x *Reader) peekKind() (byte, error) {
 	return kind[0], nil
 }
 
-// Next returns the next batch, whose records are valid until the call after it.
-// io.EOF: there was the end, and everything verified.
+// Next returns the next batch, whose records are valid until the following call. It returns io.EOF once it
+// has read the end and verified everything.
 func (x *Reader) Next() (*Batch, error) {
 	switch kind, err := x.peekKind(); {
 	case err != nil:
@@ -332,7 +332,7 @@ func (x *Reader) Next() (*Batch, error) {
 	return e, nil
 }
 
-// Reached returns the offset behind the last batch that was read or, in version 2, the number of records.
+// Reached returns the offset after the last batch that was read or, in version 2, the number of records.
 func (x *Reader) Reached() uint64 { return x.next }
 
 func (x *Reader) end() error {

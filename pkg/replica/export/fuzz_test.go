@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// What passes as an export is one: written again it is the same.
+// Any input that the reader accepts is a valid export: writing it again gives the same bytes.
 func FuzzReader(f *testing.F) {
 	export := func(first uint64, batches ...Batch) []byte {
 		var b bytes.Buffer
@@ -72,8 +72,7 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// repair puts the checksums of what may be an export right, so that bytes get
-// past them.
+// repair corrects the checksums of a possible export, so that fuzzed bytes get past them.
 func repair(b []byte) {
 	sum := func(from, to int) {
 		binary.LittleEndian.PutUint32(b[to:], crc32.Checksum(b[from:to], castagnoli))

@@ -55,7 +55,7 @@ func NewHeader(cluster string, topics []Topic, consumers ...entry.Progress) Head
 	return h
 }
 
-// Contents returns the topics of an export of either version, whose end says next.
+// Contents returns the topics of an export of either version. next is the value in the export's end.
 func (h Header) Contents(next uint64) []Topic {
 	if len(h.Topics) > 0 {
 		return h.Topics
@@ -91,7 +91,7 @@ func appendTopic(b []byte, t Topic) []byte {
 	return summed(append(b, t.Name...), at+topicBytes)
 }
 
-// readTopics reads the n topics behind a header of version 2.
+// readTopics reads the n topics that follow a header of version 2.
 func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 	if n == 0 || n > maxTopics {
 		return nil, x.bad("%d topics", n)
@@ -117,11 +117,11 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 	return topics, nil
 }
 
-// tally holds the batches of an export to its header, for the writer and the reader alike.
+// tally checks the batches of an export against its header, for both the writer and the reader.
 type tally struct {
 	named   bool    // version 2
 	missing []Topic // of each topic, the offsets that are still to come
-	next    uint64  // as the end says it
+	next    uint64  // the value that the export's end holds
 	batches uint64
 }
 
