@@ -9,13 +9,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// EndWith makes a future of hashicorp/raft end with raft.ErrRaftShutdown when
-// done is closed. By itself a future that Raft had not answered when it shut
-// down never ends, and its waiter with it. The library has the channel for this
-// (deferError.ShutdownCh, exported in an unexported struct) but sets it on some
-// futures only. It must be called before Error, which alone reads the field.
+// EndWith makes a future of hashicorp/raft end with raft.ErrRaftShutdown when done is closed. Otherwise a
+// future that Raft had not answered when it shut down blocks its waiter forever. The library has a channel
+// for this (deferError.ShutdownCh, exported in an unexported struct) but sets it on some futures only. Call
+// EndWith before Error, which is the only reader of that field.
 //
-// It reports false for a future that is an answer already: nothing was enqueued.
+// It returns false if the future already holds its answer, which means that nothing was enqueued.
 func EndWith(f raft.Future, done chan struct{}) bool {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
@@ -29,8 +28,8 @@ func EndWith(f raft.Future, done chan struct{}) bool {
 	return true
 }
 
-// Await waits for a future until ctx ends or Raft is gone. What ctx's end leaves
-// behind has an unknown outcome.
+// Await waits for a future until ctx ends or Raft is gone. If ctx ends first, the outcome of the operation is
+// unknown.
 func Await(ctx context.Context, f raft.Future, raftGone <-chan struct{}) error {
 	end := make(chan struct{})
 	if !EndWith(f, end) {
