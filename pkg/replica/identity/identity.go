@@ -59,8 +59,7 @@ func CheckCluster(u string) error {
 	return nil
 }
 
-// MismatchError refuses what belongs to the cluster Got, on a node that is bound to
-// another one.
+// MismatchError refuses data or a request of the cluster Got on a node that is bound to another cluster.
 type MismatchError struct{ Bound, Got string }
 
 func (e *MismatchError) Error() string {
