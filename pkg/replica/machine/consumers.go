@@ -16,10 +16,10 @@ type Consumer struct {
 	// same name nor one in a restored or rebuilt cluster has it.
 	Epoch   uint64
 	Creator uint64 // as in entry.Batch
-	// Term is that in which a queue was created, or a cursor was taken over; 0: the cursor has no owner. Leaders
-	// of later terms have to reckon with leases and owners that they do not know.
+	// Term is the term in which a queue was created or a cursor was taken over. It is 0 for a cursor without
+	// an owner. Leaders of later terms must allow for leases and owners that they do not know.
 	Term uint64
-	// LeasedUntil is when the leases end that were given before Lease was lowered, in unix ns.
+	// LeasedUntil is the end, in unix ns, of the leases that were granted before Lease was lowered.
 	LeasedUntil int64
 }
 

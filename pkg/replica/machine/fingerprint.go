@@ -6,13 +6,13 @@ import "hash/crc32"
 // fingerprint raises it, since fingerprints of two versions cannot be compared.
 const printVersion = 1
 
-// Comparable reports whether a fingerprint was made as fingerprint makes it, and can be compared
-// with one.
+// Comparable reports whether digest has the version of this package's Fingerprint, so that the two can be
+// compared.
 func Comparable(digest uint64) bool { return byte(digest) == printVersion }
 
-// Fingerprint returns one number for the whole machine: the entries that it was given, by their
-// rolling hash, and the state that it made of them. Of the request keys, of which there are many,
-// it covers another sixteenth each time, chosen by the hash.
+// Fingerprint returns one number for the whole machine. It covers the rolling hash of the applied entries and
+// the resulting state. The request keys are many, so each fingerprint covers only a sixteenth of them, chosen
+// by the hash.
 func (m *Machine) Fingerprint() uint64 {
 	h := mix(m.Hash, m.Applied)
 	h = mix(mix(mix(h, uint64(m.Next)), uint64(m.Lowest)), m.Bytes)

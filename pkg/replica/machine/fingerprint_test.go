@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// The fingerprint takes in everything the machine decided by, and survives a
-// checkpoint. Equal machines have equal ones.
+// The fingerprint covers all state that the machine's decisions depend on, and survives a checkpoint. Equal
+// machines have equal fingerprints.
 func TestFingerprint(t *testing.T) {
 	build := func() *Machine {
 		m := New()
@@ -60,7 +60,7 @@ func TestFingerprint(t *testing.T) {
 		change(m)
 		require.NotEqual(t, digest, m.Fingerprint(), name)
 	}
-	// With the ring gone round, what counts is the order and not the place.
+	// After the ring has wrapped, the order of the keys counts, not their slots.
 	a, b := newRequestKeys(8), newRequestKeys(8)
 	for i := range 13 {
 		a.add([16]byte{byte(i)}, record.Offset(i))

@@ -24,8 +24,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// Machine is the state after the entry applied. Only Apply changes the fields, and New and Decode
-// make them.
+// Machine is the state after the entry at index Applied. New and Decode create it, and only Apply changes its
+// fields.
 type Machine struct {
 	Cluster string          // uuid; "" until the first control entry
 	Applied uint64          // index of the last entry applied
@@ -53,7 +53,7 @@ func NewAt(cluster string, index, term uint64, first record.Position) *Machine {
 	return m
 }
 
-// Result is what a machine made of entries. Apply appends to both slices.
+// Result collects the effects of applied entries. Apply appends to both slices.
 type Result struct {
 	Outcomes []Outcome           // of each batch, in order
 	Accepted []commitlog.Applied // the batches and parts that were accepted
@@ -173,8 +173,8 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 	o.Offset = next
 	if b.Keyed() {
 		if off, ok := m.keys.find(b.Key); ok {
-			// The record came before, through another proxy. The sequence moves
-			// on all the same, or this producer's next batch would be a gap.
+			// The record arrived earlier through another proxy. The sequence advances anyway, or this
+			// producer's next batch would be a gap.
 			o.Verdict, o.Offset = Duplicate, off
 		} else {
 			m.keys.add(b.Key, next)
@@ -193,7 +193,7 @@ func (m *Machine) control(data []byte, made *Result) (Verdict, error) {
 	switch {
 	case err != nil:
 	case c.Former != "" && (m.Cluster == c.Former || m.Cluster == ""):
-		m.Cluster = c.Cluster // what was recovered of a cluster is another one
+		m.Cluster = c.Cluster // a rebuilt cluster is a different cluster
 		m.renewEpochs(made)
 	case c.Cluster != "" && m.Cluster == "":
 		m.Cluster = c.Cluster

@@ -25,7 +25,7 @@ func (c *Consumer) Find(offset record.Offset) (_ entry.Open, open bool) {
 	return entry.Open{}, false
 }
 
-// WindowEnd returns the offset behind the first MaxOpen open records of a queue. It never falls.
+// WindowEnd returns the offset after the first MaxOpen open records of a queue. It never falls.
 func (c *Consumer) WindowEnd() record.Offset {
 	return c.Next + record.Offset(int(c.MaxOpen)-len(c.Open))
 }
@@ -110,7 +110,7 @@ func (m *Machine) mark(mark *record.Mark, made *Result) Verdict {
 	return Accepted
 }
 
-// reach moves Next behind an open record, and returns the record's index in Open.
+// reach moves Next past an open record, and returns the record's index in Open.
 func (c *Consumer) reach(offset record.Offset) int {
 	for ; c.Next <= offset; c.Next++ {
 		c.Open = append(c.Open, entry.Open{Offset: c.Next})

@@ -26,7 +26,7 @@ type Origin struct {
 	ID       uint64        // of the topic in the peer
 	Seen     record.Offset // the highest next offset that a mirror has reported of it
 	Until    record.Offset // if Promoted: the records from here on are this cluster's own
-	Age      time.Duration // that it had last
+	Age      time.Duration // the source topic's last known age
 	Link     uint32        // index in Links
 	Promoted bool
 }
@@ -193,8 +193,8 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	return Accepted
 }
 
-// startAt has t give up its records and go on at first, unless it has come that far. The topic's next batch
-// begins a new chain in the index.
+// startAt makes t give up its records and continue at first, unless t has already reached first. The topic's
+// next batch begins a new chain in the index.
 func (m *Machine) startAt(t *Topic, first record.Offset) {
 	if first <= t.Next {
 		return

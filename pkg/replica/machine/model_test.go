@@ -16,10 +16,9 @@ import (
 
 var onceSeed = flag.Uint64("once-seed", 1, "first seed of the differential test of the producer table")
 
-// history is a model of machine.decide that forgets nothing and says from the whole
-// log what is inside the window: the last producerWindow batches of a producer in
-// its current epoch, of the last so many producers by the place of their last
-// batch; and the last so many request keys by the place of their first record.
+// history is a model of machine.decide that forgets nothing, and derives the window from the whole log. It
+// knows the most recent producers, ordered by their last batch, and the last Window batches of each in its
+// current epoch. It knows the most recent request keys, ordered by their first record.
 type history struct {
 	producers, keys int // the caps
 	next            record.Offset
@@ -38,8 +37,8 @@ type keyed struct {
 	offset record.Offset
 }
 
-// of returns what is known of a producer: its batches since it was last unknown, in
-// its current epoch. Nil: it is not known.
+// of returns a producer's batches in its current epoch, since it was last unknown. They are nil if the
+// producer is not known.
 func (m *history) of(id [16]byte) (owner uint64, epoch uint32, batches []placed) {
 	others := map[[16]byte]bool{}
 	last := -1
@@ -178,9 +177,9 @@ func (s *script) next() entry.Batch {
 	return h
 }
 
-// I4: the tables decide as one that had the whole log before it would, whatever was
-// forgotten and however often the state went through a checkpoint. Both machines,
-// the one that was restored and the one that never was, forget the same.
+// I4: the tables give the same verdicts as a model with the whole log, whatever they have forgotten and
+// however often the state went through a checkpoint. A restored machine forgets the same things as one that
+// was never restored.
 func TestOnceAgainstTheWholeLog(t *testing.T) {
 	const maxP, maxK = 4, 6
 	capped := func(m *Machine) *Machine {
@@ -234,7 +233,7 @@ func TestTheWindow(t *testing.T) {
 	for seq := range uint64(5) {
 		require.Equal(t, Outcome{Verdict: Duplicate, Count: 1, Offset: record.Offset(1 + seq)}, m.decide(h(0, 1+seq)))
 	}
-	// A repeat does not keep a producer: it takes no place in the log.
+	// A repeated batch does not keep its producer in the table, because it appends nothing.
 	require.Equal(t, Accepted, m.decide(h(4096, 0)).Verdict)
 	require.Equal(t, UnknownProducer, m.decide(h(0, 6)).Verdict)
 	require.Equal(t, Duplicate, m.decide(h(1, 5)).Verdict)

@@ -33,7 +33,7 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 		to = from + record.GroupLen(b.Parts[from:])
 		m.judge(b, from, to, o.Parts)
 		if done, v := b.Parts[from].Done, o.Parts[from].Verdict; done != nil && (v == Accepted || v == Duplicate) {
-			m.mark(done, made) // a known request key may come with another input, and its client hears of success
+			m.mark(done, made) // a known request key may come with another input, and its client is told of success
 		}
 		for i := from; i < to; i++ {
 			if o.Parts[i].Verdict != Accepted {
@@ -91,8 +91,9 @@ func (m *Machine) repeat(b *entry.Batch, first remembered, out []PartOutcome) {
 	}
 }
 
-// judge fills in the outcomes of the group b.Parts[from:to], and changes nothing. The request key counts
-// before the mark and conditions, so that a client that repeats itself hears its own offsets and no refusal.
+// judge fills in the outcomes of the group b.Parts[from:to], and changes nothing. It checks the request key
+// before the mark and the conditions, so that a client that repeats a request gets its original offsets
+// instead of a refusal.
 func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
 	group, out := b.Parts[from:to], out[from:to]
 	refuse := func(v Verdict, cause int, next record.Offset) {

@@ -17,7 +17,7 @@ func (m *Machine) Plant(p planted.Machine) {
 	}
 }
 
-// WithoutProducers is the bug of a checkpoint that lacks the producers. state is a machine's.
+// WithoutProducers plants the bug of a checkpoint that lacks the producers. state is an encoded machine.
 func WithoutProducers(state []byte) []byte {
 	m, err := Decode(state)
 	if err != nil {
@@ -27,7 +27,7 @@ func WithoutProducers(state []byte) []byte {
 	return m.Encode()
 }
 
-// expire is the bug of asking the clock which producer to forget.
+// expire is a planted bug: it lets the clock decide when to forget a producer.
 func (t *producers) expire() {
 	if front := t.order.Front(); front != nil && time.Now().Unix()%16 == 0 {
 		oldest := t.order.Remove(front).(*producer)

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// maxProducers bounds the producer table; beyond it the producer whose last
-	// batch lies furthest back in the log is forgotten.
+	// maxProducers bounds the producer table. Beyond it, the machine forgets the producer whose last batch is
+	// the oldest in the log.
 	maxProducers = 4096
 	// Window is how many batches of a producer are remembered.
 	Window = 5
@@ -26,19 +26,19 @@ type Outcome struct {
 	Marks   []Verdict     // of a batch of marks
 }
 
-// remembered is one batch a producer got appended.
+// remembered is one appended batch of a producer.
 type remembered struct {
 	firstSeq uint64
-	// at is the offset of the first record. For a batch with parts it is the position from which on the
-	// accepted parts lie.
+	// at is the offset of the first record. For a batch with parts it is the position at which the accepted
+	// parts begin.
 	at      uint64
 	skipped uint64 // a bit for each part that took no positions
 	count   uint32
 	parts   uint8
 }
 
-// producer is what is kept of one producer id. Its state changes only with its
-// place in the log, so that every node forgets it at the same entry.
+// producer is the state of one producer id. It changes only with the entries of the log, so every node
+// forgets the producer at the same entry.
 type producer struct {
 	id      [16]byte
 	owner   uint64
@@ -102,7 +102,7 @@ func (t *producers) check(h *entry.Batch) (_ Outcome, first remembered) {
 	return Outcome{Verdict: Gap, Want: p.nextSeq}, first
 }
 
-// append notes that h, which check accepted, is in the log where r says. It ignores a batch without a
+// append records that h, which check accepted, is in the log as r describes. It ignores a batch without a
 // producer.
 func (t *producers) append(h *entry.Batch, r remembered) {
 	if h.Producer == [16]byte{} {

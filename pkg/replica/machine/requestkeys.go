@@ -2,7 +2,7 @@ package machine
 
 import "github.com/logd-io/logd/pkg/record"
 
-// maxKeys is how many request keys are remembered, by place in the log.
+// maxKeys is how many request keys the machine remembers: the newest ones in the log.
 const maxKeys = 65536
 
 // requestKeys remembers the offsets of the last keyed records, oldest first out.

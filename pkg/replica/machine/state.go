@@ -20,7 +20,7 @@ import (
 //	          | kept × {first sequence u64, offset u64, count u32}
 const stateVersion = 1
 
-// ErrMalformed refuses what Encode did not write.
+// ErrMalformed reports a state that Encode did not write.
 var ErrMalformed = errors.New("malformed checkpoint state")
 
 // Encode returns the whole state, as checkpoints hold it.
@@ -64,8 +64,8 @@ func (m *Machine) Encode() []byte {
 	return b
 }
 
-// Decode reads what encode wrote. Arbitrary bytes give an error, never
-// an allocation beyond a few times their own size.
+// Decode reads the output of Encode. Arbitrary bytes give an error, and never cause an allocation beyond a
+// few times their own size.
 func Decode(b []byte) (*Machine, error) {
 	c := &entry.Fields{Rest: b}
 	v := c.U8()

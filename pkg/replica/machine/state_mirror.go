@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// The state of a cluster with links goes on behind the consumers:
+// In a cluster with links, the state continues after the consumers:
 //
 //	links u64 | link... | origins u64 | origin...   (by topic id)
 //	link:   peer's uuid, as a name | state u8 | next topic id u64 | version u64 | patterns u8 | name...

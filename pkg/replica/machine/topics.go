@@ -16,7 +16,8 @@ const (
 	MaxTopicBytes = 1_800_000
 	// maxShare is how much those of one creator may take.
 	maxShare = MaxTopicBytes / 10
-	// For deletedFor, no write creates one of the last maxDeleted deleted names again.
+	// A write cannot recreate a topic within deletedFor of its deletion. This applies to the last maxDeleted
+	// deleted names.
 	deletedFor = time.Hour
 	maxDeleted = 512
 )
@@ -26,7 +27,7 @@ type Topic struct {
 	ID        uint64 // never reused
 	Name      string
 	Next      record.Offset   // of its next record
-	End       record.Position // behind its newest record; 0: it had none since it was created or started
+	End       record.Position // after its newest record; 0: it had none since it was created or started
 	Floor     record.Position // its records below it are given up
 	Bytes     uint64          // of all records that it ever got
 	LastWrite int64           // timestamp of its newest batch; 0: none since topics were enabled

@@ -17,7 +17,7 @@ const (
 	KeyReused  // the machine knows the request key for some parts of the group only
 	Conflict   // the part would not get the offset that it expects
 	NotFound   // the topic to change does not exist
-	Exists     // the topic to create does
+	Exists     // the topic to create exists
 	Deleted    // the topic was deleted recently
 	NotCreated // Limits.NoCreate forbids creating the topic
 	TooMany    // Limits.Max is reached
@@ -29,7 +29,7 @@ const (
 	NoConsumer   // the cursor or queue to change does not exist
 	Shrinks      // the change would lower MaxOpen
 	Moved        // the mark is for another epoch, or its consumer is deleted
-	NotDelivered // the offset lies beyond all that the consumer can have been given
+	NotDelivered // the offset lies beyond every record that the consumer can have received
 	AlreadyDone  // the record of the mark is finished
 	Stale        // the attempt of the mark is over
 
