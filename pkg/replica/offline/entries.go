@@ -14,16 +14,16 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Entry is an entry of a stopped node, and what is in it. What it points
-// to is valid until the call it was passed to returns.
+// Entry is a decoded entry of a stopped node. The data that it points to is valid only until the callback
+// that received it returns.
 type Entry struct {
 	*commitlog.Frame
 	What    string   // "data", "control", "configuration", "no-op", …
-	Control string   // of a control entry: what it says
+	Control string   // of a control entry: its description
 	Servers []Server // of a configuration
 	Batches []Batch  // of a data entry, except batches of marks
 	Marks   []Mark   // of a data entry: those in batches of marks, and those of parts
-	Err     error    // why it could not be decoded or decided; nil: it was
+	Err     error    // why it could not be decoded or decided; nil on success
 }
 
 // Mark is a mark in an entry. One that belongs to a part has the part's verdict.
@@ -52,10 +52,9 @@ const (
 	VerdictUnknown  = "unknown" // the batch's entry follows missing ones
 )
 
-// Entries calls each for every entry from the newest checkpoint that lies
-// before the entry from, or before the position from when byPosition, or from the
-// start. It decides about every batch again, as the state machine did. Damage
-// on the way is in Findings. An error of each ends it.
+// Entries calls each for every entry after the newest checkpoint before from, or from the start of the log if
+// there is no such checkpoint. from is an index, or a position if byPosition is set. Entries judges every
+// batch again, as the state machine did. It adds any damage to Findings, and stops if each returns an error.
 func (o *Node) Entries(from uint64, byPosition bool, each func(*Entry) error) error {
 	r, err := o.replayerBefore(from, byPosition)
 	if err != nil {
@@ -74,9 +73,9 @@ func (o *Node) replay(r *replayer, each func(*Entry) error) error {
 	})
 }
 
-// replayer decides about entries that follow each other.
+// replayer judges consecutive entries.
 type replayer struct {
-	m       *machine.Machine // nil: what it would be is not known
+	m       *machine.Machine // nil if the state is unknown
 	at      uint64           // the entry seen last
 	spoiled bool             // the machine failed in the middle of an entry
 }
@@ -117,7 +116,7 @@ func (o *Node) machineAt(c *raftstore.CheckpointInfo) (*machine.Machine, error) 
 	return m, nil
 }
 
-// entry decodes an entry, and decides about it if everything before it was seen.
+// entry decodes an entry, and judges it if the replayer has seen all earlier entries.
 func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	e := &Entry{Frame: f}
 	if f.Index != r.at+1 || f.Damaged {
@@ -174,7 +173,7 @@ func (e *Entry) add(h *entry.Batch) {
 	}
 }
 
-// decide lets the state machine see the entry.
+// decide applies the entry to the state machine and fills in its verdicts.
 func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	if r.m == nil || e.Err != nil || typ != raft.LogCommand && typ != raft.LogConfiguration {
 		return

@@ -146,7 +146,7 @@ func (x *exporter) walk(isDone func() bool, each func(*Batch) error) error {
 	return err
 }
 
-// committed is the highest entry that this directory says to be committed.
+// committed returns the highest index that this directory shows to be committed.
 func (o *Node) committed() (uint64, error) {
 	next, err := o.NextStart()
 	if err != nil {

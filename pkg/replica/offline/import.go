@@ -29,7 +29,7 @@ const (
 	importCheckpointBytes = 64 << 20
 )
 
-// Import says what to make of an export.
+// Import describes the data directory to create from an export.
 type Import struct {
 	FS      vfs.FS
 	Home    string // the data directory to make; absent or empty
@@ -38,20 +38,19 @@ type Import struct {
 	Cluster string // uuid of the new cluster
 	// SegmentBytes as in Config.
 	SegmentBytes int64
-	Progress     func(records uint64) error // told how many were read; an error ends the import; may be nil
+	Progress     func(records uint64) error // receives the number of records read; an error ends the import; may be nil
 }
 
-// Imported says what was made.
+// Imported describes the result of an import.
 type Imported struct {
 	NodeID    string
 	Topics    []export.Topic
 	Consumers []entry.Progress
 }
 
-// Run makes a data directory of a new cluster's one node, which has the records
-// of the export at the offsets they had. Until it has returned without an error
-// no node starts there: the directory says that it is unfinished. An export
-// that is not whole and sound is an *ExportError.
+// Run creates the data directory for the only node of a new cluster. The records of the export keep their
+// offsets. Until Run succeeds, the directory is marked as unfinished and no node starts in it. An incomplete
+// or damaged export gives an *export.Error.
 func (im Import) Run(from io.Reader) (out Imported, err error) {
 	if err := errors.Join(identity.CheckCluster(im.Cluster), identity.CheckNode(im.Name+".00000000")); err != nil {
 		return out, err
@@ -118,12 +117,11 @@ type importer struct {
 }
 
 const (
-	// importTerm is the term of everything imported; the first election has the
-	// next.
+	// importTerm is the term of all imported entries. The first election uses the next term.
 	importTerm = 1
-	// importIndex is the entry the log starts after. It is not 1: a node that has
-	// nothing gets a leader's entries from 1 on, if that one can be read, and not
-	// the checkpoint; and what it would read is the entry the log starts after.
+	// importIndex is the entry after which the log starts. It must not be 1. If a leader can read entry 1, it
+	// sends an empty node its entries from 1 on instead of the checkpoint. For entry 1 it would read the
+	// entry after which the log starts.
 	importIndex = 2
 )
 
@@ -228,7 +226,7 @@ func (i *importer) add(b *export.Batch) error {
 	return nil
 }
 
-// entry makes an entry of what was gathered.
+// entry turns the gathered batches into an entry.
 func (i *importer) entry() error {
 	if i.batches == 0 {
 		return nil
@@ -279,7 +277,7 @@ func (i *importer) flush() error {
 	return nil
 }
 
-// checkpoint takes one of what is applied. The offsets that it covers are durable before it is.
+// checkpoint takes a checkpoint of the applied state. It first makes the offsets that it covers durable.
 func (i *importer) checkpoint() error {
 	if i.m.Applied == importIndex {
 		return nil // the log starts at this checkpoint

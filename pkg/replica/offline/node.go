@@ -1,6 +1,5 @@
-// Package offline works on the data of a stopped node. Its callers can look at it, verify
-// it, export its records, import an export into a new node, and go on without a majority that is
-// lost.
+// Package offline works on the data of a stopped node. Callers can inspect it, verify it, export its records,
+// import an export into a new node, and rebuild a cluster that has lost its majority.
 //
 // Open locks the directory, so that no node starts in it, and reads everything through an overlay:
 // only Recover, Unbind and Import write. Not promised to importers outside this repository.
@@ -26,7 +25,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/overlay"
 )
 
-// What a finding may be about besides the files of the stores.
+// Kinds of findings, in addition to those for the files of the stores.
 const (
 	FindCluster commitlog.FindingKind = "cluster id"
 	FindNode    commitlog.FindingKind = "node id"
@@ -52,7 +51,7 @@ type Node struct {
 	NodeID  string             // "" when no configuration names a node with this directory's suffix
 	Cluster string             // uuid, "" for none
 	Task    *datadir.Task      // recover or import, begun and not finished; nil: none
-	Scrub   *datadir.ScrubNote // how far the search for damage was; nil: nothing is known
+	Scrub   *datadir.ScrubNote // progress of the search for damage; nil if unknown
 	Store   *raftstore.Inspection
 
 	below    vfs.FS
@@ -63,9 +62,9 @@ type Node struct {
 	findings []commitlog.Finding
 }
 
-// Open looks at the node in the data directory home, whose replica is in
-// the directory dir of it. *RunningError: the node runs. fs.ErrNotExist: there
-// is none. Damage is no error; Findings has it.
+// Open opens the node in the data directory home for inspection. dir is the replica's directory within home.
+// The error is a *RunningError if the node is running, and fs.ErrNotExist if there is no node. Damage is not
+// an error: Findings returns it.
 func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
 	o := &Node{below: fsys, home: home, dir: path.Join(home, dir)}
 	if _, err := fsys.Stat(o.dir); err != nil {
@@ -102,7 +101,7 @@ func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
 	return o, nil
 }
 
-// Close lets go of the directory.
+// Close releases the directory.
 func (o *Node) Close() (err error) {
 	if o.Store != nil {
 		err = o.Store.Close()
@@ -112,8 +111,8 @@ func (o *Node) Close() (err error) {
 	return err
 }
 
-// lockAll locks a node's data directory and the replica's within it, as a node does. The caller
-// unlocks those it returns, also with an error.
+// lockAll locks a node's data directory and the replica's directory within it, as a node does. The caller
+// must release the returned locks, even after an error.
 func lockAll(fsys vfs.FS, home, dir string) (locks []io.Closer, err error) {
 	l, err := fsys.Lock(path.Join(home, "lock"))
 	if err == nil {
@@ -133,10 +132,10 @@ func unlock(locks []io.Closer) (err error) {
 	return err
 }
 
-// Findings is the damage found so far, by Open and Verify.
+// Findings returns the damage that Open and Verify have found so far.
 func (o *Node) Findings() []commitlog.Finding { return o.findings }
 
-// found notes damage, once however often it is read.
+// found records a finding, unless it is already recorded.
 func (o *Node) found(f commitlog.Finding) {
 	if !slices.Contains(o.findings, f) {
 		o.findings = append(o.findings, f)
@@ -175,7 +174,7 @@ func (o *Node) readNames(view vfs.FS) error {
 	return nil
 }
 
-// named looks for this node in a configuration.
+// named sets NodeID if the configuration contains this node.
 func (o *Node) named(c raft.Configuration) {
 	for _, s := range c.Servers {
 		if o.suffix != "" && strings.HasSuffix(string(s.ID), "."+o.suffix) {
@@ -201,9 +200,9 @@ func serversOf(c raft.Configuration) (ps []Server) {
 	return ps
 }
 
-// NextStart is what starting the node now would find, and do.
+// NextStart describes what the node would find and do if it started now.
 type NextStart struct {
-	Refused  error // why it would not start, and then only Commit is known; nil: it would
+	Refused  error // why the node would not start, or nil; if set, only Commit is known
 	First    uint64
 	Last     uint64
 	LastTerm uint64
@@ -235,7 +234,7 @@ func (o *Node) NextStart() (NextStart, error) {
 	} else {
 		n.Changes = view.Changed()
 	}
-	// What the index leads to was applied, and so committed.
+	// An entry in the offset index was applied, so it is committed.
 	err = o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
 		if r.Index <= n.Last {
 			n.Commit = max(n.Commit, r.Index)
@@ -251,7 +250,7 @@ func (o *Node) NextStart() (NextStart, error) {
 	return n, err
 }
 
-// identify looks for the node's id behind the newest checkpoint.
+// identify looks for the node's id in the configurations after the newest checkpoint.
 func (o *Node) identify() error {
 	if o.NodeID != "" || o.suffix == "" {
 		return nil
@@ -269,8 +268,8 @@ func (o *Node) identify() error {
 	})
 }
 
-// open opens the stores over a view of the files and gives them to use. A
-// failure of the stores, which ends the goroutine that meets it, is an error.
+// open opens the stores over a view of the files and passes them to use. A fatal fault of the stores ends the
+// goroutine that meets it, and open returns the fault as an error.
 func (o *Node) open(view vfs.FS, use func(*raftstore.Store) error) error {
 	return guarded(func(fail func(error)) error {
 		return opened(raftstore.Options{FS: view, Dir: o.dir, OnFatal: fail}, use)
@@ -288,8 +287,8 @@ func opened(options raftstore.Options, use func(*raftstore.Store) error) (err er
 	return use(s)
 }
 
-// guarded runs f on a goroutine of its own, which a store that fails may end
-// after it has passed the fault to fail.
+// guarded runs f on its own goroutine, because a failing store may end the goroutine after it has passed the
+// fault to fail.
 func guarded(f func(fail func(error)) error) error {
 	var fault error // written by f's goroutine before it ends
 	result := make(chan error, 1)

@@ -15,11 +15,11 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/overlay"
 )
 
-// Recollection is what a replica's log, checkpoints and votes tell of the node that they
-// belong to, for when the files that say it are damaged.
+// Recollection is a node's identity as the replica's log, checkpoints and votes show it. It is used when the
+// identity files are damaged.
 type Recollection struct {
 	State   bool     // the node was in a cluster
-	Cluster string   // uuid of that; "": they do not say it
+	Cluster string   // uuid of that cluster; "" if unknown
 	Servers []string // ids in the newest configuration, in order
 	Vote    string   // id of the node that this one voted for last; "": none
 }

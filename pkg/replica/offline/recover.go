@@ -13,14 +13,13 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// PlanRecovery says what Recover would do to a node whose cluster has lost its
-// majority for good: make it, under the uuid cluster, the only voter of another
-// cluster that begins with everything this node has. A recovery that was begun
-// is gone on with as it was planned. It changes nothing.
+// PlanRecovery returns the plan for Recover, and changes nothing. The plan is for a node whose cluster has
+// lost its majority for good. The node becomes the only voter of a new cluster, which has the uuid cluster
+// and begins with all of this node's data. If a rebuild is unfinished, PlanRecovery returns its original
+// plan.
 //
-// The new uuid is what keeps the old cluster out, should its nodes come back:
-// they do not talk to this one, nor does a proxy that follows the one go to the
-// other.
+// The new uuid keeps the old cluster out if its nodes come back. They do not talk to this node, and a proxy
+// that follows one cluster does not switch to the other.
 func (o *Node) PlanRecovery(cluster string) (*datadir.Task, error) {
 	if o.Task != nil && o.Task.Kind == datadir.TaskRecover {
 		return o.Task, nil
@@ -54,8 +53,8 @@ func (o *Node) PlanRecovery(cluster string) (*datadir.Task, error) {
 	}, nil
 }
 
-// Recover carries out what PlanRecovery planned. It may be interrupted anywhere
-// and done again; until it is through, no node starts in the directory.
+// Recover carries out the plan of PlanRecovery. It may be interrupted at any point and repeated. No node
+// starts in the directory until it has finished.
 //
 // raft.RecoverCluster is not used: it takes a snapshot and deletes the log.
 func (o *Node) Recover(t *datadir.Task) error {
@@ -71,7 +70,8 @@ func (o *Node) Recover(t *datadir.Task) error {
 	return t.End(o.below, o.dir)
 }
 
-// recoveryEntries returns what a recovery appends: a configuration of one voter, and the log's new cluster.
+// recoveryEntries returns the entries that a rebuild appends: a configuration of one voter, and the log's new
+// cluster.
 func recoveryEntries(t *datadir.Task) []*raft.Log {
 	config := raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter, ID: raft.ServerID(t.NodeID), Address: raft.ServerAddress(t.NodeID),
@@ -83,7 +83,7 @@ func recoveryEntries(t *datadir.Task) []*raft.Log {
 	}
 }
 
-// extendLog appends those entries of a recovery that are not in the log yet.
+// extendLog appends the entries of a rebuild that are not in the log yet.
 func extendLog(s *raftstore.Store, t *datadir.Task) error {
 	last := s.Log().Last()
 	if last+1 < t.Index || last > t.Index+1 {
@@ -94,7 +94,7 @@ func extendLog(s *raftstore.Store, t *datadir.Task) error {
 			return fmt.Errorf("entry %d is not the recovery's: term %d, not %d (%w)", i, e.Term, t.Term, err)
 		}
 	}
-	// The term first: no entry may be of a term that this node could yet vote in.
+	// Store the term first: no entry may have a term in which this node could still vote.
 	if err := s.SetUint64([]byte("CurrentTerm"), t.Term); err != nil {
 		return err
 	}

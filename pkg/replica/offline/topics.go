@@ -46,7 +46,7 @@ func (o *Node) Topics(commit uint64) ([]Topic, error) {
 	return topics, err
 }
 
-// damageError says that the state machine cannot get past an entry.
+// damageError reports that the state machine cannot get past an entry.
 type damageError struct{ index uint64 }
 
 func (e damageError) Error() string {

@@ -13,11 +13,10 @@ import (
 // ErrInCluster refuses to unbind a node that was in a cluster.
 var ErrInCluster = errors.New("node already has raft state")
 
-// Unbind makes a node that was bound to a cluster which never came to be another
-// one, bound to none: its id is removed first, so that no node ever meets that id
-// with anything else than what was promised under it. It may be interrupted, and
-// done again. ErrInCluster: the node was in a cluster. It may not be called for a
-// node that is bound to another cluster than that.
+// Unbind turns a node that is bound to a cluster that never formed into a new, unbound node. It removes the
+// node's id first, so that the id never appears with anything other than what was promised under it. Unbind
+// may be interrupted and repeated. It returns ErrInCluster if the node was in a cluster. It must not be
+// called for a node that is bound to a different cluster.
 func (o *Node) Unbind(cluster string) error {
 	if o.Cluster != "" && o.Cluster != cluster {
 		return &identity.MismatchError{Bound: o.Cluster, Got: cluster}

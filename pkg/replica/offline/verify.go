@@ -22,11 +22,10 @@ type Verdict struct {
 	Next             NextStart
 }
 
-// Verify reads every byte of the directory and checks it: each frame, the chain
-// of segments, Raft's state, each checkpoint and its copy; and by replaying the
-// entries, that the offset index and the checkpoints say what the entries do.
-// progress, when not nil, is told the index of each entry and of the last, and
-// ends it with an error.
+// Verify reads and checks every byte of the directory: each frame, the chain of segments, Raft's state, and
+// each checkpoint and its copy. It replays the entries to check that the offset index and the checkpoints
+// agree with them. progress, if not nil, receives the index of each entry and the last index. An error from
+// progress ends Verify.
 func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error) {
 	next, err := o.NextStart()
 	if err != nil {
@@ -62,13 +61,13 @@ type audit struct {
 	last     uint64
 	progress func(index, last uint64) error
 
-	m    *machine.Machine // nil: what it would be is not known, entries are missing
+	m    *machine.Machine // nil if the state is unknown because entries are missing
 	n    int              // checkpoints passed
 	made machine.Result
 
 	pull     func() (commitlog.OffsetRecord, bool)
 	rec      commitlog.OffsetRecord // the next one of the index
-	more     bool                   // there is one
+	more     bool                   // rec is valid
 	indexErr error
 }
 
@@ -110,7 +109,7 @@ func (a *audit) frame(f *commitlog.Frame) error {
 	return nil
 }
 
-// apply replays an entry, and compares what it makes readable with the index.
+// apply replays an entry, and compares its accepted batches with the offset index.
 func (a *audit) apply(f *commitlog.Frame) {
 	typ := raft.LogType(f.Type)
 	if typ == raft.LogConfiguration {
@@ -140,8 +139,8 @@ func (a *audit) undecodable(f *commitlog.Frame, err error) {
 	a.o.found(commitlog.Finding{Kind: FindEntry, Path: path.Join(a.o.dir, "log", f.Segment), Place: f.Place, Index: f.Index, What: err.Error()})
 }
 
-// compare holds a batch against the offset index. An index that ends earlier is
-// none: the rest is published again when the entries are applied.
+// compare checks a batch against the offset index. An index that ends early is not damage, because the node
+// publishes the rest again when it applies the entries.
 func (a *audit) compare(b *commitlog.Applied, f *commitlog.Frame) {
 	for a.more && a.rec.FirstOffset < b.FirstOffset {
 		a.advance()
@@ -159,8 +158,8 @@ func (a *audit) compare(b *commitlog.Applied, f *commitlog.Frame) {
 	a.advance()
 }
 
-// checkpoints compares those at the present entry with what the entries make,
-// or goes on from one of them where that is not known.
+// checkpoints compares the checkpoints at the current entry with the replayed state. If that state is
+// unknown, the replay continues from one of them.
 func (a *audit) checkpoints() {
 	all := a.o.Store.Checkpoints
 	for ; a.n < len(all) && all[a.n].Index <= a.at; a.n++ {
@@ -192,7 +191,7 @@ func (a *audit) checkpoint(c *raftstore.CheckpointInfo, what string) {
 	a.o.find(raftstore.FindCheckpoint, path.Join(a.o.dir, "checkpoints", c.File), c.Index, what)
 }
 
-// end looks at what lies beyond the last entry.
+// end reports checkpoints and index records that lie beyond the last entry.
 func (a *audit) end() {
 	for _, c := range a.o.Store.Checkpoints[a.n:] {
 		if c.Damage == "" {
@@ -211,7 +210,7 @@ func (a *audit) end() {
 	}
 }
 
-// identity compares the names with what the log says.
+// identity compares the node's and the cluster's id with the log.
 func (o *Node) identity(a *audit) {
 	cluster := path.Join(o.dir, datadir.ClusterIDFile)
 	switch {
@@ -228,7 +227,7 @@ func (o *Node) identity(a *audit) {
 	}
 }
 
-// Consequence says what the damage means for the next start.
+// Consequence describes how a finding affects the next start.
 func (v *Verdict) Consequence(f commitlog.Finding) string {
 	switch f.Kind {
 	case commitlog.FindEnd:
