@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// How many lines of one kind Raft logs: in a row, and then one in so long.
+// Raft logs raftLogBurst lines of one kind in a row, and then one every raftLogEvery.
 const (
 	raftLogBurst = 5
 	raftLogEvery = 10 * time.Second
@@ -53,7 +53,7 @@ func (l *raftLog) Error(msg string, args ...any) {
 	level := hclog.Error
 	switch msg {
 	case "peer has newer term, stopping replication":
-		level = hclog.Info // so says every leader that hands over
+		level = hclog.Info // every leader logs this when it transfers leadership
 	case "failed to make requestVote RPC":
 		if hasJustStarted(args) {
 			level = hclog.Info // it votes in a moment
@@ -77,7 +77,7 @@ func (l *raftLog) line(level hclog.Level, msg string, args []any) {
 	l.Log(level, msg, args...)
 }
 
-// hasJustStarted returns whether a line is about a peer that does not vote yet.
+// hasJustStarted reports whether a line is about a peer that does not vote yet.
 func hasJustStarted(args []any) bool {
 	for i := 0; i+1 < len(args); i += 2 {
 		if err, ok := args[i+1].(error); ok && args[i] == "error" && election.IsJustStarted(err) {
@@ -87,7 +87,7 @@ func hasJustStarted(args []any) bool {
 	return false
 }
 
-// peerOf is the node that a line is about, "" if about none.
+// peerOf returns the node that a line is about, or "" if there is none.
 func peerOf(args []any) string {
 	for i := 0; i+1 < len(args); i += 2 {
 		switch args[i] {
@@ -98,7 +98,7 @@ func peerOf(args []any) string {
 	return ""
 }
 
-// raftLine is what makes lines of one kind.
+// raftLine identifies a kind of line.
 type raftLine struct {
 	level hclog.Level
 	msg   string
@@ -108,7 +108,7 @@ type raftLine struct {
 // raftPace counts the lines of each kind.
 type raftPace struct {
 	mu    sync.Mutex
-	kinds map[raftLine]*raftWindow // guarded by mu; at most raftLogKinds and one a level
+	kinds map[raftLine]*raftWindow // guarded by mu; at most raftLogKinds, plus one per level
 }
 
 // raftWindow is a stretch of raftLogEvery that began with a line.
@@ -153,8 +153,8 @@ func (p *raftPace) take(kind raftLine, now time.Time) (out int, ok bool) {
 	return out, true
 }
 
-// forget drops what has been quiet since its window ended; where lines were left out that
-// nothing has told of, for six times as long. p.mu is held.
+// forget drops the kinds whose window has ended. A kind with omitted lines that are not reported yet stays
+// for six more windows. p.mu is held.
 func (p *raftPace) forget(now time.Time) {
 	maps.DeleteFunc(p.kinds, func(_ raftLine, w *raftWindow) bool {
 		quiet := now.Sub(w.until)
