@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Which answers a round counts: of its own term, to what was started after it began.
+// A round counts only answers of its own term, to requests that started after it began.
 func TestWhoAnsweredARound(t *testing.T) {
 	s := NewAnswers(false)
 	before := s.started()

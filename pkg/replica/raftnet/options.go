@@ -22,7 +22,7 @@ type Rules struct {
 	Persist    bool // replication waits for a peer that cannot be reached (I15)
 	Refused    bool // a peer that takes no records gets everything before them
 	single     bool // one AppendEntries to a peer is under way, never more (I9)
-	Preface    bool // a connection is for this node, of this cluster, and of the node that it names (I11)
+	Preface    bool // a connection must be for this node and cluster, and from the node that it names (I11)
 }
 
 // AllRules are the rules in production.
@@ -60,9 +60,9 @@ type Options struct {
 	// refused for a full disk. Set both or neither.
 	Low  func() bool
 	Full func() uint64
-	// Answered is told how a peer answered an AppendEntries. May be nil.
+	// Answered is called with a peer's answer to an AppendEntries. May be nil.
 	Answered func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error)
-	// Remarks returns what else this node tells its leader, encoded. May be nil.
+	// Remarks returns this node's encoded remarks for its leader. May be nil.
 	Remarks func() []byte
 	// Sends lets a test see outgoing requests; nil in production.
 	Sends func(*raft.AppendEntriesRequest)
@@ -77,8 +77,8 @@ type Options struct {
 	Leaderless func() bool
 	VoterIDs   func() []string
 
-	// Commit returns Raft's commit index. With it, a leader sends entries while it stores them, and
-	// tells of a commit when it happens; see pusher. nil: the library alone sends.
+	// Commit returns Raft's commit index. If it is set, a leader sends entries while it stores them, and
+	// announces a commit when it happens (see pusher). If it is nil, only the library sends.
 	Commit func() uint64
 	// Fresh is how long an answer to pushed entries counts as a sign of life.
 	Fresh time.Duration

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Replication to a peer that is away ends when it is not wanted any more, and
-// with the transport; a heartbeat reports the failure at once.
+// Retries to an absent peer end when replication is no longer wanted, or when the transport closes. A
+// heartbeat reports its failure at once.
 func TestPersistEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var wanted atomic.Bool

@@ -11,12 +11,11 @@ import (
 
 // pusher sends entries and commits to followers earlier than the library would.
 //
-// Entries: the library sends an entry only after the leader has stored it, so that a commit
-// takes two syncs, one after the other. Raft allows to send it earlier (Ongaro's thesis,
-// 10.2.1), because a leader counts itself for an entry only when its own disk has it. What goes
-// out is an AppendEntries like the library's. When the library then sends the same entries, the
-// follower has answered already, or is about to, and the library gets that answer without
-// another request. So the library alone counts which nodes have an entry.
+// Entries: the library sends an entry only after the leader has stored it, so a commit takes two consecutive
+// syncs. Raft allows sending it earlier (Ongaro's thesis, 10.2.1), because a leader counts itself for an
+// entry only when its own disk has it. The pusher sends an AppendEntries like the library's. When the library
+// then sends the same entries, the follower has answered already, or is about to, and the library gets that
+// answer without another request. So only the library counts which nodes have an entry.
 //
 // The commit index: followers learn it with the next entry. If none follows a commit, an
 // AppendEntries without entries tells them (announce.go).
@@ -37,7 +36,7 @@ type pusher struct {
 	readUntil time.Time            // until then, a follower is taken to have readers; guarded by mu
 }
 
-// follower is what this leader knows of a follower in one term. All of it is guarded by pusher.mu.
+// follower is this leader's knowledge of a follower in one term. All fields are guarded by pusher.mu.
 type follower struct {
 	id     string
 	term   uint64
@@ -46,8 +45,8 @@ type follower struct {
 	under  uint64         // the term of that entry
 	told   uint64         // the follower knows that entries up to there are committed
 	said   time.Time      // when it answered that
-	asked  chan struct{}  // closed when the AppendEntries with entries that is under way is answered; nil: none is
-	asks   bool           // one without entries is under way
+	asked  chan struct{}  // closed when the outstanding AppendEntries with entries is answered; nil if there is none
+	asks   bool           // an AppendEntries without entries is outstanding
 }
 
 // Store calls put, which stores logs on this node, and sends logs to the followers meanwhile.
@@ -88,9 +87,9 @@ func (p *pusher) end() {
 	p.storing = nil
 }
 
-// offer sends a follower what is being stored, if the follower has all entries before it. If
-// an AppendEntries is under way to the follower, offer does nothing: answered calls it again.
-// The caller holds mu.
+// offer sends a follower the entries that are being stored, if the follower has all earlier entries. If an
+// AppendEntries to the follower is outstanding, offer does nothing, and answered calls it again later. The
+// caller holds mu.
 func (p *pusher) offer(f *follower) {
 	if len(p.storing) == 0 || f.term != p.storing[0].Term {
 		return
@@ -102,8 +101,7 @@ func (p *pusher) offer(f *follower) {
 	}
 }
 
-// request is an AppendEntries to a follower that has all entries before these. The caller holds
-// mu.
+// request returns an AppendEntries for a follower that has all entries before these. The caller holds mu.
 func (p *pusher) request(f *follower, entries []*raft.Log) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{
 		RPCHeader: f.header, Term: f.term,
@@ -141,12 +139,12 @@ func (p *pusher) send(f *follower, req *raft.AppendEntriesRequest) {
 	p.answered(f, req, err == nil && resp.Success && resp.Term == req.Term || p.forgets)
 }
 
-// take is called before a request of the library with entries goes out. It waits for the one
-// that is under way to that follower.
+// take is called before the library sends a request with entries. It waits for any outstanding request to
+// that follower.
 //
-// If the follower has said that it has the first of the entries, take cuts the request to those
-// that the follower has, answers it, and returns done. Otherwise the request has to be sent,
-// and answered has to be called with f, unless f is nil.
+// If the follower has confirmed the first of the entries, take cuts the request to the entries that the
+// follower has, answers it, and returns done. Otherwise the caller must send the request, and then call
+// answered with f unless f is nil.
 func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (f *follower, done bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -206,7 +204,7 @@ func (p *pusher) still(f *follower, end uint64, req *raft.AppendEntriesRequest, 
 	return has
 }
 
-// answered notes whether a follower has accepted the entries of req, and sends it what is
+// answered records whether a follower has accepted the entries of req, and offers it the entries that are
 // being stored by now.
 func (p *pusher) answered(f *follower, req *raft.AppendEntriesRequest, accepted bool) {
 	p.mu.Lock()

@@ -1,6 +1,6 @@
 // Package raftnet connects the Raft of one node with that of the others. Its Transport wraps the one of
-// hashicorp/raft, and protects Raft from what would harm it: each of the Rules works around an open bug of
-// the library (I5 to I9, I11, I15 in replica's DESIGN.md).
+// hashicorp/raft and hardens it: each of the Rules works around an open bug of the library (I5 to I9, I11,
+// I15 in replica's DESIGN.md).
 //
 // It also does more than the library's: a leader sends entries while it stores them (push.go), and the
 // answers of followers carry remarks (remarks.go). Not promised to importers outside this repository.
@@ -32,14 +32,13 @@ const (
 	maxAppendBytes = 4 << 20
 	// entryOverhead is what an entry takes on the wire besides its data, roughly.
 	entryOverhead = 128
-	// maxPeers bounds the peers one node talks to, and those it has inbound
-	// connections of at a time.
+	// maxPeers bounds the peers that one node talks to, and the peers from which it has inbound connections
+	// at a time.
 	maxPeers = 64
 )
 
-// Transport is the raft.Transport of one run of Raft. It wraps the library's
-// NetworkTransport, one for what goes out and one for every peer's inbound
-// connections, and keeps the Rules.
+// Transport is the raft.Transport of one run of Raft. It enforces the Rules. It wraps the library's
+// NetworkTransport: one for outbound connections, and one for each peer's inbound connections.
 type Transport struct {
 	opt  Options
 	push *pusher // nil without Options.Commit
@@ -127,8 +126,8 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddr
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// AppendEntries implements raft.Transport. With one RPC in flight Raft reads
-// back the very struct it passed, so that it may be shortened.
+// AppendEntries implements raft.Transport. It may shorten req, because with one RPC in flight Raft reads back
+// the same struct that it passed.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if t.opt.Sends != nil {
 		t.opt.Sends(req)
@@ -156,9 +155,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	return err
 }
 
-// acknowledged notes how far a peer has this leader's log, before the library counts the peer.
-// What this node is still storing is not noted: if the node dies, those entries may be on no
-// disk, and no election may wait for them.
+// acknowledged records how far a peer has this leader's log, before the library counts the peer. It is not
+// called for entries that this node is still storing: if the node dies, those may be on no disk, and no
+// election may wait for them.
 func (t *Transport) acknowledged(id string, req *raft.AppendEntriesRequest) {
 	if t.opt.Votes != nil && !IsHeartbeat(req) {
 		t.opt.Votes.Marks.Raise(id, newestOf(req))
@@ -228,7 +227,7 @@ func (t *Transport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, re
 	}
 	err := t.again(func() error { return t.out.RequestPreVote(id, addr, req, resp) })
 	if err == nil && resp.Granted && !t.opt.Votes.IsFree(req.Term) {
-		// Raft takes over a term that a peer tells, and stands in the one after it.
+		// Raft adopts the term in a peer's answer, and stands in the next one.
 		resp.Granted, resp.Term = false, t.opt.Votes.FreeTerm()
 	}
 	return err
@@ -275,8 +274,8 @@ func isClosedConn(err error) bool {
 		errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
 }
 
-// Close implements raft.WithClose: it closes every connection and waits for
-// whatever serves one. Calling it again is harmless.
+// Close implements raft.WithClose. It closes every connection and waits for the goroutines that serve them.
+// Calling it again is harmless.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	first := !t.closed
@@ -316,7 +315,7 @@ func (t *Transport) begin() bool {
 // trackedConn is a connection the transport closes when it closes.
 type trackedConn struct {
 	net.Conn
-	peer    string // whose inbound connection it is; guarded by Transport.mu
+	peer    string // id of the peer, for an inbound connection; guarded by Transport.mu
 	once    sync.Once
 	release func()
 }

@@ -173,8 +173,8 @@ func TestAddressesAreIDs(t *testing.T) {
 	require.ErrorIs(t, err, raft.ErrPipelineReplicationNotSupported)
 }
 
-// I12: so many peers at a time, and not more; who has no connection any more does not
-// count, however many nodes were replaced in the life of this one.
+// I12: at most maxPeers peers are connected at a time. A peer without a connection does not count, however
+// many nodes were replaced while this one ran.
 func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := New(Options{
@@ -222,8 +222,8 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 	})
 }
 
-// I9: Raft has one AppendEntries to a peer under way. Without the rule it keeps
-// several in a pipeline, where nobody shortens them.
+// I9: Raft has one outstanding AppendEntries per peer. Without the rule it keeps several in a pipeline, where
+// the transport does not shorten them.
 func TestOneAppendEntriesIsUnderWay(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
