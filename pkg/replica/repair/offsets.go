@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// offsets makes a file of the offset index anew. The index is derived from the entries, so no peer
-// is asked: a machine of its own replays the entries from a checkpoint on.
+// offsets regenerates a file of the offset index. The index is derived from the entries, so it asks no peer:
+// a separate state machine replays the entries from a checkpoint.
 func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
 	m, from, err := machineBelow(r.Store, d.First)
 	var batches []commitlog.Applied
@@ -38,8 +38,8 @@ func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
 	return err
 }
 
-// replay applies the entries behind from to m until it reaches the offset next,
-// and passes on what is accepted, as the state machine published it.
+// replay applies the entries after from to m until m reaches the offset next. It passes the accepted batches
+// to accepted, in the form in which the state machine published them.
 func replay(store *raftstore.Store, m *machine.Machine, from, next uint64, accepted func([]commitlog.Applied) error) error {
 	var made machine.Result
 	for i := from + 1; m.Next < record.Position(next); i++ {
@@ -84,8 +84,8 @@ func machineBelow(store *raftstore.Store, first uint64) (*machine.Machine, uint6
 	}
 }
 
-// installed checks a checkpoint that came from a peer of this cluster, and returns it as the store
-// takes it. Its cluster may be one that this one was recovered of.
+// installed checks a checkpoint from a peer of this cluster, and converts it for the store. The checkpoint
+// may name an earlier cluster from which this one was rebuilt.
 func (c *Checkpoint) installed() (raftstore.Installed, error) {
 	config, err := raftstore.DecodeConfiguration(c.Config)
 	if err != nil {

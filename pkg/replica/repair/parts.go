@@ -10,12 +10,12 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// maxUnproved bounds what is held of a peer's entries that are proved only by
-// one that comes later. What a leader has in flight is less.
+// maxUnproved bounds the bytes of a peer's entries that wait in memory for a later entry to prove them. It is
+// more than a leader has in flight.
 const maxUnproved = 64 << 20
 
-// patience is how many heartbeats a node that lost its term waits for those it
-// could do without.
+// patience is how many heartbeats a node that lost its term waits for the remaining voters, although enough
+// voters have answered.
 const patience = 20
 
 // errEnough ends a walk over entries.
@@ -48,8 +48,8 @@ func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []stri
 	})
 }
 
-// anchorOf finds the entry behind d whose term is known, across other damage that
-// follows it without a gap.
+// anchorOf returns the first entry after d whose term is known. It skips other damage that follows d without
+// a gap.
 func anchorOf(list []commitlog.Damage, d commitlog.Damage) commitlog.Anchor {
 	for _, l := range list {
 		if !d.After.Known && l.First == d.Last+1 {
@@ -62,16 +62,16 @@ func anchorOf(list []commitlog.Damage, d commitlog.Damage) commitlog.Anchor {
 	return d.After
 }
 
-// fill puts a peer's entries in the place of one run of damage.
+// fill replaces one run of damaged entries with a peer's entries.
 type fill struct {
 	r       *Repairer
-	d       commitlog.Damage // as it was
-	anchor  commitlog.Anchor // the next entry of ours behind it whose term is known
+	d       commitlog.Damage // as it was before the repair
+	anchor  commitlog.Anchor // this node's next entry after d whose term is known
 	run     []commitlog.Entry
 	bytes   int
-	n       uint64 // entries put in place
-	refused error  // why not all were
-	gone    bool   // the peer's log begins behind what is asked for
+	n       uint64 // entries replaced
+	refused error  // why the rest were not replaced
+	gone    bool   // the peer's log begins after the requested entry
 }
 
 // take implements Source.Entries' callback.
@@ -95,7 +95,7 @@ func (f *fill) take(x Extract) error {
 	case f.d.Open || !reached:
 		part = committedOf(f.run, commit)
 	case f.anchor.Known && f.run[f.anchor.Index-f.run[0].Index].Term == f.anchor.Term:
-		// Log Matching: this node and that one are the same up to there.
+		// Log Matching: both logs are identical up to the anchor.
 		commit = max(commit, f.anchor.Index)
 	}
 	if len(part) == 0 {
@@ -122,7 +122,7 @@ func (f *fill) take(x Extract) error {
 	return nil
 }
 
-// committedOf is the part of a run that its node knows to be committed.
+// committedOf returns the prefix of run up to the index commit.
 func committedOf(run []commitlog.Entry, commit uint64) []commitlog.Entry {
 	n := 0
 	for n < len(run) && run[n].Index <= commit {
@@ -131,9 +131,9 @@ func committedOf(run []commitlog.Entry, commit uint64) []commitlog.Entry {
 	return run[:n]
 }
 
-// put hands proven entries to the store. A committed entry that the store finds
-// not to be its own shows that its own, and all behind it, never was committed:
-// what an old leader wrote and no other node has. That end is cut off.
+// put passes proven entries to the store. If the store finds that a committed entry differs from its own,
+// then its own entry and all later ones were never committed: an old leader wrote them, and no other node has
+// them. put cuts that tail off.
 func (r *Repairer) put(part []commitlog.Entry, commit uint64) (n uint64, err error) {
 	store := r.Store
 	err = r.Node.Guard(func() (err error) {
@@ -186,18 +186,17 @@ func damageAt(d raftstore.Damage, first uint64) (commitlog.Damage, bool) {
 	return commitlog.Damage{}, false
 }
 
-// observation is what a voter showed of the entries from one on.
+// observation is a voter's answer about its log at one entry.
 type observation struct {
 	Standing
 	last  uint64 // of its log
 	at    uint64 // the entry asked for
 	term  uint64 // of its entry there; 0: it has none
-	whole bool   // it has it, or its log ends before
+	whole bool   // the voter has the entry, or its log ends before it
 }
 
-// tail cuts off a damaged end of the log that no peer could prove, if the voters
-// show that it never was committed, nor can be: see neverCommitted. Otherwise it
-// stays, and the node waits.
+// tail cuts off a damaged end of the log that no peer could prove, if the voters' answers show that it was
+// never committed and never can be (see neverCommitted). Otherwise the tail stays, and the node waits.
 func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string) error {
 	own := uint64(0)
 	if r.Store.Damage().Stable == nil {
@@ -222,8 +221,8 @@ func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string)
 		w := witness{id: id, Standing: o.Standing}
 		w.lacks = o.whole && (o.term == 0 || own != 0 && o.term > own)
 		if !w.lacks && first.Running && first.last < d.First {
-			// What it had then is all that we can have acknowledged to it, or to
-			// the leader that it followed.
+			// This node cannot have acknowledged more than the voter had at its first answer, either to the
+			// voter or to the leader that the voter followed.
 			w.Standing, w.lacks = first.Standing, true
 		}
 		said = append(said, w)
@@ -242,7 +241,7 @@ func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string)
 	return errors.Join(errs...)
 }
 
-// observe asks a voter how it stands, and then what it has at an entry.
+// observe asks a voter for its Standing, and then for its entry at the index at.
 func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observation, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -262,8 +261,7 @@ func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observa
 	return o, err
 }
 
-// stable returns this node a term again, in which it certainly has not voted: see
-// safeTerm.
+// stable gives this node a new term in which it has certainly not voted (see safeTerm).
 func (r *Repairer) stable(ctx context.Context, known []string) error {
 	var said []witness
 	var errs []error
@@ -288,15 +286,14 @@ func (r *Repairer) stable(ctx context.Context, known []string) error {
 		return errors.Join(append(errs, fmt.Errorf("%d other voters told their term, too few", len(said)))...)
 	}
 	if len(said) < len(known)-1 && time.Since(r.since) < patience*r.Heartbeat {
-		return errors.Join(errs...) // with every one of them nothing is disturbed
+		return errors.Join(errs...) // if all voters answer, the new term need not jump by unheardTerms
 	}
 	r.Logger.Warn("term and vote are lost; a new term is taken that no vote was given in", "node", r.ID, "term", term, "told_by", len(said))
 	return r.Node.Guard(func() error { return r.Store.RepairStable(term) })
 }
 
-// checkpoint puts a peer's checkpoint in the place of those that cannot be read.
-// Where no peer has one that old, one from beyond our log replaces it all, as it
-// would on a node that fell behind.
+// checkpoint replaces unreadable checkpoints with a peer's. If the peer has none that old, a checkpoint from
+// beyond this node's log replaces all data, as on a node that fell behind.
 func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
 	log := r.Store.Log()
 	return each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
@@ -327,7 +324,7 @@ func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
 	})
 }
 
-// beyond replaces everything by a peer's checkpoint that covers it all.
+// beyond replaces all of this node's data with a peer's checkpoint that covers the whole log.
 func (r *Repairer) beyond(ctx context.Context, id string) (bool, error) {
 	c, err := r.Source.Checkpoint(ctx, id, ^uint64(0))
 	if err != nil {

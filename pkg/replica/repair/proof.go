@@ -2,37 +2,35 @@ package repair
 
 import "slices"
 
-// What may be concluded from what other voters say. Two things cannot be had from
-// a peer: the end of a log whose last entries are damaged, and a forgotten vote.
-// For both the others can show that nothing depends on them.
+// This file draws conclusions from the answers of other voters. A peer cannot supply two things: the end of a
+// log whose last entries are damaged, and a lost vote. In both cases the answers can prove that nothing
+// depends on the lost data.
 
-// witness is what a voter said. Its standing was asked for before its entries, so
-// that its term was at least that when it showed them.
+// witness is a voter's answer. The voter reported its Standing before its entries, so its term was at least
+// Standing.Term when it showed the entries.
 type witness struct {
 	id string
 	Standing
-	// lacks: from the entry in question on, it has nothing that we may have stored.
+	// lacks is true if, from the entry in question on, the voter has no entry that we may have stored.
 	lacks bool
 }
 
-// neverCommitted reports whether no entry of ours from some index on is committed,
-// or can ever be because we once acknowledged it. own is the highest term we may
-// have acknowledged anything in, 0 when that is forgotten.
+// neverCommitted reports whether our entries from some index on are uncommitted, and whether our past
+// acknowledgements can never commit them. own is the highest term in which we may have acknowledged an entry,
+// or 0 if that term is lost.
 //
-// An entry of ours is committed in a term U ≤ own by the leader of U, when a
-// majority of a configuration, us included, has acknowledged it in U. Each of
-// these others has it from then on, for good. So a voter that lacks it is either
-// not among them, or acknowledges it later; and it does that in no term below its
-// own. Voters of a term above own therefore acknowledge it never, and those in
-// own, or above, only to the leader of own. That leader has the entry, or is
-// storing it and answers that it has it (Replica.Entries). If that leader lacks the entry,
-// it will never have it, and counts no node for it. If every other voter lacks the entry,
-// the leader of own does, too.
+// The leader of a term U ≤ own commits an entry of ours when a majority of a configuration, including us, has
+// acknowledged it in U. The other members of that majority keep the entry for good. So a voter that lacks it
+// is either not a member, or acknowledges it later, in a term no lower than the voter's current one. Voters
+// in a term above own therefore never acknowledge it, and voters in own or above acknowledge it only to the
+// leader of own. That leader has the entry, or is storing it and answers that it has it (Replica.Entries). If
+// that leader lacks the entry, it will never have it, and counts no node for it. If every other voter lacks
+// the entry, the leader of own does, too.
 //
-// What is left, this node and the voters that were not heard, must not be a majority: of no
-// configuration that any of us knows, nor of one with a voter more or less. The
-// damage may hide one such change; a second would be appended only after the
-// first was committed, which the voters that were heard would have.
+// The remaining nodes are this one and the voters that were not heard. They must not be a majority of any
+// configuration that we or a witness know, nor of one with a voter more or less. The damage may hide one such
+// change. A second change is appended only after the first is committed, and the voters that answered would
+// then have the first.
 func neverCommitted(self string, own uint64, configs [][]string, said []witness) bool {
 	configs = slices.Clone(configs)
 	var lack, above []string
@@ -92,32 +90,30 @@ func holders(self string, voters, lack []string) int {
 	return n
 }
 
-// few reports whether so many are no majority of n voters, nor of n+1 with the new
-// one among them, nor of n-1.
+// few reports whether holders is less than a majority in three cases: of n voters, of n+1 voters with the new
+// voter as another holder, and of n-1 voters.
 func few(holders, n int) bool {
 	majority := func(n int) int { return n/2 + 1 }
 	return holders < majority(n) && holders+1 < majority(n+1) && (n < 2 || holders < majority(n-1))
 }
 
-// unheardTerms is by how much a term is raised when not every voter was heard.
+// unheardTerms is how much safeTerm raises the term if some voters did not answer.
 const unheardTerms = 1 << 20
 
-// safeTerm returns a term in which this node, having forgotten its term and vote,
-// has certainly not voted, nor promised anything in a later one. least is a term
-// it has seen; ok is false while too few voters were heard.
+// safeTerm returns a term for a node that has lost its term and vote. The node has certainly not voted in
+// that term, nor promised anything in a later one. least is a term that it has seen. ok is false if too few
+// voters have answered.
 //
-// A vote is given to a candidate, which has stored its term X before it asks. If
-// every other voter was heard, X is not above the highest term told, so one above
-// that is free. An own candidacy died with the process: votes that others gave us,
-// and requests still under way, are counted by no node. The same holds for what we
-// acknowledged: its leader told its term, too.
+// A candidate stores its term X before it asks for votes. If every other voter has answered, X is at most the
+// highest reported term, so the next term is free. Our own candidacy ended with the process: no node counts
+// the votes that we received or the requests that are still under way. The same holds for the entries that we
+// acknowledged, because their leader has reported its term too.
 //
-// If some were not heard, one of them may be the candidate, at a term X nobody
-// else knows. It needs a majority's pre-vote for each term it tries, and so, since
-// those who were not heard are with us no majority, one from a voter that was
-// heard; and that one must never have seen the request for the vote itself, which
-// follows on the same connection. Terms rise so one at a time, an election timeout
-// each. unheardTerms of them, all unseen, are days of it: we go above.
+// If some voters did not answer, one of them may be the candidate, in a term X that no other node knows. It
+// needs pre-votes from a majority for each term that it tries. The silent voters and this node are no
+// majority, so it needs a pre-vote from a voter that answered. That voter must also have missed the vote
+// request, which follows on the same connection. In this way the term rises by one per election timeout.
+// Rising unseen by unheardTerms would take days, so safeTerm goes above that.
 func safeTerm(self string, least uint64, configs [][]string, said []witness) (term uint64, ok bool) {
 	configs = slices.Clone(configs)
 	var heard []string

@@ -21,7 +21,7 @@ func said(id string, term uint64, what string, voters ...string) witness {
 	return w
 }
 
-// What may be cut off, and what may not: we are "a", and our stored term is 5.
+// The cases show when a tail may be cut off. This node is "a", and its stored term is 5.
 func TestNeverCommitted(t *testing.T) {
 	three, five, four, two := []string{"a", "b", "c"}, []string{"a", "b", "c", "d", "e"}, []string{"a", "b", "c", "d"}, []string{"a", "b"}
 	for name, tc := range map[string]struct {

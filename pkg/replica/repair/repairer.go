@@ -1,9 +1,8 @@
-// Package repair finds damage in a node's data, and replaces it with what other nodes have.
+// Package repair finds damage in a node's data, and replaces it with data from other nodes.
 //
-// A Scrubber reads everything on disk, again and again, so that damage shows while others still
-// have the data. A Repairer repairs the damage that any reader has found: entries, checkpoints, the term and
-// vote, and the offset index. What it puts in the place of damage is proved first; proof.go has
-// the rules for what no peer can prove.
+// A Scrubber reads everything on disk repeatedly, so that damage is found while other nodes still have the
+// data. A Repairer repairs the damage that any reader has found: entries, checkpoints, the term and vote, and
+// the offset index. It proves each replacement first. proof.go has the rules for data that no peer can prove.
 //
 // Not promised to importers outside this repository.
 package repair
@@ -28,24 +27,22 @@ const (
 	// firstPause and lastPause bound the pause between two attempts to repair.
 	firstPause = 50 * time.Millisecond
 	lastPause  = 5 * time.Second
-	// answerTimeout bounds a question to one peer; a transfer of entries that moves on
-	// is not cut off.
+	// answerTimeout bounds one request to a peer. A transfer of entries that makes progress is not cut off.
 	answerTimeout = 5 * time.Second
 )
 
 // Node is the running node whose data is repaired.
 type Node interface {
-	// Guard runs f, which uses the store. A fault that the store does not survive ends f and is
-	// returned.
+	// Guard runs f, which uses the store. If the store has a fatal fault, f ends and Guard returns the fault.
 	Guard(f func() error) error
 	// RaftRuns reports whether Raft runs. While it does, entries that it has yet to read are not
 	// replaced.
 	RaftRuns() bool
 	// Committed returns the highest entry that the node knows to be committed.
 	Committed() uint64
-	// StandBack gives up what a damaged node should not do: leading, and running Raft over damage
-	// that Raft has yet to read. interrupted says that the damage has ended a part of Raft. It returns
-	// false if Raft is being started or stopped, so that nothing may be repaired.
+	// StandBack makes a damaged node give up leadership, and stops Raft if Raft has yet to read the damage.
+	// interrupted is true if the damage has ended one of Raft's goroutines. StandBack returns false if Raft
+	// is being started or stopped. The caller must then repair nothing.
 	StandBack(ctx context.Context, d raftstore.Damage, interrupted bool) bool
 	// Resume starts Raft if no damage prevents it. It returns true if that has to be tried again.
 	Resume() (again bool)
@@ -68,20 +65,20 @@ type Config struct {
 	Unproved bool
 }
 
-// Repairer replaces what is damaged on this node by what its peers have. Nobody else does.
+// Repairer replaces this node's damaged data with data from its peers. No other component does that.
 //
-// While damage that Raft must not see is there, Raft does not run. With any other damage the node
-// goes on, and answers for everything but the damaged ranges.
+// Raft does not run while there is damage that it must not see. With any other damage the node keeps running,
+// and serves everything except the damaged ranges.
 type Repairer struct {
 	Config
 	metrics  *metrics
 	wake     chan struct{}          // capacity 1
 	waitsFor atomic.Pointer[string] // nil: nothing is damaged
 
-	// Of the goroutine of Run:
+	// Only the goroutine of Run uses these:
 
-	said    string                 // what the last line in the log was about
-	first   map[string]observation // what each voter showed first; see tail
+	said    string                 // the damage that was logged last
+	first   map[string]observation // each voter's first answer; see tail
 	damaged bool                   // an episode of damage is under way
 	since   time.Time              // when it began
 }
@@ -135,8 +132,8 @@ func (r *Repairer) Run(ctx context.Context) {
 // round tries once to repair all damage. left is true if some remains, and progress if it is less
 // than before.
 func (r *Repairer) round(ctx context.Context) (left, progress bool) {
-	// In this order: a Raft that is being started may have lost a goroutine already, and the next round
-	// has to know.
+	// The order matters: a Raft that is still starting may have lost a goroutine already, and the next round
+	// must see that.
 	interrupted := r.Node.RaftRuns() && r.Store.Interrupted()
 	d := r.Store.Damage()
 	if !interrupted && !d.Blocked && len(d.Log) == 0 && len(d.Offsets) == 0 {
@@ -163,7 +160,7 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	return left, less(d, now)
 }
 
-// less reports whether now is less damage than was.
+// less reports whether now has less damage than was.
 func less(was, now raftstore.Damage) bool {
 	count := func(d raftstore.Damage) (n uint64) {
 		for _, l := range d.Log {
@@ -219,7 +216,7 @@ func (r *Repairer) waits(d raftstore.Damage, err error) {
 	}
 }
 
-// repair tries each part of the damage with each peer. It returns why something is left.
+// repair tries to repair each part of the damage from each peer. Its error explains why damage remains.
 func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	config := r.configuration()
 	peers := r.peersOf(config)
@@ -229,7 +226,7 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	var errs []error
 	if d.Checkpoint != nil {
 		errs = append(errs, r.checkpoint(ctx, peers))
-		return errors.Join(errs...) // what the log lacks shows after it
+		return errors.Join(errs...) // gaps in the log show only after the checkpoint is repaired
 	}
 	for _, l := range d.Log {
 		if err := r.entries(ctx, l, peers); err != nil {
@@ -283,7 +280,7 @@ func (r *Repairer) alone(d raftstore.Damage) error {
 	return err
 }
 
-// each asks peers in turn until one serves; it returns what the others said.
+// each asks the peers in turn until one succeeds. If none does, it returns their errors.
 func each(ctx context.Context, peers []string, ask func(ctx context.Context, id string) (bool, error)) error {
 	var errs []error
 	for _, id := range peers {

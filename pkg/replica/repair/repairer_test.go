@@ -63,8 +63,8 @@ func (p peer) Checkpoint(context.Context, string, uint64) (repair.Checkpoint, er
 	return repair.Checkpoint{}, nil
 }
 
-// Damage can end a goroutine of Raft before the node says that Raft runs. When it does, Raft is stopped,
-// also if the damage is repaired by then.
+// Damage can end a goroutine of Raft before the node reports that Raft runs. The Repairer then stops Raft,
+// even if the damage is repaired by that time.
 func TestRaftLosesAGoroutineWhileItStarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := memfs.New()

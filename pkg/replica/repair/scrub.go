@@ -19,13 +19,13 @@ const scrubPause = time.Minute
 // scrubNoted is the time between two notes within a pass.
 const scrubNoted = time.Minute
 
-// Scrubber reads everything in a store again and again, so that damage shows while the other nodes
-// still have the data. A Repairer repairs what it finds.
+// Scrubber reads everything in a store repeatedly, so that damage is found while the other nodes still have
+// the data. A Repairer repairs that damage.
 type Scrubber struct {
 	ID     string // of this node
 	Store  *raftstore.Store
 	FS     vfs.FS
-	Dir    string // of the replica; a note there says how far the Scrubber is
+	Dir    string // of the replica; a note there records the Scrubber's progress
 	Rate   int64  // bytes a second
 	Guard  func(func() error) error
 	Logger hclog.Logger
@@ -35,7 +35,7 @@ type Scrubber struct {
 	noted time.Time // when it was written
 }
 
-// Run reads until ctx ends. It goes on where the node's last run was.
+// Run reads until ctx ends. It resumes where the node's last run stopped.
 func (s *Scrubber) Run(ctx context.Context) {
 	s.pace.rate = s.Rate
 	note, err := datadir.ReadScrubNote(s.FS, s.Dir)
@@ -55,7 +55,7 @@ func (s *Scrubber) Run(ctx context.Context) {
 	}
 }
 
-// pass reads everything once, from where the note says on.
+// pass reads everything once, starting at the position in the note.
 func (s *Scrubber) pass(ctx context.Context) error {
 	if s.note.Began.IsZero() {
 		s.note.Began = time.Now()
@@ -73,8 +73,8 @@ func (s *Scrubber) pass(ctx context.Context) error {
 	case err == nil:
 		s.note = datadir.ScrubNote{Passes: s.note.Passes + 1, Finished: time.Now()}
 	case ctx.Err() == nil:
-		// The next pass begins at the start: from here on it would end at the same place, before it
-		// has read what comes earlier.
+		// The next pass begins at the start. If it resumed here, it would fail at the same place and never
+		// read the earlier data.
 		s.note = datadir.ScrubNote{Passes: s.note.Passes, Finished: s.note.Finished}
 	}
 	s.write()
@@ -96,11 +96,11 @@ type pacer struct {
 	next time.Time // when the next read may begin
 }
 
-// wait blocks until so many bytes more may be read.
+// wait blocks until the next read may begin, and charges that read with bytes.
 func (p *pacer) wait(ctx context.Context, bytes int64) error {
 	now := time.Now()
 	if p.next.Before(now) {
-		p.next = now // time that passed unused is not made up for
+		p.next = now // unused time gives no credit
 	}
 	begin := p.next
 	p.next = begin.Add(time.Duration(float64(bytes) / float64(p.rate) * float64(time.Second)))

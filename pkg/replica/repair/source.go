@@ -13,26 +13,24 @@ import (
 // maxPeers bounds how many nodes are asked.
 const maxPeers = 64
 
-// Source asks other nodes of the cluster for what this one lost. Its calls are
-// bounded in time by the implementation, which checks that the node that answers is
-// the one meant and of this cluster: what it says is believed.
+// Source asks other nodes of the cluster for the data that this node lost. The Repairer trusts the answers,
+// so the implementation must check that they come from the intended node of this cluster. It must also bound
+// the duration of each call.
 type Source interface {
-	// Known lists the nodes there is an address for, besides those of the
-	// configuration.
+	// Known returns the nodes with a known address, besides those of the configuration.
 	Known() []string
-	// Standing tells how a node stands.
+	// Standing returns the Raft state that a node reports.
 	Standing(ctx context.Context, id string) (Standing, error)
-	// Entries passes the entries [first, last] of a node to take, a part at a time
-	// and in order, as far as the node has them; once without entries when it has
-	// none. It returns take's error.
+	// Entries passes those of the entries [first, last] that a node has to take, in order and a part at a
+	// time. If the node has none, it calls take once without entries. It returns take's error.
 	Entries(ctx context.Context, id string, first, last uint64, take func(Extract) error) error
-	// Checkpoint gives a node's newest checkpoint at or below max; Index 0: none.
+	// Checkpoint returns a node's newest checkpoint at or below max. Index is 0 if there is none.
 	Checkpoint(ctx context.Context, id string, max uint64) (Checkpoint, error)
 }
 
-// Standing is how another node stands, by its own word.
+// Standing is the Raft state that another node reports about itself.
 type Standing struct {
-	Term    uint64 // as stored; 0: it does not know
+	Term    uint64 // as stored; 0 if the node does not know it
 	Running bool   // its Raft runs, so its log is whole above its newest checkpoint
 	Leads   bool
 	Voters  []string // of its configuration; nil while its Raft does not run
@@ -49,7 +47,7 @@ func (r *Repairer) configuration() raft.Configuration {
 	for i := from + 1; i <= log.Last(); i++ {
 		e, err := log.Entry(i)
 		if err != nil || raft.LogType(e.Type) != raft.LogConfiguration {
-			continue // what is damaged may have been one, too
+			continue // a damaged entry may have been a configuration, too
 		}
 		if c, err := raftstore.DecodeConfiguration(e.Data); err == nil {
 			config = c
@@ -88,18 +86,16 @@ func (r *Repairer) peersOf(c raft.Configuration) []string {
 
 // Extract is a run of a node's entries, for a peer that repairs its own.
 type Extract struct {
-	// Entries follow each other. None: the node has none of those asked for that
-	// it can read.
+	// Entries are consecutive. The slice is empty if the node can read none of the requested entries.
 	Entries []commitlog.Entry
-	// Commit is an index up to which the node's entries are committed: those of
-	// Entries at or below it are the cluster's for ever.
+	// Commit is an index up to which the node's entries are committed. Entries at or below it never change.
 	Commit uint64
 	// First and Last are the range of the node's log; Last is First-1 when it is
 	// empty. A leader's log includes the entries that it is storing.
 	First, Last uint64
 }
 
-// Checkpoint is the state at one entry, with what is needed to keep it.
+// Checkpoint is the state at one entry, with the metadata needed to store it.
 type Checkpoint struct {
 	Index, Term uint64
 	Next, Bytes uint64 // the offset after its last record, and the payload bytes up to it
