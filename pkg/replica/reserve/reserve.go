@@ -182,8 +182,8 @@ func (d *Disk) look() {
 	}
 }
 
-// Note counts size bytes of accepted records. It requests an early check when so much was accepted that the
-// reserve could be gone by the next one. It does not wait.
+// Note counts size bytes of accepted records. It requests an early check after each 1/reservePart of the
+// reserve, since the reserve could otherwise be gone by the next check. It does not wait.
 func (d *Disk) Note(size int64) {
 	if n := d.since.Add(size); uint64(n) < d.state.Load().reserve/reservePart {
 		return
