@@ -9,8 +9,8 @@ import (
 // clockAge is how old a reading of another node's clock may be.
 const clockAge = 10 * time.Second
 
-// reading is what another node said its clock was, at a moment between two of
-// ours; those carry a monotonic reading, so that our own clock may jump.
+// reading is the time that another node reported between sent and received. Those two carry a monotonic
+// reading, so this node's own clock may jump.
 type reading struct {
 	clock          time.Time
 	sent, received time.Time
@@ -27,8 +27,8 @@ type Clocks struct {
 	byID map[string]reading // guarded by mu
 }
 
-// Note takes note of what node id said its clock was, when it was asked at
-// sent and had answered at received. Both must be of time.Now.
+// Note records the clock that node id reported. The request left at sent and the answer arrived at received.
+// Both must come from time.Now.
 func (c *Clocks) Note(id string, clock, sent, received time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,7 +63,7 @@ func (c *Clocks) Agree(self string, voters []string, now time.Time) bool {
 	return 2*agreeing > len(voters)
 }
 
-// Differences says how the voters' clocks differ from now, for the operator.
+// Differences describes, for the operator, how each other voter's clock differs from now.
 func (c *Clocks) Differences(self string, voters []string, now time.Time) (all []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

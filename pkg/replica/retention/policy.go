@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// clockTolerance is how far the clocks of voters may lie from the leader's, and
-	// how far in the future a stamp may be that still counts.
+	// clockTolerance is how far the clocks of voters may differ from the leader's, and how far in the future
+	// a valid timestamp may lie.
 	clockTolerance = time.Minute
-	// ageSteps and the bounds after it say how often age moves the lowest offset:
-	// each time is an entry of the log.
+	// ageSteps and its two bounds limit how often age moves the lowest offset: at most once per Age/ageSteps,
+	// clamped to the bounds. Each move costs an entry in the log.
 	ageSteps   = 100
 	minAgeStep = time.Second
 	maxAgeStep = 10 * time.Minute
@@ -21,33 +21,31 @@ const (
 
 // Limits says what the cluster keeps. Zero is no limit.
 type Limits struct {
-	// Age is how long ago a batch was taken by its leader, whose clock stamped it.
+	// Age limits the age of a batch, counted from the timestamp that its leader gave it.
 	Age time.Duration
-	// Bytes is what the segment files of the leader's log take on its disk,
-	// preallocated space included. The newest segment is kept whatever it takes.
-	// Segments and checkpoints of other nodes lie elsewhere; replica's DESIGN.md says by how
-	// much a node's disk may exceed it.
+	// Bytes limits the disk space of the leader's segment files, preallocated space included. The newest
+	// segment is kept regardless of its size. Other nodes have different segment boundaries and checkpoints,
+	// so their disks may exceed the limit. Replica's DESIGN.md says by how much.
 	Bytes int64
 }
 
-// Log is what a decision about retention looks at.
+// Log is the part of the log that a Policy reads.
 type Log interface {
 	Lowest() uint64
 	OffsetWithin(bytes int64) uint64
 	Expired(cutoff, future int64, was commitlog.Expiry) (commitlog.Expiry, error)
 }
 
-// Policy decides what the cluster gives up. It is the leader's, and begins anew
-// with each leadership.
+// Policy decides which records the cluster gives up. Only the leader has one, and each leadership starts with
+// a new one.
 type Policy struct {
 	Limits
 	expiry commitlog.Expiry
-	aged   time.Time // when age moved the lowest offset last
+	aged   time.Time // when age last moved the lowest offset
 }
 
-// Decide returns the lowest offset to be kept, as things are now; it is log's own
-// when nothing may go. clock says that now can be trusted: without it nothing
-// ages. An error is about age alone.
+// Decide returns the lowest offset to keep, which is log.Lowest() if no record may go. clock is true if now
+// can be trusted. Otherwise no record expires by age. An error affects only the age limit.
 func (p *Policy) Decide(log Log, now time.Time, clock bool) (lowest uint64, err error) {
 	lowest = log.Lowest()
 	if p.Bytes > 0 {
@@ -57,7 +55,7 @@ func (p *Policy) Decide(log Log, now time.Time, clock bool) (lowest uint64, err 
 		return lowest, nil
 	}
 	if !clock {
-		p.expiry = commitlog.Expiry{} // what was found by a clock that is doubted now
+		p.expiry = commitlog.Expiry{} // it was found with a clock that is now in doubt
 		return lowest, nil
 	}
 	p.expiry, err = log.Expired(now.Add(-p.Age).UnixNano(), now.Add(clockTolerance).UnixNano(), p.expiry)

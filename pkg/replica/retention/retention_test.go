@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-// stamped is a log of one record a second, and one a segment of 100 bytes.
+// stamped is a log with one record per second, and one record per segment of 100 bytes.
 type stamped struct {
 	lowest uint64
 	stamps []time.Time
@@ -85,8 +85,7 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
-// Age moves the lowest offset in steps, not with every record, and a clock that
-// goes back does not end that.
+// Age moves the lowest offset in steps, not with every record. It keeps doing so after the clock goes back.
 func TestAgeMovesInSteps(t *testing.T) {
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	log := seconds(t0, 10_000)
@@ -108,7 +107,7 @@ func TestAgeMovesInSteps(t *testing.T) {
 	require.Greater(t, lowest, log.lowest)
 }
 
-// Damage in the index costs retention by age, not by size.
+// Damage in the index stops retention by age, but not retention by size.
 func TestPolicyWithADamagedIndex(t *testing.T) {
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	log := seconds(t0, 100)
@@ -119,8 +118,8 @@ func TestPolicyWithADamagedIndex(t *testing.T) {
 	require.Equal(t, uint64(90), lowest)
 }
 
-// A jump of the leader's clock, forward and back, neither takes nor pins more
-// than it has to.
+// When the leader's clock jumps forward and back, the policy neither removes nor keeps more records than it
+// must.
 func TestPolicyWhenTheClockJumps(t *testing.T) {
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	log := seconds(t0, 100)
@@ -204,7 +203,7 @@ func TestPaceOfSweeping(t *testing.T) {
 	now = now.Add(sweepPace + SweepPeriod)
 	require.Equal(t, 1, s.Due(now, sweepBacklog+1))
 	require.Equal(t, 10, s.Due(now, 10*sweepBacklog+1))
-	// However fast the log grows, what waits is bounded by its growth.
+	// However fast the log grows, the backlog is bounded by its rate of growth.
 	for _, each := range []int{1, 10, 100} { // segments a period
 		waiting := 0
 		for range 1000 {
