@@ -16,11 +16,11 @@ import (
 // never hears of that server, so it could not tell the dead one from a live one that it has not
 // seen yet. No server counts as dead for longer than this node has led.
 //
-// A dead voter is removed after the grace period, and only if the others can replace it: as many
-// voters must be healthy as there were voters when it was last healthy. If this leader never saw
-// it healthy, that number is the largest odd number of the current voters. At least minQuorum
-// healthy voters always stay, and of n voters at most (n-1)/2 are removed at a time. A dead
-// non-voter replaces nobody, so it is removed after the grace period.
+// A dead voter is removed after the grace period, and only if the others can replace it: as many voters must
+// be healthy as there were voters when it was last healthy. If this leader never saw it healthy, that number
+// is the largest odd number of the current voters. At least minQuorum healthy voters always stay, and of n
+// voters at most (n-1)/2 are removed at a time. A dead non-voter needs no replacement, so it is removed after
+// the grace period.
 type cleanup struct {
 	grace     time.Duration
 	minQuorum int
@@ -40,11 +40,12 @@ type server struct {
 	voter, healthy, dead bool
 }
 
-// maxGap is how long may pass between two rounds. After a longer gap, this process stood still,
-// and a dead server may have been alive in between. Its grace period then begins again.
+// maxGap is the longest normal time between two rounds. A longer gap means that this process stood still, and
+// a dead server may have been alive in between. Its grace period then begins again.
 const maxGap = 10 * time.Second
 
-// beginRound forgets how long servers have been dead if the last round was too long ago. It comes before overdue.
+// beginRound forgets how long servers have been dead if the last round was too long ago. Call it before
+// overdue.
 func (c *cleanup) beginRound(now time.Time) {
 	if !c.lastRound.IsZero() && now.Sub(c.lastRound) > maxGap {
 		clear(c.since)
@@ -52,8 +53,8 @@ func (c *cleanup) beginRound(now time.Time) {
 	c.lastRound = now
 }
 
-// serversOf combines the configuration with what the library found. It calls silent for each
-// server; missed says that the server is unhealthy and that gossip does not see it alive.
+// serversOf combines the configuration with the health that the library found. It calls silent for each
+// server. missed is true if the server is unhealthy and gossip does not see it alive.
 func serversOf(peers []replica.Peer, health map[string]*lib.ServerState, silent func(id string, missed bool) bool) []server {
 	servers := make([]server, 0, len(peers))
 	for _, p := range peers {

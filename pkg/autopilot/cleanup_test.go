@@ -12,9 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// look is a moment of a cluster: a letter a server, V a healthy voter, v one that is not,
-// d a dead one, n and x a non-voter that lives or is dead. Dots are servers that are not
-// there (yet, or any more).
+// look describes a cluster at one moment, with one letter per server: V is a healthy voter, v an unhealthy
+// one, d a dead one, n a live non-voter and x a dead one. A dot is a server that is not in the configuration.
 func look(s string) []server {
 	var servers []server
 	for i, r := range s {
@@ -69,8 +68,8 @@ func TestWhoIsRemoved(t *testing.T) {
 	}
 }
 
-// Dead is who is silent, of those that are not healthy and that gossip does not see alive;
-// nobody else is asked.
+// A server is dead if it is unhealthy, gossip does not see it alive, and it is silent. Only servers that meet
+// the first two conditions are asked.
 func TestWhoIsDead(t *testing.T) {
 	const id = "n1.00000001"
 	for name, tt := range map[string]struct {
@@ -97,7 +96,7 @@ func TestWhoIsDead(t *testing.T) {
 	}
 }
 
-// What was remembered of a server that is not there any more is forgotten.
+// cleanup forgets a server that has left the configuration.
 func TestCleanupForgets(t *testing.T) {
 	c := newCleanup(time.Minute, 3)
 	c.overdue(time.Unix(1, 0), look("VVVdd"))
@@ -108,8 +107,8 @@ func TestCleanupForgets(t *testing.T) {
 	require.Len(t, c.voters, 2)
 }
 
-// A leader that stood still does not know what happened in between: the grace of those
-// that were dead begins again.
+// A leader that stood still does not know what happened meanwhile, so the grace period of dead servers begins
+// again.
 func TestWhoSleptCountsAnew(t *testing.T) {
 	const grace = time.Minute
 	c, now := newCleanup(grace, 3), time.Unix(1, 0)

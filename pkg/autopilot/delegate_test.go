@@ -18,8 +18,8 @@ type viewOnly struct {
 
 func (v viewOnly) View() replica.View { return v.view }
 
-// What the library may act on is Raft's configuration and the storage members of
-// gossip: a server that gossip has not seen is not missing, and a proxy is none.
+// The library may act on Raft's configuration and the storage members of gossip. A server that gossip has not
+// seen is still listed, and a proxy is not.
 func TestKnownServersAreRaftsAndStorageMembers(t *testing.T) {
 	const a, b, c, d, proxy = "a.00000001", "b.00000002", "c.00000003", "d.00000004", "proxy.0000000f"
 	dl := &delegate{cfg: Config{

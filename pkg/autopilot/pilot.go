@@ -21,7 +21,7 @@ const (
 	DefaultGrace         = 10 * time.Minute
 	DefaultMinQuorum     = 3
 
-	// maxContact is how long ago a healthy node has heard from its leader. It hears from it
+	// maxContact is the longest time since a healthy node last heard from its leader. A node hears from it
 	// several times in each heartbeat timeout.
 	maxContact = 2 * time.Second
 	// maxTrailing is how many entries a healthy node may lack. Under load, that many are on their
@@ -62,7 +62,7 @@ type Config struct {
 
 	KeepDead  bool          // keep dead servers until an operator removes them
 	Grace     time.Duration // how long a server must be dead before its removal; 0: DefaultGrace
-	MinQuorum int           // removals leave at least so many healthy voters; 0: DefaultMinQuorum
+	MinQuorum int           // removals leave at least this many healthy voters; 0: DefaultMinQuorum
 
 	Logger hclog.Logger // nil: quiet
 }

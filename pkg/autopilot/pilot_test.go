@@ -48,7 +48,7 @@ type group struct {
 
 	mu      sync.Mutex
 	members []membership.Member
-	behind  map[string]bool // says it is behind, whatever is true
+	behind  map[string]bool // reports that it is behind, even if it is not
 	silent  map[string]bool // does not answer
 	asked   map[string]int
 }
@@ -92,7 +92,7 @@ func newGroup(t *testing.T, voters []string, running ...string) *group {
 	return g
 }
 
-// The replica of the leader, as far as a Pilot looks.
+// View and the methods below are the leader's replica, as far as a Pilot uses it.
 
 func (g *group) View() replica.View {
 	f := g.leader.GetConfiguration()
@@ -259,8 +259,8 @@ func TestADeadServerIsReplaced(t *testing.T) {
 	})
 }
 
-// Gossip sees a voter fail that answers all the same, and does its part in Raft: it
-// stays, though another could do its part, until it does not answer either.
+// Gossip reports a voter as failed, but it still answers and does its part in Raft. It stays until it stops
+// answering, although another server could replace it.
 func TestAServerThatAnswersIsNotDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA, idB, idC, idD}, idA, idB, idC, idD)
@@ -286,10 +286,9 @@ func TestAServerThatAnswersIsNotDead(t *testing.T) {
 	})
 }
 
-// Those who have restarted since a voter died do not know it in gossip, and hear nothing of
-// it: it is removed all the same once it has been silent for the whole grace, since this
-// node leads and without a break. While it answers it is one that gossip is late with, and
-// stays however long that takes.
+// Nodes that restarted after a voter died never hear of it in gossip. The voter is still removed once it has
+// been silent for the whole grace period, without a break and while this node leads. As long as it answers,
+// gossip is merely late, and it stays however long that takes.
 func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := []string{idA, idB, idC, idD}
@@ -310,7 +309,7 @@ func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 			}
 			return -1
 		}
-		// The leader was elected a moment ago, and knows nothing of what was before.
+		// The leader was elected a moment ago, and knows nothing of earlier events.
 		time.Sleep(g.grace - time.Second)
 		require.Equal(t, voters, g.peers())
 		require.Positive(t, dead())
@@ -360,7 +359,7 @@ func TestANonVoterThatComesAndGoesIsNotPromoted(t *testing.T) {
 	})
 }
 
-// Defect 5 of the prior art: whoever was in gossip with an address got a vote.
+// Defect 5 of the prior art: every gossip member with an address got a vote.
 func TestDefect05ProxyInGossipBecomesVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA}, idA, idB)

@@ -10,9 +10,8 @@ import (
 // it is alive.
 var ErrRefused = errors.New("the server answered, but refused")
 
-// silence finds out which of the servers that gossip does not see alive do not answer this node
-// either. If only gossip is blocked or late, a server still does its work and must not count as
-// dead.
+// silence checks whether the servers that gossip does not see alive also fail to answer this node. If only
+// gossip is blocked or late, a server still does its work and must not count as dead.
 //
 // Questions run in the background, one at a time per server, since a dead one takes long to fail.
 // A server that refuses to answer is alive. A server without a known address counts as silent:
@@ -30,8 +29,8 @@ func newSilence(ask func(ctx context.Context, id string) (Stats, error)) *silenc
 	return &silence{ask: ask, asking: make(map[string]bool), silent: make(map[string]bool)}
 }
 
-// probe returns whether a server failed to answer the last question, and asks it again in the
-// background. A server that was never asked is not silent.
+// probe reports whether a server failed to answer the last question, and asks it again in the background. A
+// server that was never asked is not silent.
 func (s *silence) probe(ctx context.Context, id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
