@@ -46,14 +46,14 @@ type Replica interface {
 // Config is what New needs.
 type Config struct {
 	ID      string
-	Expect  int // this node never bootstraps and makes no promise
+	Expect  int // bootstrap_expect; 0: this node never bootstraps and makes no promise
 	Store   *Store
 	Replica Replica
 	Peers   Peers
 	Asker   Asker
-	// Unanswered returns the configured addresses at which no node has answered yet. A node that
-	// expects no others waits until there are none: it needs nobody's promise, so only this keeps
-	// it from beginning a second cluster beside an existing one. Nil: there are none.
+	// Unanswered returns the configured addresses at which no node has answered yet. A node that expects no
+	// others waits until there are none. It needs no other node's promise, so only this wait keeps it from
+	// beginning a second cluster beside an existing one. Nil: there are none.
 	Unanswered func() []string
 	// Bound returns the uuid this node is bound to, "" for none; nil: always "".
 	Bound func() string
@@ -61,8 +61,7 @@ type Config struct {
 	Retry   time.Duration // between two rounds of questions; 0: 500 ms. After a refusal, ten times as long
 	Settle  time.Duration // how long there may be too many candidates before Run reports it; 0: 10 s
 	NewUUID func() string // nil: random
-	// Say is called whenever the reason changes for which Run waits. It must not block. It may be
-	// nil.
+	// Say is called whenever Run's reason for waiting changes. It must not block. It may be nil.
 	Say    func(what string)
 	Logger hclog.Logger // nil: quiet
 }
@@ -243,7 +242,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 // say reports what this node waits for.
 func (b *Bootstrap) say(what string) { b.report(hclog.Info, what) }
 
-// warn reports what only an operator can change.
+// warn reports a problem that only an operator can solve.
 func (b *Bootstrap) warn(what string) { b.report(hclog.Warn, what) }
 
 // report passes a new reason to Config.Say. It logs the reason at once, and now and then again.

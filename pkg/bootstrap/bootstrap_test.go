@@ -60,7 +60,7 @@ func (r *raft) Changes() <-chan struct{} {
 	return r.changed
 }
 
-// replicated has state arrive from elsewhere.
+// replicated simulates state that arrives from another node.
 func (r *raft) replicated() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -163,7 +163,7 @@ func TestOthersWaitForState(t *testing.T) {
 	require.Nil(t, r.servers, "it bootstrapped nothing")
 }
 
-// A crash between promise and bind is made good at the next start.
+// After a crash between promise and bind, the next start binds the node.
 func TestBindIsRepeated(t *testing.T) {
 	cfg, r := begin(t, "b")
 	r.bindFail = errors.New("crash")
@@ -229,7 +229,7 @@ func TestGrantRefuses(t *testing.T) {
 	})
 }
 
-// What only an operator can mend is said, and ends nothing: it may be mended.
+// Run reports problems that only an operator can solve, and keeps running, since they may be solved.
 func TestRunSaysWhatItWaitsFor(t *testing.T) {
 	refusing := asker(func(id string, _ bootstrap.Promise) error {
 		if id == "c" {
@@ -321,7 +321,7 @@ func (p *changingPeers) set(peers ...bootstrap.Peer) {
 	p.changed = make(chan struct{})
 }
 
-// When what was wrong has been mended, nobody has to start anything again.
+// Once the problem is solved, no node needs a restart.
 func TestRunGoesOnWhenItIsMended(t *testing.T) {
 	gossip := &changingPeers{changed: make(chan struct{})}
 	cfg, r := begin(t, "a")
@@ -388,8 +388,8 @@ func TestRunEnds(t *testing.T) {
 	})
 }
 
-// A node that is to begin alone has nobody whose promise could keep it from beginning a
-// second cluster. So it first hears from everybody it was told of.
+// A node that begins alone needs no promise that could keep it from beginning a second cluster. So it first
+// waits for an answer from every configured address.
 func TestWhoBeginsAloneHearsFromAllFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRaft()

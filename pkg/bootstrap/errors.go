@@ -41,8 +41,7 @@ func (e *HasStateError) Error() string {
 	return fmt.Sprintf("%s is in a cluster already%s and will not begin another", e.ID, inCluster(e.Cluster))
 }
 
-// PeerStateError ends Run because other nodes have state: they are a cluster to join, or what is
-// left of one.
+// PeerStateError ends Run because other nodes have state: they are a cluster to join, or the remains of one.
 type PeerStateError struct{ Peers []Peer }
 
 func (e *PeerStateError) Error() string {
@@ -60,7 +59,7 @@ func (e *PeerStateError) Error() string {
 // ExpectError reports nodes with different values of bootstrap_expect.
 type ExpectError struct {
 	ID     string // the node with Expect
-	Expect int    // the node does not bootstrap
+	Expect int    // that node's bootstrap_expect
 	Wanted int    // this node's own number
 }
 

@@ -21,8 +21,8 @@ func seedCount() uint64 {
 	return 25
 }
 
-// Whatever dies when, and whatever is lost, there is never more than one list
-// under one uuid; and when all are up and hear each other, there is one.
+// Whichever nodes die and whichever messages are lost, one uuid never has more than one list. Once all nodes
+// are up and hear each other, there is a cluster.
 func TestNeverTwoClusters(t *testing.T) {
 	seeds := seedCount()
 	for _, n := range []int{3, 5} {
@@ -46,8 +46,8 @@ func TestNeverTwoClusters(t *testing.T) {
 	}
 }
 
-// With one node too many, nodes that see different ones mean different lists.
-// They may all stop, but not bootstrap two.
+// With one node too many, nodes that see different peers propose different lists. They may all stop, but must
+// not bootstrap two clusters.
 func TestNeverTwoClustersWithOneTooMany(t *testing.T) {
 	seeds := seedCount()
 	var one, none int
@@ -68,9 +68,8 @@ func TestNeverTwoClustersWithOneTooMany(t *testing.T) {
 
 func withLosses(w *world) { w.losses = true }
 
-// Nodes lose all they had, and operators have promises forgotten, at the worst of
-// times, and without looking. There may be a cluster that nobody has any more, and
-// another one, but never two that count on one server.
+// Nodes lose all their data, and operators make nodes forget promises at the worst times, without checking. A
+// cluster may be lost on all its nodes and another may begin, but two clusters never share a server.
 func TestNoServerIsInTwoClusters(t *testing.T) {
 	var clusters [3]int
 	for _, n := range []int{3, 4, 5} {
@@ -86,7 +85,7 @@ func TestNoServerIsInTwoClusters(t *testing.T) {
 	t.Logf("no cluster %d times, one %d times, more %d times", clusters[0], clusters[1], clusters[2])
 }
 
-// What would make two clusters of one server is seen to.
+// The simulation finds the planted bugs that would put one server in two clusters.
 func TestPlantedBugsAreFound(t *testing.T) {
 	const most = 400
 	for name, b := range map[string]bug{

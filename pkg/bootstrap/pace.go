@@ -25,7 +25,7 @@ type quiet struct {
 	pause time.Duration // how long it is not logged again
 }
 
-// Due returns whether text is to be logged now. If so, it counts as logged.
+// Due reports whether text should be logged now. If so, it counts as logged.
 func (p *Pace) Due(text string) bool {
 	now := time.Now()
 	kind := strings.Map(func(r rune) rune {

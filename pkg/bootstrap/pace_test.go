@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/bootstrap"
 )
 
-// What is the same for a day is said often enough to be found, and no more; ports that
-// differ make nothing new, and two things that take turns are said as often as each.
+// A text that repeats for a day is logged often enough to be found, and no more. A different port does not
+// make a new text. Two alternating texts are each logged as often as they would be alone.
 func TestPace(t *testing.T) {
 	for name, what := range map[string]func(second int) string{
 		"the same": func(int) string { return "join through n1: it does not answer" },
@@ -38,7 +38,7 @@ func TestPace(t *testing.T) {
 	}
 }
 
-// Whatever is said, memory is bounded.
+// Memory stays bounded, whatever texts are logged.
 func TestPaceForgets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var pace bootstrap.Pace

@@ -23,7 +23,7 @@ type Promise struct {
 	Servers   []string `json:"servers"`   // node ids, ascending
 }
 
-// Equal returns whether two promises are the same.
+// Equal reports whether two promises are the same.
 func (p Promise) Equal(q Promise) bool {
 	return p.Cluster == q.Cluster && p.Initiator == q.Initiator && slices.Equal(p.Servers, q.Servers)
 }

@@ -68,8 +68,8 @@ func TestOnePromiseEver(t *testing.T) {
 	require.NoError(t, s.Make(others[0]))
 }
 
-// Whatever a crash leaves while a promise is made is that promise or none. And
-// once it was read it is there for good, though its writer never finished.
+// A crash while a promise is made leaves that promise or none. Once the promise has been read, it is durable,
+// even if its writer never finished.
 func TestCrashWhileMakingAPromise(t *testing.T) {
 	fs := newFS(t).Record()
 	s, err := bootstrap.Open(fs, dir)
@@ -100,7 +100,7 @@ func TestCrashWhileMakingAPromise(t *testing.T) {
 	require.Greater(t, kept, 16)
 }
 
-// After a write that failed nobody knows what is on disk, so no other is made.
+// After a failed write the contents of the disk are unknown, so the node makes no other promise.
 func TestFailedWriteStillBinds(t *testing.T) {
 	fs := &failing{FS: newFS(t), failSyncDir: true}
 	s, err := bootstrap.Open(fs, dir)

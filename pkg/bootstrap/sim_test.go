@@ -35,13 +35,13 @@ type world struct {
 	rng    *rand.Rand
 	calm   bool // no more faults
 	nodes  []*node
-	hidden map[[2]string]bool  // who does not see whom
+	hidden map[[2]string]bool  // pairs in which the first node does not see the second
 	began  map[string][]string // lists that were bootstrapped, or may have been, by uuid
-	broken []string            // what may never be, and was
+	broken []string            // violated invariants
 	losses bool                // nodes are wiped, and promises forgotten, while there is trouble
 	bug    bug                 // planted
 	late   sync.WaitGroup      // requests that are still on their way
-	stops  []error             // what Runs stopped with by themselves
+	stops  []error             // errors with which Runs ended by themselves
 	told   chan struct{}       // gossip changed
 }
 
@@ -50,10 +50,10 @@ type bug int
 
 const (
 	noBug         bug = iota
-	losesPromise      // a crash takes the promise along
-	believes          // who asks takes no answer for a promise
-	forgetKeepsID     // a node that has forgotten its promise has the id it promised under
-	wipeKeepsID       // a node that has lost all it had has its old id
+	losesPromise      // a crash loses the promise
+	believes          // the initiator treats a missing answer as a promise
+	forgetKeepsID     // a node that has forgotten its promise keeps the id it promised under
+	wipeKeepsID       // a node that has lost all its data keeps its old id
 )
 
 // node is one data directory, and the process on it when there is one.
@@ -85,7 +85,7 @@ func (w *world) pause(ctx context.Context, most time.Duration) {
 	}
 }
 
-// lose takes from a node that is down all it has, or its promise. w.mu is held.
+// lose removes all data, or only the promise, of a node that is down. w.mu is held.
 func (n *node) lose(everything bool) {
 	keeps := wipeKeepsID
 	if everything {
@@ -110,8 +110,8 @@ func (n *node) lose(everything bool) {
 	}
 }
 
-// begin checks what may never be: two clusters that share a server. One that is begun
-// again, after a crash, is the same one. w.mu is held.
+// begin checks that no two clusters share a server. A cluster that is begun again after a crash counts as the
+// same one. w.mu is held.
 func (w *world) begin(id, uuid string, servers []string) {
 	for other, list := range w.began {
 		if other == uuid && slices.Equal(list, servers) {
@@ -130,7 +130,7 @@ func (w *world) begin(id, uuid string, servers []string) {
 	w.began[uuid] = slices.Clone(servers)
 }
 
-// reach is the process that has that id now, nil for none.
+// reach returns the process that has that id now, or nil.
 func (w *world) reach(id string) *life {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -142,8 +142,8 @@ func (w *world) reach(id string) *life {
 	return nil
 }
 
-// again delivers a request once more, or for the first time, much later, when who
-// asked may have given up, died, or become another.
+// again may deliver a request much later, as a duplicate or for the first time. By then the sender may have
+// given up, died, or got a new id.
 func (w *world) again(id string, p bootstrap.Promise) {
 	if !w.chance(0.2) {
 		return
@@ -241,7 +241,7 @@ func (w *world) tick() {
 	}
 }
 
-// simulate runs n nodes that expect so many, first in trouble and then in peace.
+// simulate runs n nodes with that bootstrap_expect, first with faults and then without.
 func simulate(t *testing.T, seed uint64, n, expect int, edit ...func(*world)) *world {
 	ctx, cancel := context.WithCancel(t.Context())
 	w := &world{

@@ -22,7 +22,7 @@ type life struct {
 	cancel context.CancelFunc
 }
 
-// step counts one change on disk and says whether the process still makes it.
+// step counts one change on disk, and returns an error if the process dies before it makes the change.
 func (l *life) step() error {
 	w := l.n.w
 	w.mu.Lock()
@@ -37,7 +37,7 @@ func (l *life) step() error {
 	return nil
 }
 
-// die leaves what a kill or a power loss leaves. w.mu is held.
+// die ends the process, and leaves the disk as a kill or a power loss would. w.mu is held.
 func (l *life) die() {
 	if l.dead {
 		return
