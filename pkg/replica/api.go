@@ -24,8 +24,8 @@ const (
 	DefaultAnnounce = 5 * time.Second
 	// DefaultMaxInFlightBytes bounds the batches waiting and proposed.
 	DefaultMaxInFlightBytes = 32 << 20
-	// CheckpointEntries and CheckpointBytes say how far the state machine runs
-	// ahead of the newest checkpoint.
+	// CheckpointEntries and CheckpointBytes bound how far the state machine runs ahead of the newest
+	// checkpoint.
 	CheckpointEntries = 4096
 	CheckpointBytes   = 64 << 20
 )
@@ -77,7 +77,7 @@ type Config struct {
 	// HasReaders reports whether clients read from this node. While no follower has readers, they
 	// learn of a commit up to 10 ms later. Nil: always.
 	HasReaders func() bool
-	// Clock tells how old records are; nil: the system's. It may jump.
+	// Clock returns the time by which records age. Nil: the system's clock. It may jump.
 	Clock func() time.Time
 
 	Logger     hclog.Logger

@@ -10,7 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Consumers returns what serves cursors and queues while this node leads. It stays the same until Close.
+// Consumers returns the dispatcher, which serves cursors and queues while this node leads. It stays the same
+// until Close.
 func (r *Replica) Consumers() *dispatch.Dispatcher { return r.consumers }
 
 // dispatchRaft is a Replica as a dispatch.Raft.
@@ -63,8 +64,8 @@ func (r dispatchRaft) Append(part record.Part) (dispatch.Proposal, error) {
 	}, nil
 }
 
-// Refusal returns ErrDraining as long as Raft has this node lead. A leader that says it is none would make
-// proxies give up on its term.
+// Refusal returns ErrDraining as long as this node is Raft's leader. If a leader answered that it does not
+// lead, proxies would give up on its term.
 func (r dispatchRaft) Refusal() error {
 	switch e := r.engine.Load(); {
 	case e == nil:

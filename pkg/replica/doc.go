@@ -1,11 +1,10 @@
 // Package replica is one replicated log: it turns batches into committed,
 // numbered records on a majority of nodes.
 //
-// Invariant: every node applies the same entries in the same order and so gives
-// every accepted batch the same offsets, without holes; a batch is answered only
-// after it is durable on a majority; one that its producer repeats within the
-// window is answered with its first offsets. DESIGN.md numbers the invariants
-// and says what each fault does.
+// Invariant: every node applies the same entries in the same order, and so gives every accepted batch the
+// same offsets, without holes. A batch is answered only after it is durable on a majority. If its producer
+// repeats it within the window, the answer has the original offsets. DESIGN.md numbers the invariants and
+// describes the effect of each fault.
 //
 // The agent composes it. The server submits batches to it and reads its log. The server and
 // autopilot change its configuration. Above it, only autopilot knows hashicorp/raft.

@@ -48,7 +48,7 @@ type progress struct {
 	next         record.Position
 }
 
-// due says what a batch of entries made necessary.
+// due lists the work that a batch of entries made necessary.
 type due struct {
 	checkpoint bool
 	retain     bool

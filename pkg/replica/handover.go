@@ -27,7 +27,7 @@ func (e *engine) handover() {
 	}
 }
 
-// handOn hands leadership to the first of heirs that takes it, and says whether one did.
+// handOn transfers leadership to the first of heirs that takes it, and reports whether one did.
 func (e *engine) handOn(why string, heirs []string) bool {
 	for _, id := range heirs {
 		// Wait at most as long as an election takes: a slower heir would be no better.

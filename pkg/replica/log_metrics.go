@@ -53,8 +53,8 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 	return m
 }
 
-// oldest is the age of the oldest readable batch in seconds, by this node's
-// clock; 0 when there is none.
+// oldest returns the age of the oldest readable batch in seconds, by this node's clock, or 0 if there is
+// none.
 func (r *Replica) oldest() float64 {
 	log := r.store.Log()
 	stamp, ok := log.TimeAt(log.Lowest())

@@ -22,8 +22,8 @@ func (r *Replica) Peers() []Peer {
 	return nil
 }
 
-// AddNonvoter takes a node into the configuration: it gets the log and has no vote. A node that is already
-// a member keeps its role. A name that has another id in the configuration is refused with *NameTakenError.
+// AddNonvoter adds a node to the configuration: it gets the log and has no vote. A node that is already a
+// member keeps its role. A name that has another id in the configuration is refused with *NameTakenError.
 func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 	return r.change(ctx, "add non-voter", id, func(e *engine, wait time.Duration) (raft.Future, error) {
 		for _, p := range e.peers() {

@@ -21,7 +21,7 @@ type probe struct {
 	snapshots func(*raftstore.Snapshots) raft.SnapshotStore
 	// started is called right after Raft has started, before it can have acted.
 	started func(*raft.Raft)
-	// state is told of each state Raft takes, on Raft's main goroutine.
+	// state is called with each state that Raft enters, on Raft's main goroutine.
 	state func(*raft.Raft, raft.RaftState)
 	// sends sees the AppendEntries this node sends, before they are shortened.
 	sends func(*raft.AppendEntriesRequest)
@@ -31,7 +31,7 @@ type probe struct {
 	// read.
 	applied func(l *raft.Log, m *machine.Machine, outcomes []machine.Outcome, published []commitlog.Applied)
 
-	// ready is called when the node becomes ready, with the end of what it shows.
+	// ready is called when the node becomes ready, with the position below which its records are readable.
 	ready func(visible uint64)
 
 	commitTimeout time.Duration // Raft's; 0: as in production

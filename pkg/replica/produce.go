@@ -60,9 +60,9 @@ func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 // visible returns the position below which this node's records are readable.
 func (r *Replica) visible() record.Position { return record.Position(r.store.Log().Visible()) }
 
-// WaitPosition waits, at most bound, until every record below position can be
-// read here. *BehindError: not yet. *PositionUnknownError: this node leads, and
-// no such record was ever acknowledged.
+// WaitPosition waits, at most bound, until every record below position can be read here. The error is a
+// *BehindError if that takes longer. It is a *PositionUnknownError if this node leads and no such record was
+// ever acknowledged.
 func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bound time.Duration) error {
 	if position <= r.visible() {
 		return nil
@@ -107,9 +107,9 @@ func (r *Replica) Drain(ctx context.Context) error {
 	return e.batch.Drained(ctx)
 }
 
-// SetLowest has all topics without an age of their own give up their records below
-// the position off. Each node then removes what it can of its log. Only the leader may
-// call it; retention.go does so by Config.Retain.
+// SetLowest makes all topics without an age of their own give up their records below the position off. Each
+// node then removes what it can of its log. Only the leader may call it. retention.go proposes the same entry
+// according to Config.Retain.
 func (r *Replica) SetLowest(ctx context.Context, off uint64) error {
 	e := r.engine.Load()
 	if e == nil {

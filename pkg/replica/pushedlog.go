@@ -14,8 +14,8 @@ type pushedLog struct {
 }
 
 // StoreLogs stores entries. If this node leads and they are all commands, the transport sends them to the
-// followers meanwhile. A configuration counts from the moment it is stored (I24), and a no-op tells
-// followers of a term: the library sends both, after they are stored.
+// followers meanwhile. The library sends configurations and no-ops only after they are stored, because a
+// configuration counts from the moment it is stored (I24), and a no-op announces a term to followers.
 //
 // On Raft's main goroutine State is exact: an AppendEntries that brings entries has made this
 // node a follower before it stores them.

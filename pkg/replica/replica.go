@@ -43,8 +43,7 @@ type Replica struct {
 	trusting  bool          // test switch: retention by age never doubts a clock
 	probe     *probe        // of tests; nil in production
 
-	// life serialises what starts and stops Raft; the fields after it are
-	// guarded by it.
+	// life serialises starting and stopping Raft. It guards the fields after it.
 	life    sync.Mutex
 	cluster string // uuid, "" until bound; then it never changes
 	running bool   // Run is running

@@ -86,8 +86,8 @@ func (e *engine) watch() {
 	}
 }
 
-// sample looks at Raft. Term and leader are not read in one step, so the term is
-// read before and after.
+// sample builds a View from Raft's state. It cannot read the term and the leader in one step, so it reads the
+// term before and after.
 func (e *engine) sample() View {
 	v := View{ClusterID: e.r.bound(), Draining: e.r.draining.Load()}
 	for {
