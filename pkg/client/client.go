@@ -27,8 +27,8 @@ type Client struct {
 	topics logv1.TopicsClient
 }
 
-// Target turns host:port, or a unix socket as unix:///path or /path, into what
-// grpc.NewClient takes.
+// Target converts an address to a target for grpc.NewClient. The address is host:port, or a unix socket
+// as unix:///path or /path.
 func Target(address string) (string, error) {
 	switch {
 	case address == "":
@@ -45,9 +45,9 @@ func Target(address string) (string, error) {
 	return "dns:///" + address, nil
 }
 
-// Dial makes a client of the sidecar or node at address. conf nil means
-// plaintext, which only a proxy on this machine speaks. It does not connect: the
-// first call does. More options come after those set here.
+// Dial returns a client of the sidecar or node at address. A nil conf means plaintext, which only a
+// proxy on this machine speaks. The client connects at its first call. opts are applied after Dial's own
+// options.
 func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, error) {
 	target, err := Target(address)
 	if err != nil {
@@ -59,12 +59,12 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 	}
 	conn, err := grpc.NewClient(target, slices.Concat([]grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
-		grpc.WithNoProxy(), // the way to a log never leads through an HTTP proxy
+		grpc.WithNoProxy(), // never connect through an HTTP proxy
 		grpc.WithUserAgent("logd-client"),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(),
-		// A server that restarts is back in a moment. Left alone, grpc looks for it every two
-		// minutes in the end.
+		// A server that restarts is back in a moment. By default, gRPC's pause between attempts grows to
+		// two minutes.
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: soon(), MinConnectTimeout: 20 * time.Second}),
 	}, opts, []grpc.DialOption{grpc.WithResolvers(new(names))})...) // gRPC takes the first resolver of a scheme
 	if err != nil {
@@ -73,22 +73,22 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 	return &Client{conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn)}, nil
 }
 
-// soon is grpc's pace of connecting again, but for its longest pause.
+// soon returns gRPC's default backoff for reconnecting, with the longest pause cut to a second.
 func soon() backoff.Config {
 	pace := backoff.DefaultConfig
 	pace.MaxDelay = time.Second
 	return pace
 }
 
-// Conn is the connection, for other services of the same server.
+// Conn returns the connection, for other services of the same server.
 func (c *Client) Conn() *grpc.ClientConn { return c.conn }
 
 // Close ends the connection and everything on it.
 func (c *Client) Close() error { return c.conn.Close() }
 
-// ReadLinearizable gives the record at offset, and misses none that was acknowledged
-// to anybody before the call: an offset it finds outside the log (OFFSET_OUT_OF_RANGE)
-// is outside it. It costs the cluster a round trip to the leader and a majority.
+// ReadLinearizable returns the record at offset. It sees every record that was acknowledged to any
+// client before the call, so OFFSET_OUT_OF_RANGE means that the offset really is outside the log. It
+// costs the cluster a round trip to the leader and a majority.
 func (c *Client) ReadLinearizable(ctx context.Context, offset uint64) (*logv1.Record, error) {
 	return c.Log().ReadLinearizable(ctx, offset)
 }
@@ -104,7 +104,7 @@ func (c *Client) Produce(ctx context.Context, record *logv1.Record) (uint64, err
 	return c.Log().Produce(ctx, record)
 }
 
-// Servers are the servers a client may talk to.
+// Servers returns the servers that a client may talk to.
 func (c *Client) Servers(ctx context.Context) ([]*logv1.Server, error) {
 	res, err := c.log.GetServers(ctx, &logv1.GetServersRequest{})
 	return res.GetServers(), err
@@ -113,13 +113,13 @@ func (c *Client) Servers(ctx context.Context) ([]*logv1.Server, error) {
 // Offsets is the readable range of the log: [Lowest, Next).
 type Offsets struct{ Lowest, Next uint64 }
 
-// Offsets asks where the log begins and ends.
+// Offsets returns the readable range of the log.
 func (c *Client) Offsets(ctx context.Context) (Offsets, error) {
 	return c.Log().Offsets(ctx)
 }
 
-// OffsetAt is the first offset whose batch was appended at or after t, or the
-// next offset when there is none.
+// OffsetAt returns the first offset whose batch was appended at or after t, or the next offset if there
+// is none.
 func (c *Client) OffsetAt(ctx context.Context, t time.Time) (uint64, error) {
 	return c.Log().OffsetAt(ctx, t)
 }

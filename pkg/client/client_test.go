@@ -213,7 +213,7 @@ func TestFollowGoesOnWhereItWas(t *testing.T) {
 	require.Zero(t, s.breakAt, "the stream broke on the way")
 }
 
-// What a server says of itself ends the stream for good, also if it says it without a reason.
+// An error from the server itself ends Follow, even if it has no reason.
 func TestFollowEndsWithTheServersWord(t *testing.T) {
 	for _, said := range []error{status.Error(codes.Unknown, "a fault"), apierr.PermissionDenied{}.GRPCStatus().Err()} {
 		s := &service{breakAt: 1, breakWith: said, records: []*logv1.Record{record(0), record(1)}}

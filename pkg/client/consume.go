@@ -10,11 +10,10 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Consume hands the records from offset from on to fn, one after the other, and
-// waits at the end of the log for more. It ends when fn returns an error, which
-// it returns, when ctx ends, or when the stream breaks, as it does with the code
-// Unavailable when the server stops. Called again with the offset after the last record,
-// it leaves none out and repeats none. fn owns the record.
+// Consume calls fn with each record in order, starting at offset from, and waits for more at the end of
+// the log. It returns when fn fails (with fn's error), when ctx ends, or when the stream breaks. A
+// server that stops breaks the stream with the code Unavailable. A new call with the offset after the
+// last record skips none and repeats none. fn owns the record.
 func (c *Client) Consume(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
 	return c.Log().Consume(ctx, from, fn)
 }
@@ -24,22 +23,22 @@ func (t *Topic) Consume(ctx context.Context, from uint64, fn func(*logv1.Record)
 	return t.consume(ctx, from, func(string) {}, fn)
 }
 
-// consume is Consume that calls begun with the position that the server says the client has,
-// empty if it says none, before it calls fn.
+// consume is Consume, but calls begun before the first call of fn. begun gets the client's position from
+// the server's header, or "" if the header has none.
 func (t *Topic) consume(ctx context.Context, from uint64, begun func(position string), fn func(*logv1.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream on every way out
+	defer cancel() // ends the stream on every return
 	stream, err := t.consumeStream(ctx, from)
 	if err != nil {
 		return err
 	}
-	if header, err := stream.Header(); err == nil { // else the first Recv has the reason
+	if header, err := stream.Header(); err == nil { // otherwise the first Recv returns the error
 		begun(strings.Join(header.Get(record.MetadataPosition), ""))
 	}
 	for {
 		res, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			return io.ErrUnexpectedEOF // a consume stream has no end of its own
+			return io.ErrUnexpectedEOF // a consume stream never ends normally
 		}
 		if err != nil {
 			return err
@@ -63,7 +62,7 @@ func (t *Topic) consumeStream(ctx context.Context, from uint64) (logv1.Log_Consu
 // errRange ends a bounded consume.
 var errRange = errors.New("end of range")
 
-// ConsumeRange is Consume of [from, to): it ends after the record before to.
+// ConsumeRange is Consume for the offsets [from, to). It returns after the last of them.
 func (c *Client) ConsumeRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
 	return c.Log().ConsumeRange(ctx, from, to, fn)
 }

@@ -23,8 +23,8 @@ type Cursor struct {
 // topic's lowest offset. The topic must come from [Client.Topic].
 func (t *Topic) Cursor(name string) *Cursor { return &Cursor{t.client, t.name, name} }
 
-// Next makes one call, which commits up to done within about 100 ms and returns the record behind it.
-// done is the Done of the answer before, or empty to begin where the cursor stands. If no record comes
+// Next makes one call, which commits up to done within about 100 ms and returns the following record.
+// done is the Done of the previous answer, or empty to begin where the cursor stands. If no record comes
 // within wait, the answer has none.
 func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*logv1.ConsumeResponse, error) {
 	if err := checkNames(c.topic, c.name, false); err != nil {
@@ -33,7 +33,7 @@ func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*lo
 	return c.client.topics.Consume(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Done: done, WaitMs: millis(wait)})
 }
 
-// Commit moves the cursor behind the record that came with done, and returns when that is durable. It
+// Commit moves the cursor past the record that came with done, and returns when that is durable. It
 // repeats the call after transient errors until ctx ends. After a rewind or a takeover it fails with
 // CURSOR_MOVED.
 func (c *Cursor) Commit(ctx context.Context, done string) error {
@@ -78,7 +78,8 @@ func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 	}
 }
 
-// waitsAfter returns the errors that a loop waits out. Once it has a done, a missing topic is a deleted one.
+// waitsAfter returns a predicate for the errors that a loop retries. Once the loop has a done, a missing
+// topic must have been deleted.
 func waitsAfter(done string) func(error) bool {
 	if done == "" {
 		return isWorthWaiting
@@ -86,7 +87,8 @@ func waitsAfter(done string) func(error) bool {
 	return isTransient
 }
 
-// deliver calls fn if res has a record. skipped carries the count of an answer without one to the next.
+// deliver calls fn if res has a record. If it has none, skipped carries its count of skipped records
+// over to the next answer.
 func deliver(res *logv1.ConsumeResponse, skipped *uint64, fn func(*logv1.ConsumeResponse) error) error {
 	if *skipped += res.GetSkipped(); res.GetRecord() == nil {
 		return nil
@@ -127,8 +129,8 @@ type FollowOptions struct {
 }
 
 // Follow is like Each, but it reads a stream, which is faster, and commits nothing. The caller passes a
-// Done to Commit from time to time, and fn may return the error of that. After a broken connection,
-// Follow goes on behind the last record that fn has had.
+// Done to Commit from time to time, and fn may return Commit's error. After a broken connection, Follow
+// resumes after the last record that it passed to fn.
 func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.ConsumeResponse) error) error {
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return err
@@ -136,7 +138,7 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 	var done string
 	var skipped uint64
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
-		var own error // fn's
+		var own error // the error of fn
 		err := c.stream(ctx, done, opt, func(res *logv1.ConsumeResponse) error {
 			done, pause = res.GetDone(), pauseLeast
 			own = deliver(res, &skipped, fn)

@@ -4,8 +4,8 @@
 // With a [Cursor] the cluster remembers how far a consumer is, and a [Queue] shares a topic
 // among workers.
 //
-// Invariant: what it reports as acknowledged, a server acknowledged. A method repeats a
-// request only if its comment says so.
+// Invariant: the package reports a record as acknowledged only if a server acknowledged it. A method
+// repeats a request only if its comment says so.
 //
 // The commands use it, and it is promised to importers. It speaks to one
 // address, a sidecar's or a node's; it does not balance.

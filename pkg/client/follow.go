@@ -16,13 +16,13 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Between two attempts to reach a server.
+// The bounds of the pause between two attempts to reach a server.
 const (
 	pauseLeast = 100 * time.Millisecond
 	pauseMost  = time.Second
 )
 
-// rest waits for d, or until ctx ends, and returns false then.
+// rest waits for d. It returns false if ctx ends first.
 func rest(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -34,19 +34,19 @@ func rest(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// RefusedByTLS returns whether a call failed since one side does not take the other's
-// certificate, or does not speak TLS. Another attempt would end likewise.
+// RefusedByTLS reports whether a call failed because one side rejects the other's certificate, or does
+// not speak TLS. Another attempt would fail the same way.
 func RefusedByTLS(err error) bool {
 	said := status.Convert(err).Message()
 	return strings.Contains(said, "tls: ") || strings.Contains(said, "x509: ")
 }
 
-// isBroken returns whether err is of the connection, and another attempt may succeed.
+// isBroken reports whether err is a failure of the connection after which another attempt may succeed.
 func isBroken(err error) bool {
 	return errors.Is(err, io.ErrUnexpectedEOF) || apierr.Unreached(err) && !RefusedByTLS(err)
 }
 
-// passes returns whether a reader may go on after err.
+// passes reports whether err is transient, so that a reader may try again.
 func passes(err error) bool {
 	switch apierr.ReasonOf(err) {
 	case apierr.ReasonDraining, apierr.ReasonNotRead, apierr.ReasonBehind, apierr.ReasonNotLeader, apierr.ReasonOverloaded:
@@ -55,10 +55,9 @@ func passes(err error) bool {
 	return isBroken(err)
 }
 
-// Follow is Consume that goes on with the next record when its server stops, restarts or cannot
-// be reached. It ends when fn returns an error, when ctx ends, when the server refuses the
-// call, or when another cluster has taken the place of the one that it reads: the same offset
-// is another record there.
+// Follow is like Consume, but resumes with the next record after its server stops, restarts or cannot be
+// reached. It returns when fn fails, ctx ends or the server refuses the call. It also returns when
+// another cluster has replaced the one that it reads, since the same offset is another record there.
 func (c *Client) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
 	return c.Log().Follow(ctx, from, fn)
 }
@@ -66,15 +65,15 @@ func (c *Client) Follow(ctx context.Context, from uint64, fn func(*logv1.Record)
 // Follow is [Client.Follow] for the topic. It ends with TOPIC_NOT_FOUND when the topic is deleted,
 // also if a new topic has taken the name while the server was away.
 func (t *Topic) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
-	reading := ctx // says which cluster's log it is, once that is known
+	reading := ctx // carries the position, which names the cluster, once that is known
 	ours := func(position string) {
 		if position != "" {
-			// A proxy that serves another cluster after its restart refuses it.
+			// A proxy that serves another cluster after its restart refuses this position.
 			reading = metadata.AppendToOutgoingContext(ctx, record.MetadataPosition, position)
 		}
 	}
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
-		var own error // fn's
+		var own error // the error of fn
 		pinned, err := t.Pin(ctx)
 		if err == nil {
 			t = pinned

@@ -13,18 +13,18 @@ import (
 	"github.com/logd-io/logd/internal/lookup"
 )
 
-// How long a client waits before it looks a name up again: while there is no answer ever
-// longer, and after one the least time between two.
+// How long a client waits before it looks a name up again. The pause grows from againMin to againMax
+// while lookups fail. After a success, it is at least againMin.
 const (
 	againMin = time.Second
 	againMax = 10 * time.Second
-	// lookupIn is for one lookup. It is less than a command's -timeout, so that the command says
-	// what is wrong.
+	// lookupIn limits one lookup. It is less than a command's -timeout, so that the command can report
+	// the cause.
 	lookupIn = 10 * time.Second
 )
 
-// names makes the resolvers of a client's connections. They are there instead of gRPC's own,
-// with which a silent nameserver takes five seconds of a call's time for each search domain.
+// names builds the resolvers of a client's connections. They replace gRPC's own, with which a silent
+// nameserver costs a call five seconds for each search domain.
 type names struct{ lookup lookup.Resolver }
 
 // Scheme implements resolver.Builder.
@@ -48,12 +48,12 @@ func (n *names) Build(target resolver.Target, conn resolver.ClientConn, _ resolv
 	return w, nil
 }
 
-// watch tells one connection the addresses of its host.
+// watch looks up the host of one connection and passes the addresses to it.
 type watch struct {
 	names      *names
 	host, port string
 	conn       resolver.ClientConn
-	now        chan struct{} // one token: the addresses do not answer
+	now        chan struct{} // one token: gRPC asks for a new lookup, since the addresses do not answer
 	cancel     context.CancelFunc
 	running    sync.WaitGroup
 }
@@ -91,7 +91,7 @@ func (w *watch) run(ctx context.Context) {
 	}
 }
 
-// tell gives the connection its addresses. gRPC tries them beside each other.
+// tell gives the connection its addresses. gRPC tries them concurrently.
 func (w *watch) tell(addrs []netip.Addr) error {
 	var s resolver.State
 	for _, a := range addrs {

@@ -13,14 +13,13 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// ProduceOnce appends one record and returns its offset. When the outcome of an attempt is not
-// known, or the record cannot be taken at the moment, it sends the record again until ctx ends.
-// The log knows a repeated record by requestID and appends it once, also if a program that was
-// restarted sends it again. Take a new id for each record, a UUID for instance; the log remembers
-// the last 65,536.
+// ProduceOnce appends one record and returns its offset. If the outcome of an attempt is unknown, or the
+// server cannot take the record at the moment, it sends the record again until ctx ends. The log
+// recognizes a repeated record by requestID and appends it once, even if a restarted program sends it
+// again. Use a new id for each record, such as a UUID. The log remembers the last 65,536 ids.
 //
-// With an error whose reason is OUTCOME_UNKNOWN, or that has none, the record may be in the log.
-// That is the error if it was so after any attempt, whatever the last one said.
+// If the error has the reason OUTCOME_UNKNOWN, or no reason, the record may be in the log. If any
+// attempt had an unknown outcome, ProduceOnce returns that error rather than the last attempt's.
 func (c *Client) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Record) (uint64, error) {
 	return c.Log().ProduceOnce(ctx, requestID, rec)
 }
@@ -81,7 +80,7 @@ func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts
 // once repeats a produce with a request id until it succeeds, fails for good, or ctx ends.
 func once[T any](ctx context.Context, requestID string, produce func(context.Context) (T, error)) (T, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
-	var unknown error // of the newest attempt that may have appended the record
+	var unknown error // the error of the newest attempt that may have appended the record
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
 		res, err := produce(ctx)
 		info, _ := apierr.From(err)
@@ -105,7 +104,8 @@ func isTaken(info apierr.Info) bool {
 	return info.Reason == apierr.ReasonConflict && next > expected
 }
 
-// isInputGone returns whether the done of a produce can never count. That settles earlier attempts as in isTaken.
+// isInputGone reports whether the cluster will never accept the done of a produce. That settles earlier
+// attempts as in isTaken.
 func isInputGone(info apierr.Info) bool {
 	return info.Reason == apierr.ReasonAlreadyDone || info.Reason == apierr.ReasonCursorMoved || info.Reason == apierr.ReasonQueueNotFound
 }

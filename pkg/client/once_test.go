@@ -17,8 +17,8 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// answering is a client whose calls have these outcomes, one after the other, the last one for
-// good; nil is offset 7. ids takes the request id of each.
+// answering returns a client whose calls have these outcomes in turn. The last outcome repeats, and nil
+// means offset 7. ids collects the request id of each call.
 func answering(t *testing.T, ids *[]string, outcomes ...error) *client.Client {
 	c, err := client.Dial("127.0.0.1:1", nil, grpc.WithUnaryInterceptor(
 		func(ctx context.Context, _ string, _, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {

@@ -10,11 +10,10 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// DefaultWindow is how many records a Producer has under way at most.
+// DefaultWindow is the default limit for the records that a Producer has in flight.
 const DefaultWindow = 1024
 
-// Acked is how far a producer got. Records are acknowledged in the order they
-// were sent.
+// Acked is the progress of a Producer. Records are acknowledged in the order they were sent.
 type Acked struct {
 	Sent  uint64 // handed to the stream
 	Acked uint64 // the first Acked of them are in the log
@@ -22,15 +21,15 @@ type Acked struct {
 	Last  uint64 // offset of the last one acknowledged; likewise
 }
 
-// ErrProducerClosed is what Send answers after Close.
+// ErrProducerClosed is returned by Send after Close.
 var ErrProducerClosed = errors.New("producer is closed")
 
-// Producer sends records on one stream without waiting for each. One goroutine
-// at a time may Send; Progress may be called by any.
+// Producer sends records on one stream without waiting for each. Only one goroutine at a time may call
+// Send. Any goroutine may call Progress.
 type Producer struct {
 	stream *ProduceStream
 	cancel context.CancelFunc
-	window chan struct{} // one place per record under way; its capacity is the window
+	window chan struct{} // one token per record in flight; its capacity is the window
 	done   chan struct{} // closed when receiving has ended
 
 	mu       sync.Mutex
@@ -39,8 +38,7 @@ type Producer struct {
 	err      error // guarded by mu; why the stream broke, written before done is closed
 }
 
-// Producer opens a stream that lives as long as ctx, until Close. window 0 means
-// DefaultWindow.
+// Producer opens a stream that lives until ctx ends or Close is called. A window of 0 means DefaultWindow.
 func (c *Client) Producer(ctx context.Context, window int) (*Producer, error) {
 	return c.Log().Producer(ctx, window)
 }
@@ -62,7 +60,7 @@ func (t *Topic) Producer(ctx context.Context, window int) (*Producer, error) {
 		window: make(chan struct{}, window),
 		done:   make(chan struct{}),
 	}
-	go p.receive() // takes acknowledgements until the stream ends; Close waits for it
+	go p.receive() // receives acknowledgements until the stream ends; Close waits for it
 	return p, nil
 }
 
@@ -76,7 +74,7 @@ func (p *Producer) receive() {
 			p.err = fmt.Errorf("the server ended the stream with %d records unanswered", p.progress.Sent-p.progress.Acked)
 		case errors.Is(err, io.EOF) && !p.closed:
 			p.err = errors.New("the server ended the stream")
-		case errors.Is(err, io.EOF): // all was answered
+		case errors.Is(err, io.EOF): // every record was acknowledged
 		case err != nil:
 			p.err = err
 		case p.progress.Acked == p.progress.Sent:
@@ -91,16 +89,16 @@ func (p *Producer) receive() {
 		}
 		p.mu.Unlock()
 		if err != nil {
-			p.cancel() // a Send that is blocked in the stream ends
+			p.cancel() // ends a Send that is blocked in the stream
 			return
 		}
 		<-p.window
 	}
 }
 
-// Send hands a record to the stream, and waits while the window is full. It
-// returns an error when the stream is broken: how far it got, Progress tells.
-// The record may be reused after Send returns.
+// Send hands a record to the stream, and waits while the window is full. It returns an error if the
+// stream is broken. Progress then shows which records were acknowledged. The record may be reused after
+// Send returns.
 func (p *Producer) Send(ctx context.Context, record *logv1.Record) error {
 	select {
 	case p.window <- struct{}{}:
@@ -114,10 +112,10 @@ func (p *Producer) Send(ctx context.Context, record *logv1.Record) error {
 		p.mu.Unlock()
 		return ErrProducerClosed
 	}
-	p.progress.Sent++ // before it can be answered
+	p.progress.Sent++ // before the acknowledgement can arrive
 	p.mu.Unlock()
 	if err := p.stream.Send(record); err != nil {
-		<-p.done // what broke it comes from the receiving side
+		<-p.done // receive learns why the stream broke
 		return p.broken()
 	}
 	return nil
@@ -132,15 +130,15 @@ func (p *Producer) broken() error {
 	return p.err
 }
 
-// Progress is how far it got.
+// Progress returns how many records were sent and acknowledged so far.
 func (p *Producer) Progress() Acked {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.progress
 }
 
-// Close says that no more comes, waits until all that was sent is acknowledged
-// or ctx ends, and returns why the stream broke, if it did.
+// Close tells the server that no more records follow, and waits until all are acknowledged or ctx ends.
+// If the stream broke, it returns the reason.
 func (p *Producer) Close(ctx context.Context) error {
 	p.mu.Lock()
 	first := !p.closed

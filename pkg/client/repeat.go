@@ -55,5 +55,6 @@ func outlast(ctx context.Context, d time.Duration) (context.Context, context.Can
 	}
 }
 
-// millis returns d for a request. A duration that is too long stays too long, so the server refuses it.
+// millis returns d in milliseconds for a request. A duration that is too long stays too long, so the
+// server refuses it.
 func millis(d time.Duration) uint32 { return uint32(min(max(d.Milliseconds(), 0), 1<<32-1)) }

@@ -75,8 +75,8 @@ func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Conte
 // may have, and hold up acknowledgements.
 const maxPolling = 64
 
-// lateAnswer is how long after the end of Work's context a record that is on its way is still handled. Dropping it
-// would cost it an attempt.
+// lateAnswer is how long after the end of Work's context a worker still accepts a record that is on its
+// way. Dropping the record would cost it an attempt.
 const lateAnswer = 250 * time.Millisecond
 
 // pool is the state of one call of Work.
@@ -134,7 +134,7 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 	return got, nil
 }
 
-// reporting returns again, which also passes the errors that it accepts to OnError.
+// reporting wraps again, and passes the errors that again accepts to OnError.
 func (p *pool) reporting(again func(error) bool) func(error) bool {
 	return func(err error) bool {
 		ok := again(err)
