@@ -41,7 +41,7 @@ type cluster struct {
 	patience time.Duration // how long a call looks for a leader
 
 	id      string   // uuid, from the first answer on
-	learned []string // addresses of the nodes, by their own word
+	learned []string // addresses of the nodes, as the cluster reports them
 	turn    int
 	conn    *client.Client // nil: the next call connects
 	address string         // of conn
@@ -100,7 +100,7 @@ func (c *cluster) try(ctx context.Context, timeout time.Duration, do func(contex
 // isElsewhere reports whether another node may answer a call that failed with err.
 func isElsewhere(err error) bool {
 	switch info, _ := apierr.From(err); info.Reason {
-	case "": // of the transport, or of an older version
+	case "": // an error of the transport, or from an older version
 		return !errors.As(info.Err(), new(apierr.PermissionDenied))
 	case apierr.ReasonNotLeader, apierr.ReasonDraining, apierr.ReasonOutcomeUnknown, apierr.ReasonNotSent, apierr.ReasonBehind:
 		return true
@@ -150,7 +150,7 @@ func (c *cluster) change(ctx context.Context, change entry.MirrorChange) (refusa
 	return refusal, err
 }
 
-// require is change with a refusal as an error.
+// require is like change, but returns a refusal as an error.
 func (c *cluster) require(ctx context.Context, change entry.MirrorChange) error {
 	refusal, err := c.change(ctx, change)
 	if refusal != "" {

@@ -11,8 +11,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// copyConsumers gives the target the cursors and queues of a description of the source, once it has the records
-// of all topics of that description. So no cursor passes an input whose output in another topic is missing.
+// copyConsumers copies the cursors and queues in a description of the source to the target. It does so
+// only once the target has the records of all topics in that description. So no cursor passes an input
+// whose output in another topic is missing.
 func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 	flowing := make(map[uint64]*pair, len(s.now.pairs))
 	for _, p := range s.now.pairs {

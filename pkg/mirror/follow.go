@@ -18,7 +18,7 @@ const (
 	// readAhead is how many messages of the source wait while the target commits. One has 256 KiB, plus the rest
 	// of an atomic batch.
 	readAhead = 16
-	// copyBytes is the size from which on a copy takes no more messages.
+	// copyBytes is the size at which a copy stops taking more messages.
 	copyBytes = 768 << 10
 	// hurriedPeriod is the time between surveys while a promotion waits.
 	hurriedPeriod = 20 * time.Millisecond
@@ -45,7 +45,7 @@ type session struct {
 	hasCaughtUp bool                // the target has all that the source had at some moment of the run
 }
 
-// Follow copies until ctx ends, and then returns nil. It outlasts every error but a *RefusedError.
+// Follow copies until ctx ends, and then returns nil. It retries after every error except a *RefusedError.
 func (m *Mirror) Follow(ctx context.Context) error {
 	if err := m.run(ctx, &task{patterns: m.cfg.Topics, rate: m.cfg.Rate}); ctx.Err() == nil {
 		return err
@@ -53,7 +53,7 @@ func (m *Mirror) Follow(ctx context.Context) error {
 	return nil
 }
 
-// run runs one session after the other. A hurried one gives up when they copy nothing for the timeout.
+// run runs one session after the other. A hurried run gives up if its sessions copy nothing within the timeout.
 func (m *Mirror) run(ctx context.Context, t *task) error {
 	for pause, moved := retryPause, time.Now(); ; pause = min(2*pause, 4*maxRetryPause) {
 		before := m.records.Load()
@@ -145,8 +145,8 @@ func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, err
 	return nodev1.NewMirrorClient(s.source.conn.Conn()).Read(ctx, s.read)
 }
 
-// isStreamRight reports whether the stream brings the flowing topics of the last survey from where their
-// copies end, and no stopped one.
+// isStreamRight reports whether the stream matches the last survey. It must carry each flowing topic
+// from where its copy ends, and no stopped topic.
 func (s *session) isStreamRight() bool {
 	for _, p := range s.now.pairs {
 		id := p.source.GetId()
@@ -198,7 +198,7 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 		if refusal, err := s.target.change(ctx, bind); err != nil {
 			return err
 		} else if refusal != "" {
-			return errReplan // the next survey tells why
+			return errReplan // the next survey reports the reason
 		}
 	}
 	err := s.target.call(ctx, callTimeout, func(ctx context.Context, leader nodev1.MirrorClient) error {

@@ -63,7 +63,7 @@ func choose(d *nodev1.Description, peer string, states ...entry.MirrorOp) (*node
 	return nil, fmt.Errorf("cluster %s, and not %s", strings.Join(peers, ", "), peer)
 }
 
-// report returns the status of what look or compare has returned. It fails only if the target did.
+// report converts the result of look or compare to a Status. It fails only if the target has failed.
 func report(c *comparison, err error) (Status, error) {
 	if c == nil {
 		return Status{}, err
@@ -82,9 +82,9 @@ func (m *Mirror) Status(ctx context.Context, peer string) (Status, error) {
 	return m.judgeLag(s), err
 }
 
-// Promote has the target take over. It catches up, seals the source, copies the rest, and sets the target's
-// fence. If a step fails, it returns the status with ErrIncomplete, unless force is set. It may be repeated
-// after any failure.
+// Promote makes the target take over. It catches up, seals the source, copies the rest, and sets the
+// target's fence. If a step fails, it returns the status with ErrIncomplete, unless force is set. It may
+// be repeated after any failure.
 func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, error) {
 	c, silent := m.look(ctx, peer)
 	if c == nil || stateOf(c.link) == entry.Promote {
@@ -147,7 +147,7 @@ func (m *Mirror) seal(ctx context.Context, link *nodev1.MirrorLink) error {
 	return m.source.require(ctx, entry.MirrorChange{Op: entry.Seal, Peer: m.target.id, Patterns: link.GetPatterns()})
 }
 
-// Seal has the source refuse records for the mirror's topics, and returns the status after that.
+// Seal makes the source refuse records for the mirror's topics, and returns the status after that.
 func (m *Mirror) Seal(ctx context.Context) (Status, error) {
 	c, err := m.look(ctx, "")
 	if err == nil {
@@ -159,7 +159,7 @@ func (m *Mirror) Seal(ctx context.Context) (Status, error) {
 	return report(m.compare(ctx, c.link))
 }
 
-// Unseal has the source take records again. It needs no target; peer chooses among several.
+// Unseal makes the source take records again. It needs no target; peer chooses among several.
 func (m *Mirror) Unseal(ctx context.Context, peer string) (patterns []string, _ error) {
 	source, err := m.source.describe(ctx, nil, nil)
 	if err != nil {
@@ -180,8 +180,9 @@ type Skipped struct {
 	To     uint64 `json:"to"`
 }
 
-// Skip has the copies that match and have a gap go on at the source's lowest offset, if confirm returns nil. Offsets
-// have no holes, so these copies give up their records. It returns the gaps with an error if a copy has not caught up.
+// Skip moves each matching copy that has a gap forward to the source's lowest offset, if confirm returns
+// nil. Offsets have no holes, so these copies give up their records. If a copy has not caught up, Skip
+// returns the gaps with an error.
 func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func([]Skipped) error) (gaps []Skipped, _ error) {
 	if err := patterns.Check(); err != nil {
 		return nil, err
@@ -210,7 +211,7 @@ func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func
 			return nil, err
 		}
 	}
-	// The source's lowest offset moves on, so the copy begins before a running mirror would notice.
+	// The source's lowest offset keeps rising, so copy at once rather than wait for a running mirror to notice.
 	if err := m.run(ctx, &task{isHurried: true, hasLink: true, rate: m.cfg.Rate}); err != nil {
 		return gaps, err
 	}

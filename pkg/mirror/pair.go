@@ -27,7 +27,7 @@ const (
 	Refused   State = "refused" // by a limit of the target
 )
 
-// pair is the topics of one name in both clusters. Either may be nil.
+// pair holds the source's and the target's topic of one name. Either may be nil.
 type pair struct {
 	name           string
 	source, target *nodev1.MirrorTopic
@@ -36,8 +36,8 @@ type pair struct {
 	next           uint64 // the first offset of the source that the target lacks
 }
 
-// comparison is both clusters at about one moment. The target is described first, so that the source has all that
-// the target has copied.
+// comparison describes both clusters at about one moment. The target is described first, so that the
+// source has all that the target has copied.
 type comparison struct {
 	source, target *nodev1.Description // source is nil if it does not answer
 	link           *nodev1.MirrorLink  // of the target, to the source
@@ -98,10 +98,10 @@ func (c *comparison) judgePromoted(p *pair) {
 	}
 }
 
-// judgeNew sets the state of a topic that is no copy, and where its copy would begin.
+// judgeNew sets the state of a topic that is not a copy, and the offset at which its copy would begin.
 func (c *comparison) judgeNew(p *pair) {
 	src, dst := p.source, p.target
-	// On the way back, the source knows how much of this very topic it once copied.
+	// When mirroring back, the source knows how much of this same topic it once copied.
 	back := src.GetOrigin()
 	isBack := back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == dst.GetId()
 	switch {
@@ -131,7 +131,7 @@ func (c *comparison) judgeCopy(p *pair) {
 	p.state, p.next = Copying, p.target.GetNext()
 	switch {
 	case c.source == nil:
-	case src == nil && origin.GetTopicId() >= c.source.GetNextTopicId(): // a quicker mirror has met it
+	case src == nil && origin.GetTopicId() >= c.source.GetNextTopicId(): // a faster mirror has copied a topic that is newer than this description
 	case src == nil:
 		p.state = Deleted
 	case src.GetId() != origin.GetTopicId():
@@ -154,7 +154,7 @@ func (p *pair) checkGap() {
 // isFlowing reports whether the mirror reads the topic.
 func (p *pair) isFlowing() bool { return p.state == Copying && p.source != nil }
 
-// needsBinding reports whether the target lacks the copy, or news about its origin.
+// needsBinding reports whether the target lacks the copy, or has outdated facts about its origin.
 func (p *pair) needsBinding() bool {
 	o := p.target.GetOrigin()
 	return p.state == New || (p.isFlowing() || p.state == Gap) && (p.source.GetNext() > o.GetSeen() || p.source.GetRetainNanos() != o.GetRetainNanos())

@@ -107,7 +107,8 @@ func (s *session) attach(ctx context.Context, source, target *nodev1.Description
 	return nil, errReplan
 }
 
-// bind makes the new topics of c copies, and tells the target how far the source has come. Afterwards no pair is New.
+// bind turns the new topics of c into copies, and tells the target how far the source has come.
+// Afterwards no pair is New.
 func (s *session) bind(ctx context.Context, c *comparison) error {
 	var bindings []entry.Binding
 	fresh := map[string]*pair{}
