@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// full is a filesystem on which nothing new can be made while it is on.
+// full is a filesystem that refuses new files while on is set.
 type full struct {
 	vfs.FS
 	on bool

@@ -41,7 +41,7 @@ type world struct {
 	t    *testing.T
 	ca   *tlstest.CA
 	dir  string
-	join []string // gossip of the nodes that run
+	join []string // gossip addresses of the running nodes
 
 	heartbeat time.Duration // Raft's
 }
@@ -103,7 +103,7 @@ func (n *node) drain() {
 	require.NoError(n.t, n.Close())
 }
 
-// crash cuts a node off.
+// crash stops a node abruptly.
 func (n *node) crash() {
 	n.t.Helper()
 	require.NoError(n.t, n.Close())
@@ -158,8 +158,8 @@ func (w *world) dial(n *node, role tlsconf.Role) *grpc.ClientConn {
 	return conn
 }
 
-// produce appends at the one of nodes that leads, which may be another by the time it is
-// asked: a busy machine is enough for an election.
+// produce appends at the leader among nodes. The leader may change before the call arrives, since a busy
+// machine is enough for an election.
 func (w *world) produce(value string, nodes ...*node) (offset uint64) {
 	w.t.Helper()
 	ctx := metadata.AppendToOutgoingContext(testutil.Context(w.t, patience), "logd-request-id", fmt.Sprint(rand.Uint64()))
@@ -276,7 +276,7 @@ func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
 	require.Equal(t, off+1, w.produce("after", rest...))
 
 	conf := w.config(name, 3)
-	conf.RetryJoin = nil // it remembers
+	conf.RetryJoin = nil // the node remembers its peers
 	back := w.start(conf)
 	require.Equal(t, id, back.ID())
 	require.Equal(t, []string{addr, gossip, admin}, []string{back.Addr(), back.GossipAddr(), back.AdminAddr()})
@@ -284,7 +284,7 @@ func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
 	w.requireReads(back, off+1, "after")
 }
 
-// SIGTERM hands leadership on, and takes nobody out of the cluster.
+// SIGTERM hands leadership over, and removes no node from the cluster.
 func TestDrainHandsLeadershipOn(t *testing.T) {
 	w := newWorld(t)
 	w.heartbeat = 3 * time.Second // a busy machine causes no election
@@ -304,8 +304,8 @@ func TestDrainHandsLeadershipOn(t *testing.T) {
 	w.produce("goes on", rest...)
 }
 
-// A node with another name's certificate, a certificate for something else, a
-// directory in use, a port in use: each is said, and nothing is left open.
+// Open reports each of these problems and leaves nothing open: a certificate with another name or for
+// another purpose, a directory in use, and a port in use.
 func TestOpenSaysWhatIsWrong(t *testing.T) {
 	w := newWorld(t)
 	first := w.start(w.config("n1", 1))

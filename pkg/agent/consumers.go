@@ -23,7 +23,7 @@ const (
 	maxFailing = 20
 	// namedFrom is the lag from which a consumer displaces another. So the series of a healthy cluster stay the same.
 	namedFrom = time.Minute
-	// A survey serves surveyRest times as long as it took, and at most surveyLife.
+	// A survey is reused for surveyRest times as long as it took, and at most for surveyLife.
 	surveyRest = 50
 	surveyLife = time.Minute
 )

@@ -34,8 +34,8 @@ func TestNoDataDirWithoutACertificate(t *testing.T) {
 	require.NoDirExists(t, c.DataDir)
 }
 
-// A data directory is made for its owner alone, and one that others can get at is told
-// of: it is not refused, since some volumes are mounted like that.
+// A new data directory is accessible only to its owner. One that others can access causes only a
+// warning, since some volumes are mounted like that.
 func TestDataDirOpenToOthersIsTold(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)

@@ -161,8 +161,8 @@ type refusal struct {
 	err     error
 }
 
-// tellsMore returns whether r says more than was. The decision of a leader says more than a node
-// that knows no leader.
+// tellsMore reports whether r is more informative than was. A leader's decision is more informative than
+// the answer of a node that knows no leader.
 func (r refusal) tellsMore(was refusal) bool {
 	return was.err == nil || r.isDecision() && !was.isDecision()
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// What a node says of why it is not taken in is the leader's word, when there is one,
-// and not that another node knows of no leader.
+// A node that cannot join reports the leader's reason if it has one, rather than that another node knows
+// no leader.
 func TestWhatTellsMostIsSaid(t *testing.T) {
 	reads := func(err interface{ GRPCStatus() *status.Status }) refusal {
 		return refusal{"n2", err.GRPCStatus().Err()}
@@ -33,8 +33,8 @@ func TestWhatTellsMostIsSaid(t *testing.T) {
 	}
 }
 
-// What another node said is told in its words: gRPC's, and the field of a request that no
-// operator has written, are left out, and what this node adds stays.
+// plain keeps the other node's message and the context that this node adds. It drops gRPC's words and
+// the field of the request, which no operator has written.
 func TestPlain(t *testing.T) {
 	invalid := apierr.Invalid{Field: "id", Why: "remove that id first"}.GRPCStatus().Err()
 	for want, err := range map[string]error{

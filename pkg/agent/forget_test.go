@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// 'logd bootstrap forget' may die at any of its changes, and the node be started
-// without it being run again. From the first change on it is a new node, which must
-// not wait for a cluster that knows only its old id; before, nothing is different.
+// 'logd bootstrap forget' may die at any of its changes, and the node may start before the command is
+// repeated. After the first change the node is new, and must not wait for a cluster that knows only its
+// old id. Before that change, the node is unchanged.
 func TestForgettingThatWasInterruptedIsFinishedByTheNode(t *testing.T) {
 	const uuid = "11111111-1111-4111-8111-111111111111"
 	w := newWorld(t)
@@ -40,7 +40,7 @@ func TestForgettingThatWasInterruptedIsFinishedByTheNode(t *testing.T) {
 		promise := bootstrap.Promise{Cluster: uuid, Initiator: id, Servers: []string{id, "n2.00000002", "n3.00000003"}}
 		require.NoError(t, store.Make(promise))
 
-		// What the command does.
+		// Do what the command does.
 		disk := changes(n)
 		o, err := offline.Open(disk, c.DataDir, "raft")
 		require.NoError(t, err)

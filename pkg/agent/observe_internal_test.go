@@ -18,8 +18,7 @@ type world struct {
 	slow    uint64
 }
 
-// What people are told of a change in the cluster or in the node, and that nothing
-// else is.
+// Each change in the cluster or the node causes the expected events, and no others.
 func TestWhatAChangeIsTold(t *testing.T) {
 	peers := func(ps ...replica.Peer) []replica.Peer { return ps }
 	a, b := replica.Peer{ID: "a.1", Voter: true}, replica.Peer{ID: "b.2", Voter: true}
@@ -87,7 +86,7 @@ func TestWhatAChangeIsTold(t *testing.T) {
 	}
 }
 
-// What a node that was there before its observer has is no news.
+// The state that a node had before its observer started is not reported as a change.
 func TestWhatIsFoundAtTheStart(t *testing.T) {
 	o := &observer{Agent: &Agent{id: "a.1", events: events.New()}}
 	o.look(replica.View{

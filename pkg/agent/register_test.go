@@ -47,7 +47,7 @@ func isMember(t *testing.T, s *zktest.Server, addrs ...string) {
 func TestANodeIsRegisteredWhileItIsReady(t *testing.T) {
 	s := zktest.New(t)
 	elsewhere := newWorld(t)
-	waiting := elsewhere.start(registers(elsewhere.config("n2", 2), s.Addr())) // for ever: nobody else comes
+	waiting := elsewhere.start(registers(elsewhere.config("n2", 2), s.Addr())) // waits forever, since no other node joins
 	w := newWorld(t)
 	n := w.start(registers(w.config("n1", 1), s.Addr()))
 	n.until("ready", ready)

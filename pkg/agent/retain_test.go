@@ -19,7 +19,7 @@ import (
 // lines is a log that is read while it is written.
 type lines struct{ testutil.Log }
 
-// with gives the lines that have what.
+// with returns the lines that contain what.
 func (l *lines) with(what string) (found []string) {
 	for _, line := range strings.Split(l.String(), "\n") {
 		if strings.Contains(line, what) {
@@ -29,8 +29,8 @@ func (l *lines) with(what string) (found []string) {
 	return found
 }
 
-// A minute where a month was meant deletes what there is, at once and for good. The log
-// and the page say how much that is; of a change that deletes nothing they say nothing.
+// A minute where a month was meant deletes records at once and for good. The log and the page report how
+// many. They do not report a change that deletes nothing.
 func TestAChangeOfRetainSaysWhatItDeletes(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)
@@ -54,7 +54,7 @@ func TestAChangeOfRetainSaysWhatItDeletes(t *testing.T) {
 	reload(config.Retain{Age: 30 * 24 * time.Hour, Size: 1 << 40})
 	require.Empty(t, log.with(told))
 
-	reload(config.Retain{Age: time.Nanosecond}) // a machine is quick: the tenth may not be a millisecond old
+	reload(config.Retain{Age: time.Nanosecond}) // on a fast machine, the tenth record may be less than a millisecond old
 	warned := log.with(told)
 	require.Len(t, warned, 1)
 	for _, part := range []string{"[WARN]", "records=10", "bytes=", "lowest=0", "lowest_after=10", "left=0", "age=1ns"} {

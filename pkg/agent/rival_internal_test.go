@@ -9,8 +9,8 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// Two processes hold one id, and ask each other in every order, while each learns more in
-// between. Never do both give way, and in the end one has.
+// Two processes hold one id, and ask each other in every order, while each learns more in between. They
+// never both yield, and in the end one does.
 func TestOneOfTwoGoesOn(t *testing.T) {
 	const (
 		ask1    = iota // the first process reads the hold of the second
@@ -70,9 +70,9 @@ func TestOneOfTwoGoesOn(t *testing.T) {
 	}
 }
 
-// What a process is known by decides in this order, whichever of the two looks.
+// The fields of a hold decide in this order, whichever process compares them.
 func TestFirmerHold(t *testing.T) {
-	holds := []*nodev1.Hold{ // each is isFirmer than the one before
+	holds := []*nodev1.Hold{ // each is firmer than the one before
 		{},
 		{Age: 5},
 		{Settled: true},
@@ -92,12 +92,12 @@ func TestFirmerHold(t *testing.T) {
 	}
 }
 
-// A process that is slow to learn never holds the id less firmly than it did.
+// A process's hold on the id never becomes weaker.
 func TestAHoldNeverShrinks(t *testing.T) {
 	next := &nodev1.Hold{Term: 3, Index: 9}
 	h := &hold{process: "a", look: func() *nodev1.Hold { return &nodev1.Hold{Term: next.GetTerm(), Index: next.GetIndex()} }}
 	require.Equal(t, uint64(9), h.tell().GetIndex())
-	next = &nodev1.Hold{} // Raft stops, for one
+	next = &nodev1.Hold{} // for example, Raft stops
 	require.Equal(t, uint64(3), h.tell().GetTerm())
 	require.Equal(t, uint64(9), h.tell().GetIndex())
 	require.True(t, h.yields(&nodev1.Hold{Term: 4}, "b"))

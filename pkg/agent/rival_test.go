@@ -19,8 +19,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// copied gives the configuration of a node whose data directory was copied to another
-// machine. A node that runs may rename a file meanwhile, and then the copy begins again.
+// copied returns the configuration of a node whose data directory was copied to another machine. If a
+// running node renames a file meanwhile, the copy begins again.
 func (w *world) copied(c config.Node) config.Node {
 	w.t.Helper()
 	c.DataDir = filepath.Join(w.t.TempDir(), "copy")
@@ -31,7 +31,7 @@ func (w *world) copied(c config.Node) config.Node {
 	return elsewhere(c)
 }
 
-// elsewhere is another machine: the ports are those of before.
+// elsewhere returns c with the address of another machine and the same ports.
 func elsewhere(c config.Node) config.Node {
 	c.BindAddr = testutil.Loopback(c.DataDir + " elsewhere")
 	return c
@@ -50,7 +50,7 @@ func conflicts(t *testing.T, n *node) {
 	require.NoError(t, n.Close())
 }
 
-// alone is a cluster of one node that was ready and has stopped.
+// alone returns the configuration of a one-node cluster that was ready and has stopped.
 func (w *world) alone() config.Node {
 	w.t.Helper()
 	w.heartbeat = 100 * time.Millisecond // no other node can begin an election
@@ -62,8 +62,8 @@ func (w *world) alone() config.Node {
 	return c
 }
 
-// A copy of a data directory is started. The process that was there goes on, whichever of
-// the two hears of the other first.
+// A process starts on a copy of a data directory. The original process continues, whichever of the two
+// hears of the other first.
 func TestACopyEnds(t *testing.T) {
 	t.Run("the node runs", func(t *testing.T) {
 		w := newWorld(t)

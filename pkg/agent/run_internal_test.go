@@ -9,8 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A disk that hangs holds a part of the node for ever, and the process ends all
-// the same.
+// The process ends even if a disk that hangs blocks a part of the node forever.
 func TestAFatalFaultDoesNotWaitForWhatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fault := errors.New("the disk hangs")

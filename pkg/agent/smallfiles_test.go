@@ -19,8 +19,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// damages is what happens to small files: after a power loss, under a full disk, and in an
-// editor. nil: the file is gone.
+// damages lists what a power loss, a full disk or an editor can do to a small file. A nil result means
+// that the file is gone.
 var damages = map[string]func(text []byte) []byte{
 	"cut short":         func(b []byte) []byte { return b[:len(b)/2] },
 	"zeros":             func(b []byte) []byte { return make([]byte, len(b)) },
@@ -49,7 +49,7 @@ func (w *world) stopped() stopped {
 	return s
 }
 
-// copied gives the configuration for a copy of the directory, in which change was at work.
+// copied returns the configuration for a copy of the directory, after change has modified the copy.
 func (s stopped) copied(t *testing.T, change func(dir string)) config.Node {
 	t.Helper()
 	c := s.Node
@@ -59,7 +59,7 @@ func (s stopped) copied(t *testing.T, change func(dir string)) config.Node {
 	return c
 }
 
-// opens opens the node, requires that it is who it was, and returns what it warns of.
+// opens opens the node, requires that its identity is unchanged, and returns its warnings.
 func (s stopped) opens(t *testing.T, c config.Node) string {
 	t.Helper()
 	var log bytes.Buffer
@@ -71,7 +71,7 @@ func (s stopped) opens(t *testing.T, c config.Node) string {
 	return log.String()
 }
 
-// damage does to a file what damages say.
+// damage applies one of damages to a file.
 func damage(t *testing.T, name string, how func([]byte) []byte) {
 	t.Helper()
 	text, err := os.ReadFile(name)
@@ -83,8 +83,8 @@ func damage(t *testing.T, name string, how func([]byte) []byte) {
 	require.NoError(t, os.WriteFile(name, text, 0o600))
 }
 
-// Each small file of a node, with each damage: the node is who it was, in the cluster where
-// it was, and at the next start nothing is to be mended any more.
+// After any damage to any small file, the node keeps its id and its cluster, and the next start has
+// nothing left to repair.
 func TestSmallFiles(t *testing.T) {
 	s := newWorld(t).stopped()
 	files := []string{"gossip.keyring"}
@@ -113,7 +113,7 @@ func TestSmallFiles(t *testing.T) {
 	}
 }
 
-// What forbids a node to start does so damaged, too, and says what to do.
+// A file that forbids a node to start still does so when it is damaged, and the error says what to do.
 func TestMarksThatAreDamaged(t *testing.T) {
 	s := newWorld(t).stopped()
 	for file, does := range map[string]string{"diverged": "start it with an empty data_dir", "unfinished": "run logd recover again"} {
@@ -137,8 +137,7 @@ func TestMarksThatAreDamaged(t *testing.T) {
 	}
 }
 
-// A node takes no id and no cluster that its files do not tell for certain, and says what
-// to do.
+// A node refuses to guess an id or a cluster that its files leave uncertain, and the error says what to do.
 func TestNamesThatCannotBeKnown(t *testing.T) {
 	s := newWorld(t).stopped()
 	remove := func(dir string, names ...string) {
@@ -214,8 +213,8 @@ func TestAPromiseThatIsDamaged(t *testing.T) {
 	require.ErrorContains(t, err, "promise")
 	require.ErrorContains(t, err, "remove its data_dir")
 
-	// Bound to the cluster, the node needs the promise no more, and the cluster's uuid is known
-	// from either.
+	// Once it is bound to the cluster, the node does not need the promise. Either file gives the
+	// cluster's uuid.
 	require.NoError(t, datadir.WriteClusterID(vfs.OS{}, filepath.Join(c.DataDir, "raft"), uuid))
 	a, err = agent.Open(c, agent.Deps{})
 	require.NoError(t, err)

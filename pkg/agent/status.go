@@ -163,7 +163,7 @@ func (a *Agent) Follow(ctx context.Context, f func()) {
 	}
 }
 
-// aloneReason returns a text that says so if gossip sees no other live node, and "" otherwise.
+// aloneReason returns the text to add to a reason if gossip sees no other live node, and "" otherwise.
 func (a *Agent) aloneReason() string {
 	for _, m := range a.gossip.Members() {
 		if m.ID != a.id && m.Role == membership.RoleStorage && m.State == membership.Alive {

@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// A node that came back without its data is told from one that joins for the first time, by
-// every other node, and also when gossip has forgotten what it was.
+// Every other node distinguishes a node that came back without its data from one that joins for the
+// first time, even if gossip has forgotten the old id.
 func TestMarkReturned(t *testing.T) {
 	const was, is = "n2.00000002", "n2.aaaaaaaa"
 	peers := []replica.Peer{{ID: "n1.00000001", Voter: true}, {ID: was, Voter: true}}

@@ -58,7 +58,7 @@ func (o *operated) write(topic string, records, size int) {
 	}
 }
 
-// lists waits until the topics are those, each as "name lowest-next age".
+// lists waits until the topics equal want, each as "name lowest-next age".
 func (o *operated) lists(want ...string) {
 	o.t.Helper()
 	testutil.Eventually(o.t, patience, func() error {
