@@ -2,11 +2,10 @@ package membership
 
 import "errors"
 
-// QueriesOnTheirWay is how many of Serf's queries this member still passes on.
+// QueriesOnTheirWay returns how many of Serf's queries this member still passes on.
 func (g *Gossip) QueriesOnTheirWay() string { return g.serf.Stats()["query_queue"] }
 
-// OpenHeld is Open of a member that takes no event from Serf until release, which
-// must be called.
+// OpenHeld is like Open, but the member takes no event from Serf until release. The caller must call release.
 func OpenHeld(cfg Config) (g *Gossip, release func(), err error) {
 	held := make(chan struct{})
 	g, err = open(cfg, func(g *Gossip) { g.held = held })
@@ -26,7 +25,7 @@ func (g *Gossip) FillEvents() error {
 	return nil
 }
 
-// EventsFull is nil when there is no room for an event.
+// EventsFull returns nil if there is no room for an event.
 func (g *Gossip) EventsFull() error {
 	if len(g.events) < cap(g.events) {
 		return errors.New("there is room for events")
@@ -34,10 +33,10 @@ func (g *Gossip) EventsFull() error {
 	return nil
 }
 
-// Deafen throws away what comes over UDP, or no longer.
+// Deafen sets whether the member drops all UDP packets.
 func (g *Gossip) Deafen(deaf bool) { g.transport.deaf.Store(deaf) }
 
-// SayTags has Serf say tags at once, and answers what Serf thinks of them.
+// SayTags makes Serf announce the tags at once. It returns the error of our check, or else Serf's.
 func (g *Gossip) SayTags(t Tags) (ours, serfs error) {
 	tags, err := encodeTags(g.role, t)
 	if err != nil {

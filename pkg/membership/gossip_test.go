@@ -45,7 +45,7 @@ func TestFailedStaysAndLeftLeaves(t *testing.T) {
 
 	before := n1.Members()
 	held := fmt.Sprint(before)
-	require.NoError(t, n3.stop()) // dies without a word
+	require.NoError(t, n3.stop()) // stops without leaving
 	for _, g := range []*running{n1, n2, p1} {
 		sees(t, g, "n1:alive", "n2:alive", "n3:failed", "p1:alive")
 	}
@@ -55,7 +55,7 @@ func TestFailedStaysAndLeftLeaves(t *testing.T) {
 	for _, g := range []*running{n1, p1} {
 		sees(t, g, "n1:alive", "n2:left", "n3:failed", "p1:alive")
 	}
-	// Events about itself ended no Run: not its own leave, not the others' death.
+	// No Run has ended, neither by its member's own leave nor by the death of others.
 	for _, g := range []*running{n1, n2, p1} {
 		require.Empty(t, g.ended)
 	}
@@ -68,11 +68,11 @@ func TestTagsSpread(t *testing.T) {
 	n2 := start(t, cfg)
 	sees(t, n1, "n1:alive", "n2:alive")
 
-	for i := range 50 { // only the newest needs to be said
+	for i := range 50 { // only the newest needs to be announced
 		n2.SetTags(func(tags *membership.Tags) { tags.RPCAddr = fmt.Sprintf("n2:%d", i) })
 	}
 	n2.SetTags(func(tags *membership.Tags) { tags.Draining, tags.Cluster = true, uuidA })
-	// Too long to be said: dropped, and what was said stays.
+	// Tags that are too long are dropped, and the previous ones stay.
 	n2.SetTags(func(tags *membership.Tags) { tags.Version = strings.Repeat("v", 600) })
 	for _, g := range []*running{n1, n2} {
 		testutil.EventuallyOn(t, bound, g.Changes, func() error {
@@ -105,7 +105,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			sees(t, n1, "n1:alive")
 		})
 	}
-	// The cluster still takes those that belong.
+	// The cluster still admits its own members.
 	good := start(t, config("n3", membership.RoleStorage))
 	n, err := good.Join([]string{n1.Addr()})
 	require.NoError(t, err)
@@ -127,7 +127,7 @@ func TestMembersOfAnotherClusterAreKeptOut(t *testing.T) {
 	_, err = a2.Join([]string{a1.Addr()})
 	require.NoError(t, err)
 	sees(t, a1, "a1:alive", "a2:alive")
-	// By way of one that is in neither, they still do not meet.
+	// The two clusters do not meet through a member that is in neither.
 	_, err = b1.Join([]string{a2.Addr()})
 	require.NoError(t, err)
 	sees(t, a2, "a1:alive", "a2:alive", "b1:alive")
@@ -143,7 +143,7 @@ func TestMembersOfAnotherClusterAreKeptOut(t *testing.T) {
 	sees(t, b1, "a2:alive", "b1:alive")
 }
 
-// A member of another program, with the right key, is not listed and hurts nobody.
+// A member of another program, with the right key, is not listed and does no harm.
 func TestMembersWithoutARoleAreKeptOut(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
 	c := serf.DefaultConfig()
@@ -154,7 +154,7 @@ func TestMembersWithoutARoleAreKeptOut(t *testing.T) {
 	s, err := serf.Create(c)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Shutdown()) }()
-	_, _ = s.Join([]string{n1.Addr()}, true) // refused here or, by its absence, below
+	_, _ = s.Join([]string{n1.Addr()}, true) // either this fails, or the member is absent below
 	n2 := start(t, config("n2", membership.RoleStorage))
 	_, err = n2.Join([]string{n1.Addr()})
 	require.NoError(t, err)
@@ -174,12 +174,12 @@ func TestRestartRejoinsFromTheSnapshot(t *testing.T) {
 	require.NoError(t, n2.stop())
 	sees(t, n1, "n1:alive", "n2:failed")
 
-	cfg.BindAddr = n2.Addr() // the same address, and nobody to join
+	cfg.BindAddr = n2.Addr() // the same address, and no address to join
 	again := start(t, cfg)
 	sees(t, again, "n1:alive", "n2:alive")
 	sees(t, n1, "n1:alive", "n2:alive")
 
-	// Also after it left: then it was an operator who started it again.
+	// It also rejoins after it has left, since an operator must have started it again.
 	require.NoError(t, again.Leave())
 	sees(t, n1, "n1:alive", "n2:left")
 	require.NoError(t, again.stop())
@@ -188,8 +188,7 @@ func TestRestartRejoinsFromTheSnapshot(t *testing.T) {
 	sees(t, n1, "n1:alive", "n2:alive")
 }
 
-// One that was removed is forgotten by everybody; a word too much about one that is alive
-// does no harm.
+// All members forget a removed member. Forgetting a live member by mistake does no harm.
 func TestForget(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
 	join := func(id string, role membership.Role) *running {
@@ -214,8 +213,8 @@ func TestForget(t *testing.T) {
 	}
 }
 
-// All nodes come back at other addresses, and find each other. The proxy knows only
-// where they were; they remember where it is.
+// All nodes come back at other addresses, and find each other. The proxy knows only their old addresses,
+// but they remember the proxy's.
 func TestInCompanyTheRememberedAreAskedToo(t *testing.T) {
 	p1 := start(t, config("p1", membership.RoleProxy))
 	cfg := config("n1", membership.RoleStorage)
@@ -269,7 +268,7 @@ func counter(t *testing.T, reg *prometheus.Registry, name string) float64 {
 	return 0
 }
 
-// A peer that accepts and says nothing holds a Join; Close ends it.
+// A peer that accepts and stays silent blocks a Join. Close ends the Join.
 func TestCloseEndsAJoin(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -21,7 +21,7 @@ const (
 	// maxKeys bounds the ring, since memberlist tries every key on a packet that none of them
 	// opens.
 	maxKeys = 8
-	// keyTries is how often members are asked that do not answer.
+	// keyTries is the number of attempts to reach members that do not answer.
 	keyTries = 3
 	// maxKeyringBytes is far more than maxKeys keys take.
 	maxKeyringBytes = 64 << 10

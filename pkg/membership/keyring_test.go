@@ -55,12 +55,12 @@ func TestKeysAreRotated(t *testing.T) {
 
 	_, err = n1.UseKey(after, false)
 	refused(t, err, "no member has a key")
-	ring, err = p1.InstallKey(next) // whoever is asked
+	ring, err = p1.InstallKey(next) // any member can do it
 	require.NoError(t, err)
 	require.ElementsMatch(t, []membership.Key{{ID: before, Has: 3, Speaks: 3}, {ID: after, Has: 3}}, ring.Keys)
 
-	// A proxy that comes with the old key only would be cut off: one that comes when
-	// nobody passes the news of the new one on any more.
+	// A proxy that joins with only the old key would be cut off. It joins once the members have stopped
+	// passing the new key on.
 	for _, g := range []*running{n1, n2, p1} {
 		testutil.Eventually(t, time.Minute, func() error {
 			if n := g.QueriesOnTheirWay(); n != "0" {
@@ -97,7 +97,7 @@ func TestKeysAreRotated(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o600), info.Mode().Perm())
 
-	// Who has the old key alone is out; who has both comes in.
+	// A member with only the old key cannot join. A member with both keys can.
 	stale := start(t, config("x1", membership.RoleProxy))
 	_, err = stale.Join([]string{n1.Addr()})
 	require.Error(t, err)
@@ -107,7 +107,7 @@ func TestKeysAreRotated(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A node that is down has only the keys of before.
+// A node that is down has only the old keys.
 func TestKeysWaitForNodesThatAreDown(t *testing.T) {
 	n1, n2, p1, _ := keyed(t)
 	require.NoError(t, p1.stop()) // a proxy that is gone comes back with its configuration
@@ -127,7 +127,7 @@ func TestKeysWaitForNodesThatAreDown(t *testing.T) {
 	refused(t, err, "n2")
 }
 
-// One that was removed does not come back, and is not waited for.
+// A removed node does not come back, so changes of keys do not wait for it.
 func TestKeysDoNotWaitForNodesThatAreGone(t *testing.T) {
 	conf := config("n1", membership.RoleStorage)
 	conf.Gone = func(id string) bool { return id == "n2" }
@@ -172,8 +172,8 @@ func TestKeysWithoutEncryption(t *testing.T) {
 	refused(t, err, "not encrypted")
 }
 
-// Serf writes the file in place. What a power loss leaves of it must not keep the
-// node down, and the keys in it must not get into the log.
+// Serf writes the file in place. A file that a power loss has damaged must not keep the node down, and
+// its keys must not get into the log.
 func TestKeyringThatIsDamaged(t *testing.T) {
 	for name, text := range map[string]string{"empty": "", "half": `["MDEyMzQ1`, "no list": "{}", "no keys": "[]", "no key": `["a"]`} {
 		t.Run(name, func(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-// bound is for a machine that hangs; nothing here takes near as long.
+// bound ends a test on a machine that hangs. Nothing here takes nearly as long.
 const bound = time.Minute
 
 var key = []byte("0123456789abcdef0123456789abcdef")
@@ -56,7 +56,7 @@ func run(t *testing.T, g *membership.Gossip) *running {
 	return r
 }
 
-// id is who a member is to itself.
+// id returns the member's id from its own list of members.
 func (r *running) id(t *testing.T) string {
 	t.Helper()
 	for _, m := range r.Members() {

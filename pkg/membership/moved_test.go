@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 )
 
-// A node that comes back at another address, before the others have missed it, goes
-// on, and is found there by all.
+// A node that comes back at another address before the others have missed it keeps running, and all
+// members find it there.
 func TestANodeMoves(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
 	join := func(id string) *running {
@@ -41,7 +41,7 @@ func TestANodeMoves(t *testing.T) {
 	require.Empty(t, n2.ended)
 }
 
-// Two processes have one id. Which of them ends is what Ask says, with UDP and without it.
+// Two processes have one id. Ask decides which of them ends, with UDP and without it.
 func TestTwoWithOneID(t *testing.T) {
 	for name, tc := range map[string]struct {
 		answer membership.Answer

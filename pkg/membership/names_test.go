@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 )
 
-// Members are joined by name. Where their nodes are is known then without a nameserver.
+// Members join by host name. Afterwards the addresses of their nodes are known without a nameserver.
 func TestJoiningByName(t *testing.T) {
 	s := dnstest.New(t)
 	s.Set("n1.test.", "127.0.0.1", "::1") // nothing listens at the latter

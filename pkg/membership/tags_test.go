@@ -58,8 +58,8 @@ func TestTagsRefused(t *testing.T) {
 	require.ErrorAs(t, err, &te)
 }
 
-// Whatever our check lets pass, memberlist takes: above its limit it panics. And
-// a DNS name of the greatest length passes.
+// memberlist must accept all tags that pass our check, since it panics above its limit. A DNS name of
+// the greatest length passes.
 func TestTagsAtTheLimitAreTaken(t *testing.T) {
 	tags := Tags{RPCAddr: strings.Repeat("x", 253) + ":65535", HasState: true, Expect: 100, Draining: true,
 		Cluster: "9b2d6c1e-52a4-4d6e-9a68-2f0f5f2f8d01"}

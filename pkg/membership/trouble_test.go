@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 )
 
-// logged keeps what is logged.
+// logged collects log output.
 type logged struct{ testutil.Log }
 
 func (l *logged) has(text string) bool {
@@ -42,8 +42,7 @@ func gauge(t *testing.T, reg *prometheus.Registry, name string) float64 {
 	return 0
 }
 
-// The events of a member are not taken until there is no room for more. Once they are,
-// the list is that of Serf.
+// A member takes no events until its channel is full. Once it takes them, its list matches Serf's.
 func TestEventsOverflow(t *testing.T) {
 	g, release, err := membership.OpenHeld(config("n1", membership.RoleStorage))
 	require.NoError(t, err)
@@ -62,8 +61,8 @@ func TestEventsOverflow(t *testing.T) {
 	sees(t, n1, "n1:alive", "n2:alive")
 }
 
-// Without UDP the members find each other, see one fail and come back, and go on. They
-// say so, and that it is over.
+// Without UDP, the members still find each other and see one fail and come back. They report when UDP is
+// blocked and when it works again.
 func TestUDPBlocked(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-race runs it")
@@ -114,7 +113,7 @@ func TestUDPBlocked(t *testing.T) {
 	require.True(t, out.has("over UDP again"))
 }
 
-// One that is alone expects no packets.
+// A member that is alone expects no packets.
 func TestAloneIsNotSilent(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	cfg := config("n1", membership.RoleStorage)
@@ -160,7 +159,7 @@ func TestDamagedSnapshot(t *testing.T) {
 			})
 			require.NoError(t, n2.stop())
 
-			var again logged // what was damaged is not read twice
+			var again logged // the damaged lines are gone at the next start
 			cfg.Logger, cfg.BindAddr = again.logger(), n2.Addr()
 			n2 = start(t, cfg)
 			require.False(t, again.has("damaged or cut short"))
@@ -169,7 +168,7 @@ func TestDamagedSnapshot(t *testing.T) {
 	}
 }
 
-// A file that grew without end, which Serf would read whole, is forgotten.
+// An oversized file, which Serf would read whole, is discarded.
 func TestSnapshotIsBounded(t *testing.T) {
 	var out logged
 	cfg := config("n1", membership.RoleStorage)
@@ -185,8 +184,7 @@ func TestSnapshotIsBounded(t *testing.T) {
 	require.Less(t, info.Size(), int64(64<<10))
 }
 
-// What is kept of the members is there before anything else happens, and who left is
-// not in it.
+// The snapshot is written without waiting for another change, and omits members that have left.
 func TestSnapshotIsWrittenAtOnce(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
 	cfg := config("n2", membership.RoleStorage)
@@ -215,7 +213,7 @@ func TestSnapshotIsWrittenAtOnce(t *testing.T) {
 	require.NoError(t, n1.stop()) // it may come back
 	sees(t, n2, "n1:failed", "n2:alive", "p1:left")
 	keeps(n1, n2)
-	// A start that reaches nobody does not make it forget.
+	// A start that reaches no other member keeps the snapshot.
 	require.NoError(t, n2.stop())
 	cfg.RetryJoin = nil
 	again := start(t, cfg)
@@ -229,7 +227,7 @@ func TestSnapshotIsWrittenAtOnce(t *testing.T) {
 	})
 }
 
-// A snapshot that cannot be written is said, once, and nothing else suffers.
+// A snapshot that cannot be written is reported once, and has no other effect.
 func TestSnapshotCannotBeWritten(t *testing.T) {
 	var out logged
 	cfg := config("n1", membership.RoleStorage)
@@ -248,8 +246,8 @@ func TestSnapshotCannotBeWritten(t *testing.T) {
 	})
 }
 
-// All stop one after the other, so that the last one remembers nobody as alive, and
-// it is the last to start again: with nobody to join, the first to start find it.
+// All members stop in turn, so that the last one remembers no live member. It is also the last to start
+// again. The others find it without any address to join.
 func TestAllRejoinFromSnapshots(t *testing.T) {
 	const members = 3
 	cfgs := make([]membership.Config, members)
@@ -290,8 +288,8 @@ func TestAllRejoinFromSnapshots(t *testing.T) {
 	}
 }
 
-// A proxy comes back under another id at the address it had, which is in its snapshot:
-// it does not take itself for company.
+// A proxy comes back under another id at its old address, which is in its snapshot. It does not mistake
+// itself for another member.
 func TestOwnAddressIsNoCompany(t *testing.T) {
 	n1 := start(t, config("n1", membership.RoleStorage))
 	cfg := config("p1", membership.RoleProxy)
@@ -315,7 +313,7 @@ func TestOwnAddressIsNoCompany(t *testing.T) {
 	require.False(t, out.has(p1.Addr()), "%s", out.String())
 }
 
-// What will be said of a node later must fit beside what it says at first.
+// The tags that a node announces later must fit beside its first ones.
 func TestThereIsRoomForLaterTags(t *testing.T) {
 	cfg := config("n1", membership.RoleStorage)
 	cfg.Tags = membership.Tags{RPCAddr: "n1:8400", Version: ""}
@@ -338,7 +336,7 @@ func TestThereIsRoomForLaterTags(t *testing.T) {
 	require.NotEmpty(t, cfg.Tags.Version)
 }
 
-// Whatever our check lets pass at run time, Serf takes.
+// Serf accepts all tags that pass our check at run time.
 func FuzzTagsAreTaken(f *testing.F) {
 	g, err := membership.Open(membership.Config{ID: "n1", Role: membership.RoleStorage, BindAddr: "127.0.0.1:0", Label: "test", Key: key})
 	require.NoError(f, err)

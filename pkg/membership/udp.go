@@ -13,9 +13,9 @@ const (
 	udpSilence = 5 * time.Second
 )
 
-// watchUDP reports when members are alive and none of their packets arrives. TCP then keeps the
-// cluster together, so that it would go unnoticed: members still find failures, but tags spread
-// only with the full exchanges, one in ten seconds.
+// watchUDP reports when members are alive and none of their packets arrives. The fault would otherwise
+// go unnoticed, since TCP keeps the cluster together. Members still find failures, but tags spread only
+// with the full exchanges, one in ten seconds.
 func (g *Gossip) watchUDP(ctx context.Context) {
 	tick := time.NewTicker(udpCheck)
 	defer tick.Stop()
@@ -31,7 +31,7 @@ func (g *Gossip) watchUDP(ctx context.Context) {
 			return
 		}
 		now := time.Now()
-		if !g.hasLiveOthers() || now.Sub(last) > udpSilence/2 { // after the latter, this process stood still
+		if !g.hasLiveOthers() || now.Sub(last) > udpSilence/2 { // a long gap means that this process was paused
 			from = now
 		}
 		last = now
