@@ -14,9 +14,9 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
 
-const bound = 30 * time.Second // a machine that hangs, not a claim
+const bound = 30 * time.Second // for a machine that hangs; not a claim about speed
 
-// Go's own resolver and a server: what its answers and errors are, and what comes of them.
+// The source handles the answers and errors that Go's own resolver returns from a server.
 func TestWithGoesResolver(t *testing.T) {
 	s := dnstest.New(t)
 	src, err := dns.New(dns.Config{Name: "logd.test.", Port: 8400, Interval: 10 * time.Millisecond, Resolver: s.Resolver()})
@@ -39,7 +39,7 @@ func TestWithGoesResolver(t *testing.T) {
 	}
 	askedMore := func() {
 		t.Helper()
-		n := s.Asked() + 4 // A and AAAA, of the question under way and of one that was begun since
+		n := s.Asked() + 4 // A and AAAA, for the current lookup and for the next
 		testutil.Eventually(t, bound, func() error {
 			if s.Asked() < n {
 				return context.DeadlineExceeded
@@ -72,7 +72,7 @@ func TestSRVWithGoesResolver(t *testing.T) {
 	require.Error(t, <-done)
 }
 
-// The first of two nameservers is gone: the nodes are found, by the second.
+// The first of two nameservers is gone. The source finds the nodes through the second.
 func TestWithASilentNameserver(t *testing.T) {
 	s := dnstest.New(t)
 	s.Set("logd.test.", "10.0.0.1")

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 var _ dns.Resolver = (*net.Resolver)(nil)
 
-// names is a resolver that a test writes.
+// names is a resolver whose answers the test sets.
 type names struct {
 	mu    sync.Mutex
 	addrs []string
@@ -108,8 +108,7 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// follow runs a source in a bubble. next is the set that is sent, nil when none is
-// within an hour.
+// follow runs a source in a bubble. next returns the next set, or nil if none comes within an hour.
 func follow(t *testing.T, cfg dns.Config) (next func() []discovery.Node) {
 	ctx, cancel := context.WithCancel(t.Context())
 	up, done := make(chan []discovery.Node), make(chan error, 1)
@@ -208,7 +207,7 @@ func TestWhatCannotBeLookedUpIsRefused(t *testing.T) {
 	}
 }
 
-// An answer that takes as long as Go's own resolver waits for a silent nameserver, and more.
+// slow answers later than Go's own resolver waits for a silent nameserver.
 type slow struct{ names }
 
 func (s *slow) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
@@ -229,7 +228,7 @@ func TestASlowResolverIsWaitedFor(t *testing.T) {
 	})
 }
 
-// A resolver that hangs is given up, and what it was asked for ends with the source.
+// hanging never answers. The source must give up on it, and end its lookup when the source ends.
 type hanging struct{ names }
 
 func (*hanging) LookupNetIP(ctx context.Context, _, _ string) ([]netip.Addr, error) {

@@ -19,7 +19,7 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 var _ serf.Gossip = (*membership.Gossip)(nil)
 
-// gossip is a membership that a test writes.
+// gossip is a membership whose members the test sets.
 type gossip struct {
 	mu      sync.Mutex
 	members []membership.Member
@@ -66,7 +66,7 @@ func TestConformance(t *testing.T) {
 func TestWhoIsANode(t *testing.T) {
 	mute := storage("mute", membership.Alive)
 	mute.RPCAddr = "" // not able to serve
-	g := newGossip()  // nobody yet: nothing is said
+	g := newGossip()  // no members yet: the source sends nothing
 	ctx, cancel := context.WithCancel(context.Background())
 	up, done := make(chan []discovery.Node), make(chan error, 1)
 	go func() { done <- serf.New(g).Run(ctx, up) }()
@@ -90,8 +90,8 @@ func TestWhoIsANode(t *testing.T) {
 	want := []discovery.Node{{ID: "alive", RPCAddr: "alive.example:8400"}, {ID: "failed", RPCAddr: "failed.example:8400"}}
 	require.Equal(t, want, next())
 
-	// Gossip that has lost everybody says nothing rather than nobody, and what is
-	// as it was is not said again.
+	// If gossip loses all members, the source sends nothing rather than an empty set. It does not repeat
+	// an unchanged set either.
 	g.set()
 	g.set(storage("alive", membership.Failed), storage("failed", membership.Alive))
 	g.set(storage("alive", membership.Alive))

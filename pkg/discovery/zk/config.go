@@ -55,8 +55,7 @@ func (c Config) Check() error {
 	return checkPath(c.Path)
 }
 
-// Files reads the files that c names. It returns what is wrong with the file of the password, and
-// what is wrong with those of TLS.
+// Files reads the files that c names. It returns one error for the password file and one for the TLS files.
 func (c Config) Files() (password, tls error) {
 	_, password = c.credentials()
 	if c.CAFile != "" {

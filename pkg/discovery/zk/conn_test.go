@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-const bound = 30 * time.Second // a machine that hangs, not a claim
+const bound = 30 * time.Second // for a machine that hangs; not a claim about speed
 
 // server answers one connection after the other with serve.
 func server(t testing.TB, serve func(net.Conn)) zk.Config {
@@ -114,7 +114,7 @@ func TestAServerThatSaysNothingIsGivenUp(t *testing.T) {
 	require.NotContains(t, err.Error(), "\n")
 }
 
-// What is wrong with each server is one line of a log.
+// The errors of all servers fit in one log line.
 func TestNoServerAnswers(t *testing.T) {
 	_, err := dial(t, zk.Config{Servers: []string{"127.0.0.1:1", "127.0.0.1:2"}, Path: "/a"})
 	require.ErrorIs(t, err, syscall.ECONNREFUSED)
@@ -137,7 +137,7 @@ func TestTheNextServerIsTried(t *testing.T) {
 	cut(c)
 }
 
-// cut closes without the second that a server has to answer: it never will.
+// cut closes c and ignores the error.
 func cut(c *zk.Conn) { _ = c.Close() }
 
 // head is the beginning of the answer to the first request.
@@ -204,7 +204,7 @@ func TestAHugeAnswerIsReadOver(t *testing.T) {
 	require.Equal(t, "small", string(data))
 }
 
-// A lost connection ends whatever waits for it, watches too.
+// A lost connection ends all calls and watches that wait on it.
 func TestALostConnectionIsHeardOf(t *testing.T) {
 	end := make(chan struct{})
 	cfg := server(t, func(c net.Conn) {
@@ -265,7 +265,7 @@ func refuses(t *testing.T, err error, says string) {
 	}
 }
 
-// What validate refuses is what no connection would be made with.
+// Validation refuses the same files that a connection would refuse.
 func TestFilesThatAreNotSafe(t *testing.T) {
 	ca := tlstest.NewCA(t, "prod")
 	write := func(text string, mode os.FileMode) string {

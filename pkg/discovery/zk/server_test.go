@@ -21,7 +21,7 @@ func data(t *testing.T, addr string) string {
 	return string(text)
 }
 
-// Over a connection, and not only over what a test makes of one.
+// The source also passes the suite over a real connection, not only over a fake session.
 func TestConformanceOverAConnection(t *testing.T) {
 	s := zktest.New(t)
 	s.Set("/a/b/member_0000000000", data(t, "n1:8400"))
@@ -94,7 +94,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	require.ErrorIs(t, <-done, context.Canceled)
 }
 
-// A member that its ACL hides costs nobody the others.
+// A member that its ACL hides does not keep the source from reading the others.
 func TestAMemberThatMayNotBeRead(t *testing.T) {
 	s := zktest.New(t)
 	s.Set("/a/b/member_0000000000", data(t, "n0:8400"))

@@ -22,7 +22,7 @@ const (
 	backoffMin  = 500 * time.Millisecond // after a failure; doubles each time
 	backoffMax  = 30 * time.Second
 
-	// A session that lasts as long as one without a connection proves that reading works.
+	// A session that lasts for a whole session timeout proves that reading works.
 	steadyAfter = DefaultSessionTimeout
 )
 

@@ -21,14 +21,14 @@ import (
 
 const place = "/discovery/test/logd"
 
-// zoo is a ZooKeeper that a test writes: the children of place, nil for no path.
+// zoo is a fake ZooKeeper. It holds the children of place; nil means that the path does not exist.
 type zoo struct {
 	mu       sync.Mutex
 	children map[string]string
 	changed  chan struct{}
-	lost     chan struct{} // of the sessions there are
-	refuse   error         // what dialling answers
-	broken   error         // what a read answers
+	lost     chan struct{} // shared by the current sessions
+	refuse   error         // the error of a dial
+	broken   error         // the error of a read
 	dialled  int
 	reads    int
 	open     int // sessions
@@ -60,7 +60,7 @@ func (z *zoo) do(f func()) {
 	f()
 }
 
-// set changes the children, and those who watch are told.
+// set changes the children and fires the watches.
 func (z *zoo) set(children map[string]string) {
 	z.do(func() {
 		z.children = maps.Clone(children)
@@ -69,7 +69,7 @@ func (z *zoo) set(children map[string]string) {
 	})
 }
 
-// expire ends all sessions; the watches of them are never heard of again.
+// expire ends all sessions. Their watches never fire.
 func (z *zoo) expire() {
 	z.do(func() {
 		close(z.lost)
@@ -144,8 +144,7 @@ func TestConformance(t *testing.T) {
 	}.Run(t)
 }
 
-// follow runs a source in a bubble. next is the set that is sent, nil when none is
-// within ten minutes.
+// follow runs a source in a bubble. next returns the next set, or nil if none comes within ten minutes.
 func follow(t *testing.T, z *zoo, opt Options) (next func() []discovery.Node) {
 	ctx, cancel := context.WithCancel(t.Context())
 	up, done := make(chan []discovery.Node), make(chan error, 1)
@@ -191,7 +190,7 @@ func TestOnlyLiveMembersCount(t *testing.T) {
 		require.Nil(t, next(), "nothing has changed")
 		require.Equal(t, 7, strings.Count(log.String(), "is skipped"), "each is said once:\n%s", log.String())
 
-		// One that is mended and broken again is news.
+		// A member that is repaired and then breaks again is logged again.
 		z.set(map[string]string{"member_0000000000": member("a"), "member_0000000004": member("b")})
 		require.Equal(t, set("a", "b"), next())
 		z.set(map[string]string{"member_0000000000": member("a"), "member_0000000004": "{}"})
@@ -271,7 +270,7 @@ func TestFailuresAreCountedSaidOnceAndTriedLessOften(t *testing.T) {
 	})
 }
 
-// A ZooKeeper that is read and then cuts is asked ever less often, and is one trouble.
+// If ZooKeeper cuts each session after the read, the source backs off and logs the failure once.
 func TestSessionsThatDoNotLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log testutil.Log
@@ -289,7 +288,7 @@ func TestSessionsThatDoNotLast(t *testing.T) {
 		require.Equal(t, 1, strings.Count(log.String(), "cannot be read"), "%s", log.String())
 		require.Equal(t, 1, strings.Count(log.String(), "are read"), "%s", log.String())
 
-		// One that lasts is said, and what comes then is a new trouble, tried at once.
+		// A session that lasts is logged. The next failure counts as new, and is retried at once.
 		require.Nil(t, next())
 		synctest.Wait()
 		require.Equal(t, 2, strings.Count(log.String(), "are read"), "%s", log.String())
@@ -302,7 +301,7 @@ func TestSessionsThatDoNotLast(t *testing.T) {
 	})
 }
 
-// A watch is told of children only; Twitter's ServerSets could change a member's data.
+// The watch fires only for changes of the children, but Twitter's ServerSets could change a member's data.
 func TestAMembersNewDataIsReadInTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZoo(map[string]string{"member_0000000000": `{"serviceEndpoint":{"host":"a","port":8400},"status":"STARTING"}`})
