@@ -20,8 +20,7 @@ const (
 	backoffMax = 30 * time.Second
 	againAfter = time.Second // before a member is made again that somebody removed
 
-	// A member that lasts as long as a session without a connection proves that registration
-	// works.
+	// A member that lasts for a whole session timeout proves that registration works.
 	steadyAfter = zk.DefaultSessionTimeout
 )
 

@@ -38,10 +38,10 @@ type zoo struct {
 	owner   map[string]*visit
 	touched chan struct{} // closed and replaced when a member is removed
 	visits  []*visit
-	refuse  error // what dialling answers
-	deny    error // what Add answers
-	bound   error // what Remove answers
-	hidden  error // what Get answers
+	refuse  error // the error of a dial
+	deny    error // the error of Add
+	bound   error // the error of Remove
+	hidden  error // the error of Get
 	silent  bool  // Add makes the member, and the answer is lost with the connection
 	dialled int
 }
@@ -83,7 +83,7 @@ func (z *zoo) cut() {
 	})
 }
 
-// expire removes what no session with a connection has.
+// expire removes the members whose sessions have no connection.
 func (z *zoo) expire() {
 	z.do(func() {
 		for path, v := range z.owner {
@@ -223,7 +223,7 @@ func run(t *testing.T, z *zoo) *keep {
 	return k
 }
 
-// has is the one member that is there after d.
+// has requires that the member with that number is the only one after d.
 func (k *keep) has(d time.Duration, number int) {
 	k.t.Helper()
 	time.Sleep(d)
@@ -255,7 +255,7 @@ func TestAMemberIsThereWhileTheNodeIsReady(t *testing.T) {
 		k.SetReady(true)
 		k.has(0, 1)
 		k.SetReady(false)
-		k.SetReady(true) // before anybody has looked: at the most it is made anew
+		k.SetReady(true) // before Run has noticed: at most, the member is made anew
 		synctest.Wait()
 		require.Len(t, k.z.paths(), 1)
 		k.stop()
@@ -264,8 +264,8 @@ func TestAMemberIsThereWhileTheNodeIsReady(t *testing.T) {
 	})
 }
 
-// The connection is lost and the session is still there at the server: the member is made
-// again, and the old one does not wait for its timeout.
+// The connection is lost, but the session still exists at the server. The Registrar makes the member
+// again, and removes the old one without waiting for its timeout.
 func TestALostConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := run(t, newZoo())
@@ -294,7 +294,7 @@ func TestAnExpiredSession(t *testing.T) {
 	})
 }
 
-// A ZooKeeper that registers and then cuts is asked ever less often, and is one trouble.
+// If ZooKeeper cuts each session after the registration, the Registrar backs off and logs the failure once.
 func TestMembersThatDoNotLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := run(t, newZoo())
@@ -309,7 +309,7 @@ func TestMembersThatDoNotLast(t *testing.T) {
 		require.Equal(t, 1, strings.Count(k.log.String(), "trying again"), "%s", k.log.String())
 		require.Equal(t, 1, strings.Count(k.log.String(), "is registered"), "%s", k.log.String())
 
-		// One that lasts is said, and what comes then is a new trouble, tried at once.
+		// A member that lasts is logged. The next failure counts as new, and is retried at once.
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		require.Equal(t, 2, strings.Count(k.log.String(), "is registered"), "%s", k.log.String())
@@ -322,7 +322,7 @@ func TestMembersThatDoNotLast(t *testing.T) {
 	})
 }
 
-// Where the path was made anew, the number of a member that was lost can be another's.
+// If the path was made anew, another process's member can have the number of the lost one.
 func TestAnothersMemberIsNotRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := run(t, newZoo())
@@ -336,8 +336,8 @@ func TestAnothersMemberIsNotRemoved(t *testing.T) {
 	})
 }
 
-// Where the parent's ACL is "create, read", who makes a member may not remove it while
-// another session has it. The new member must not suffer for it.
+// If the parent's ACL is "create, read", the Registrar may not remove a member that another session
+// holds. That must not affect the new member.
 func TestAnOldMemberThatMayNotBeRemoved(t *testing.T) {
 	for name, deny := range map[string]func(*zoo){
 		"NoAuth to remove": func(z *zoo) { z.bound = &zk.ServerError{Code: -102} },
@@ -364,7 +364,7 @@ func TestAnOldMemberThatMayNotBeRemoved(t *testing.T) {
 	}
 }
 
-// A member whose making was not confirmed goes with its session, and is not made twice.
+// A member whose creation was not confirmed goes with its session, and is not made twice.
 func TestAnAnswerThatIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := run(t, newZoo())
