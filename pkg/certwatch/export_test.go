@@ -2,5 +2,5 @@ package certwatch
 
 import "time"
 
-// LookEvery changes the time between two looks at the files. It comes before Run.
+// LookEvery sets the time between two checks of the files. Call it before Run.
 func (w *Watcher) LookEvery(d time.Duration) { w.every = d }

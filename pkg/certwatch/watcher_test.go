@@ -76,7 +76,7 @@ func read(t *testing.T, path string) []byte {
 	return b
 }
 
-// put writes what f names to where w looks.
+// put copies the files of f to the paths that w watches.
 func (w *watched) put(f tlsconf.Files) {
 	w.t.Helper()
 	w.write(w.files.CA, read(w.t, f.CA))
@@ -89,7 +89,7 @@ func (w *watched) write(path string, text []byte) {
 	require.NoError(w.t, os.WriteFile(path, text, 0o600))
 }
 
-// later lets everything happen that does in half a minute.
+// later advances the fake clock by half a minute and waits for the watcher.
 func (w *watched) later() {
 	time.Sleep(30 * time.Second)
 	synctest.Wait()
@@ -161,7 +161,7 @@ func TestFilesBehindALinkThatIsSwapped(t *testing.T) {
 	})
 }
 
-// Whatever is wrong with a set, the one before stays in use, and it is said once.
+// If a set of files does not load, the previous set stays in use, and the failure is reported once.
 func TestSetThatDoesNotLoad(t *testing.T) {
 	for name, spoil := range map[string]func(w *watched){
 		"gone":               func(w *watched) { require.NoError(w.t, os.Remove(w.files.Cert)) },
@@ -209,14 +209,14 @@ func TestSetThatDoesNotLoad(t *testing.T) {
 	}
 }
 
-// Two files that are replaced one after the other are no set that is wrong.
+// Replacing two files one after the other does not count as a failed reload.
 func TestFilesReplacedOneByOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := watch(t)
 		before := w.serial()
 		next := w.ca.Files(t, tlsconf.RoleStorage, "n1")
 		w.write(w.files.Key, read(t, next.Key))
-		time.Sleep(3 * time.Second) // a look and a half
+		time.Sleep(3 * time.Second) // one and a half intervals
 		w.write(w.files.Cert, read(t, next.Cert))
 		w.later()
 		require.NotEqual(t, before, w.serial())
@@ -239,8 +239,7 @@ func TestReloadIsDoneAtOnce(t *testing.T) {
 	})
 }
 
-// A key that others could read is taken once they no longer can: its content is
-// the same then.
+// A key that others could read is loaded once its mode is corrected, although its content is unchanged.
 func TestWhatWasWrongIsNotInTheFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := watch(t)
@@ -258,7 +257,7 @@ func TestWhatWasWrongIsNotInTheFiles(t *testing.T) {
 
 func TestCertificateThatEndsSoonIsToldDaily(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := watch(t, func(w *certwatch.Watcher) { w.LookEvery(10 * time.Second) }) // a day has many looks
+		w := watch(t, func(w *certwatch.Watcher) { w.LookEvery(10 * time.Second) }) // a day has many checks
 		const line = "the certificate ends soon"
 		w.later()
 		require.Zero(t, w.log.count(line))
