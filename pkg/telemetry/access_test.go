@@ -31,7 +31,7 @@ func TestAccessLogIsSampled(t *testing.T) {
 			}
 		}
 
-		note(100_000, "Produce", codes.OK) // in no time: the clock is the test's
+		note(100_000, "Produce", codes.OK) // takes no time on the test's clock
 		got := lines()
 		require.Len(t, got, 10+99)
 		require.Equal(t, `[DEBUG] call: method=Produce code=OK took=3ms principal=alice upstream=n1.00000001`, got[0])

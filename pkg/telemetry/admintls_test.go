@@ -20,12 +20,12 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// visitor asks a TLS admin port, always on the same connection when it can. It shows
-// the certificate, whatever the server would like; nil: none.
+// visitor returns a client for a TLS admin port, which reuses its connection if it can. It presents
+// cert, whichever CAs the server asks for; nil: no certificate.
 func visitor(t *testing.T, cert *tls.Certificate) *http.Client {
 	t.Helper()
 	tr := &http.Transport{TLSClientConfig: &tls.Config{
-		InsecureSkipVerify: true, // of the server; what it thinks of us is what is looked at
+		InsecureSkipVerify: true, // the test checks only how the server treats the client
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			if cert == nil {
 				return new(tls.Certificate), nil
@@ -51,8 +51,8 @@ func visit(t *testing.T, c *http.Client, url string) (int, string, error) {
 	return res.StatusCode, string(body), nil
 }
 
-// From elsewhere an operator sees all, and everybody else, with whatever certificate,
-// what they would see without one; who shows a bad one sees nothing.
+// From another machine, an admin sees everything. Other valid certificates give the same access as none.
+// An invalid certificate gives no access.
 func TestAdminTLSFromElsewhere(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
 	addr := exposed(t, net.JoinHostPort(outside(t), "0"), telemetry.AdminOptions{TLS: ca.Source(t, tlsconf.RoleStorage, "n1"), Profiling: true})
@@ -76,7 +76,7 @@ func TestAdminTLSFromElsewhere(t *testing.T) {
 	role := func(r tlsconf.Role) *tls.Certificate { return pair(ca.Files(t, r, "x")) }
 	for name, tt := range map[string]struct {
 		cert *tls.Certificate
-		code int // of what not everybody sees; 0: not even a handshake
+		code int // for the protected paths; 0: the handshake fails
 	}{
 		"no certificate": {nil, 403},
 		"client":         {role(tlsconf.RoleClient), 403},
@@ -143,7 +143,7 @@ func TestAdminTLSFromElsewhere(t *testing.T) {
 	})
 }
 
-// A CA that was changed counts for connections that there are already.
+// A change of the CA also applies to existing connections.
 func TestAdminTLSRotation(t *testing.T) {
 	was, is := tlstest.NewCA(t, "test"), tlstest.NewCA(t, "test")
 	files := was.Files(t, tlsconf.RoleStorage, "n1")
@@ -188,7 +188,7 @@ func TestAdminTLSRotation(t *testing.T) {
 	require.Error(t, err)
 }
 
-// What the commands do with it.
+// The commands work with an admin port that speaks TLS.
 func TestAdminTLSCommands(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
 	own := ca.Source(t, tlsconf.RoleStorage, "n1")

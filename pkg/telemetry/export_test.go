@@ -23,14 +23,14 @@ func TouchAll(m *metrics.Metrics) {
 	}
 }
 
-// Kinds is how many pairs of method and code are told apart.
+// Kinds returns how many pairs of method and code are distinguished.
 func (a *AccessLog) Kinds() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return len(a.kinds)
 }
 
-// Watchers is how many watch the log.
+// Watchers returns how many clients watch the log.
 func (l *Logger) Watchers() int {
 	l.watch.mu.Lock()
 	defer l.watch.mu.Unlock()

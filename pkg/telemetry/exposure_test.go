@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// outside is an address of this machine that is not loopback.
+// outside returns an address of this machine that is not loopback.
 func outside(t *testing.T) string {
 	t.Helper()
 	addrs, err := net.InterfaceAddrs()
@@ -50,8 +50,8 @@ func exposed(t *testing.T, address string, o telemetry.AdminOptions) string {
 	return a.Addr().String()
 }
 
-// From elsewhere there are probes and metrics, and nothing else, whatever a request
-// says of itself; there is no telling what there is.
+// Other machines get only probes and metrics, whatever a request claims. The answers do not reveal which
+// other paths exist.
 func TestAdminFromElsewhere(t *testing.T) {
 	addr := exposed(t, net.JoinHostPort(outside(t), "0"), telemetry.AdminOptions{Profiling: true})
 	for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
@@ -77,7 +77,7 @@ func TestAdminFromElsewhere(t *testing.T) {
 	}
 }
 
-// A service mesh's sidecar brings others' connections from an address of the loopback.
+// A service mesh's sidecar forwards outside connections from a loopback address.
 func TestAMeshIsElsewhere(t *testing.T) {
 	addr := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{})
 	for from, want := range map[string]int{"127.0.0.1": http.StatusOK, "127.0.0.6": http.StatusForbidden} {
@@ -104,8 +104,8 @@ func TestProfilingOnlyWhenAsked(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, code)
 }
 
-// A request that never ends, a header that is too large: the connection does. Others
-// are answered meanwhile.
+// The server closes a connection whose request never ends or whose header is too large. It answers
+// others meanwhile.
 func TestSlowAndLargeRequests(t *testing.T) {
 	addr := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{})
 	begin := func(text string) net.Conn {
@@ -126,7 +126,7 @@ func TestSlowAndLargeRequests(t *testing.T) {
 	code, _ := get(t, "http://"+addr+"/healthz", "")
 	require.Equal(t, http.StatusOK, code)
 	_, err = io.ReadAll(slow)
-	if err != nil { // closed under us, but not for our own deadline
+	if err != nil { // the server closed it; our own deadline must not be the cause
 		require.NotErrorIs(t, err, context.DeadlineExceeded, fmt.Sprint(err))
 		require.NotContains(t, err.Error(), "timeout")
 	}
@@ -169,7 +169,7 @@ func notForOtherSites(t *testing.T, path string, order telemetry.AdminOptions, d
 	require.Equal(t, 1, *done)
 }
 
-// Connections that are only held push each other out, the oldest first; who asks gets in.
+// Idle connections displace each other, the oldest first. A client with a request still gets in.
 func TestConnectionsToTheAdminPortAreBounded(t *testing.T) {
 	addr := exposed(t, "127.0.0.1:0", telemetry.AdminOptions{})
 	dial := func() net.Conn {
@@ -180,7 +180,7 @@ func TestConnectionsToTheAdminPortAreBounded(t *testing.T) {
 		return c
 	}
 	oldest := dial()
-	_, err := io.WriteString(oldest, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n") // and could ask again
+	_, err := io.WriteString(oldest, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n") // the connection stays open
 	require.NoError(t, err)
 	answers := bufio.NewReader(oldest)
 	res, err := http.ReadResponse(answers, nil)

@@ -77,7 +77,7 @@ func TestMonitorShowsWhatTheLogItselfDoesNot(t *testing.T) {
 	require.False(t, sub.IsDebug())
 }
 
-// Whoever logs never waits for whoever watches, and what it missed is said.
+// Logging never waits for a watcher, and the watcher learns how many lines it missed.
 func TestMonitorDropsWhatIsNotRead(t *testing.T) {
 	a, l, _ := monitored(t, "text")
 	lines, _ := watchLog(t, a, "log_level=debug")
@@ -149,7 +149,7 @@ func TestNobodyWatchesALogOfAnotherKind(t *testing.T) {
 	require.Equal(t, http.StatusNotFound, code)
 }
 
-// A client of the admin port that never reads holds up neither those who log nor the end.
+// A client of the admin port that never reads delays neither logging nor the shutdown.
 func TestTheEndDoesNotWaitForAWatcherThatHangs(t *testing.T) {
 	a, l, _ := monitored(t, "text")
 	conn, err := net.Dial("tcp", a.Addr().String())

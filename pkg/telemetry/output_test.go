@@ -111,7 +111,7 @@ func TestADiskThatWasFullIsToldWhatItLacks(t *testing.T) {
 	})
 }
 
-// sizes notes what is written at a time.
+// sizes records each write.
 type sizes struct{ writes []string }
 
 func (s *sizes) Write(p []byte) (int, error) {
@@ -140,7 +140,7 @@ func TestLinesStayWhole(t *testing.T) {
 	}
 }
 
-// A pipe that nobody reads holds up neither a line nor the end.
+// A pipe that is never read blocks neither Write nor Close.
 func TestTheEndDoesNotWaitForAReaderThatHangs(t *testing.T) {
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
@@ -161,7 +161,7 @@ func TestTheEndDoesNotWaitForAReaderThatHangs(t *testing.T) {
 	require.Equal(t, before+1, out.Dropped())
 }
 
-// What a caller pays for one line, while a reader takes all of them.
+// Measures the caller's cost for one line, while a reader takes all lines.
 func BenchmarkLogLine(b *testing.B) {
 	for _, queued := range []bool{false, true} {
 		b.Run(fmt.Sprintf("queued=%t", queued), func(b *testing.B) {

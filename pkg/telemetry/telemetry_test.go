@@ -50,7 +50,7 @@ type place struct {
 
 func (p place) String() string { return "node at " + p.Addr }
 
-// raft logs whole nodes, and JSON would show what they are made of.
+// raft logs whole nodes, and JSON would show their fields.
 func TestJSONSpellsWhatHasAName(t *testing.T) {
 	for _, format := range []string{"json", "text"} {
 		var out bytes.Buffer
@@ -80,8 +80,8 @@ func TestJSONSpellsWhatHasAName(t *testing.T) {
 	}
 }
 
-// newBridged is a registry as a main makes it, with something in every bridged
-// metric of raft that the test reads.
+// newBridged returns a registry as a main makes it, with a value in every bridged metric of raft that
+// the test reads.
 func newBridged(t *testing.T) (*prometheus.Registry, *metrics.Metrics) {
 	t.Helper()
 	reg := telemetry.NewRegistry("logd", telemetry.ReadBuild("1.2.3"))
@@ -195,7 +195,7 @@ func get(t *testing.T, url, host string) (int, string) {
 }
 
 func TestAdmin(t *testing.T) {
-	reasons := make(chan []string, 1) // 1: what the next look at readiness says
+	reasons := make(chan []string, 1) // 1: the result of the next readiness check
 	a := startAdmin(t, telemetry.AdminOptions{
 		Gatherer: telemetry.NewRegistry("logd", telemetry.ReadBuild("1.2.3")),
 		Ready:    func() []string { return <-reasons },

@@ -96,8 +96,7 @@ func TestTracesByHTTP(t *testing.T) {
 	require.Equal(t, map[string]string{"service.name": "orders-log", "service.version": "1.2.3", "team": "storage"}, attributes)
 }
 
-// A collector that takes connections and says nothing: spans are dropped, their number is
-// known, and nobody waits.
+// If a collector accepts connections and never answers, spans are dropped and counted, and no caller waits.
 func TestSpansThatNobodyTakesAreDropped(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
