@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/devcluster"
 )
 
-// A leader whose port a firewall closes goes on over the connections that it opened itself.
-// Produces through the proxy resume, since it hands leadership on.
+// If a firewall closes the leader's port, the leader continues over the connections that it opened
+// itself. Produces through the proxy resume, since the leader hands leadership over.
 func TestProducesResumeWhenNothingConnectsToTheLeader(t *testing.T) {
 	c := start(t, devcluster.Options{})
 	old := leader(t, c)

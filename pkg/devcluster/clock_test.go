@@ -18,12 +18,12 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// skewed is a clock that is off by what is stored in it.
+// skewed is a clock that is off by the stored duration.
 type skewed struct{ atomic.Int64 }
 
 func (s *skewed) now() time.Time { return time.Now().Add(time.Duration(s.Load())) }
 
-// straight is a connection to a node itself.
+// straight returns a direct connection to a node.
 func straight(t *testing.T, c *devcluster.Cluster, n *devcluster.Node, role tlsconf.Role) *grpc.ClientConn {
 	t.Helper()
 	src, err := tlsconf.Load(c.Files(role))
@@ -55,10 +55,9 @@ func lead(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) {
 	})
 }
 
-// One node's clock is an hour back: as a follower, as the leader, and after it
-// was put right. Clocks stamp records and decide nothing: every record is
-// acknowledged at the next offset, all nodes have the same, and offsets by time
-// stay in order.
+// One node's clock is an hour behind while it follows and while it leads, and is then corrected. Clocks
+// only stamp records. Every record is acknowledged at the next offset, all nodes have the same records,
+// and offsets by time stay in order.
 func TestClockAnHourBack(t *testing.T) {
 	const behind = "node2"
 	clock := new(skewed)
@@ -131,7 +130,7 @@ func TestClockAnHourBack(t *testing.T) {
 	for _, n := range c.Nodes() {
 		require.NoError(t, n.Kill())
 	}
-	clock.Store(int64(-time.Hour)) // and it is back again with the restart
+	clock.Store(int64(-time.Hour)) // after the restart the clock is behind again
 	for _, n := range c.Nodes() {
 		require.NoError(t, n.Revive())
 	}

@@ -136,7 +136,7 @@ func TestPartitionedLeaderIsReplaced(t *testing.T) {
 	require.Equal(t, []uint64{6}, produce(t, naive, 1))
 }
 
-// A folder that held a cluster brings it back, on the ports it had.
+// A cluster restarts from its folder, on its old ports.
 func TestFolderIsKept(t *testing.T) {
 	dir := t.TempDir()
 	c, err := devcluster.Start(apart(devcluster.Options{Dir: dir, Nodes: 1}))
@@ -163,8 +163,8 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 }
 
-// The policy that is shipped loads, lets those in who are there, and nobody else;
-// edited, it is what the next start goes by.
+// The default policy loads and admits only the principals that it names. An edit takes effect at the
+// next reload.
 func TestAClusterHasAPolicy(t *testing.T) {
 	dir := t.TempDir()
 	c, err := devcluster.Start(devcluster.Options{Dir: dir, Nodes: 1, AnyPort: true, Heartbeat: time.Second})

@@ -16,9 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// A sync that fails ends the leader, in the middle of a goroutine of Raft's, and
-// nothing else in the process: clients notice a pause, and the node can be opened
-// again where it was.
+// A failed sync in one of Raft's goroutines ends the leader and nothing else in the process. Clients
+// notice a pause, and the node can be opened again on its data.
 func TestANodeWhoseDiskFailsEndsAlone(t *testing.T) {
 	broken := map[string]*faultfs.Switch{}
 	disks := map[string]vfs.FS{}

@@ -24,7 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/datadir"
 )
 
-// checkpoints are the files of a node's checkpoints, oldest first.
+// checkpoints returns the files of a node's checkpoints, oldest first.
 func checkpoints(t *testing.T, dir string) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "raft", "checkpoints", "*.ckp"))
@@ -33,9 +33,9 @@ func checkpoints(t *testing.T, dir string) []string {
 	return names
 }
 
-// tamper makes a checkpoint one of another state that verifies all the same, as
-// if a bit had flipped in memory before it was written: the rolling hash in it is
-// another. raftstore draws the file, and replica the state.
+// tamper changes the rolling hash in a checkpoint so that the file still verifies, as if a bit had
+// flipped in memory before the write. raftstore draws the format of the file, and replica that of the
+// state.
 func tamper(t *testing.T, name string) {
 	t.Helper()
 	b, err := os.ReadFile(name)
@@ -50,15 +50,14 @@ func tamper(t *testing.T, name string) {
 	require.NoError(t, os.WriteFile(name, b, 0o600))
 }
 
-// A node that comes up with another state than the others' ends with a fault that
-// no process may survive, does not come up with that data again, and the others
-// go on.
+// A node that starts with a state different from the others' ends with a fatal fault, and refuses to
+// start with that data again. The other nodes continue.
 func TestDivergedNodeEndsItsProcess(t *testing.T) {
 	dir := t.TempDir()
 	opt := devcluster.Options{Dir: dir, Configure: func(c *config.Node) {
 		c.Raft.AnnounceInterval = 200 * time.Millisecond
 		c.Log.SegmentSize = 64 << 10
-		c.Retain.Size = 256 << 10 // what goes makes a checkpoint due
+		c.Retain.Size = 256 << 10 // deleting records makes a checkpoint due
 	}}
 	c, err := devcluster.Start(apart(opt))
 	require.NoError(t, err)
@@ -126,8 +125,7 @@ func scrape(t *testing.T, n *devcluster.Node) string {
 	return string(b)
 }
 
-// Records go by the age their leader's clock gave them, as long as the others'
-// clocks agree.
+// Records expire by the timestamps from their leader's clock, as long as the other clocks agree.
 func TestRetentionByAgeGoesByTheClocksOfAll(t *testing.T) {
 	clocks := map[string]func() time.Time{}
 	skew := map[string]*skewed{}
@@ -147,8 +145,8 @@ func TestRetentionByAgeGoesByTheClocksOfAll(t *testing.T) {
 		require.NoError(t, err)
 		return resp
 	}
-	// The leader alone is two hours ahead. It looks again and again, and says in the
-	// end that it does not age anything.
+	// Only the leader's clock is two hours ahead. After several checks, the leader reports that
+	// retention by age is paused.
 	l := leader(t, c)
 	skew[l.Name].Store(int64(2 * time.Hour))
 	testutil.Eventually(t, patience, func() error {

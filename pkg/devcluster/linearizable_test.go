@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// direct is a client of one node, with no proxy and so no session between.
+// direct returns a client of one node, without a proxy and therefore without a session.
 func direct(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) logv1.LogClient {
 	t.Helper()
 	src, err := tlsconf.Load(c.Files(tlsconf.RoleClient))
@@ -27,9 +27,8 @@ func direct(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) logv1.LogCl
 	return logv1.NewLogClient(conn)
 }
 
-// What one client was told is in the log, another sees at once on a follower that
-// lags, when it asks for a linearizable read; and that the follower lags, an
-// ordinary read there shows.
+// A linearizable read on a lagging follower sees a record as soon as it is acknowledged to another
+// client. An ordinary read there shows that the follower lags.
 func TestLinearizableReadOnALaggingFollower(t *testing.T) {
 	c := start(t, devcluster.Options{})
 	lead := leader(t, c)
@@ -42,7 +41,8 @@ func TestLinearizableReadOnALaggingFollower(t *testing.T) {
 	writer, reader, atLeader := naive(t, c), direct(t, c, follower), direct(t, c, lead)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	// linear reads again while the node says that it cannot tell. It never says that a record is not there.
+	// linear repeats a read while the node answers that it cannot tell. The node must never deny a
+	// record that exists.
 	repeated := 0
 	linear := func(from logv1.LogClient, off uint64) (*logv1.ConsumeResponse, error) {
 		for again := 0; ; again = 1 {
@@ -73,7 +73,7 @@ func TestLinearizableReadOnALaggingFollower(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, off, resp.GetRecord().GetOffset())
 		}
-		// That there is no more it may say as well, for it asked.
+		// The follower may also report the end of the log, since it has asked the leader.
 		_, err = linear(reader, off+1)
 		require.Equal(t, apierr.ReasonOutOfRange, apierr.ReasonOf(err), "%v", err)
 	}
@@ -81,7 +81,7 @@ func TestLinearizableReadOnALaggingFollower(t *testing.T) {
 	require.Less(t, repeated, rounds, "linearizable reads wait out the lag, unless the machine stalls")
 	require.Positive(t, stale, "a follower that does not lag tests nothing")
 
-	// It also finds the leader that comes after this one.
+	// The follower also finds the next leader.
 	require.NoError(t, lead.Kill())
 	next := leader(t, c)
 	require.NotEqual(t, lead, next)

@@ -30,9 +30,9 @@ import (
 const patience = time.Minute
 
 // Start starts a cluster and waits until it takes records. The cluster ends with the test, which fails
-// if a node or the proxy ended by itself. With -test.v the test's log has that of the cluster.
+// if a node or the proxy ended by itself. With -test.v, the cluster logs to the test's log.
 //
-// Each change may change what the cluster is made of.
+// Each function in changes may modify the options before the cluster starts.
 func Start(t testing.TB, changes ...func(*devcluster.Options)) *devcluster.Cluster {
 	t.Helper()
 	opt := devcluster.Options{Dir: t.TempDir(), AnyPort: true, Heartbeat: time.Second}
