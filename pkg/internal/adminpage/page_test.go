@@ -26,11 +26,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const bound = 30 * time.Second // a machine that hangs, not a claim
+const bound = 30 * time.Second // for a machine that hangs; not a claim about speed
 
 const nasty = `<script>alert("x")</script>`
 
-// view has the text everywhere that something from outside can get to.
+// view returns a View with text in every field that outside data can reach.
 func view(text string) *adminpage.View {
 	return &adminpage.View{
 		Program: "logproxy", Name: text, At: "12:00:00 UTC",
@@ -65,7 +65,7 @@ func serve(t *testing.T, conf adminpage.Config) (*adminpage.Page, *httptest.Serv
 	return p, s
 }
 
-// answer is what get got.
+// answer is the result of get.
 type answer struct {
 	StatusCode int
 	Header     http.Header
@@ -89,7 +89,7 @@ func get(t *testing.T, url string, header ...string) (answer, string) {
 // message is one server-sent event.
 type message struct{ id, kind, data string }
 
-// listen gives the events of a stream until the test ends or the stream does.
+// listen returns a channel with the events of a stream, until the test or the stream ends.
 func listen(t *testing.T, url string, header ...string) <-chan message {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), bound)
@@ -135,7 +135,7 @@ func listen(t *testing.T, url string, header ...string) <-chan message {
 	return ms
 }
 
-// next is the next message of that kind.
+// next returns the next message of that kind.
 func next(t *testing.T, ms <-chan message, kind string) message {
 	t.Helper()
 	for m := range ms {
@@ -147,7 +147,7 @@ func next(t *testing.T, ms <-chan message, kind string) message {
 	return message{}
 }
 
-// What a node is called, or says, is text wherever it stands.
+// A node's name and messages are escaped everywhere on the page.
 func TestWhatComesFromOutsideIsNeverMarkup(t *testing.T) {
 	log := events.New()
 	log.Addf("leader", events.Severity(`"><i>`), nasty, "%s", nasty)
@@ -291,8 +291,7 @@ func TestCloseEndsStreams(t *testing.T) {
 	require.Equal(t, http.StatusOK, res.StatusCode, "who draws up what is left may still look")
 }
 
-// Text has a contrast of at least 4.5 to 1 on both of what it stands on, in both
-// palettes (WCAG 2.2, 1.4.3).
+// Text has a contrast of at least 4.5 to 1 on both backgrounds, in both palettes (WCAG 2.2, 1.4.3).
 func TestContrast(t *testing.T) {
 	css, err := os.ReadFile("assets/page.css")
 	require.NoError(t, err)

@@ -92,8 +92,7 @@ func TestValuesAreTextOrBase64AndCut(t *testing.T) {
 	}
 }
 
-// However fast records come, a listener costs twenty reads a second, and what it was
-// not shown is counted.
+// However fast records come, a viewer costs twenty reads a second, and the skipped records are counted.
 func TestTailIsPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()

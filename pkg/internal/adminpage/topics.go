@@ -16,8 +16,8 @@ const (
 	topicsTimeout = 5 * time.Second        // for one listing
 	topicsStale   = time.Minute            // an older listing is not shown, and gives no rate
 	topicsWait    = 500 * time.Millisecond // how long a viewer waits for the first listing
-	// topicsRest is how many times as long as a listing the pause after it is, so that an open
-	// page costs a cluster with many topics little.
+	// topicsRest sets the pause after a listing, as a multiple of the listing's duration. So an open
+	// page costs little, even in a cluster with many topics.
 	topicsRest = 10
 )
 

@@ -17,8 +17,8 @@ const (
 	maxBits = 22 // 4 MiB
 )
 
-// MinPooled is the smallest size of a pooled buffer, in bytes. Get pools what it returns for
-// more than half of it.
+// MinPooled is the smallest size of a pooled buffer, in bytes. Get uses the pool for requests above half
+// of this size.
 const MinPooled = 1 << minBits
 
 // Pool is the pool of this process. It is a [google.golang.org/grpc/mem.BufferPool].

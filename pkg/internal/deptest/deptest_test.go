@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/deptest"
 )
 
-// made is a small graph: paths without a dot in their first element are ours.
+// made returns a small graph. Paths that begin with @ are outside the module.
 func made(edges map[string][]string) deptest.Graph {
 	g := deptest.Graph{}
 	ours := func(p string) string {

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/deptest"
 )
 
-// may is the package table of the design: who may import whom of ours, directly.
+// may is the package table of the design. It lists the module's packages that each package may import directly.
 var may = deptest.May{
 	{Package: "cmd/logd", Imports: []string{
 		"internal/cli/...", "config", "pkg/agent", "pkg/devcluster", "pkg/client/...", "pkg/api/...", "pkg/apierr",
@@ -113,8 +113,8 @@ var may = deptest.May{
 	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/...", "internal/planted"}},
 }
 
-// always may be imported by every package: the first two by compositions and
-// transports, which the rules below keep to.
+// always lists the packages that every package may import. The rules below limit the first two to
+// compositions and transports.
 var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile", "internal/testutil"}
 
 // dataPath are the packages that a client's calls go through in a proxy.
@@ -231,9 +231,9 @@ func load(t *testing.T) deptest.Graph {
 	_, err := os.Stat(filepath.Join(root, "go.mod"))
 	require.NoError(t, err, "the module's root moved")
 
-	// The go command caches a passing test by the files the test process itself
-	// looked at, and go list is another process: look at the folders here, or a
-	// new import elsewhere would go unnoticed until the cache is emptied.
+	// The go command caches a passing test by the files that the test process itself has read, and go
+	// list is another process. So read the folders here. Otherwise a new import elsewhere would go
+	// unnoticed until the cache is emptied.
 	require.NoError(t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:

@@ -27,7 +27,7 @@ type world struct {
 
 	mu      sync.Mutex
 	names   map[string][]string // host → addresses
-	slow    time.Duration       // a lookup takes so long
+	slow    time.Duration       // the duration of a lookup
 	lookups int
 	up      map[string]bool // address → it accepts; false: it refuses; missing: it is silent
 	dialled []string
@@ -244,7 +244,7 @@ func TestSilentAddressesAreTriedBesideOthers(t *testing.T) {
 		require.ErrorIs(t, err, errRefused)
 		require.Zero(t, took, "it fails at once")
 
-		// All answer, late and at the same time: one connection is left.
+		// All addresses answer late and at the same time. Only one connection remains.
 		w.set(func() { w.up = map[string]bool{"10.0.0.1:8400": true, "[fd00::1]:8400": true} })
 		_, _, err = w.reach(t, "log:8400")
 		require.NoError(t, err)
@@ -289,7 +289,7 @@ func TestAHintStandsInForALookup(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "10.0.0.3:8400", at)
 
-		// What a lookup finds counts for more, but the hint is still there.
+		// The result of a lookup takes precedence, but the hint is kept.
 		w.set(func() { w.slow, w.names["node2"], w.up["10.0.0.4:8400"] = 0, []string{"10.0.0.4"}, true })
 		require.NoError(t, pause(t.Context(), time.Minute))
 		at, _, err = w.reach(t, "node2:8400")

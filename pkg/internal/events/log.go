@@ -27,7 +27,7 @@ type Event struct {
 	Node     string    `json:"node_id,omitempty"` // the node that the event is about
 	Text     string    `json:"text"`              // a sentence
 	Count    uint64    `json:"count,omitempty"`   // the number in the sentence
-	Times    int       `json:"times,omitempty"`   // if above 1: this is the last of so many events of the same kind and node
+	Times    int       `json:"times,omitempty"`   // if above 1: the number of events of this kind and node, of which this is the last
 }
 
 // Limits of a Log.

@@ -20,7 +20,7 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 const patience = 10 * time.Second
 
-// pair is both ends of a connection through lis.
+// pair returns both ends of a connection through lis.
 func pair(t *testing.T, lis net.Listener) (server *netlimit.Conn, client net.Conn) {
 	t.Helper()
 	client, err := new(net.Dialer).DialContext(t.Context(), "tcp", lis.Addr().String())
@@ -41,7 +41,7 @@ func listen(t *testing.T, n *netlimit.Newest) net.Listener {
 	return netlimit.Listener{Listener: lis, Newest: n}
 }
 
-// talks says whether what one end writes arrives at the other.
+// talks reports whether data written at the server's end arrives at the client's.
 func talks(server, client net.Conn) bool {
 	if _, err := server.Write([]byte("x")); err != nil {
 		return false
@@ -124,7 +124,7 @@ func TestCredentialsKeepWhoGotThrough(t *testing.T) {
 	require.NoError(t, err, "what failed holds no place")
 }
 
-// One client cannot take what is there for all.
+// One client cannot use up the limit of all clients.
 func TestFairGate(t *testing.T) {
 	g := netlimit.NewFairGate(4, 2)
 	require.NoError(t, g.Enter("a"))

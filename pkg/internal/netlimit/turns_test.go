@@ -31,7 +31,7 @@ func shaking(t *testing.T, turns *netlimit.Turns) (peer net.Conn, over <-chan ti
 	return far, done
 }
 
-// Of a crowd the first are through at once, and the silent hold up nobody.
+// Of many handshakes, the first finish at once, and silent peers delay no other.
 func TestHandshakesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := netlimit.NewTurns()
@@ -60,11 +60,11 @@ func TestHandshakesTakeTurns(t *testing.T) {
 	})
 }
 
-// While many wait for their turn no more are accepted; then the next ones are.
+// While many connections wait for their turn, Accept blocks. It continues when fewer wait.
 func TestACrowdWaitsOutside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := netlimit.NewTurns()
-		turns.Accept() // nobody waits
+		turns.Accept() // no connection waits
 		began := time.Now()
 		var crowd sync.WaitGroup
 		inside := 64 + runtime.GOMAXPROCS(0)

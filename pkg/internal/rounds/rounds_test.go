@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/rounds"
 )
 
-// script is rounds that a test lets go one by one.
+// script runs rounds that the test releases one by one.
 type script struct {
 	began chan int      // calls of each round as it begins
 	let   chan struct{} // one for each round that may end
@@ -32,8 +32,8 @@ func (s *script) run(ctx context.Context, calls int) (int, error) {
 	}
 }
 
-// A call never gets the answer of a round that was under way when it came, and
-// those that come meanwhile share the next one.
+// A call never gets the answer of a round that had begun before it. Calls that arrive during a round
+// share the next one.
 func TestCallsShareTheRoundThatHasNotBegun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScript()
@@ -96,7 +96,7 @@ func TestARoundIsForThoseWhoWait(t *testing.T) {
 		require.NoError(t, <-ended)
 		third(nil)
 
-		// One that is given up before it begins does not run, and nobody joins it.
+		// A round whose calls all give up before it begins does not run, and no later call joins it.
 		fourth := call()
 		<-s.began
 		fifth := call()

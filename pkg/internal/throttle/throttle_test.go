@@ -73,8 +73,8 @@ func BenchmarkNoRates(b *testing.B) {
 	})
 }
 
-// Rates come and go while streams wait: those who wait by a rate that has changed look
-// again at once, and what was used of one that has not still counts.
+// Rates change while streams wait. A stream that waits for a changed rate checks again at once. The
+// earlier use of an unchanged rate still counts.
 func TestRatesChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th, _ := made(t, throttle.Rates{})
@@ -88,7 +88,7 @@ func TestRatesChange(t *testing.T) {
 			require.NoError(t, th.Call("a"))
 		}
 
-		// Three wait, of which two for a rate that changes.
+		// Three streams wait, two of them for a rate that changes.
 		ended := make(chan string, 3)
 		var waiting sync.WaitGroup
 		wait := func(name string, f func() error) {
@@ -127,7 +127,7 @@ func TestRatesChange(t *testing.T) {
 	})
 }
 
-// Whatever changes at the same time as it is used, nothing is held up for good.
+// No call blocks forever if the rates change while they are in use.
 func TestRatesChangeUnderLoad(t *testing.T) {
 	th, _ := made(t, throttle.Rates{})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -155,7 +155,7 @@ func TestRatesChangeUnderLoad(t *testing.T) {
 	using.Wait()
 }
 
-// A call past a rate is refused, is told when to come again, and is right then.
+// A call above a rate is refused with a time to retry, and succeeds after that time.
 func TestCallsAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th, reg := made(t, throttle.Rates{Produce: 2 * mib, Requests: 10})
@@ -188,7 +188,7 @@ x_throttled_total{limit="request_rate",outcome="waited"} 0
 	})
 }
 
-// A stream past a rate waits, for exactly as long as it takes.
+// A stream above a rate waits exactly as long as necessary.
 func TestStreamsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th, reg := made(t, throttle.Rates{Produce: mib, Requests: 1000})
@@ -217,7 +217,7 @@ func TestStreamsWait(t *testing.T) {
 	})
 }
 
-// A wait that would be longer than it may, or that is broken off, costs nothing.
+// A wait that would exceed its limit, or that is cancelled, uses none of the rate.
 func TestWaitsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th, _ := made(t, throttle.Rates{Produce: mib})
@@ -233,12 +233,12 @@ func TestWaitsAreBounded(t *testing.T) {
 	})
 }
 
-// What is read is counted afterwards; who has read too much waits before the next.
+// Reads are counted afterwards. A principal that has read too much waits before its next read.
 func TestReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th, _ := made(t, throttle.Rates{Consume: mib})
 		require.NoError(t, th.MayRead("a"))
-		th.HasRead("a", 7*mib) // more than is in store
+		th.HasRead("a", 7*mib) // more than the burst
 		require.Equal(t, 3*time.Second, after(t, th.MayRead("a")))
 		require.NoError(t, th.MayRead("b"))
 		may, err := th.WaitRead(t.Context(), "a", time.Second)
@@ -252,8 +252,7 @@ func TestReads(t *testing.T) {
 	})
 }
 
-// However many principals there are, they take a bounded place, and none gets more for
-// being forgotten.
+// Any number of principals takes bounded memory, and none gains a higher rate by being forgotten.
 func TestPrincipalsAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th, reg := made(t, throttle.Rates{Produce: mib})
