@@ -26,9 +26,9 @@ type Admin struct {
 	command string // the command that asks
 }
 
-// AdminFlags adds the flags -admin, -ca-cert, -cert and -key. The default of -admin is variable
-// from the environment, and then address. The admin server belongs to a what, such as "node",
-// which runs program.
+// AdminFlags adds the flags -admin, -ca-cert, -cert and -key. -admin defaults to the environment
+// variable named by variable, or else to address. what names the kind of process, such as "node", and
+// program is the program that it runs.
 func AdminFlags(fs *flag.FlagSet, env Env, program, what, variable, address string) *AdminConnect {
 	c := &AdminConnect{Program: program, Command: fs.Name()}
 	fs.StringVar(&c.Address, "admin", or(env.Getenv(variable), address),

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 )
 
-// names has a host after a while.
+// names is a resolver that knows a host only after a while.
 type names struct {
 	from time.Time
 	why  func() error
@@ -30,7 +30,7 @@ func (n names) LookupHost(ctx context.Context, _ string) ([]string, error) {
 	return []string{"127.0.0.1"}, nil
 }
 
-// A name that comes late is waited for, and why is said at a pace that a log bears.
+// AwaitHost waits for a name that is published late, and reports the reason without flooding the log.
 func TestAwaitHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		why := &net.DNSError{Err: "no such host", Name: "node1.example", IsNotFound: true}
@@ -85,8 +85,8 @@ func TestAwaitHostEnds(t *testing.T) {
 	})
 }
 
-// The service manager gives time for a name that is waited for, and hears nothing of
-// one that is there.
+// AwaitHost asks the service manager for more time while it waits for a name. It sends nothing if the
+// name resolves at once.
 func TestAwaitHostTellsTheServiceManager(t *testing.T) {
 	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
 	quiet := func(string, ...any) {}

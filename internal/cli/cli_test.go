@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// commands are some that answer with what they were given.
+// commands returns test commands that print their input.
 func commands() []cli.Command {
 	return []cli.Command{
 		{
@@ -180,8 +180,7 @@ func TestAdminFlagsTakeAVariableInQuotes(t *testing.T) {
 	require.Equal(t, "env:1", c.Address)
 }
 
-// What cannot be read says how it is written, and a file or directory is where it says: only a
-// shell knows what ~ is.
+// The error for an invalid value explains its format. Paths are taken literally, since only a shell expands ~.
 func TestMistakesInValues(t *testing.T) {
 	run := func(args ...string) (code int, said string) {
 		var out, errs bytes.Buffer
@@ -254,7 +253,7 @@ func TestExplainNamesTheAddress(t *testing.T) {
 	require.ErrorContains(t, cli.Explain(err), "is it running")
 	require.NotContains(t, cli.Explain(errors.Join(nil, fmt.Errorf("asking: %w", err))).Error(), "rpc error")
 
-	// What a server says itself needs no guess about whether it runs.
+	// An error from the server itself needs no hint that the server may be down.
 	said, err := status.New(14, "no leader took it").WithDetails(&errdetails.ErrorInfo{Reason: "NOT_SENT"})
 	require.NoError(t, err)
 	require.EqualError(t, cli.Explain(fmt.Errorf("asking: %w", said.Err())), "asking: no leader took it")
@@ -274,13 +273,12 @@ func TestExplainKnowsWhatIsNoSidecar(t *testing.T) {
 	require.NotContains(t, cli.Explain(status.Error(codes.Unavailable, "connection refused")).Error(), cli.NeedsTLS)
 }
 
-// Certificates that are meant for nodes, in the environment, are the usual reason why a
-// sidecar that speaks plaintext hangs up.
+// If a plaintext sidecar hangs up, the usual cause is certificates in the environment that are meant for nodes.
 func TestExplainKnowsWhoHangsUpOnTLS(t *testing.T) {
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	ended := make(chan struct{}) // closed when nobody accepts any more
-	go func() {                  // hangs up on everybody; the test waits for it
+	ended := make(chan struct{}) // closed when the accept loop has ended
+	go func() {                  // closes every connection; the test waits for it
 		defer close(ended)
 		for {
 			c, err := lis.Accept()
@@ -404,7 +402,7 @@ func TestAnEchoOfTheFirstSignalEndsNothing(t *testing.T) {
 // stopping is in the environment of a process that is to be ended by a signal.
 const stopping = "LOGD_TEST_STOPPING"
 
-// A command that stops, whatever made it, is ended by the next signal.
+// Once a command is stopping, for whatever reason, the next signal ends it.
 func TestASignalEndsWhatStops(t *testing.T) {
 	if number, err := strconv.Atoi(os.Getenv(stopping)); err == nil {
 		if signal.Ignored(syscall.Signal(number)) {

@@ -172,7 +172,7 @@ func unknown(program string, commands []Command, words []string) error {
 	return fmt.Errorf("unknown command %q.%s %s -h lists them", group+words[0], meant, strings.TrimSpace(program+" "+group))
 }
 
-// tooFar is how many different letters make another word, as for settings.
+// tooFar is the edit distance from which a command is not suggested, as for settings.
 const tooFar = 3
 
 // words returns the arguments before the first flag.

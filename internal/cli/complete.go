@@ -92,8 +92,8 @@ func predict(f *flag.Flag) complete.Predictor {
 	return complete.PredictAnything
 }
 
-// scripts make a shell ask the program for completions. %[1]s is the path of the program as a
-// word, %[2]s its name, and %[3]s a word that the shell reads as the command, the path.
+// scripts make a shell ask the program for completions. %[1]s is the quoted path of the program, and
+// %[2]s its name. %[3]s is the path quoted twice, since the shell parses it again as a command.
 var scripts = map[string]string{
 	"bash": "complete -o default -C %[3]s %[2]s\n",
 	"zsh":  "autoload -U +X bashcompinit && bashcompinit\ncomplete -o nospace -C %[3]s %[2]s\n",

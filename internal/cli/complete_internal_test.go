@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What is offered is taken as it stands.
+// Completion offers only values that can be used literally.
 func TestCompletionOffersValuesOnly(t *testing.T) {
 	offered := func(usage string) []string {
 		fs := flag.NewFlagSet("", flag.ContinueOnError)

@@ -117,8 +117,8 @@ func Explain(err error) error {
 // NeedsTLS is the advice if a node refuses a connection without certificates.
 const NeedsTLS = "a node speaks mutual TLS only: -ca-cert, -cert and -key (LOGD_CACERT, LOGD_CERT, LOGD_KEY)"
 
-// notPlaintext returns what answers in place of a sidecar with plaintext. It returns "" if that
-// may be one.
+// notPlaintext returns a hint about the server that answered in place of a plaintext sidecar. It returns
+// "" if the server may be such a sidecar.
 func notPlaintext(message string) string {
 	switch {
 	case !strings.Contains(message, "error reading server preface"):

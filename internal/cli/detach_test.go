@@ -31,7 +31,7 @@ func program() int {
 	command := func(name string, stays bool, end func() error) cli.Command {
 		return cli.Command{Name: name, Stays: stays, Setup: func(_ *flag.FlagSet, env cli.Env) cli.Action {
 			return func(context.Context, []string) error {
-				if name != "crash" { // whose last words are for a reader that keeps up
+				if name != "crash" { // a crash's output needs a reader that keeps up
 					say(env)
 				}
 				return end()
@@ -49,7 +49,7 @@ func program() int {
 	}, cli.OSEnv(), os.Args[1:])
 }
 
-// ends returns how the program's command ended. It fails t when that takes long.
+// ends returns how the program's command ended. It fails t if that takes too long.
 func ends(t *testing.T, command string, stdout, stderr *os.File, environ ...string) *os.ProcessState {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -121,7 +121,7 @@ func TestAServiceNeedsNoReaders(t *testing.T) {
 	require.Equal(t, cli.ExitFailure, exit.ExitCode())
 }
 
-// What reads a command's answer may have had enough of it, as head has.
+// The reader of a command's output may stop early, as head does.
 func TestOtherCommandsEndWithTheirReader(t *testing.T) {
 	left, gone := pipe(t)
 	require.NoError(t, left.Close())
@@ -154,7 +154,7 @@ func TestLastWordsAreWritten(t *testing.T) {
 	}
 }
 
-// A process that crashes must be gone, whether or not its last words are read.
+// A process that crashes must exit, whether or not its last output is read.
 func TestACrashNeedsNoReader(t *testing.T) {
 	require.Equal(t, 2, ends(t, "crash", nil, unread(t)).ExitCode())
 	_, w, environ := journal(t)

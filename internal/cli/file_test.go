@@ -48,8 +48,8 @@ func TestMakeFile(t *testing.T) {
 	require.NoFileExists(t, file)
 }
 
-// A disk that is full leaves no half of a file. A process of its own plays that: the limit on
-// the size of files is one for all that a process writes.
+// A full disk leaves no partial file. The test runs in a child process, since the limit on file size
+// applies to all files of a process.
 func TestMakeFileOnAFullDisk(t *testing.T) {
 	const name = "LOGD_TEST_FILE"
 	file := os.Getenv(name)

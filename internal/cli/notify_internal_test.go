@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A start that takes minutes is extended as long as it takes, and not one moment
-// more. Internal: no socket goes by the fake clock.
+// A start that takes minutes is extended exactly as long as it lasts. The test is internal because
+// sockets do not follow the fake clock.
 func TestOpeningIsExtended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex

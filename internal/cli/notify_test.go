@@ -39,7 +39,7 @@ func (m *manager) env(more ...string) cli.Env {
 	return cli.Env{Stdout: io.Discard, Stderr: io.Discard, Environ: append(more, "NOTIFY_SOCKET="+m.socket)}
 }
 
-// next is the next message, by variable.
+// next returns the next message, by variable.
 func (m *manager) next() map[string]string {
 	m.t.Helper()
 	require.NoError(m.t, m.conn.SetReadDeadline(time.Now().Add(time.Minute)))
@@ -56,7 +56,7 @@ func (m *manager) next() map[string]string {
 	return said
 }
 
-// standing is a process that is told how it stands.
+// standing is a process whose readiness the test sets.
 type standing struct {
 	process
 	changed chan struct{}
@@ -103,7 +103,7 @@ func (p *standing) stands(reasons ...string) {
 	p.changed <- struct{}{}
 }
 
-// served runs a service; end makes its context end, and what Serve answers is sent.
+// served runs a service. end cancels its context, and ended receives the result of Serve.
 func served(t *testing.T, env cli.Env, s cli.Service) (end func(), ended <-chan error) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1) // 1: Serve's result
@@ -116,9 +116,9 @@ func TestNotifyTheServiceManager(t *testing.T) {
 	p := newStanding("in no cluster yet: waiting for 3 nodes")
 	end, ended := served(t, m.env(), cli.Service{Process: p, Reload: p.reload, DrainTimeout: 30 * time.Second})
 
-	// It listens, and that is a start: the cluster may be a long time coming.
+	// The process counts as started once it listens, since the cluster may take long to form.
 	require.Equal(t, map[string]string{"READY": "1", "STATUS": "in no cluster yet: waiting for 3 nodes"}, m.next())
-	// What others say gets into a status, and must not become a message of its own.
+	// A status can contain text from other processes, which must not become a message of its own.
 	p.stands("refused:\nMAINPID=1", "and more")
 	require.Equal(t, map[string]string{"STATUS": "refused: MAINPID=1; and more"}, m.next())
 	p.stands("refused:\nMAINPID=1", "and more") // nothing new
@@ -154,7 +154,7 @@ func TestNotifyOfAProcessThatOthersWaitFor(t *testing.T) {
 	_, ended := served(t, m.env(), cli.Service{Process: p, Reload: p.reload, Useful: true})
 	require.Equal(t, map[string]string{"STATUS": "no node has been found"}, m.next())
 
-	// Before it is READY a reload is its own affair.
+	// A reload before READY is not reported.
 	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGHUP))
 	require.Eventually(t, func() bool { return p.reloaded.Load() == 1 }, time.Minute, 10*time.Millisecond)
 	p.stands()
@@ -196,7 +196,7 @@ func TestNotifyTheWatchdog(t *testing.T) {
 	}
 }
 
-// A manager that is gone, or one of a kind we do not know, is no reason not to run.
+// The process runs even if the service manager is gone or of an unknown kind.
 func TestNotifyNobody(t *testing.T) {
 	for socket, complaints := range map[string]int{filepath.Join(t.TempDir(), "gone"): 1, "vsock:2:1": 0, "": 0} {
 		var errs testutil.Log

@@ -10,24 +10,24 @@ import (
 	"time"
 )
 
-// How long a nameserver has for an answer before the next one is asked. It doubles when a
-// lookup fails because none has answered in time: some nameservers take long to find what
-// they do not know yet.
+// How long a nameserver may take to answer before the next one is asked. The time doubles when a lookup
+// fails because none has answered in time, since some nameservers are slow for names that they do not
+// know yet.
 const (
 	patienceMin = 500 * time.Millisecond
-	patienceMax = 8 * time.Second // more than the five seconds of resolv.conf, which count then
+	patienceMax = 8 * time.Second // more than the five seconds of resolv.conf, which then apply
 )
 
-// Resolver is the standard library's resolver with less patience. The zero value asks the
-// nameservers of resolv.conf.
+// Resolver is the standard library's resolver with a shorter timeout for each nameserver. The zero value
+// asks the nameservers of resolv.conf.
 type Resolver struct {
 	// Nameserver connects to a nameserver; nil: the operating system does.
 	Nameserver func(ctx context.Context, network, address string) (net.Conn, error)
 
-	patience time.Duration // at first; 0: patienceMin. For tests
+	patience time.Duration // the first timeout; 0: patienceMin. For tests
 }
 
-// LookupNetIP is that of [net.Resolver].
+// LookupNetIP is like [net.Resolver.LookupNetIP].
 func (r *Resolver) LookupNetIP(ctx context.Context, network, host string) (addrs []netip.Addr, err error) {
 	err = r.ask(ctx, func(with *net.Resolver) (err error) {
 		addrs, err = with.LookupNetIP(ctx, network, host)
@@ -36,7 +36,7 @@ func (r *Resolver) LookupNetIP(ctx context.Context, network, host string) (addrs
 	return addrs, err
 }
 
-// LookupHost is that of [net.Resolver].
+// LookupHost is like [net.Resolver.LookupHost].
 func (r *Resolver) LookupHost(ctx context.Context, host string) (addrs []string, err error) {
 	err = r.ask(ctx, func(with *net.Resolver) (err error) {
 		addrs, err = with.LookupHost(ctx, host)
@@ -45,7 +45,7 @@ func (r *Resolver) LookupHost(ctx context.Context, host string) (addrs []string,
 	return addrs, err
 }
 
-// LookupSRV is that of [net.Resolver].
+// LookupSRV is like [net.Resolver.LookupSRV].
 func (r *Resolver) LookupSRV(ctx context.Context, service, proto, name string) (cname string, records []*net.SRV, err error) {
 	err = r.ask(ctx, func(with *net.Resolver) (err error) {
 		cname, records, err = with.LookupSRV(ctx, service, proto, name)
@@ -54,9 +54,9 @@ func (r *Resolver) LookupSRV(ctx context.Context, service, proto, name string) (
 	return cname, records, err
 }
 
-// ask repeats lookup with more patience as long as nameservers are late. That a name does not
-// exist may come of a question that none has answered, such as the one in the right search
-// domain, unless StrictErrors is set; that a host has an address may not.
+// ask repeats lookup with a longer timeout as long as nameservers are late. Without StrictErrors, "not
+// found" may result from an unanswered query, such as the one in the right search domain. So ask
+// confirms it with StrictErrors. A successful lookup needs no confirmation.
 func (r *Resolver) ask(ctx context.Context, lookup func(*net.Resolver) error) error {
 	patience, strict := cmp.Or(r.patience, patienceMin), false
 	for {
@@ -77,8 +77,8 @@ func (r *Resolver) ask(ctx context.Context, lookup func(*net.Resolver) error) er
 	}
 }
 
-// dial connects to a nameserver. It makes the connection time out after patience, and sets
-// late then.
+// dial returns a function that connects to a nameserver. The connection times out after patience, and
+// late is then set.
 func (r *Resolver) dial(patience time.Duration, late *atomic.Bool) func(ctx context.Context, network, address string) (net.Conn, error) {
 	connect := r.Nameserver
 	if connect == nil {
@@ -96,10 +96,10 @@ func (r *Resolver) dial(patience time.Duration, late *atomic.Bool) func(ctx cont
 			defer cancel()
 			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				late.Store(true)
-				_ = conn.SetDeadline(time.Unix(1, 0)) // it fails when the exchange has just ended
+				_ = conn.SetDeadline(time.Unix(1, 0)) // fails if the exchange has just ended
 				return
 			}
-			_ = conn.Close() // ends the read of a lookup that was given up; otherwise it is closed already
+			_ = conn.Close() // ends the read of a cancelled lookup; otherwise conn is closed already
 		})
 		return conn, nil
 	}

@@ -1,8 +1,8 @@
 // Package owner keeps files readable for the programs that need them.
 //
-// An operator runs commands as root, and the service runs as its own user. What root
-// writes into a directory belongs to the directory's owner, as if the owner had written it.
-// For other users nothing changes.
+// An operator runs commands as root, and the service runs as its own user. A file that root writes into
+// a directory belongs to the directory's owner, as if the owner had written it. For other users nothing
+// changes.
 package owner
 
 import (
@@ -11,9 +11,9 @@ import (
 	"syscall"
 )
 
-// Inherit gives a file that this process has made the owner and the group of the directory it
-// is in. Where the file system does not allow that, they stay as they are. It goes by the
-// open file: by now the directory's owner may have put another one under its name.
+// Inherit sets the owner and group of a file that this process has made to those of its directory. If
+// the file system does not allow that, they stay as they are. Inherit uses the open file rather than its
+// name, since the directory's owner may have put another file under that name.
 func Inherit(f *os.File) {
 	if os.Geteuid() != 0 {
 		return

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// What root writes for a service, the service's user can read.
+// The service's user can read the files that root writes for it.
 func TestWhatRootWritesBelongsToTheDirectorysOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can write for others")

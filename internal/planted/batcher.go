@@ -1,9 +1,9 @@
 package planted
 
-// Batcher are bugs of pkg/replica/batcher.
+// Batcher lists the bugs for pkg/replica/batcher.
 type Batcher struct {
 	// AckProposed: a batch is acknowledged when Raft has taken it.
 	AckProposed bool
-	// Early: offsets are what they seemed to become when the batch was proposed.
+	// Early: a batch gets the offsets that were predicted when it was proposed.
 	Early bool
 }

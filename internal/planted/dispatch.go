@@ -1,6 +1,6 @@
 package planted
 
-// Dispatch are bugs of pkg/replica/dispatch.
+// Dispatch lists the bugs for pkg/replica/dispatch.
 type Dispatch struct {
 	// NoReadIndex: a leader delivers without asking whether it still leads.
 	NoReadIndex bool

@@ -1,6 +1,6 @@
 package planted
 
-// Machine are bugs of pkg/replica/machine, and sizes of its tables.
+// Machine lists the bugs for pkg/replica/machine, and the sizes of its tables.
 type Machine struct {
 	// NoSequence: a batch is accepted whatever its sequence is.
 	NoSequence bool

@@ -1,34 +1,32 @@
 // Package planted names bugs that tests switch on in production code, to see
 // that some check catches each.
 //
-// The invariant: the zero value is no bug. A program that ships never sets one,
-// and another module cannot name the type.
+// Invariant: the zero value plants no bug. A program that ships never sets one, and another module
+// cannot name the type.
 //
-// test/crash plants those of storage. What can be had by a filesystem that
-// lies is planted there instead, and costs nothing here.
+// test/crash plants the storage bugs. If a faulty filesystem can simulate a bug, test/crash plants it in
+// the filesystem instead, which costs production code nothing.
 package planted
 
-// Storage are bugs of pkg/commitlog.
+// Storage lists the bugs for pkg/commitlog.
 type Storage struct {
-	// CutAnyDamage: recovery takes every frame of the last segment that does not
-	// verify for a torn tail, and cuts there.
+	// CutAnyDamage: recovery treats any damaged frame of the last segment as a torn tail, and cuts there.
 	CutAnyDamage bool
-	// SkipDamage: recovery goes on behind a frame that does not verify.
+	// SkipDamage: recovery continues past a frame that does not verify.
 	SkipDamage bool
-	// AppendAfterCut: a truncation leaves the bytes it cuts, and what comes next
-	// is written over them.
+	// AppendAfterCut: a truncation leaves the cut bytes in the file, and later appends overwrite them.
 	AppendAfterCut bool
-	// UnseededHeaders: the CRC of a frame's header does not depend on the
-	// segment, so that it verifies in any other at the same place.
+	// UnseededHeaders: the CRC of a frame's header does not depend on the segment, so the header also
+	// verifies at the same place in any other segment.
 	UnseededHeaders bool
 	// CutCommitted: a truncation reaches entries known to be committed.
 	CutCommitted bool
-	// TrustPayloads: the CRC of a payload is not looked at.
+	// TrustPayloads: the CRC of a payload is not checked.
 	TrustPayloads bool
-	// TrustOffsets: the CRC of a record of the offset index is not looked at.
+	// TrustOffsets: the CRC of a record of the offset index is not checked.
 	TrustOffsets bool
-	// WrongSkip: a skip pointer leads to the batch just before its own, whatever
-	// the topic of that is. Reads stay right, and report the index as damaged.
+	// WrongSkip: a skip pointer leads to the batch just before its own, whatever that batch's topic is.
+	// Reads stay correct, and report the index as damaged.
 	WrongSkip bool
 	// TrustLinks: a pointer of the offset index is followed to any batch. With
 	// WrongSkip, a reader gets records of another topic.

@@ -10,11 +10,11 @@ import (
 
 // Start is where reading begins. The zero value is the earliest record.
 type Start struct {
-	Offset  uint64 // counts if Exact
+	Offset  uint64 // used if Exact is set
 	Exact   bool
-	Last    uint64 // how many records before the end; counts if FromEnd
+	Last    uint64 // how many records before the end; used if FromEnd is set
 	FromEnd bool
-	Time    time.Time // counts unless zero
+	Time    time.Time // used unless zero
 }
 
 // Parse returns the Start that text names. A duration counts back from now, and a time without a

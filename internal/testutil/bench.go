@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Calls measures b.N calls, which that many goroutines share, after one to warm up.
+// Calls measures b.N calls, spread over the given number of goroutines, after one call to warm up.
 func Calls(b *testing.B, goroutines int, call func() error) {
 	if err := call(); err != nil {
 		b.Fatal(err)

@@ -1,9 +1,8 @@
 // Package textfile reads text files as people save them.
 //
-// Editors on Windows and PowerShell begin a file with a byte-order mark, or write it in
-// UTF-16; some programs end lines with a carriage return alone. Every file that people write
-// for logd and logproxy goes through UTF8, and every variable of the environment, which may
-// come out of such a file, through Unwrap.
+// Editors on Windows and PowerShell begin a file with a byte-order mark, or write it in UTF-16. Some
+// programs end lines with a carriage return alone. Every file that people write for logd and logproxy
+// goes through UTF8. Every environment variable goes through Unwrap, since it may come from such a file.
 package textfile
 
 import (
@@ -23,11 +22,11 @@ func UTF8(text []byte) ([]byte, error) {
 	return out, err
 }
 
-// quotes are what a value can stand in: straight ones, and those that word processors make.
+// quotes are the pairs that can enclose a value: straight quotes, and the curly ones of word processors.
 var quotes = []struct{ open, end string }{{`"`, `"`}, {`'`, `'`}, {"“", "”"}, {"‘", "’"}}
 
-// Unwrap returns a variable's value without what a file of variables can add to it: a line's
-// end, spaces, and the quotes that docker run --env-file keeps.
+// Unwrap returns a variable's value without the characters that a file of variables can add: a line end,
+// spaces, and the quotes that docker run --env-file keeps.
 func Unwrap(value string) string {
 	value = strings.TrimSpace(value)
 	for _, q := range quotes {

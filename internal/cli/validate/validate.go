@@ -36,7 +36,7 @@ type Kind struct {
 	Is func(from config.From) bool
 }
 
-// of returns the kind of a configuration: the first of k.Others that has it, or else k.
+// of returns the kind of a configuration: the first of k.Others whose Is accepts it, or else k.
 func (k Kind) of(from config.From) Kind {
 	for _, other := range k.Others {
 		if other.Is(from) {
