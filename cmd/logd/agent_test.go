@@ -24,7 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// patience is for a machine that hangs; nothing here takes nearly as long.
+// patience ends a test on a machine that hangs. Nothing here takes nearly as long.
 const patience = 2 * time.Minute
 
 var gossipKey = base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
@@ -120,7 +120,7 @@ func TestAgent(t *testing.T) {
 	require.Equal(t, 1, got.code, "the data directory is in use")
 	require.Contains(t, got.stderr, dir)
 
-	// Its log, at a level that its own does not show, up to the end of a drain.
+	// Watch the node's log until the end of a drain, at a level that its own output does not show.
 	var seen testutil.Log
 	watched := make(chan int, 1) // 1: the exit code
 	go func() {
@@ -129,7 +129,7 @@ func TestAgent(t *testing.T) {
 	}()
 	rpc, _, _ := strings.Cut(fact("RPC"), " ")
 	require.Eventually(t, func() bool {
-		conn, err := net.Dial("tcp", rpc) // which speaks no TLS
+		conn, err := net.Dial("tcp", rpc) // this client speaks no TLS
 		if err == nil {
 			_, err = conn.Write([]byte("GET / HTTP/1.0\r\n\r\n"))
 			err = errors.Join(err, conn.Close())
@@ -168,8 +168,8 @@ func TestFatalFaultsAreTold(t *testing.T) {
 	require.Equal(t, plain, markFatal(plain))
 }
 
-// A version that took the variable as it is began the node's log in a directory with quotes
-// in its name. The node does not begin another one.
+// A version that kept a variable's quotes began the node's log in a directory with quotes in its name.
+// The node must not begin a second log.
 func TestDataUnderAVariablesQuotes(t *testing.T) {
 	file, _ := node(t, tlsconf.RoleStorage)
 	t.Chdir(t.TempDir())

@@ -117,7 +117,7 @@ func (b *backup) copy(ctx context.Context, w io.Writer) error {
 	}
 }
 
-// progress returns a number that grows while the backup, or its node, gets on.
+// progress returns a number that grows while the backup, or its node, advances.
 func (b *backup) progress() uint64 { return b.written.Load() + b.passed + b.has }
 
 // isTransient returns whether err may go away on retry, as after a restart, an election, or while

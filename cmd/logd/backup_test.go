@@ -27,11 +27,11 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// archivist is a node of which backups are made, as a test says.
+// archivist is a fake node for backups. The test supplies its answers.
 type archivist struct {
 	nodev1.UnimplementedNodeServer
-	ends   func() error                                                    // what a read beyond the end is told
-	stream func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error // one after the other
+	ends   func() error                                                    // returns the error for a read beyond the end
+	stream func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error // serves the streams, one after the other
 	asked  []uint64                                                        // offsets
 }
 
@@ -50,12 +50,12 @@ func (a *archivist) FetchStream(req *nodev1.FetchRequest, s nodev1.Node_FetchStr
 	return a.stream(req, s)
 }
 
-// end says that the log is [2, 12).
+// end returns the error that reports the log's range as [2, 12).
 func end() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 2, Next: 12} }
 
 const archived = "3a3a1e60-8b5e-4a3e-9f1c-1f3a7d1f0c55"
 
-// some are count batches of two records each from an offset on, of a cluster.
+// some returns a response of that cluster with count batches of two records each, starting at from.
 func some(cluster string, from uint64, count int) *nodev1.FetchResponse {
 	r := &nodev1.FetchResponse{ClusterId: cluster, Lowest: 2, Visible: 12}
 	for i := range count {
@@ -111,8 +111,8 @@ func readExport(t *testing.T, file string) (h export.Header, all []export.Batch)
 	}
 }
 
-// A node that does not know yet is asked again, one that goes away is waited for, and what
-// comes goes on where it was.
+// The command asks again if the node does not know its position yet, waits for a node that goes away,
+// and resumes where it stopped.
 func TestBackupGoesOn(t *testing.T) {
 	a := &archivist{}
 	a.ends = func() error {
@@ -132,14 +132,14 @@ func TestBackupGoesOn(t *testing.T) {
 			if err := s.Send(some(archived, 4, 1)); err != nil {
 				return err
 			}
-			return apierr.Overloaded{RetryAfter: time.Second} // we were slow
+			return apierr.Overloaded{RetryAfter: time.Second} // the client was slow
 		}
 		for _, r := range []*nodev1.FetchResponse{some(archived, 6, 0), some(archived, 6, 4)} {
 			if err := s.Send(r); err != nil {
 				return err
 			}
 		}
-		<-s.Context().Done() // it has no end of its own
+		<-s.Context().Done() // the stream never ends by itself
 		return nil
 	}
 	file, got := backUp(t, a, "-to", "11")
@@ -164,7 +164,7 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 
 	done := make(chan result, 1)
 	go func() { done <- logd(t, "", "backup", "-address", addr, "-o", file, "-timeout", patience.String()) }()
-	time.Sleep(2 * backupPace) // it has found nobody there
+	time.Sleep(2 * backupPace) // the first attempt has failed by then
 	select {
 	case got := <-done:
 		t.Fatalf("it did not wait: %s", got.stderr)
@@ -186,7 +186,7 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 	require.Len(t, all, 5)
 }
 
-// A certificate that does not fit will not fit later either.
+// A rejected certificate stays rejected, so the command does not retry.
 func TestBackupDoesNotWaitForACertificate(t *testing.T) {
 	node := tlstest.NewCA(t, "test").Source(t, tlsconf.RoleStorage, "n1")
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &archivist{ends: end}) },
@@ -212,7 +212,7 @@ func TestBackupOfNothing(t *testing.T) {
 	require.Empty(t, all)
 }
 
-// What is no whole backup leaves no file.
+// An incomplete backup leaves no file.
 func TestBackupRefuses(t *testing.T) {
 	sends := func(rs ...*nodev1.FetchResponse) func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error {
 		return func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
@@ -249,7 +249,7 @@ func TestBackupRefuses(t *testing.T) {
 	}
 }
 
-// A node that says nothing more is not waited for for ever.
+// The command gives up on a node that falls silent.
 func TestBackupOfASilentNode(t *testing.T) {
 	stream := func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		if err := s.Send(some(archived, 2, 1)); err != nil {
@@ -265,8 +265,8 @@ func TestBackupOfASilentNode(t *testing.T) {
 	})
 }
 
-// What was to come first is deleted while the command asks for it: it begins with what is
-// there then, unless it was told where to begin.
+// Retention deletes the first records while the command asks for them. The backup then begins at the new
+// lowest offset, unless the user named an offset.
 func TestBackupBeginsWithWhatIsThere(t *testing.T) {
 	for name, from := range map[string]string{"the lowest": "0", "an offset": "2"} {
 		t.Run(name, func(t *testing.T) {
@@ -292,7 +292,7 @@ func TestBackupBeginsWithWhatIsThere(t *testing.T) {
 	}
 }
 
-// A node that answers and has no more is not waited for for ever either.
+// The command also gives up on a node that answers but sends no more records.
 func TestBackupOfANodeThatStays(t *testing.T) {
 	stream := func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		for {
@@ -313,7 +313,7 @@ func TestBackupOfANodeThatStays(t *testing.T) {
 	})
 }
 
-// stuck takes what it is given after a while.
+// stuck is a writer that accepts data only after a delay.
 type stuck struct {
 	bytes.Buffer
 	once sync.Once
@@ -325,9 +325,9 @@ func (s *stuck) Write(b []byte) (int, error) {
 	return s.Buffer.Write(b)
 }
 
-// Who reads the backup may take his time: that is not the node's silence.
+// A slow reader of the backup does not count as silence of the node.
 func TestBackupForASlowReader(t *testing.T) {
-	const size = 300 << 10 // more than waits to be written
+	const size = 300 << 10 // more than the command buffers
 	record := append(binary.AppendUvarint(nil, size), make([]byte, size)...)
 	a := &archivist{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		for off := range uint64(10) {

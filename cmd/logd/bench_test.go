@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// measured runs a benchmark, which must say it in JSON.
+// measured runs a benchmark and returns its JSON summary.
 func measured(t *testing.T, args ...string) summary {
 	t.Helper()
 	got := logd(t, "", append([]string{"bench"}, append(args, "-format", "json")...)...)
@@ -92,7 +92,7 @@ func TestBenchSaysWhatFailed(t *testing.T) {
 	}
 }
 
-// A record's time counts from when it was due, not from when there was a hand free.
+// A record's duration counts from when it was due, not from when a sender was free.
 func TestARecordIsDueWhateverWasSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turn := &turns{load: &load{extent: extent{records: 3}, rate: 10}, start: time.Now()}

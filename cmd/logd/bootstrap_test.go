@@ -76,7 +76,7 @@ func TestForgetMakesANewNode(t *testing.T) {
 	require.Contains(t, got.stderr, "no promise")
 }
 
-// What a command that ended at any of its changes left is finished by the next.
+// If the command is interrupted at any of its changes, the next run completes the work.
 func TestForgetIsFinished(t *testing.T) {
 	const uuid = "11111111-1111-4111-8111-111111111111"
 	for n, whole := int64(1), false; !whole; n++ {
@@ -92,7 +92,7 @@ func TestForgetIsFinished(t *testing.T) {
 			break
 		}
 		got := logd(t, "", "bootstrap", "forget", "-yes", home)
-		if got.code != 0 { // the last of them was the sync of what is gone
+		if got.code != 0 { // only the final sync of the removal had failed
 			require.Contains(t, got.stderr, "no promise", "at %d", n)
 		}
 		next, err := datadir.LoadNodeID(vfs.OS{}, home, "n1")

@@ -42,7 +42,7 @@ func TestExamplesNameTheDataDirectory(t *testing.T) {
 	require.Positive(t, named)
 }
 
-// Scripts go on working: docs/promises.md.
+// Existing scripts must keep working: see docs/promises.md.
 func TestReleasedCommands(t *testing.T) {
 	promises.Hold(t, "commands-logd", promises.Commands("logd", commands(telemetry.ReadBuild("1.2.3"))))
 }

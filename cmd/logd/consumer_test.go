@@ -94,7 +94,7 @@ func (s shell) run(name string, test func(*testing.T, shell)) {
 	s.t.Run(name, func(t *testing.T) { test(t, shell{t, s.environ}) })
 }
 
-// hookedOutput calls itself in place of writing a line.
+// hookedOutput is a writer that passes each line to the function.
 type hookedOutput func(line string) error
 
 func (h hookedOutput) Write(b []byte) (int, error) { return len(b), h(string(b)) }

@@ -39,7 +39,7 @@ func whole(t *testing.T, c *devcluster.Cluster) {
 	}
 }
 
-// The keys do what they say, and the commands work against what runs.
+// Each key has its documented effect, and the commands work against the running cluster.
 func TestDevConsole(t *testing.T) {
 	c, err := devcluster.Start(devOptions(t))
 	require.NoError(t, err)
@@ -100,9 +100,9 @@ func TestDevConsole(t *testing.T) {
 	got = logd(t, "", append(transfer, "-id", "node9.00000009")...)
 	require.Equal(t, 1, got.code, got.stdout)
 	require.Contains(t, got.stderr, c.Nodes()[0].Agent().ID(), "the ids there are")
-	// Raft gives up on one that does not stand for election in time, and then it is asked
-	// again. That one may be elected right after, once; who fails again and again after
-	// having handed it on has said what is not so.
+	// Raft gives up on a node that does not stand for election in time, and the test then asks again.
+	// The node may still be elected right after the failure, but only once. If that repeats, the command
+	// reports failures for transfers that succeeded.
 	late := 0
 	handOn := func(done func(leader *devcluster.Node) bool, flags ...string) (got result) {
 		t.Helper()
@@ -171,7 +171,7 @@ func TestDevConsole(t *testing.T) {
 		return !strings.Contains(logd(t, "", append([]string{"members"}, node...)...).stdout, id)
 	}, patience, 10*time.Millisecond)
 
-	// Of the two that are left the leader leaves, and then the last one cannot.
+	// Two nodes remain. The leader leaves, and then the last node cannot.
 	leader := leads()
 	from := []string{"-address", leader.Addr(), "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key}
 	id = leader.Agent().ID()
@@ -187,7 +187,7 @@ func TestDevConsole(t *testing.T) {
 	require.NoError(t, <-done)
 }
 
-// Without a terminal it runs until it is told to stop.
+// Without a terminal, dev runs until it is told to stop.
 func TestDevWithoutATerminal(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -208,7 +208,7 @@ func TestDevWithoutATerminal(t *testing.T) {
 	require.True(t, strings.HasSuffix(out.String(), "==> Stopping; another signal ends it at once\n"))
 }
 
-// The commands that it shows are for another terminal, which may be elsewhere.
+// The commands that dev prints are for another terminal, which may be in another directory.
 func TestDevShowsWholePaths(t *testing.T) {
 	t.Chdir(t.TempDir())
 	here, err := os.Getwd()

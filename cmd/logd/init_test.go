@@ -31,8 +31,8 @@ func initIn(t *testing.T, dir string, args ...string) (made initialized) {
 	return made
 }
 
-// tree is what is in the files below a folder, by path, and the mode of each. The plan,
-// which each run writes, is left out.
+// tree returns the content and mode of each file below a folder, by path. It leaves out the plan, which
+// each run writes.
 func tree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
@@ -50,11 +50,10 @@ func tree(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// running are processes by the name of their machine.
+// running holds a function that stops each process, by the name of its machine.
 type running map[string]func()
 
-// start runs a command that init has printed, in this process, until the returned running has it
-// stopped.
+// start runs a command that init has printed, in this process, and adds the function that stops it to r.
 func (r running) start(t *testing.T, command string) (admin string) {
 	t.Helper()
 	words := strings.Fields(command)
@@ -104,7 +103,7 @@ func ready(t *testing.T, admin string) {
 	require.NoError(t, a.WaitReady(ctx))
 }
 
-// shows waits until the last command that init has printed shows so many nodes that are ready.
+// shows waits until the check command that init has printed shows the given number of ready nodes.
 func shows(t *testing.T, made initialized, nodes int) (args []string) {
 	t.Helper()
 	for _, step := range made.Steps {
@@ -121,10 +120,10 @@ func shows(t *testing.T, made initialized, nodes int) (args []string) {
 	return args
 }
 
-// lonely is a loopback address that nothing else uses, as far as chance goes.
+// lonely returns a random loopback address, which is probably unused.
 func lonely() string { return fmt.Sprintf("127.%d.%d.1", 1+rand.IntN(254), rand.IntN(255)) }
 
-// Each process has a terminal of its own, which need not be where init was typed.
+// Each process has its own terminal, which need not be in the directory where init ran.
 func TestInitInPlaceNamesWholePaths(t *testing.T) {
 	t.Chdir(t.TempDir())
 	here, err := os.Getwd()
@@ -183,7 +182,7 @@ func TestInitOneMachineGrows(t *testing.T) {
 		return strings.Contains(got.stdout, "Failure tolerance: 1\n")
 	}, patience, 50*time.Millisecond)
 
-	// The first one loses its disk: with the file it was given, it joins the others.
+	// The first node loses its disk. With its new configuration, it joins the others.
 	copied := strings.Fields(made.Steps[1].Commands[0])
 	require.Equal(t, "cp", copied[0])
 	require.Equal(t, made.Steps[1], initIn(t, dir).Steps[1], "whoever copies all files again needs this one too")
@@ -210,7 +209,7 @@ func TestInitOneMachineGrows(t *testing.T) {
 	require.Equal(t, result{0, "hello\n", ""}, logd(t, "", append([]string{"consume", "-n", "1"}, args[1:]...)...))
 }
 
-// Wherever a run was interrupted, another one finishes what it began.
+// Wherever a run is interrupted, the next run completes its work.
 func TestInitGoesOnAfterACrash(t *testing.T) {
 	nodes, err := parseMachines("a.example.net,b.example.net,c.example.net", false)
 	require.NoError(t, err)
@@ -269,7 +268,7 @@ func TestInitOneMachineHasBoth(t *testing.T) {
 	require.Contains(t, made.Steps[2].Commands, "logd consume -address 127.0.0.1:7310")
 }
 
-// Runs that meet in one folder: each finishes whole, or says that it changed nothing.
+// Of concurrent runs in one folder, each either completes or reports that it changed nothing.
 func TestInitsAtOnce(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	const runs = 8
@@ -296,7 +295,7 @@ func TestInitsAtOnce(t *testing.T) {
 	require.Empty(t, p.Unmade)
 }
 
-// New certificates of the admin are made where the old ones were taken away.
+// init makes new admin certificates if the old ones were removed.
 func TestInitMakesAnotherAdmin(t *testing.T) {
 	dir := t.TempDir()
 	initIn(t, dir, "-nodes", "a.example.net")
@@ -332,7 +331,7 @@ func TestInitNeedsTheCAsKeyToAddMachines(t *testing.T) {
 	require.Empty(t, initIn(t, dir, "-nodes", "a.example.net").Made)
 	require.Contains(t, initIn(t, dir, "-nodes", "b.example.net", "-ca-key", elsewhere).Made, "b/logd")
 
-	// New certificates are asked for by removing the old.
+	// The user asks for new certificates by removing the old ones.
 	before = tree(t, dir)
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, "a/logd/tls")))
 	require.Equal(t, []string{"a/logd/tls"}, initIn(t, dir, "-nodes", "a.example.net", "-ca-key", elsewhere).Made)

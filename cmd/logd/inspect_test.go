@@ -24,8 +24,8 @@ import (
 
 const inspectedCluster = "0f0e0d0c-0b0a-4908-8706-050403020100"
 
-// runNode runs a node alone over a data directory until use returns. voters,
-// when given, begins its cluster with them.
+// runNode runs a node alone over a data directory until use returns. If voters is not nil, the node
+// begins a cluster with them.
 func runNode(t *testing.T, home string, cluster string, voters []string, use func(r *replica.Replica)) string {
 	t.Helper()
 	id, err := datadir.LoadNodeID(vfs.OS{}, home, "n1")
@@ -67,7 +67,7 @@ func produceTo(t *testing.T, r *replica.Replica, records ...*logv1.Record) {
 	require.NoError(t, err)
 }
 
-// stoppedNode is a data directory with 30 records in it.
+// stoppedNode returns a data directory with 30 records in it.
 func stoppedNode(t *testing.T) (home, id string) {
 	t.Helper()
 	home = filepath.Join(t.TempDir(), "n1")
@@ -83,7 +83,7 @@ func stoppedNode(t *testing.T) (home, id string) {
 	return home, id
 }
 
-// contents are all files below dir.
+// contents returns all files below dir.
 func contents(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -196,7 +196,7 @@ func TestInspectRefusesWhatIsNoStoppedNode(t *testing.T) {
 	})
 }
 
-// The data directory is below the service's folder, or has raft in it: easily mistaken.
+// Users easily confuse the data directory with the service's folder above it, or with raft inside it.
 func TestInspectNamesTheDirectoryThatIsMeant(t *testing.T) {
 	service := t.TempDir()
 	data := filepath.Join(service, "data")
@@ -244,7 +244,7 @@ func TestExportAndImportThroughFiles(t *testing.T) {
 	})
 }
 
-// recordLines are the records of a dump, wherever they are.
+// recordLines returns the lines of a dump that show records.
 func recordLines(dump string) (lines []string) {
 	for l := range strings.Lines(dump) {
 		if l = strings.TrimSpace(l); strings.HasPrefix(l, "{") {

@@ -16,7 +16,7 @@ import (
 type leaderless struct {
 	nodev1.UnimplementedNodeServer
 	asked atomic.Bool
-	early bool // its clock says before the client's that the time is over
+	early bool // the node notices the deadline before the client does
 }
 
 func (l *leaderless) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.Node_WatchClusterServer) error {
@@ -30,7 +30,7 @@ func (l *leaderless) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.N
 	return stream.Send(&nodev1.ClusterView{NodeId: "n1.00000001", Peers: []*nodev1.Peer{{Id: "n1.00000001"}, {Id: "n2.00000002"}}})
 }
 
-// A command for the leader says that there is none, also when its time ends in a question.
+// A command that needs the leader reports that there is none, even if its timeout passes during a call.
 func TestACommandWithoutALeader(t *testing.T) {
 	for _, early := range []bool{false, true} {
 		inTime(t, func(timeout time.Duration) bool {

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
 		main()
 	}
-	// A probe of memberlist's outlives its Shutdown by as long as it waits for an answer.
+	// A probe of memberlist outlives Shutdown while it waits for an answer.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
 }
 
@@ -44,7 +44,7 @@ func logd(t *testing.T, stdin string, args ...string) result {
 	return logdIn(t, nil, stdin, args...)
 }
 
-// logdIn is logd in an environment.
+// logdIn runs logd with the given environment.
 func logdIn(t *testing.T, environ []string, stdin string, args ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
@@ -201,7 +201,7 @@ tls {
 	require.Contains(t, got.stderr, "acl.policy")
 }
 
-// Whatever a node would end for at its start is told before, at once, and where it is said.
+// validate reports every problem that would end a node at its start, all at once and with their locations.
 func TestValidateOpensWhatIsNamed(t *testing.T) {
 	ca := tlstest.NewCA(t, "prod")
 	own, client, others := ca.Files(t, tlsconf.RoleStorage, "n1"), ca.Files(t, tlsconf.RoleClient, "alice"), tlstest.NewCA(t, "prod").Files(t, tlsconf.RoleStorage, "n1")
@@ -264,7 +264,7 @@ acl {
 			file := config(c.files, c.more)
 			got := logd(t, "", "validate", file)
 			require.Equal(t, 1, got.code)
-			said := strings.Join(strings.Fields(got.stderr), " ") // it is wrapped
+			said := strings.Join(strings.Fields(got.stderr), " ") // the output is wrapped
 			for _, want := range c.want {
 				require.Contains(t, said, want)
 			}
@@ -272,7 +272,7 @@ acl {
 		})
 	}
 
-	// Everything at once, for a program too.
+	// All problems are reported at once, also in the output for programs.
 	require.NoError(t, os.Remove(policy))
 	require.NoError(t, os.Remove(gossip))
 	file := config(tlsconf.Files{CA: dir + "/ca.pem", Cert: own.Cert, Key: client.Key}, "")
@@ -319,7 +319,7 @@ tls {
 	const warning = "Warning: LOGD_LOG_LEVEI in the environment is no setting. Did you mean LOGD_LOG_LEVEL?\n"
 	require.Equal(t, result{0, "Configuration is valid!\n", warning}, logdIn(t, environ, "", "validate", "-no-files", file))
 
-	got := logdIn(t, environ, "", "agent", "-config", file) // without certificates it ends there
+	got := logdIn(t, environ, "", "agent", "-config", file) // without certificates the command ends there
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "[WARN]  logd: ignoring a variable in the environment that is no setting: variable=LOGD_LOG_LEVEI did_you_mean=LOGD_LOG_LEVEL")
 	require.NotContains(t, got.stderr, "LOGD_SERVICE_HOST")

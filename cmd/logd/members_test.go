@@ -101,7 +101,7 @@ func TestMembersAndPeers(t *testing.T) {
 	require.Equal(t, true, members[0]["leader"])
 	require.Equal(t, 1000., members[0]["next_offset"])
 	require.Equal(t, 0., members[0]["lowest_offset"])
-	for i, m := range members[2:] { // what is not known is missing, and no zero that could be true
+	for i, m := range members[2:] { // unknown values are absent, since a zero could be taken for a real value
 		for _, key := range []string{"ready", "draining", "lowest_offset", "next_offset", "commit_index", "version"} {
 			require.Contains(t, members[0], key)
 			require.NotContains(t, m, key, "%d", i+2)
@@ -111,8 +111,8 @@ func TestMembersAndPeers(t *testing.T) {
 	require.Contains(t, members[4]["error"], "another node answers there: n2.00000002")
 }
 
-// A node that lost its data has another id, and the cluster waits for the old one. Every
-// command that shows nodes says so, and what to type.
+// A node that lost its data has another id, and the cluster waits for the old one. Every command that
+// shows nodes reports this, with the command to type.
 func TestANodeThatIsBackWithoutItsData(t *testing.T) {
 	const was, is, todo = "n2.00000002", "n2.aaaaaaaa", "logd operator raft remove-peer n2.00000002 -address "
 	ca := tlstest.NewCA(t, "test")
@@ -140,7 +140,7 @@ func TestANodeThatIsBackWithoutItsData(t *testing.T) {
 	require.Contains(t, out.String(), todo+"node1:8400\n")
 }
 
-// A person who tries the command out, to see what it is, loses no node by that.
+// A user who runs the command only to see what it does loses no node.
 func TestLeaveSaysWhichNodeGoes(t *testing.T) {
 	t.Parallel()
 	const id = "n1.00000001"
@@ -162,7 +162,7 @@ func TestLeaveSaysWhichNodeGoes(t *testing.T) {
 		return said
 	}
 	const goes, warns = "is the only voter", id + ", at "
-	said := leave(interrupted, true) // at its first line
+	said := leave(interrupted, true) // interrupted at its first line
 	require.Contains(t, said, warns)
 	require.Contains(t, said, "nothing was changed")
 	require.NotContains(t, said, goes)
@@ -191,7 +191,7 @@ func TestMembersOfANodeWithoutCertificates(t *testing.T) {
 			if err != nil {
 				return
 			}
-			_ = c.Close() // as a node does to who speaks no TLS
+			_ = c.Close() // as a node does to a client without TLS
 		}
 	}()
 	defer lis.Close()

@@ -42,10 +42,10 @@ type memoryLog struct {
 	records []*logv1.Record // guarded by mu
 	grew    chan struct{}   // guarded by mu; closed and replaced at each append
 	refuse  int             // the length at which appending fails; 0: never
-	silent  bool            // produces on streams get no answer, as those that wait for a leader
+	silent  bool            // produces on streams get no answer, as if they waited for a leader
 	breaks  uint64          // the offset at which the next consume stream breaks; guarded by mu; 0: none
-	broken  error           // what it breaks with; guarded by mu; nil: as a server that stops
-	cluster string          // as a proxy's, which a position has to be of; guarded by mu; empty: it is a node
+	broken  error           // the error that breaks it; guarded by mu; nil: that of a server that stops
+	cluster string          // the cluster that a position must name, as at a proxy; guarded by mu; empty: it is a node
 	next    string          // the cluster after a break; guarded by mu; empty: the same
 }
 
@@ -134,7 +134,7 @@ func (s *memoryLog) ConsumeStream(req *logv1.ConsumeRequest, stream logv1.Log_Co
 	}
 }
 
-// Consume is for linearizable reads only: others go by streams.
+// Consume serves only linearizable reads. Other reads use streams.
 func (s *memoryLog) Consume(_ context.Context, req *logv1.ConsumeRequest) (*logv1.ConsumeResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,7 +184,7 @@ func TestProduceThenConsume(t *testing.T) {
 	_, addr := startLog(t)
 	var input strings.Builder
 	for i := range 5000 {
-		fmt.Fprintf(&input, "line %d\r\n", i) // a carriage return is the record's own
+		fmt.Fprintf(&input, "line %d\r\n", i) // a carriage return is part of the record
 	}
 	input.WriteString("\nlast, unfinished") // an empty record before it
 	got := logd(t, input.String(), "produce", "-address", addr)
@@ -195,7 +195,7 @@ func TestProduceThenConsume(t *testing.T) {
 	require.Equal(t, input.String()+"\n", got.stdout, "byte for byte what went in")
 }
 
-// What is given as arguments is produced, each a record, and standard input is not read.
+// Each argument becomes a record, and standard input is not read.
 func TestProduceValues(t *testing.T) {
 	_, addr := startLog(t)
 	got := logd(t, "not this\n", "produce", "-address", addr, "hello", "two\nlines", "")
@@ -203,7 +203,7 @@ func TestProduceValues(t *testing.T) {
 	require.Equal(t, "hello\ntwo\nlines\n\n", logd(t, "", "consume", "-address", addr).stdout)
 }
 
-// A terminal shows what a value holds, and does nothing that it says.
+// On a terminal, control characters in a value are shown and not obeyed.
 func TestConsumeOnATerminal(t *testing.T) {
 	_, addr := startLog(t, "\x1b[2Jgone", "tab\tسلام\u200c", "two\nlines", "\xff")
 	var out, errs bytes.Buffer
@@ -337,7 +337,7 @@ func TestConsumeShowsBytesThatAreNoText(t *testing.T) {
 	require.JSONEq(t, `{"offset":0,"key":{"text":"k"},"headers":[{"key":"h","value":{"text":"v"}}],"value":{"base64":"/w=="}}`, got.stdout)
 }
 
-// A server that restarts is no end of a tail, nor a gap in it.
+// A restart of the server neither ends a tail nor leaves a gap in it.
 func TestConsumeGoesOnAfterARestart(t *testing.T) {
 	s, addr := startLog(t, "a", "b", "c", "d")
 	breaks := func(at uint64) {
@@ -353,8 +353,8 @@ func TestConsumeGoesOnAfterARestart(t *testing.T) {
 	require.Equal(t, "a\nb\n", got.stdout)
 }
 
-// Where another cluster has come in the place of the one that was read, the tail says so and
-// ends: it would go on in the middle of another log.
+// If another cluster has replaced the one being read, the tail reports that and ends. Otherwise it would
+// continue in the middle of another log.
 func TestConsumeEndsWithItsCluster(t *testing.T) {
 	s, addr := startLog(t, "a", "b", "of another log")
 	s.mu.Lock()
@@ -367,8 +367,8 @@ func TestConsumeEndsWithItsCluster(t *testing.T) {
 	require.Contains(t, got.stderr, "c2")
 }
 
-// The same where the proxy was restarted meanwhile, and serves the other cluster. With its own
-// the tail goes on.
+// The tail also ends if the proxy has restarted and serves another cluster. If the proxy serves the same
+// cluster, the tail continues.
 func TestConsumeEndsWhereTheProxyServesAnotherCluster(t *testing.T) {
 	for next, want := range map[string]result{
 		"c2": {1, "a\nb\n", "logd: the log that was followed is not there any more: it is a position in cluster c1, and this proxy serves cluster c2\n"},

@@ -31,7 +31,7 @@ func parseStart(flag, text string) (start, error) {
 	return start{at}, nil
 }
 
-// in returns the offset of s in a topic that has the offsets log.
+// in returns the offset of s in a topic whose readable range is log.
 func (s start) in(ctx context.Context, topic *client.Topic, log client.Offsets) (uint64, error) {
 	if ns := s.UnixNano(); ns != nil {
 		return topic.OffsetAt(ctx, time.Unix(0, *ns))
@@ -39,7 +39,7 @@ func (s start) in(ctx context.Context, topic *client.Topic, log client.Offsets) 
 	return s.In(log.Lowest, log.Next, 0), nil
 }
 
-// atLeader is in with the leader's offsets, so that "latest" lies behind every acknowledged record.
+// atLeader calls s.in with the leader's offsets, so that "latest" comes after every acknowledged record.
 func (s start) atLeader(ctx context.Context, topic *client.Topic) (uint64, error) {
 	t, err := topic.Describe(ctx)
 	if err != nil {

@@ -34,7 +34,7 @@ func utf16(t *testing.T, e unicode.Endianness, text string) string {
 	return out
 }
 
-// Each file that people write is the same, whatever wrote it.
+// A hand-written file has the same meaning, whichever editor saved it.
 func TestFilesAsEditorsSaveThem(t *testing.T) {
 	cert := tlstest.NewCA(t, "test").Files(t, tlsconf.RoleStorage, "n1")
 	read := func(file string) string {
@@ -70,8 +70,8 @@ tls {
 	}
 }
 
-// A policy whose columns are aligned counts. One that allows less than it seems to is valid, and
-// validate says what it does not do.
+// A policy with aligned columns works. A policy that allows less than it seems to is valid, and validate
+// warns of that.
 func TestWhatAPolicyDoesNotDo(t *testing.T) {
 	file, _ := node(t, tlsconf.RoleStorage)
 	policy := filepath.Join(t.TempDir(), "policy.csv")

@@ -17,7 +17,7 @@ func TestCommands(t *testing.T) {
 	})
 }
 
-// Scripts go on working: docs/promises.md.
+// Existing scripts must keep working: see docs/promises.md.
 func TestReleasedCommands(t *testing.T) {
 	promises.Hold(t, "commands-logproxy", promises.Commands("logproxy", commands(telemetry.ReadBuild("1.2.3"))))
 }

@@ -70,8 +70,8 @@ func TestDebugOfNobody(t *testing.T) {
 	require.Equal(t, 2, logproxy(t, "debug", "-for", "0s").code)
 }
 
-// A process that says little, too much, or goes away, and somebody who does not wait: there
-// is an archive, and it says what is missing.
+// The command writes an archive that lists the missing files, even if the process sends too little or
+// too much, the process goes away, or the user does not wait.
 func TestDebugOfAProcessInTrouble(t *testing.T) {
 	asked := make(chan struct{}, 2) // 1 each of log and events
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -80,7 +80,7 @@ func TestDebugOfAProcessInTrouble(t *testing.T) {
 			_, _ = io.WriteString(w, "{}")
 		case "/metrics":
 			for range 17 {
-				_, _ = w.Write(make([]byte, 1<<20)) // who has enough goes
+				_, _ = w.Write(make([]byte, 1<<20)) // the client disconnects at its limit
 			}
 		case "/api/monitor", "/api/events":
 			w.(http.Flusher).Flush()

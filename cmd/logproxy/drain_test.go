@@ -10,7 +10,7 @@ import (
 )
 
 func TestDrain(t *testing.T) {
-	asked := make(chan struct{}, 1) // 1: the one who asks does not wait
+	asked := make(chan struct{}, 1) // 1: the handler does not block
 	a, err := telemetry.OpenAdmin(telemetry.AdminOptions{Address: "127.0.0.1:0", Drain: func() { asked <- struct{}{} }})
 	require.NoError(t, err)
 	done := make(chan error, 1) // 1: Run's result
@@ -27,7 +27,7 @@ func TestDrain(t *testing.T) {
 	require.Contains(t, got.stderr, "it still drains after 200ms")
 	<-asked
 
-	go func() { <-asked; stop() }() // the command waits for what it does
+	go func() { <-asked; stop() }() // the command waits for the process to end
 	require.Equal(t, result{0, "The proxy has stopped.\n", ""}, logproxy(t, "drain", "-admin", addr))
 	require.NoError(t, <-done)
 

@@ -39,7 +39,7 @@ func logproxy(t *testing.T, args ...string) result {
 	return logproxyIn(t, nil, args...)
 }
 
-// logproxyIn is logproxy in an environment.
+// logproxyIn runs logproxy with the given environment.
 func logproxyIn(t *testing.T, environ []string, args ...string) result {
 	t.Helper()
 	var out, errs bytes.Buffer
@@ -171,7 +171,7 @@ gossip {
 	require.Equal(t, result{0, "Configuration is valid!\n", ""}, logproxy(t, "validate", "-no-files", file))
 	got := logproxy(t, "validate", file)
 	require.Equal(t, 1, got.code)
-	said := strings.Join(strings.Fields(got.stderr), " ") // it is wrapped
+	said := strings.Join(strings.Fields(got.stderr), " ") // the output is wrapped
 	for _, want := range []string{
 		"Invalid upstream.tls.cert_file", "p.hcl line 4", "with role storage; role proxy is needed here",
 		"Invalid listener.tls.key_file", "p.hcl line 12", dir + "/none-key.pem: read key file: no such file or directory",
@@ -181,7 +181,7 @@ gossip {
 	}
 }
 
-// The packaged proxy may write where it is to remember things.
+// The packaged proxy may write to its data directory.
 func TestThePackageHasAPlaceToRemember(t *testing.T) {
 	deploy := filepath.Join("..", "..", "deploy")
 	conf, err := config.LoadProxy(config.From{Paths: []string{filepath.Join(deploy, "deb", "logproxy.hcl")}})
@@ -217,7 +217,7 @@ discovery "static" {
 	const warning = "Warning: LOGPROXY_LOG_LEVEI in the environment is no setting. Did you mean LOGPROXY_LOG_LEVEL?\n"
 	require.Equal(t, result{0, "Configuration is valid!\n", warning}, logproxyIn(t, environ, "validate", "-no-files", file))
 
-	got := logproxyIn(t, environ, "agent", "-config", file) // without certificates it ends there
+	got := logproxyIn(t, environ, "agent", "-config", file) // without certificates the command ends there
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "that is no setting: variable=LOGPROXY_LOG_LEVEI did_you_mean=LOGPROXY_LOG_LEVEL")
 	require.NotContains(t, got.stderr, "LOGPROXY_SERVICE_HOST")
@@ -271,7 +271,7 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, got.stderr, "404")
 }
 
-// The agent serves from its first answer to its drain, and says what it bound.
+// The agent serves from its first answer to its drain, and prints the addresses that it bound.
 func TestAgent(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
 	cert := ca.Files(t, tlsconf.RoleProxy, "p1")

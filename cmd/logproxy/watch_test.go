@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// serveEvents is an admin server that says messages, as /api/events does.
+// serveEvents starts an admin server that sends messages, as /api/events does.
 func serveEvents(t *testing.T, messages ...string) string {
 	t.Helper()
 	return startAdmin(t, telemetry.AdminOptions{Page: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
