@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// BenchmarkSubmit is the leader's path with one node, on the real filesystem:
-// producers that wait for each record, and one that does not.
+// BenchmarkSubmit measures the leader's path with one node, on the real filesystem. Producers either wait for
+// each record or pipeline them.
 func BenchmarkSubmit(b *testing.B) {
 	for _, producers := range []int{1, 64} {
 		b.Run(fmt.Sprintf("waiting=%d", producers), func(b *testing.B) {

@@ -20,14 +20,14 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// beginner is a node that begins a cluster of three: what promises with Raft's
-// real store below, and a disk that has trouble.
+// beginner is a node that begins a cluster of three. It runs package bootstrap over Raft's real store, on a
+// disk that may fail.
 type beginner struct {
 	t  *testing.T
 	fs *memfs.FS
 }
 
-// company is who gossip knows.
+// company lists the peers that gossip knows.
 type company []string
 
 func (c company) Peers() (all []bootstrap.Peer) {
@@ -38,19 +38,19 @@ func (c company) Peers() (all []bootstrap.Peer) {
 }
 func (company) Changes() <-chan struct{} { return nil }
 
-// willing grant what they are asked for.
+// willing is an Asker whose peers grant every request for a promise.
 type willing struct{}
 
 func (willing) Promise(context.Context, string, bootstrap.Promise) error { return nil }
 
-// begin has the node do its part on fsys, together with others, as far as it comes,
-// and says what it then has promised.
+// begin runs the node's bootstrap on fsys, with others as its peers, until it ends or fails. It returns the
+// node's promise at that point.
 func (b *beginner) begin(fsys vfs.FS, others ...string) (p bootstrap.Promise, promised bool, err error) {
 	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: fsys, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second})
 	if err != nil {
 		return p, false, err
 	}
-	defer func() { _ = r.Close() }() // after a fault it says so again
+	defer func() { _ = r.Close() }() // after a fault, Close reports it again
 	store, err := bootstrap.Open(fsys, "data")
 	if err != nil {
 		return p, false, err
@@ -67,8 +67,7 @@ func (b *beginner) begin(fsys vfs.FS, others ...string) (p bootstrap.Promise, pr
 	return p, promised, err
 }
 
-// requireBegun holds what is on the disk against the promise: its cluster, and entry 1
-// with its list.
+// requireBegun checks the disk against the promise: the cluster id, and entry 1 with the list of servers.
 func (b *beginner) requireBegun(p bootstrap.Promise) {
 	b.t.Helper()
 	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: b.fs, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second})
@@ -94,9 +93,9 @@ func (b *beginner) requireBegun(p bootstrap.Promise) {
 	require.Equal(b.t, uint64(1), last)
 }
 
-// Any operation of the beginning fails, from the promise to entry 1, or is the last
-// one before the power goes. Started again in other company, the node begins what it
-// has promised, and where it had promised nothing, once and whole what it does now.
+// Each disk operation of a bootstrap, from the promise to entry 1, fails in turn or is the last before a power
+// loss. The node then restarts with other peers. If it had made a promise, it begins the promised cluster.
+// Otherwise it begins one with the new peers, once and completely.
 func TestTroubleWhileItBegins(t *testing.T) {
 	first, later := []string{nodeID(2), nodeID(3)}, []string{nodeID(4), nodeID(5)}
 	changes := []faultfs.Kind{faultfs.Create, faultfs.Write, faultfs.Truncate, faultfs.Allocate, faultfs.Sync, faultfs.SyncDir, faultfs.Rename, faultfs.Remove}

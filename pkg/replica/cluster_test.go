@@ -66,7 +66,7 @@ func TestLeaderDiesMidProduce(t *testing.T) {
 	c.produce(p, 0, "first")
 	old := c.leader()
 	var pending []*replica.Pending
-	for i := range 5 { // the window: more must not be in flight
+	for i := range 5 { // the window: at most five batches may be in flight
 		x, err := old.r.Submit(replica.Batch{Producer: p, Owner: 1, FirstSeq: uint64(1 + i), Count: 1,
 			Records: framed(fmt.Sprintf("record %d", 1+i))})
 		require.NoError(t, err)
@@ -124,7 +124,7 @@ func TestRestartFromTheNewestCheckpoint(t *testing.T) {
 	}
 }
 
-// I10: whatever was acknowledged survives a power loss of all nodes.
+// I10: all acknowledged records survive a power loss of all nodes.
 func TestPowerLossOfAll(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, func(cfg *replica.Config) { cfg.CheckpointEntries = 7 })
@@ -149,8 +149,8 @@ func TestPowerLossOfAll(t *testing.T) {
 	}
 }
 
-// I7, I8: a node that lagged behind the start of everyone's log, and one that
-// never had anything, come up from the oldest checkpoint and the entries after.
+// I7, I8: a node that lags behind the start of all other logs catches up from the oldest checkpoint and the
+// later entries. So does an empty node.
 func TestLaggingAndNewNodeCatchUpAfterRetention(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
@@ -208,7 +208,7 @@ func TestLaggingAndNewNodeCatchUpAfterRetention(t *testing.T) {
 	fresh.await("ready", func(v replica.View) bool { return v.Ready })
 	require.NoError(t, c.leader().r.AddVoter(context.Background(), fresh.id))
 
-	// Both restart over what they installed.
+	// Both restart from the checkpoint that they installed.
 	for _, n := range []*node{lagging, fresh} {
 		require.NoError(t, n.stop())
 		n.start()

@@ -25,7 +25,7 @@ type puppet struct {
 	id     string
 	net    *raft.NetworkTransport
 	closed chan struct{}
-	other  string // cluster it says it is of; "": the test's
+	other  string // the cluster that it claims to belong to; "": the test's
 
 	mu    sync.Mutex
 	conns []net.Conn // dialled; guarded by mu
@@ -100,8 +100,8 @@ func data(msg string) []byte {
 	return append(b, records...)
 }
 
-// follower is one bootstrapped node whose two peers are puppets' names. It never
-// becomes leader: its election timeout is beyond any test.
+// follower returns one bootstrapped node, and a puppet for one of its two peers. The node never becomes leader,
+// because its election timeout is longer than any test.
 func follower(t testing.TB, off ...replica.Switch) (*cluster, *node, *puppet) {
 	c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = time.Hour }, off...)
 	n := c.add(nodeID(1))
@@ -121,7 +121,7 @@ func TestCommitIsClamped(t *testing.T) {
 			resp, err := p.appendEntries(n.id, 2, 1, 1, 1, entries(2, 10, 2, "stale")...)
 			require.NoError(t, err)
 			require.True(t, resp.Success)
-			resp, err = p.appendEntries(n.id, 3, 4, 2, 10) // 5 to 10 differ there
+			resp, err = p.appendEntries(n.id, 3, 4, 2, 10) // entries 5 to 10 differ on the new leader
 			require.NoError(t, err)
 			require.True(t, resp.Success)
 			n.visible(3)
@@ -186,7 +186,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 			resp, err := p.appendEntries(n.id, 3, 1, 1, 1, entries(2, last, 3, "stale")...)
 			require.NoError(t, err)
 			require.True(t, resp.Success)
-			// A term below or above the follower's is never answered for Raft.
+			// The transport leaves the answer to Raft if the term is below or above the follower's.
 			install, err := p.install(n.id, 2, meta, 4, state)
 			require.NoError(t, err)
 			require.False(t, install.Success)
@@ -219,7 +219,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 			require.Equal(t, uint64(5), lowest)
 			require.Equal(t, []string{fmt.Sprint("new ", meta.Index+1), fmt.Sprint("new ", meta.Index+2)}, msgs)
 
-			// What is below the start, or at it, is held already.
+			// The node already holds a checkpoint at or below the start of its log.
 			install, err = p.install(n.id, 4, meta, 4, state)
 			require.NoError(t, err)
 			require.True(t, install.Success)
@@ -251,8 +251,8 @@ func TestInstallAgainstTheCommitIndexIsFatal(t *testing.T) {
 	n.r = nil
 }
 
-// I8: entries from below the log's start on are taken from the start on. Without
-// the rule they are refused, and the leader sends its checkpoint for ever.
+// I8: if an AppendEntries begins below the start of the log, the follower takes the entries from the start on.
+// Without the rule it refuses them, and the leader sends its checkpoint for ever.
 func TestAppendBelowTheStart(t *testing.T) {
 	t.Parallel()
 	meta, state := checkpointOf(t, 5)
@@ -298,8 +298,7 @@ func TestHeadersMustNameThePeer(t *testing.T) {
 	require.Equal(t, uint64(1), n.r.Stats().Term)
 }
 
-// Entries that are not a sequence, or carry what nothing here writes, never
-// reach the store.
+// Entries never reach the store if they are out of sequence, or carry data that logd never writes.
 func TestMalformedAppendEntries(t *testing.T) {
 	t.Parallel()
 	_, n, p := follower(t)
@@ -362,7 +361,7 @@ func TestPrefaceRefusals(t *testing.T) {
 	})
 }
 
-// A node may be called by a leader its configuration does not name.
+// A node accepts calls from a leader that its configuration does not name.
 func TestStrangerMayLead(t *testing.T) {
 	t.Parallel()
 	c, n, _ := follower(t)

@@ -17,7 +17,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// peers is a repair.Source over a cluster in memory. It goes the way of dial.
+// peers is a repair.Source over a cluster in memory. Like dial, it fails if the link is cut or the peer is
+// down.
 type peers struct {
 	c  *cluster
 	id string
@@ -88,7 +89,7 @@ func files(t require.TestingT, fs *memfs.FS, kind string) (names []string) {
 	case "stable":
 		const name = "data/raft-state"
 		if _, err := fs.Stat(name); err != nil {
-			return nil // it was removed before, and no scrub has come by
+			return nil // it was removed earlier, and no scrub has noticed yet
 		}
 		return []string{name}
 	}
@@ -103,7 +104,7 @@ func files(t require.TestingT, fs *memfs.FS, kind string) (names []string) {
 	return names
 }
 
-// ruin damages a file, durably, and says how; "" if there was nothing to damage.
+// ruin damages a file durably, and returns a description. It returns "" if there was nothing to damage.
 func ruin(t require.TestingT, fs *memfs.FS, name, how string, rng *rand.Rand) string {
 	b, err := vfs.ReadFile(fs, name)
 	require.NoError(t, err)

@@ -19,7 +19,7 @@ type shelf struct {
 	id string
 
 	mu      sync.Mutex
-	closed  bool // it answers nothing; guarded by mu
+	closed  bool // all calls fail; guarded by mu
 	entries []commitlog.Entry
 }
 
@@ -54,8 +54,8 @@ func (s *shelf) Entries(_ context.Context, id string, first, last uint64, take f
 	return take(x)
 }
 
-// I7, I23: the leader's checkpoint is at an entry that is damaged here. Whether this
-// node holds it cannot be told, so it says neither, is repaired, and goes on.
+// I7, I23: the leader's checkpoint is at an entry that is damaged on this node. The node cannot know whether it
+// holds the checkpoint, so it answers neither yes nor no. It continues after its repair.
 func TestACheckpointAtADamagedEntry(t *testing.T) {
 	t.Parallel()
 	meta, state := checkpointOf(t, 5)
@@ -70,7 +70,7 @@ func TestACheckpointAtADamagedEntry(t *testing.T) {
 	conf := c.conf
 	c.conf = func(cfg *replica.Config) {
 		conf(cfg)
-		cfg.CacheBytes = 1 // what is read comes from the disk
+		cfg.CacheBytes = 1 // reads go to the disk
 		cfg.Source = source
 	}
 	n.start()
@@ -90,7 +90,7 @@ func TestACheckpointAtADamagedEntry(t *testing.T) {
 	require.Zero(t, n.r.Stats().Damaged)
 	require.Equal(t, last, n.r.Log().Last())
 
-	// Now it is known: a contradiction, above everything committed.
+	// Now the node knows that the checkpoint contradicts its log, above all committed entries.
 	_, err = p.appendEntries(n.id, 4, 0, 0, 0)
 	require.NoError(t, err)
 	c.eventually(func() bool {

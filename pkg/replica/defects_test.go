@@ -19,7 +19,7 @@ func TestDefect02RestartAppliesAgain(t *testing.T) {
 		c.produce([16]byte{9}, uint64(len(want)), msg)
 		want = append(want, msg)
 		if msg == "two" {
-			require.NoError(t, n.r.Checkpoint()) // the next restart is from between
+			require.NoError(t, n.r.Checkpoint()) // the next restart begins in the middle of the log
 		}
 		require.NoError(t, n.stop())
 		n.start()
@@ -29,8 +29,8 @@ func TestDefect02RestartAppliesAgain(t *testing.T) {
 	}
 }
 
-// Defect 3 (docs/defects.md): a follower kept a tail that conflicted with the
-// leader's and cut its front instead, and nobody noticed.
+// Defect 3 (docs/defects.md): a follower kept a tail that conflicted with the leader's, and silently cut the
+// front of its log instead.
 func TestDefect03ConflictingTailIsKept(t *testing.T) {
 	t.Parallel()
 	_, n, p := follower(t)

@@ -15,7 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// sick is a cluster whose leader has a disk that fails by rule once on is set.
+// sick returns a cluster and its leader. Once on is set, the leader's disk answers the operations that match
+// when with then.
 func sick(t *testing.T, when faultfs.Predicate, then faultfs.Action) (c *cluster, n *node, on *faultfs.Switch) {
 	switches := map[string]*faultfs.Switch{}
 	for i := 1; i <= 3; i++ {
@@ -33,10 +34,10 @@ func sick(t *testing.T, when faultfs.Predicate, then faultfs.Action) (c *cluster
 	return c, n, switches[n.id]
 }
 
-// I14: whatever part of a write fails on the leader, it stops, the others go on,
-// and on a sound disk it comes back with everything.
+// I14: the leader stops if any part of a write fails, and the others continue. On a healthy disk it comes back
+// with all records.
 func TestALeadersDiskFails(t *testing.T) {
-	segment := faultfs.Name("*.free") // what a segment's file was opened as
+	segment := faultfs.Name("*.free") // the name under which a segment's file was opened
 	for name, tc := range map[string]struct {
 		when faultfs.Predicate
 		then faultfs.Action
@@ -81,8 +82,7 @@ func TestALeadersDiskFails(t *testing.T) {
 	}
 }
 
-// A leader whose disk is full leaves leading to others; there is nothing to stop
-// for, and with room again it follows on.
+// A leader whose disk is full gives up leadership but keeps running. Once it has space again, it catches up.
 func TestALeadersDiskIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, n, on := sick(t, faultfs.Is(faultfs.Create, faultfs.Allocate), faultfs.Fail(syscall.ENOSPC))

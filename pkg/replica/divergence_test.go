@@ -14,11 +14,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// unit is a fifth of the time between announcements, which is shorter than usual.
+// unit is a fifth of the time between announcements. These tests announce more often than the default.
 const unit = 200 * time.Millisecond
 
-// diverging runs f over three nodes in virtual time, with something in their
-// tables.
+// diverging runs f over three nodes in virtual time, whose tables hold some producers and request keys.
 func diverging(t *testing.T, conf func(*replica.Config), f func(*sim)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) {
@@ -78,7 +77,7 @@ func (s *sim) ended(n *node, within time.Duration) error {
 	}
 }
 
-// requireDiverged checks that a node ended itself, and stays down.
+// requireDiverged checks that a node stopped itself because it diverged, and that it cannot start again.
 func (s *sim) requireDiverged(n *node, votes int) {
 	s.t.Helper()
 	err := s.ended(n, 20*unit)
@@ -106,7 +105,7 @@ func TestEqualNodesAgree(t *testing.T) {
 			require.Zero(s.t, differ, n.id)
 			require.Zero(s.t, unknown, n.id)
 		}
-		// Idle, they have nothing to say after what they had.
+		// An idle cluster stops announcing once it has announced its last state.
 		time.Sleep(15 * unit)
 		last := s.leader().r.Stats().LastIndex
 		time.Sleep(20 * unit)
@@ -120,7 +119,7 @@ func TestEqualNodesAgree(t *testing.T) {
 	})
 }
 
-// I17: whatever flips in a follower's memory, the follower stops and the others go on.
+// I17: if a bit flips anywhere in a follower's state, the follower stops and the others continue.
 func TestADivergedFollowerStops(t *testing.T) {
 	for _, what := range []string{"hash", "sequence", "window", "owner", "bytes", "key"} {
 		t.Run(what, func(t *testing.T) {
@@ -176,7 +175,7 @@ func TestWithoutTheDetectorADivergedNodeGoesOn(t *testing.T) {
 	})
 }
 
-// Where no two of three agree, nobody can be right, and all stop.
+// If no two of three nodes agree, there is no majority, and all stop.
 func TestThreeThatDifferAllStop(t *testing.T) {
 	diverging(t, nil, func(s *sim) {
 		s.work(6 * unit)
@@ -191,8 +190,8 @@ func TestThreeThatDifferAllStop(t *testing.T) {
 	})
 }
 
-// offer submits records for a while and takes what comes of it; what is
-// acknowledged counts.
+// offer submits records to all nodes for a while, and tolerates errors. It notes acknowledged records in acked,
+// and counts them and the refusals with ErrDraining.
 func (s *sim) offer(d time.Duration) (taken, refused int) {
 	for until := time.Now().Add(d); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
 		for _, n := range s.ordered() {
@@ -212,8 +211,8 @@ func (s *sim) offer(d time.Duration) (taken, refused int) {
 	return taken, refused
 }
 
-// A voter that cannot be asked delays the verdict. Until then neither of the two
-// that differ takes anything, or says that it is ready.
+// An unreachable voter delays the verdict. Until then the two nodes that differ take no batches and are not
+// ready.
 func TestAPartitionDelaysTheVerdict(t *testing.T) {
 	diverging(t, nil, func(s *sim) {
 		s.work(6 * unit)
@@ -248,15 +247,15 @@ func TestAPartitionDelaysTheVerdict(t *testing.T) {
 		}
 		for off, m := range s.acked {
 			if m == "offered" {
-				delete(s.acked, off) // told apart by nothing
+				delete(s.acked, off) // these records all have the same text
 			}
 		}
 		s.check()
 	})
 }
 
-// A node that is restored past an announced entry, from its own checkpoint or
-// another's, has nothing to compare there and agrees from then on.
+// A node may be restored past an announced entry, from its own checkpoint or another's. It skips the comparison
+// at that entry, and agrees from then on.
 func TestANodeRestoredPastAnAnnouncementSkipsIt(t *testing.T) {
 	diverging(t, func(cfg *replica.Config) { cfg.CheckpointEntries = 40 }, func(s *sim) {
 		s.work(6 * unit)
@@ -285,8 +284,8 @@ func TestANodeRestoredPastAnAnnouncementSkipsIt(t *testing.T) {
 	})
 }
 
-// What a diverged node has on its disk is found too, also by a node that was
-// started with it and has nothing to compare with yet.
+// Divergence in a checkpoint is found too, even if the node has just started from it and has no fingerprint to
+// compare yet.
 func TestADivergedCheckpointIsFound(t *testing.T) {
 	diverging(t, nil, func(s *sim) {
 		s.work(6 * unit)
@@ -301,8 +300,8 @@ func TestADivergedCheckpointIsFound(t *testing.T) {
 	})
 }
 
-// What peers say is weighed: a stranger's word is none, one voter's is no
-// majority, and of an entry to come nothing is said.
+// CompareHash ignores the fingerprint of a stranger, does not take one voter for a majority, and gives no
+// answer about a future entry.
 func TestCompareHash(t *testing.T) {
 	diverging(t, nil, func(s *sim) {
 		s.work(12 * unit)
@@ -341,7 +340,7 @@ func TestCompareHash(t *testing.T) {
 	})
 }
 
-// noted finds the newest entry at which a node remembers its state.
+// noted returns the index of the newest entry for which the node remembers its fingerprint.
 func (n *node) noted() uint64 {
 	n.c.t.Helper()
 	for i := n.r.Stats().AppliedIndex; i > 0; i-- {
@@ -353,8 +352,8 @@ func (n *node) noted() uint64 {
 	return 0
 }
 
-// A leader that is doubted at an entry which the voters have forgotten asks again
-// at the next it announces. Nobody else's word would end its doubt.
+// A leader that is in doubt about an entry which the voters have forgotten asks again at the next entry that it
+// announces. Nothing else would end its doubt.
 func TestADoubtThatNobodyRemembersEnds(t *testing.T) {
 	diverging(t, nil, func(s *sim) {
 		s.work(12 * time.Second)
@@ -365,7 +364,7 @@ func TestADoubtThatNobodyRemembersEnds(t *testing.T) {
 				continue
 			}
 			n.visible(l.r.Log().Visible())
-			require.NoError(t, n.r.Checkpoint()) // it starts from there, without what it noted
+			require.NoError(t, n.r.Checkpoint()) // it restarts from here, without its earlier fingerprints
 			require.NoError(t, n.stop())
 			n.start()
 			s.work(3 * time.Second)
@@ -383,8 +382,8 @@ func TestADoubtThatNobodyRemembersEnds(t *testing.T) {
 	})
 }
 
-// A doubt whose cause is gone ends though a voter is away, which would have been
-// asked about it, and though a leader hears nobody's word but its own.
+// A doubt ends when its cause is gone, even though the voter that would decide it is away, and a leader
+// receives no announcements but its own.
 func TestADoubtEndsWithItsCause(t *testing.T) {
 	diverging(t, nil, func(s *sim) {
 		s.work(6 * unit)
@@ -411,12 +410,12 @@ func TestADoubtEndsWithItsCause(t *testing.T) {
 	})
 }
 
-// A follower in a doubt that no voter can decide is ready again though nothing is
-// written: that it asks makes the leader announce how it stands.
+// A follower in a doubt that no voter can decide becomes ready again on an idle log. Its question makes the
+// leader announce its state.
 func TestADoubtEndsOnAnIdleLog(t *testing.T) {
 	diverging(t, nil, func(s *sim) {
 		s.work(6 * unit)
-		time.Sleep(40 * unit) // all is said
+		time.Sleep(40 * unit) // the announcements have ended
 		n := s.follower()
 		last := n.r.Log().Last()
 		n.r.Doubt()

@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-// Switch turns off, on a replica that does not run yet, one of the rules that
-// tests show to be needed.
+// Switch names a rule that a test turns off to show that it is needed. It applies to a replica that does not
+// run yet.
 type Switch string
 
 const (
@@ -90,12 +90,12 @@ func (r *Replica) Without(off ...Switch) {
 	}
 }
 
-// BeforeStoring has a function called before Raft stores entries.
+// BeforeStoring makes the replica call wait before Raft stores entries.
 func (r *Replica) BeforeStoring(wait func()) {
 	r.probe = &probe{stores: func(s *raftstore.Store) (raft.LogStore, raft.StableStore) { return waitingLog{s, wait}, s }}
 }
 
-// OnAppend has a function called with each AppendEntries that is no heartbeat.
+// OnAppend makes the replica call f for each AppendEntries that it sends, except heartbeats.
 func (r *Replica) OnAppend(f func()) {
 	r.probe = &probe{sends: func(req *raft.AppendEntriesRequest) {
 		if !raftnet.IsHeartbeat(req) {
@@ -117,7 +117,7 @@ func (l waitingLog) StoreLogs(logs []*raft.Log) error {
 // Store is the replica's store.
 func (r *Replica) Store() *raftstore.Store { return r.store }
 
-// Checkpoint takes one now.
+// Checkpoint takes a checkpoint now.
 func (r *Replica) Checkpoint() error {
 	e := r.engine.Load()
 	if e == nil {
@@ -132,7 +132,7 @@ func (r *Replica) Checkpoint() error {
 	return nil
 }
 
-// Preface is what a dialer sends first.
+// Preface returns the bytes that a dialer sends first.
 func Preface(cluster, from, to string) []byte {
 	return raftnet.Preface{Cluster: cluster, From: from, To: to}.Encode()
 }
@@ -161,7 +161,7 @@ func (r *Replica) Flip(what string) {
 		"window":     {0, producer + 16 + 8 + 4 + 8 + 1 + 8},
 		"key":        {20, keys + 4 + 16},
 	}[what]
-	for at := flip.at; at < len(b); at += 24 { // of the keys all, since a fingerprint covers a part of them
+	for at := flip.at; at < len(b); at += 24 { // flip all keys, since a fingerprint covers only some of them
 		b[at+flip.bit/8] ^= 1 << (flip.bit % 8)
 		if what != "key" {
 			break

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// A node answers a peer that repairs from its disk, whether Raft runs or not, up
-// to what it cannot read itself.
+// A node serves a repairing peer from its disk, whether Raft runs or not, up to the first entry that it cannot
+// read.
 func TestEntriesForAPeer(t *testing.T) {
 	c := boot(t, 1, nil)
 	n := c.node(nodeID(1))

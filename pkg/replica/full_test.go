@@ -19,9 +19,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// grows matches what a full disk refuses: new names, and bytes where none were
-// preallocated. Segments are preallocated, the small files are written in place,
-// and a segment that gets its name gives one back.
+// grows matches the operations that a full disk refuses: new file names, and writes to space that is not
+// preallocated. The rest needs no space: segments are preallocated, the small files are written in place, and
+// renaming a segment frees its old name.
 var grows = faultfs.Any(
 	faultfs.Is(faultfs.Create, faultfs.Allocate),
 	faultfs.All(faultfs.Is(faultfs.Write, faultfs.Rename), faultfs.Any(faultfs.Name("*.tmp"), faultfs.Name("*.off"))),
@@ -46,9 +46,9 @@ func (f *fullFrom) matches(op faultfs.Op) bool {
 	return true
 }
 
-// fullAt runs a workload of produces, checkpoints and retention on a cluster of
-// whose nodes the first few have a disk that is full from its nth growing
-// operation on, for some seconds. It answers how many there were without.
+// fullAt runs produces, checkpoints and retention on a cluster. The disks of the given number of nodes are full
+// for some seconds, from their nth growing operation on. It returns the most growing operations that one of
+// these disks counted.
 func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 	synctest.Test(t, func(t *testing.T) {
 		faults := map[string]*fullFrom{}
@@ -76,7 +76,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 		for i := range 20 {
 			c.produce(p, uint64(i), fmt.Sprintf("record %d", i))
 		}
-		// The leader is among the full ones, or not.
+		// leads decides whether the leader has one of the full disks.
 		l := c.leader()
 		sick := 0
 		for _, x := range c.up() {
@@ -118,7 +118,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 			if f == nil {
 				continue
 			}
-			if !f.full.Load() { // there were not as many operations
+			if !f.full.Load() { // the disk saw fewer than n operations
 				f.once.Do(func() { close(f.when) })
 			}
 			ops = max(ops, f.seen.Load())
@@ -127,7 +127,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 		for i := 150; i < 170; i++ {
 			c.produce(p, uint64(i), fmt.Sprintf("record %d", i))
 		}
-		c.equal() // before a look: a node that installs a checkpoint shows less for a moment
+		c.equal() // first, since a node that installs a checkpoint briefly shows fewer records
 		for _, x := range c.up() {
 			x.visible(170)
 			lowest, msgs := x.read()
@@ -138,7 +138,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 			default:
 			}
 		}
-		// And it is all on the disks: they restart from what they hold.
+		// The records are on the disks too: the nodes restart from them after a crash.
 		for _, x := range c.up() {
 			require.False(t, errors.Is(x.stop(), syscall.ENOSPC))
 			x.fs = x.fs.Crash(uint64(n))
@@ -155,10 +155,9 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 	return ops
 }
 
-// A disk that gets full at any write, and has room again some seconds later, on
-// the leader, on a follower, on all nodes: nothing acknowledged is lost, no node
-// stops, and everything goes on by itself. LOGD_FULL=1 tries every operation, else
-// it is some, by seed.
+// A disk gets full at any write and has space again some seconds later: on the leader, on a follower, or on all
+// nodes. No acknowledged record is lost, no node stops, and the cluster continues by itself. LOGD_FULL=1 tries
+// every operation. Otherwise the seed picks some.
 func TestAFullDiskAtEveryWrite(t *testing.T) {
 	rng := rand.New(rand.NewPCG(uint64(simSeed(t)), 3))
 	for name, tc := range map[string]struct {

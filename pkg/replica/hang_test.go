@@ -12,9 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// I14: a write that hangs ends the node as well, and the others go on; a leader
-// whose disk hangs would otherwise keep its cluster for ever, since its
-// heartbeats do not wait for the disk.
+// I14: a write that hangs stops the node too, and the others continue. Otherwise a leader whose disk hangs
+// would lead for ever, since its heartbeats do not wait for the disk.
 func TestAHungWriteEndsTheNode(t *testing.T) {
 	t.Parallel()
 	var on faultfs.Switch
@@ -35,7 +34,7 @@ func TestAHungWriteEndsTheNode(t *testing.T) {
 	c.produce([16]byte{1}, 0, "before")
 	n.visible(1)
 	n.await("ready", func(v replica.View) bool { return v.Ready })
-	c.eventually(func() bool { // a node that has just started does not stand at first
+	c.eventually(func() bool { // a node that has just started is no candidate at first
 		for _, x := range c.up() {
 			if x != n && x.r.View().IsLeader {
 				_ = x.r.Transfer(context.Background(), id)

@@ -61,7 +61,7 @@ func TestUnansweredFutures(t *testing.T) {
 	require.NoError(t, r.Shutdown().Error())
 	done := make(chan struct{})
 	close(done)
-	// The channel of proposals has room, so this may be taken by nobody.
+	// The channel of proposals has room, so it may accept a proposal that Raft never reads.
 	for range 8 {
 		f := r.Apply([]byte("x"), 0)
 		future.EndWith(f, done)

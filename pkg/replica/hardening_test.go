@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// Where each hardening is switched off, and seen to be missed:
+// For each hardening, the test that switches it off and shows that it is needed:
 //
 //	sequence check                   TestPlantedBugs/no_sequence_check
 //	applied guard                    TestNothingIsAppliedAgain
@@ -26,9 +26,8 @@ import (
 //	replication waits                TestReplicationToANodeThatWasAway
 //	refused configuration            TestARefusedConfigurationIsForgotten
 
-// I11: a wiped node that came back under its name does not answer for the one it
-// was, nor for a cluster that it is not of. Without the check it gives away a vote
-// that the other had given already.
+// I11: a wiped node that came back under its name answers neither for its former id nor for another cluster.
+// Without the check it grants a vote that the former node had already given.
 func TestAVoteIsForTheNodeThatIsAsked(t *testing.T) {
 	t.Parallel()
 	for _, off := range [][]replica.Switch{nil, {replica.NoPreface}} {
@@ -40,7 +39,7 @@ func TestAVoteIsForTheNodeThatIsAsked(t *testing.T) {
 				if other == "" {
 					asked = "n1.ffffffff"
 					c.mu.Lock()
-					c.nodes[asked] = n // whoever looks for it finds the machine it was on
+					c.nodes[asked] = n // a dial to the old id reaches the same machine
 					c.mu.Unlock()
 				}
 				var resp raft.RequestVoteResponse
@@ -58,8 +57,8 @@ func TestAVoteIsForTheNodeThatIsAsked(t *testing.T) {
 	}
 }
 
-// I7: a planted bug that takes a checkpoint for held because the log reaches
-// beyond it. The leader believes it, and can never replicate from there.
+// I7: a planted bug treats a checkpoint as held because the log reaches beyond it. The leader believes the
+// answer, and can never replicate from there.
 func TestACheckpointThatContradictsTheLogIsNotHeld(t *testing.T) {
 	t.Parallel()
 	meta, state := checkpointOf(t, 5)

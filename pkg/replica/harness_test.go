@@ -31,13 +31,13 @@ type cluster struct {
 	t    testing.TB
 	conf func(*replica.Config)
 	off  []replica.Switch
-	wrap func(from, to string, conn net.Conn) net.Conn // what a dialer gets, if set
-	made func(id string, r *replica.Replica)           // is given each replica before it runs, if set
+	wrap func(from, to string, conn net.Conn) net.Conn // if set, wraps each dialled connection
+	made func(id string, r *replica.Replica)           // if set, is called with each replica before it runs
 
 	mu    sync.Mutex
 	nodes map[string]*node         // guarded by mu
 	cut   map[[2]string]bool       // pairs that cannot connect; guarded by mu
-	deaf  map[[2]string]bool       // {from, to} that cannot connect, while what is connected stays; guarded by mu
+	deaf  map[[2]string]bool       // {from, to} that cannot open new connections, but keep old ones; guarded by mu
 	live  map[[2]string][]net.Conn // by {from, to}; guarded by mu
 }
 
@@ -119,7 +119,7 @@ func (c *cluster) dial(from, to string) (net.Conn, error) {
 	return near, nil
 }
 
-// reach returns a node that another can connect to, nil if it cannot.
+// reach returns the replica of node to, or nil if node from cannot connect to it.
 func (c *cluster) reach(from, to string) *replica.Replica {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -185,7 +185,7 @@ func (n *node) start() {
 	n.c.mu.Unlock()
 }
 
-// stop ends the replica as a kill does, whatever Run says.
+// stop ends the replica as a kill does, and returns Run's error without checking it.
 func (n *node) stop() error {
 	n.c.mu.Lock()
 	r := n.r
@@ -202,7 +202,7 @@ func (n *node) stop() error {
 
 // lose is stop with a power loss.
 func (n *node) lose(seed uint64) {
-	crashed := n.fs.Crash(seed) // at a moment of its running
+	crashed := n.fs.Crash(seed) // while it still runs
 	_ = n.stop()
 	n.fs = crashed
 }
@@ -307,8 +307,8 @@ func framed(msgs ...string) []byte {
 	return b
 }
 
-// produce appends messages through whoever leads, again and again with the same
-// sequence until the outcome is known.
+// produce appends messages through the current leader. It retries with the same sequence until the outcome is
+// known.
 func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result {
 	c.t.Helper()
 	b := replica.Batch{Producer: p, Owner: 1, FirstSeq: seq, Count: uint32(len(msgs)), Records: framed(msgs...), Timestamp: 1}
@@ -368,14 +368,13 @@ func (o testOutput) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// eventually waits for something that has no event of its own.
+// eventually polls ok, for conditions that have no event to wait on.
 func (c *cluster) eventually(ok func() bool, msg string, args ...any) {
 	c.t.Helper()
 	require.Eventually(c.t, ok, testPatience, 2*time.Millisecond, append([]any{msg}, args...)...)
 }
 
-// equal waits until all running nodes have applied the same, and checks that
-// this left them equal.
+// equal waits until all running nodes have applied the same entries and have equal states.
 func (c *cluster) equal() {
 	c.t.Helper()
 	c.eventually(func() bool {
@@ -413,8 +412,8 @@ func (c *cluster) partition(n *node) {
 	}
 }
 
-// deafen refuses new connections to a node from those others, and breaks those that they
-// have to it. What it opened itself stays.
+// deafen refuses new connections from the given nodes to n, and breaks their open ones. Connections that n
+// opened stay.
 func (c *cluster) deafen(n *node, from ...*node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,8 +19,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// flipAt flips a bit of an entry's data in a node's segments, and leaves its frame
-// header alone; header says to flip one of that instead.
+// flipAt finds data in a node's segments and flips one of its bits. If header is true, it flips a bit of the
+// frame header instead.
 func (n *node) flipAt(data []byte, header bool) {
 	n.c.t.Helper()
 	for _, name := range files(n.c.t, n.fs, ".seg") {
@@ -37,12 +37,12 @@ func (n *node) flipAt(data []byte, header bool) {
 	require.Fail(n.c.t, "no such entry")
 }
 
-// filled is a small cluster with some records, everywhere.
+// filled returns a cluster of three in which every node has the given number of records.
 func filled(t *testing.T, records int, conf func(*replica.Config), off ...replica.Switch) *sim {
 	return fill(boot(t, 3, conf, off...), records)
 }
 
-// fill puts some records into a cluster, everywhere.
+// fill appends records to a cluster, and waits until every node has them.
 func fill(c *cluster, records int) *sim {
 	s := &sim{cluster: c, rng: rand.New(rand.NewPCG(1, 0)), acked: map[uint64]string{}, seq: map[[16]byte]uint64{}, sent: map[string]int{}}
 	for range records {
@@ -63,8 +63,8 @@ func (s *sim) followers() (f []*node) {
 	return f
 }
 
-// A leader that reads a damaged record hands leadership on before it repairs, says
-// DataLoss and nothing else for the record until then, and serves the rest.
+// A leader that reads a damaged record transfers leadership before it repairs. Until then it answers reads of
+// that record only with DataLoss, and serves the other records.
 func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 	for _, header := range []bool{false, true} {
 		t.Run(fmt.Sprintf("header %t", header), func(t *testing.T) {
@@ -97,8 +97,8 @@ func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 	}
 }
 
-// A leader whose follower needs an entry that is damaged there neither dies nor
-// leaves the follower behind.
+// A follower needs an entry that is damaged on the leader. The leader keeps running, and the follower catches
+// up.
 func TestALeaderLacksWhatAFollowerNeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := filled(t, 20, small)
@@ -120,12 +120,12 @@ func TestALeaderLacksWhatAFollowerNeeds(t *testing.T) {
 	})
 }
 
-// Two nodes with damage in different places heal each other, with the third away.
+// Two nodes with damage in different places repair each other, with the third away.
 func TestDamagedNodesHealEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := filled(t, 150, func(cfg *replica.Config) {
 			small(cfg)
-			cfg.CheckpointEntries = 1 << 20 // so that all of it is above
+			cfg.CheckpointEntries = 1 << 20 // so that no checkpoint covers any entry
 		})
 		first, second := s.followers()[0], s.followers()[1]
 		third := s.leader()
@@ -153,8 +153,7 @@ func TestDamagedNodesHealEachOther(t *testing.T) {
 	})
 }
 
-// stale is a peer that answers for everything it is asked with entries of its own
-// making, of which it knows nothing to be committed.
+// stale is a peer that answers every request with altered entries, and reports none of them as committed.
 type stale struct{ peers }
 
 func (p stale) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
@@ -168,7 +167,7 @@ func (p stale) Entries(ctx context.Context, id string, first, last uint64, take 
 			x.Entries[i].Data = d
 		}
 		if len(x.Entries) > 1 {
-			x.Entries = x.Entries[:len(x.Entries)-1] // and it ends before ours goes on
+			x.Entries = x.Entries[:len(x.Entries)-1] // its entries end before the node's intact ones resume
 		}
 		if err := take(x); err != nil {
 			return err
@@ -177,8 +176,8 @@ func (p stale) Entries(ctx context.Context, id string, first, last uint64, take 
 	})
 }
 
-// Entries of a peer are taken when they are proved. Believing whoever answers
-// first would put into the log what nobody ever committed.
+// A node takes a peer's entries only with a proof. Trusting the first peer that answers would put entries into
+// the log that were never committed.
 func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
 	run := func(t *testing.T, off ...replica.Switch) (equal bool) {
 		synctest.Test(t, func(t *testing.T) {
@@ -188,7 +187,7 @@ func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
 			_ = n.stop()
 			e, err := liar.r.Log().Entry(20)
 			require.NoError(t, err)
-			n.flipAt(e.Data, true) // its header: nothing here pins the entry
+			n.flipAt(e.Data, true) // in the header, so that no local data identifies the entry
 			s.conf = func(cfg *replica.Config) {
 				small(cfg)
 				cfg.Source = firstStale{peers: peers{c: s.cluster, id: n.id}, stale: liar.id}
@@ -217,7 +216,7 @@ type firstStale struct {
 
 func (p firstStale) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
 	if id != p.stale {
-		// The honest ones are asked after it.
+		// The honest peers are asked after the stale one.
 		if err := (stale{p.peers}).Entries(ctx, p.stale, first, last, take); err != nil && ctx.Err() != nil {
 			return err
 		}
@@ -225,8 +224,8 @@ func (p firstStale) Entries(ctx context.Context, id string, first, last uint64, 
 	return p.peers.Entries(ctx, id, first, last, take)
 }
 
-// The end of the log that an old leader wrote alone is damaged: it goes, once the
-// others have shown that nobody else has it, and not before.
+// An old leader has damage in a tail that no other node got. It cuts the tail off only after the others have
+// shown that they do not have it.
 func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := filled(t, 50, small)
@@ -271,11 +270,11 @@ func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
 	})
 }
 
-// leaderOf is the running node that leads, as another sees it.
+// leaderOf returns the leader in n's view.
 func (s *sim) leaderOf(n *node) *node { return s.nodes[n.r.View().LeaderID] }
 
-// A node that lost its term and vote takes no part until the others have told
-// theirs, and then goes on above them all.
+// A node that lost its term and vote stays idle until the others have reported their terms. It then continues
+// in a term above them all.
 func TestAForgottenVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := filled(t, 50, small)
@@ -300,7 +299,7 @@ func TestAForgottenVote(t *testing.T) {
 	})
 }
 
-// There is nobody to ask: the node says so and ends.
+// A single node has no peer to repair from, so it reports the damage and stops.
 func TestDamageOfASingleNode(t *testing.T) {
 	c := boot(t, 1, small)
 	n := c.node(nodeID(1))
@@ -316,8 +315,8 @@ func TestDamageOfASingleNode(t *testing.T) {
 	require.NoError(t, r.Close())
 }
 
-// A node that found damage leaves leading to others for two election timeouts, and
-// no longer. Rarely the others need more: a vote that was split, once in some hundreds.
+// A node that found damage delays its candidacy for two election timeouts, and no longer. Once in some hundred
+// runs the others need more time, because their vote is split.
 func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 	twice := func(t *testing.T, times int, off ...replica.Switch) bool {
 		damaged := 0
@@ -334,7 +333,7 @@ func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 				if s.leader() == n {
 					damaged++
 				}
-				n.healed() // from the one that is left
+				n.healed() // from the remaining node
 				s.close()
 			})
 		}
@@ -344,12 +343,12 @@ func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 	require.True(t, twice(t, 40, replica.NoDelay), "without the rule it leads some of the times")
 }
 
-// When nobody else can lead, the delay ends.
+// The delay ends when no other node can lead.
 func TestACandidacyIsDelayedOnlySoLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := filled(t, 100, small)
 		n, l := s.followers()[0], s.leader()
-		for range 3 { // found again and again
+		for range 3 { // the node finds damage repeatedly
 			e, err := n.r.Log().Entry(20)
 			require.NoError(t, err)
 			n.flipAt(e.Data, false)
@@ -359,7 +358,7 @@ func TestACandidacyIsDelayedOnlySoLong(t *testing.T) {
 		}
 		_ = s.followers()[1].stop()
 		_ = l.stop()
-		l.start() // it has no lead on the damaged one
+		l.start() // its log is not ahead of the damaged node's
 		begin := time.Now()
 		s.leader()
 		require.Less(t, time.Since(begin), 10*time.Second)

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// deposed waits until n leads no more, or until it hangs since others have begun a term before.
+// deposed waits until n no longer leads, or until its disk hangs because another node has already begun a term.
 func (n *node) deposed(hung <-chan struct{}) {
 	n.c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
@@ -32,17 +32,17 @@ func (n *node) deposed(hung <-chan struct{}) {
 	}
 }
 
-// I14: whatever operation hangs on the leader's disk, that node ends, the others
-// elect one of theirs and go on, nothing that hung is acknowledged when the disk
-// comes back to life, and the node can be opened again then. It takes real time:
-// who waits for a lock of a goroutine that hangs keeps virtual time from passing.
+// I14: if any operation hangs on the leader's disk, that node stops, and the others elect a leader and
+// continue. When the disk recovers, no write that hung is acknowledged, and the node can be opened again. The
+// test takes real time: a goroutine that waits for the lock of a hung goroutine keeps virtual time from
+// passing.
 func TestAnyHungOperationEndsTheNode(t *testing.T) {
 	t.Parallel()
 	is := func(kind faultfs.Kind, name string) faultfs.Predicate {
 		return faultfs.All(faultfs.Is(kind), faultfs.Name(name))
 	}
 	for name, when := range map[string]faultfs.Predicate{
-		"sync of a segment": is(faultfs.Sync, "*.free"), // what it was opened as
+		"sync of a segment": is(faultfs.Sync, "*.free"), // the name under which it was opened
 		"preallocation":     is(faultfs.Allocate, "*.free"),
 		"durable end":       is(faultfs.Write, "durable-end"),
 		"offset index":      is(faultfs.Write, "*.off"),
@@ -55,7 +55,7 @@ func TestAnyHungOperationEndsTheNode(t *testing.T) {
 			t.Parallel()
 			hang := faultfs.NewHang()
 			c, n, on := sick(t, when, hang.Act)
-			t.Cleanup(func() { on.Set(false); hang.Release(nil) }) // before the cluster's own
+			t.Cleanup(func() { on.Set(false); hang.Release(nil) }) // before the cluster's cleanup
 			hung, ctx := make(chan struct{}), t.Context()
 			go func() {
 				select {
@@ -66,7 +66,7 @@ func TestAnyHungOperationEndsTheNode(t *testing.T) {
 			}()
 			on.Set(true)
 			stuck, _ := n.r.Submit(one("stuck"))
-			if name == "votes" { // another term begins, and it has to note that
+			if name == "votes" { // another term begins, and the node has to store it
 				s := &sim{cluster: c}
 				s.partition(n)
 				n.deposed(hung)

@@ -157,8 +157,8 @@ func TestBootstrapCrashesAnywhere(t *testing.T) {
 	require.Equal(t, n.id, c.leader().id)
 }
 
-// I14: after a failed sync nothing more is answered by this node; Run says so,
-// and the others go on without a lost record.
+// I14: after a failed sync the node answers nothing more, and Run returns the fault. The others continue and
+// lose no record.
 func TestAFailedSyncEndsTheNode(t *testing.T) {
 	t.Parallel()
 	failing := make(chan struct{})
@@ -194,7 +194,7 @@ func TestAFailedSyncEndsTheNode(t *testing.T) {
 	c.mu.Unlock()
 	_, err = r.Submit(one("x"))
 	require.Error(t, err)
-	_ = r.Close() // a failed log may say so again
+	_ = r.Close() // a failed log may report the fault again
 	require.Equal(t, uint64(20), c.leader().r.Log().Visible())
 }
 
@@ -210,7 +210,7 @@ func TestTheDirectoryIsLocked(t *testing.T) {
 	require.ErrorIs(t, r.Run(context.Background()), replica.ErrClosed)
 }
 
-// committing adds what RestoreCommittedLogs asks of a log store.
+// committing adds the methods that RestoreCommittedLogs needs to a log store.
 type committing struct {
 	raft.LogStore
 	commit uint64
@@ -225,9 +225,8 @@ func (nullFSM) Apply(*raft.Log) any                 { return nil }
 func (nullFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("none") }
 func (nullFSM) Restore(r io.ReadCloser) error       { return r.Close() }
 
-// RestoreCommittedLogs stays off because v1.8.0 then forgets every configuration
-// entry between the newest checkpoint and the commit index. Should this test
-// fail after an upgrade, the setting may be thought about again.
+// RestoreCommittedLogs stays off because v1.8.0 then forgets every configuration entry between the newest
+// checkpoint and the commit index. If this test fails after an upgrade, reconsider the setting.
 func TestWhyRestoreCommittedLogsIsOff(t *testing.T) {
 	for _, on := range []bool{false, true} {
 		c := newCluster(t, nil)
@@ -256,13 +255,13 @@ func TestWhyRestoreCommittedLogsIsOff(t *testing.T) {
 	}
 }
 
-// I24: a leader whose disk has no room for a configuration does not go on with it.
-// Raft alone would: it sets it before it is stored.
+// I24: a leader drops a configuration that its full disk refused. Raft alone would keep it, because Raft
+// applies a configuration before storing it.
 func TestARefusedConfigurationIsForgotten(t *testing.T) {
 	for _, off := range []replica.Switch{"", replica.NoForget} {
 		t.Run(fmt.Sprintf("without %q", off), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				for records := 0; ; records++ { // until it is the configuration that needs another segment
+				for records := 0; ; records++ { // until the configuration is the entry that needs a new segment
 					if refusedConfiguration(t, records, off) {
 						return
 					}
@@ -272,8 +271,8 @@ func TestARefusedConfigurationIsForgotten(t *testing.T) {
 	}
 }
 
-// refusedConfiguration adds a node to a cluster of one whose disk has room for one
-// segment, after so many records, and says whether there was none for that.
+// refusedConfiguration appends records to a cluster of one whose disk has room for one segment, and then adds a
+// node. It reports whether the disk refused that configuration.
 func refusedConfiguration(t *testing.T, records int, off replica.Switch) bool {
 	full := &faultfs.Switch{}
 	c := newCluster(t, func(cfg *replica.Config) {

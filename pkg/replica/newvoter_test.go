@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// promoted boots two nodes and adds a third, which gets its vote and more records while one of
-// the two is away, the late one. before is a disk of the leader from before that vote.
+// promoted boots two nodes and adds a third, young. While late is stopped, young becomes a voter and gets more
+// records. before resets the leader's disk to its state before the promotion.
 func promoted(t *testing.T) (c *cluster, lead, late, young *node, before func()) {
 	c = boot(t, 2, nil)
 	c.produce([16]byte{1}, 0, numbered(0, 10)...)
@@ -33,7 +33,7 @@ func promoted(t *testing.T) (c *cluster, lead, late, young *node, before func())
 	return c, lead, late, young, func() { lead.fs = disk }
 }
 
-// A voter that was away when another one got its vote elects it, though it knows of no such vote.
+// A voter that missed another node's promotion elects that node, although it does not know it as a voter.
 func TestANewVoterIsElected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, lead, late, young, _ := promoted(t)
@@ -45,7 +45,7 @@ func TestANewVoterIsElected(t *testing.T) {
 	})
 }
 
-// A node that goes back to before another one's vote asks that one, too.
+// A node whose disk goes back to before another node's promotion asks the promoted node too.
 func TestANodeFromBeforeAPromotion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, old, late, young, before := promoted(t)

@@ -22,7 +22,7 @@ import (
 
 const otherCluster = "11111111-0000-4000-8000-000000000001"
 
-// survivor is one node of three after all were stopped, and what it shows.
+// survivor stops a cluster of three, and returns the disk, id and records of one node.
 func survivor(t testing.TB) (fs *memfs.FS, id string, want []string) {
 	c := newCluster(t, func(cfg *replica.Config) {
 		cfg.SegmentBytes, cfg.CheckpointEntries, cfg.Dir = 4096, 16, "/data"
@@ -71,7 +71,7 @@ func recoverNode(t testing.TB, fs *memfs.FS) {
 	require.NoError(t, o.Close())
 }
 
-// I19: what is recovered goes on with everything, under a uuid of its own.
+// I19: a rebuilt cluster keeps all its data, and gets a new uuid.
 func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 	t.Parallel()
 	fs, id, want := survivor(t)
@@ -97,7 +97,7 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 	require.True(t, c.produce([16]byte{1}, 117, numbered(117, 120)...).Duplicate, "what producers did is remembered")
 	require.EqualValues(t, uint64(120), c.produce([16]byte{1}, 120, "after").FirstOffset)
 
-	// New nodes join it, with the history of the former cluster and all.
+	// New nodes join it, and get the history of the former cluster too.
 	for i := range 2 {
 		j := c.add(nodeID(10 + i))
 		j.start()
@@ -111,7 +111,7 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 	require.NoError(t, n.stop())
 	c.produce([16]byte{1}, 121, "and on")
 
-	// And after all of that it is a log like any other.
+	// Afterwards its log verifies like any other.
 	o = inspect(t, n.fs)
 	v, err := o.Verify(nil)
 	require.NoError(t, err)
@@ -119,8 +119,8 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 	require.NoError(t, o.Close())
 }
 
-// I20: a recovery that a crash interrupts anywhere is refused by a start, and done
-// again it ends as if nothing had happened.
+// I20: if a crash interrupts a rebuild at any point, the node refuses to start. Repeating the rebuild gives the
+// same result as an uninterrupted one.
 func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
 	t.Parallel()
 	fs, id, want := survivor(t)
@@ -152,7 +152,7 @@ func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
 			v, err := o.Verify(nil)
 			require.NoError(t, err)
 			for _, f := range v.Findings {
-				// It is not synced before a checkpoint, and made again.
+				// The offset index is not synced before a checkpoint, and the node recreates it.
 				require.Equal(t, commitlog.FindOffsets, f.Kind, "operation %d, seed %d: %v", n, seed, f)
 			}
 			require.Equal(t, uint64(120), v.Records)
@@ -171,7 +171,7 @@ func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
 	require.NotZero(t, through)
 }
 
-// What a recovery takes over has to be whole.
+// A rebuild needs undamaged data.
 func TestRecoverRefusesADamagedLog(t *testing.T) {
 	t.Parallel()
 	fs, _, _ := survivor(t)
@@ -229,7 +229,7 @@ func TestExportAndImportKeepEveryRecordAtItsOffset(t *testing.T) {
 			}
 			require.Equal(t, tc.first, n.r.Log().OffsetAt(1), "times are kept")
 			require.EqualValues(t, tc.next, c.produce([16]byte{9}, 0, "next").FirstOffset)
-			// It is a seed that others join.
+			// Other nodes can join the imported node.
 			j := c.add(nodeID(20))
 			j.start()
 			require.NoError(t, j.r.Bind(otherCluster))
@@ -260,7 +260,7 @@ func TestExportSaysWhatItCannotGive(t *testing.T) {
 	require.NoError(t, o.Close())
 }
 
-// No export that lost its end or a bit is taken for one.
+// An export that is truncated or has a flipped bit is always refused.
 func TestImportRefusesADamagedExport(t *testing.T) {
 	t.Parallel()
 	fs, id, _ := survivor(t)
@@ -297,8 +297,7 @@ func TestImportRefusesADamagedExport(t *testing.T) {
 	require.NoError(t, o.Close())
 }
 
-// I20: a crash inside an import leaves nothing, or what says that it is unfinished,
-// or all of it.
+// I20: a crash during an import leaves an empty directory, one marked as unfinished, or the complete import.
 func TestImportSurvivesACrashAnywhere(t *testing.T) {
 	t.Parallel()
 	fs, _, _ := survivor(t)
@@ -317,7 +316,7 @@ func TestImportSurvivesACrashAnywhere(t *testing.T) {
 			case errors.As(err, &unfinished):
 				half++
 			case err == nil && !r.HasState() && r.View().ClusterID == "":
-				none++ // as before: a directory with nothing in it
+				none++ // the directory is still empty
 				require.NoError(t, r.Close())
 			default:
 				require.NoError(t, err, "operation %d, seed %d", n, seed)
@@ -338,9 +337,8 @@ func TestImportSurvivesACrashAnywhere(t *testing.T) {
 	require.NotZero(t, through)
 }
 
-// I19: a node whose log is of another cluster than it is bound to ends, once it
-// has caught up and would begin to serve. Only what recovery writes makes one
-// cluster follow another.
+// I19: a node stops if its log belongs to another cluster than the one it is bound to. It stops once it has
+// caught up and would begin to serve. Only the entry that a rebuild writes lets one cluster succeed another.
 func TestALogOfAnotherClusterEndsTheNode(t *testing.T) {
 	t.Parallel()
 	fs, id := stopped(t)

@@ -17,9 +17,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// one node's directory with everything in it: several segments and checkpoints,
-// a start that has moved, producers and keys. It is stopped. The directory is
-// /data in the filesystem, home /.
+// stopped returns the filesystem and id of a stopped node with every kind of data: several segments and
+// checkpoints, a start that has moved, producers and keys. Its directory is /data, and its home is /.
 func stopped(t testing.TB) (*memfs.FS, string) {
 	c := newCluster(t, func(cfg *replica.Config) {
 		cfg.SegmentBytes, cfg.CheckpointEntries, cfg.Dir = 4096, 16, "/data"
@@ -39,7 +38,7 @@ func stopped(t testing.TB) (*memfs.FS, string) {
 		}
 	}
 	more(15)
-	require.NoError(t, n.r.Checkpoint()) // one below what is given up; others come by themselves
+	require.NoError(t, n.r.Checkpoint()) // one below the later floor; others are automatic
 	more(25)
 	require.NoError(t, n.r.Checkpoint())
 	more(40)
@@ -56,7 +55,7 @@ func inspect(t testing.TB, fs vfs.FS) *offline.Node {
 	return o
 }
 
-// I21: what a stopped node has is shown, and nothing of it changes.
+// I21: inspecting a stopped node shows its data and changes none of it.
 func TestOfflineListsWhatThereIs(t *testing.T) {
 	t.Parallel()
 	fs, id := stopped(t)
@@ -80,7 +79,7 @@ func TestOfflineListsWhatThereIs(t *testing.T) {
 	require.Equal(t, ops, fs.Ops(), "looking changes nothing")
 }
 
-// Whatever bit of a directory flips, verify tells.
+// Verify finds any flipped bit in a data directory.
 func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 	t.Parallel()
 	fs, _ := stopped(t)

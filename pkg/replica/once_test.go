@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// decided submits a batch to a node that leads and gives the verdict.
+// decided submits a batch to a leader and returns the verdict.
 func (n *node) decided(b replica.Batch) (replica.Result, error) {
 	p, err := n.r.Submit(b)
 	if err != nil {
@@ -26,8 +26,8 @@ func sequenced(p byte, epoch uint32, seq uint64, msgs ...string) replica.Batch {
 	return replica.Batch{Producer: [16]byte{p}, Owner: 1, Epoch: epoch, FirstSeq: seq, Count: uint32(len(msgs)), Records: framed(msgs...), Timestamp: 1}
 }
 
-// I4: a window of five batches sent again while the first sending is still on its
-// way through Raft is appended once, and both sendings get the same offsets.
+// I4: a window of five batches is sent again while the first copies are still passing through Raft. It is
+// appended once, and all copies get the same offsets.
 func TestRepeatsOfWhatIsInFlight(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
@@ -68,7 +68,7 @@ func TestRepeatsOfWhatIsInFlight(t *testing.T) {
 	}
 }
 
-// past is what was appended once and is sent again, with the verdicts it must get.
+// past holds batches that were appended once and are sent again, with the verdicts that they must get.
 type past struct {
 	t       *testing.T
 	batches []replica.Batch  // a producer's, in sequence
@@ -96,7 +96,7 @@ func makePast(c *cluster) *past {
 	return h
 }
 
-// repeat sends all of it again to a node that leads.
+// repeat sends all batches again to the leader l, and checks the verdicts.
 func (h *past) repeat(l *node, when string) {
 	h.t.Helper()
 	end := l.r.Log().Visible()
@@ -116,7 +116,7 @@ func (h *past) repeat(l *node, when string) {
 		require.GreaterOrEqual(h.t, res.Position, want.Position)
 		want.Position = res.Position
 		require.Equal(h.t, want, res, "%s: batch %d", when, i)
-		// The first record alone, or one more, is not what was appended: no OK for it.
+		// A batch with one record fewer or one more differs from the appended one, and is refused.
 		for _, msgs := range [][]string{{"x"}, {"x", "y", "z"}} {
 			_, err = l.decided(sequenced(1, 4, b.FirstSeq, msgs...))
 			require.ErrorAs(h.t, err, &gap, "%s: batch %d with other bounds", when, i)
@@ -144,9 +144,8 @@ func (h *past) repeat(l *node, when string) {
 	require.Equal(h.t, end, l.r.Log().Visible(), "%s: nothing of it was appended", when)
 }
 
-// I4: a repeat is recognised by whoever leads: after a failover, after a restart
-// over the log and over a checkpoint, and by a node that lagged so far behind that
-// it got the past as a checkpoint, whose records are not even there any more.
+// I4: every leader recognises a repeat: after a failover, and after a restart from the log or from a
+// checkpoint. So does a node that lagged so far that it got only a checkpoint, without the records.
 func TestRepeatsAreRecognisedForEver(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()

@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// away keeps a follower down for that long under a steady load and says how long
-// it took, once back, to have what the leader has.
+// away keeps a follower down or cut off for the given time under a steady load. It returns how long the
+// follower took to catch up once it was back.
 func away(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (took time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) { cfg.Heartbeat = 300 * time.Millisecond }, off...)
@@ -44,7 +44,7 @@ func away(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (to
 		}
 		n.visible(next)
 		took = time.Since(back)
-		// Neither stepping down nor closing waits for who is away.
+		// Neither stepping down nor closing waits for absent followers.
 		for _, x := range c.up() {
 			if x != c.leader() {
 				_ = x.stop()
@@ -61,7 +61,7 @@ func away(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (to
 	return took
 }
 
-// I15: whoever comes back after a minute is replicated to at once.
+// I15: the leader replicates at once to a node that comes back after a minute.
 func TestReplicationToANodeThatWasAway(t *testing.T) {
 	for name, cut := range map[string]bool{"down": false, "cut off": true} {
 		t.Run(name, func(t *testing.T) {
@@ -71,7 +71,7 @@ func TestReplicationToANodeThatWasAway(t *testing.T) {
 		})
 	}
 	t.Run("without the rule", func(t *testing.T) {
-		// It comes back at any moment of a pause of up to ten seconds.
+		// The node comes back at a random point of Raft's backoff, which lasts up to ten seconds.
 		var took time.Duration
 		for try := 0; try < 8 && took <= time.Second; try++ {
 			took = away(t, 60*time.Second, false, replica.NoPersist)

@@ -49,7 +49,7 @@ func TestSubmitRefusals(t *testing.T) {
 	require.Zero(t, l.r.Log().Visible())
 }
 
-// I4: what the state machine decides reaches the producer as a typed error.
+// I4: the state machine's refusals reach the producer as typed errors.
 func TestVerdictsReachTheProducer(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 1, nil)
@@ -161,7 +161,7 @@ func TestOverload(t *testing.T) {
 	c.produce([16]byte{1}, 0, "after")
 }
 
-// I13: whoever waits for a batch learns something, whatever happens to Raft.
+// I13: every waiting batch ends with a result or an error, whatever happens to Raft.
 func TestOutcomesWhenRaftStops(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
@@ -180,7 +180,7 @@ func TestOutcomesWhenRaftStops(t *testing.T) {
 			pending = append(pending, p)
 		}
 	}
-	// Proposed, and stored here; or the lease ended first.
+	// Wait until the leader has stored a proposal, or its lease has ended.
 	c.eventually(func() bool { return l.r.Log().Last() > before || l.r.View().State != replica.StateLeader }, "proposed")
 	proposed := l.r.Log().Last() > before
 	require.NoError(t, l.stop())
@@ -278,8 +278,7 @@ func TestTransferToOneWhoIsAwayHarmsNobody(t *testing.T) {
 	}
 }
 
-// With nobody named, leadership goes to one who is there, also where the one who is away
-// has as much of the log.
+// A transfer without a target goes to a voter that answers, even if an absent voter has as much of the log.
 func TestTransferGoesToOneWhoAnswers(t *testing.T) {
 	t.Parallel()
 	for i := range 2 {

@@ -22,7 +22,7 @@ func storing(t *testing.T, leads, follows time.Duration, off ...replica.Switch) 
 	slow.Store("")
 	c := newCluster(t, func(cfg *replica.Config) {
 		small(cfg)
-		cfg.Heartbeat = 30 * time.Second // an answer counts for a tenth of it
+		cfg.Heartbeat = 30 * time.Second // an answer is valid for a tenth of this
 	}, off...)
 	c.made = func(id string, r *replica.Replica) {
 		r.BeforeStoring(func() {
@@ -66,7 +66,7 @@ func TestACommitTakesOneSync(t *testing.T) {
 	require.Equal(t, 2*sync, run(t, replica.NoPush))
 }
 
-// Followers show a record at once, and when nothing happens, nothing is sent but heartbeats.
+// Followers show a record at once, and an idle leader sends little but heartbeats.
 func TestACommitIsAnnouncedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -96,7 +96,7 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 	})
 }
 
-// While no follower has readers, the next entry tells of a commit. Followers still show the last record soon.
+// While no follower has readers, the next entry announces a commit. Followers still show the last record soon.
 func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var read atomic.Bool
@@ -133,7 +133,7 @@ func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
 	})
 }
 
-// slowConn takes its time for each write.
+// slowConn delays each write.
 type slowConn struct {
 	net.Conn
 	takes time.Duration
@@ -147,7 +147,7 @@ func (c slowConn) Write(b []byte) (int, error) {
 // A record that follows a commit does not wait until the followers have heard of that commit.
 func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const way = 10 * time.Millisecond // there, and back again
+		const way = 10 * time.Millisecond // a round trip
 		c := newCluster(t, nil)
 		c.wrap = func(_, _ string, conn net.Conn) net.Conn { return slowConn{conn, way / 2} }
 		c.boot(3)
@@ -168,8 +168,8 @@ func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
 	})
 }
 
-// A leader dies while it stores what a follower has acknowledged. That is on no disk, and when the
-// follower comes back on an older one, two nodes of three go on.
+// A leader dies while it stores an entry that a follower has acknowledged. The follower comes back on an older
+// disk, so no disk has the entry. These two of the three nodes still elect a leader.
 func TestWhatTheLeaderDidNotStoreBindsNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, l := storing(t, 2*time.Second, 0)
@@ -191,15 +191,15 @@ func TestWhatTheLeaderDidNotStoreBindsNobody(t *testing.T) {
 	})
 }
 
-// A follower has acknowledged what its leader is still storing, and then finds the end of its
-// log damaged. It does not cut that off, since the leader will count it. Without the rule a
-// record that was acknowledged is on one disk alone.
+// A follower has acknowledged entries that its leader is still storing, and then finds the end of its log
+// damaged. It does not cut them off, since the leader will count them. Without the rule an acknowledged record
+// is on only one disk.
 func TestWhatALeaderIsStoringIsNotCutOff(t *testing.T) {
 	run := func(t *testing.T, off ...replica.Switch) (cut bool) {
 		synctest.Test(t, func(t *testing.T) {
 			s, l := storing(t, 2*time.Second, 0, off...)
 			f, away := s.followers()[0], s.followers()[1]
-			s.mu.Lock() // the third hears nothing of its leader
+			s.mu.Lock() // cut the third node off from the leader
 			pair := [2]string{l.id, away.id}
 			s.cut[pair] = true
 			for _, conn := range s.live[pair] {

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// led boots three nodes and gives the leader and the others.
+// led boots three nodes and returns the leader and the others.
 func led(t *testing.T) (c *cluster, lead *node, others []*node) {
 	c = boot(t, 3, func(cfg *replica.Config) { cfg.Heartbeat = 300 * time.Millisecond })
 	c.produce([16]byte{1}, 0, "before")
@@ -21,8 +21,8 @@ func led(t *testing.T) (c *cluster, lead *node, others []*node) {
 	return c, lead, slices.DeleteFunc(c.up(), func(n *node) bool { return n == lead })
 }
 
-// A leader that no node can connect to goes on over its own connections, and no client gets
-// a record to it. It hands leadership on (I26), and the next leader keeps it.
+// A leader that no node can connect to keeps leading over its own connections, but clients cannot reach it. It
+// transfers leadership (I26), and the next leader keeps it.
 func TestALeaderThatOthersCannotConnectToHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, old, others := led(t)

@@ -17,12 +17,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// gate is one node's connections: a test holds what its peers answer, and what
-// either side asks.
+// gate controls one node's connections. A test can hold back the peers' answers, and the requests of both
+// sides.
 type gate struct {
 	mu      sync.Mutex
-	hold    func() bool    // whether an answer that has come is kept back; nil: none; guarded by mu
-	shut    bool           // nobody asks anything; guarded by mu
+	hold    func() bool    // reports whether to hold back a received answer; nil: never; guarded by mu
+	shut    bool           // all requests are blocked; guarded by mu
 	held    map[string]int // answers kept back, by peer; guarded by mu
 	free    map[string]int // how many more may pass, by peer; guarded by mu
 	changed chan struct{}  // closed and replaced, under mu, when any of it changes
@@ -58,7 +58,7 @@ func (g *gate) heldOf(peer string) int {
 type gated struct {
 	net.Conn
 	g      *gate
-	peer   string // "" when it is the node's own, dialled by a peer
+	peer   string // "" if a peer dialled the node
 	once   sync.Once
 	closed chan struct{}
 }
@@ -72,7 +72,7 @@ func (c *gated) Close() error {
 	return c.Conn.Close()
 }
 
-// until waits while blocked says so, which is asked under the gate's mu.
+// until waits while blocked returns true. It calls blocked under the gate's mu.
 func (c *gated) until(blocked func() bool) error {
 	for {
 		c.g.mu.Lock()
@@ -89,7 +89,7 @@ func (c *gated) until(blocked func() bool) error {
 	}
 }
 
-// Read keeps an answer back that has come: a peer's answer is one Read.
+// Read holds back a received answer if the gate requires it. Each answer of a peer is one Read.
 func (c *gated) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	counted := false
@@ -121,8 +121,8 @@ func (c *gated) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// slowLeader boots three nodes of which n1 has a lease of ten virtual seconds and
-// the others one of 300 ms, makes n1 the leader, and gives its connections.
+// slowLeader boots three nodes, makes n1 the leader, and returns the gate of its connections. n1 has a lease of
+// ten virtual seconds, and the others have one of 300 ms.
 func slowLeader(t *testing.T, off ...replica.Switch) (*cluster, *node, *gate) {
 	c := newCluster(t, func(cfg *replica.Config) {
 		cfg.Heartbeat = 300 * time.Millisecond
@@ -165,7 +165,7 @@ func slowLeader(t *testing.T, off ...replica.Switch) (*cluster, *node, *gate) {
 	}
 }
 
-// leaderBut waits until a node other than that one leads.
+// leaderBut waits until a node other than old leads.
 func (c *cluster) leaderBut(old *node) *node {
 	for {
 		for _, n := range c.up() {
@@ -177,10 +177,9 @@ func (c *cluster) leaderBut(old *node) *node {
 	}
 }
 
-// I16: a leader that was replaced and has not noticed answers no linearizable read.
-// Its followers' answers to what it sent before the read come late; counted, they
-// make a majority, and the read misses an acknowledged record. raft.VerifyLeader by
-// itself does count them.
+// I16: a leader that was replaced and has not noticed answers no linearizable read. Its followers' answers to
+// requests from before the read arrive late. If they counted, they would make a majority, and the read would
+// miss an acknowledged record. raft.VerifyLeader by itself does count them.
 func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 	// Without NoPush an idle leader sends too seldom for one of its requests to be held.
 	for _, off := range [][]replica.Switch{{replica.NoPush}, {replica.NoPush, replica.OlderAnswers}} {
@@ -238,7 +237,7 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 				_, err = old.r.ReadIndex(bounded)
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 
-				// A position it does not have is not called unknown on its word either.
+				// Nor does it report a position as unknown just because it lacks it.
 				var behind *replica.BehindError
 				require.ErrorAs(t, old.r.WaitPosition(ctx, 3, 50*time.Millisecond), &behind)
 
@@ -306,7 +305,7 @@ func TestAReadWaitsForTheLeadersFirstEntry(t *testing.T) {
 	})
 }
 
-// Only voters count, and whoever loses leadership meanwhile says so.
+// Only voters confirm a read. A leader that loses leadership during the read returns NotLeaderError.
 func TestNonVotersConfirmNoRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
@@ -336,8 +335,8 @@ func TestNonVotersConfirmNoRead(t *testing.T) {
 	})
 }
 
-// A read sees what was acknowledged before it and what any node has shown, on
-// one node as on three. Followers name the leader. Concurrent reads share rounds.
+// A read sees all records that were acknowledged or shown by any node before it, in clusters of one and three.
+// Followers name the leader. Concurrent reads share rounds.
 func TestReadIndex(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 3} {
@@ -385,7 +384,7 @@ func TestReadIndex(t *testing.T) {
 			gone, cancel := context.WithCancelCause(ctx)
 			cancel(errors.New("client went away"))
 			_, err := l.r.ReadIndex(gone)
-			if err != nil { // or it was answered as fast
+			if err != nil { // the answer may come before the cancellation is seen
 				require.EqualError(t, err, "client went away")
 			}
 			var many sync.WaitGroup
@@ -416,7 +415,7 @@ func TestReadIndex(t *testing.T) {
 					h := f.GetMetric()[0].GetHistogram()
 					t.Logf("%.0f reads in %d rounds", h.GetSampleSum(), h.GetSampleCount())
 					require.Less(t, float64(h.GetSampleCount()), h.GetSampleSum())
-					require.GreaterOrEqual(t, h.GetSampleSum(), 749.0) // one may have gone away
+					require.GreaterOrEqual(t, h.GetSampleSum(), 749.0) // the cancelled read may be missing
 				}
 			}
 			require.NoError(t, l.stop())
@@ -434,8 +433,8 @@ func (n *node) openAgain() *replica.Replica {
 	return r
 }
 
-// What is committed and not applied on the leader yet, a follower may have shown
-// already: the read waits for it.
+// A follower may already show a committed record that the leader has not applied yet. The read waits for that
+// record.
 func TestAReadSeesWhatAFollowerHasShown(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)

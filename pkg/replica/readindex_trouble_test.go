@@ -15,12 +15,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// lateNet is a network on which what a node is answered may come late, and on which
-// a node can be cut off; what was under way then arrives when it is healed.
+// lateNet is a network that can delay the answers to a node, and cut a node off. Writes that a cut blocked
+// arrive when it ends.
 type lateNet struct {
 	mu      sync.Mutex
 	rng     *rand.Rand               // guarded by mu
-	slow    map[string]time.Duration // at most so late are a node's answers; guarded by mu
+	slow    map[string]time.Duration // the longest delay of answers, by node; guarded by mu
 	cut     string                   // the node that is cut off; guarded by mu
 	changed chan struct{}            // closed and replaced, under mu, when cut changes
 }
@@ -52,7 +52,8 @@ func (c *lateConn) Close() error {
 	return c.Conn.Close()
 }
 
-// Read returns what has come; that of a cut does not keep back what had left before.
+// Read returns received data, after a random delay if the node is slow. A cut does not hold back data that was
+// sent before it.
 func (c *lateConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.l.mu.Lock()
@@ -88,9 +89,8 @@ func (c *lateConn) Write(b []byte) (int, error) {
 	}
 }
 
-// troubledReads has leaders cut off again and again while old answers to them are
-// still on their way. It counts the linearizable reads, and those that missed what
-// had been acknowledged before they began.
+// troubledReads cuts leaders off repeatedly while old answers to them are still on their way. It counts the
+// linearizable reads, and the stale ones, which missed a record acknowledged before they began.
 func troubledReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch) (reads, stale int) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
@@ -98,7 +98,7 @@ func troubledReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch)
 		c := newCluster(t, func(cfg *replica.Config) {
 			cfg.Heartbeat = 300 * time.Millisecond
 			if cfg.ID == nodeID(1) {
-				cfg.Heartbeat = 3 * time.Second // it takes itself for the leader for long
+				cfg.Heartbeat = 3 * time.Second // it keeps believing that it leads for a long time
 			}
 		}, off...)
 		defer c.close()
@@ -198,8 +198,8 @@ func troubledReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch)
 	return reads, stale
 }
 
-// Whatever happens to leaders, no linearizable read misses what was acknowledged
-// before it began. With answers to older requests counted, some do.
+// Whatever happens to leaders, no linearizable read misses a record that was acknowledged before it began. Some
+// reads do if answers to older requests count.
 func TestNoStaleReadsInTrouble(t *testing.T) {
 	seed := uint64(simSeed(t))
 	reads, stale := troubledReads(t, seed, 20)

@@ -16,10 +16,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// questions are what the nodes of a cluster ask their leaders before they are ready.
+// questions records the ReadIndex calls that nodes make to their leaders before they are ready.
 type questions struct {
 	mu    sync.Mutex
-	asked []string // "who asks whom"; guarded by mu
+	asked []string // "<from> asks <to>"; guarded by mu
 	lost  string   // a leader that no question reaches; guarded by mu
 }
 
@@ -61,8 +61,8 @@ func (q *questions) conf(cfg *replica.Config) {
 	}
 }
 
-// lag boots three nodes, keeps a follower down while records are written, and gives it,
-// the leader, the third, and how many records there are.
+// lag boots three nodes and keeps a follower down while it writes records. It returns that follower, the
+// leader, the third node, and the number of records.
 func lag(t *testing.T, q *questions) (c *cluster, behind, lead, third *node, records uint64) {
 	c = boot(t, 3, q.conf)
 	p := [16]byte{1}
@@ -80,8 +80,8 @@ func lag(t *testing.T, q *questions) (c *cluster, behind, lead, third *node, rec
 
 func isReady(v replica.View) bool { return v.Ready }
 
-// A leader repeats to a node that comes back the call that it missed, with the commit index
-// of then. That does not make the node ready.
+// When a node comes back, the leader repeats the call that the node missed, with the old commit index. That
+// does not make the node ready.
 func TestAFollowerIsReadyWithWhatWasCommittedAtItsStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, n, _, _, records := lag(t, &questions{})
@@ -91,7 +91,7 @@ func TestAFollowerIsReadyWithWhatWasCommittedAtItsStart(t *testing.T) {
 	})
 }
 
-// The leader goes before it has answered: the next one is asked.
+// If the leader stops before it has answered, the follower asks the next one.
 func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &questions{}
@@ -111,7 +111,7 @@ func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
 	})
 }
 
-// Raft starts again in a process that was ready: nobody has to answer a second time.
+// If Raft restarts in a process that was ready, the node does not ask its leader again.
 func TestARestartOfRaftAsksNothingAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &questions{}
@@ -128,8 +128,8 @@ func TestARestartOfRaftAsksNothingAnew(t *testing.T) {
 	})
 }
 
-// A follower that never comes near the end of the log under full load is ready in the end,
-// and not before it has what was committed at its start.
+// A follower that never comes near the end of the log under full load becomes ready eventually, but only once
+// it has the entries that were committed at its start.
 func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var behind string
@@ -142,7 +142,7 @@ func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
 			cfg.ReadIndex = func(ctx context.Context, to string) (record.Position, error) {
 				position, err := ask(ctx, to)
 				if answers++; answers == 1 {
-					time.Sleep(1500 * time.Millisecond) // it takes long to get there
+					time.Sleep(1500 * time.Millisecond) // catching up is slow
 					return position, err
 				}
 				return position + 1000, err // and the log is far ahead then
@@ -161,7 +161,7 @@ func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
 	})
 }
 
-// A follower that cannot connect to its leader has nobody to ask, and says whom it misses.
+// A follower that cannot connect to its leader is not ready, and lists the leader as unreached.
 func TestAFollowerThatCannotAskIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, n, lead, _, records := lag(t, &questions{})

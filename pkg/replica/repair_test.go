@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// small makes many segments and checkpoints of few records.
+// small configures a node so that few records make many segments and checkpoints.
 func small(cfg *replica.Config) {
 	cfg.Heartbeat = 300 * time.Millisecond
 	cfg.CheckpointEntries = 24
@@ -54,8 +54,8 @@ func (n *node) healed() {
 	require.Fail(n.c.t, "not repaired", "%s: %s, %d damaged, waits for %q, ended with: %v", n.id, s.State, s.Damaged, n.r.WaitsFor(), ended)
 }
 
-// I23: for every kind of file and damage, on a node that is down: it comes back, takes
-// no part before it is whole, and ends with the same entries as the others.
+// I23: a stopped node gets every kind of damage in every kind of file. It starts, stays out of Raft until it is
+// repaired, and ends with the same entries as the others.
 func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 	seed := uint64(simSeed(t))
 	for _, kind := range []string{"sealed", "tail", "offsets", "checkpoint", "all checkpoints", "stable", "durable", "start"} {
@@ -98,7 +98,7 @@ func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 	}
 }
 
-// damage ruins a file of one kind on a node, and says how.
+// damage ruins a file of one kind on a node, and returns a description.
 func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (done string) {
 	var names []string
 	switch kind {
@@ -152,8 +152,7 @@ func damage(t *testing.T, n *node, kind, how string, rng *rand.Rand) (done strin
 	return ruin(t, n.fs, names[i], how, rng)
 }
 
-// provoke reads all of a node's entries, as a scrub would: what is damaged must
-// show, and be said.
+// provoke reads all of a node's entries, as a scrub would, so that the node finds and reports any damage.
 func (n *node) provoke() {
 	log := n.r.Log()
 	for i := log.First(); i <= log.Last(); i++ {
@@ -164,7 +163,7 @@ func (n *node) provoke() {
 	for off := log.Lowest(); off < log.Visible(); off++ {
 		_, err := log.Read(off, 1)
 		var corrupt *commitlog.CorruptError
-		var outOf *commitlog.OutOfRangeError // the offsets are being made anew
+		var outOf *commitlog.OutOfRangeError // the offset index is being recreated
 		require.True(n.c.t, err == nil || errors.As(err, &corrupt) || errors.As(err, &outOf), "%s: offset %d: %v", n.id, off, err)
 	}
 }

@@ -15,18 +15,17 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// ruiner damages one node at a time, running or not, and lets the cluster suffer
-// other things meanwhile.
+// ruiner damages one node at a time, running or not, and causes other faults meanwhile.
 type ruiner struct {
 	*sim
 	rng  *rand.Rand
-	done map[string]int // what was damaged, how often
+	done map[string]int // counts by kind of file and damage
 
 	ackMu sync.Mutex
 	got   map[uint64]string // offset → record, of everything acknowledged; guarded by ackMu
 }
 
-// leading returns a replica that takes itself for the leader, nil when none does.
+// leading returns a replica that believes it leads, or nil if none does.
 func (s *ruiner) leading() *replica.Replica {
 	for _, n := range s.up() {
 		s.mu.Lock()
@@ -39,8 +38,8 @@ func (s *ruiner) leading() *replica.Replica {
 	return nil
 }
 
-// windowed produces batches of a producer, up to five in flight, and sends all
-// that are not acknowledged again, oldest first, after any failure.
+// windowed produces one producer's batches, with up to five in flight. After any failure it resends all
+// unacknowledged batches, oldest first.
 func (s *ruiner) windowed(id byte, batches int, rng *rand.Rand) {
 	p := [16]byte{id}
 	var open []replica.Batch
@@ -113,7 +112,7 @@ func (s *ruiner) ack(res replica.Result, seq uint64, name func(uint64) string) {
 	}
 }
 
-// round damages one node, in whatever state, and waits until it is whole.
+// round damages one node, running or stopped, and waits until it is repaired.
 func (s *ruiner) round(t *testing.T) {
 	up := s.ordered()
 	n := up[s.rng.IntN(len(up))]
@@ -130,7 +129,7 @@ func (s *ruiner) round(t *testing.T) {
 		s.done[kind+" "+how]++
 	}
 	switch s.rng.IntN(4) {
-	case 0: // the leader goes, damaged or not
+	case 0: // the leader, damaged or not, transfers leadership
 		if r := s.leading(); r != nil {
 			_ = r.Transfer(t.Context(), "")
 		}
@@ -155,8 +154,8 @@ func (s *ruiner) round(t *testing.T) {
 	n.healed()
 }
 
-// reader reads records anywhere and holds them against what was acknowledged: a
-// node may refuse, or be away, but never answer with something else.
+// reader reads random records and compares them with the acknowledged ones. A node may refuse or be away, but
+// must never return another record.
 func (s *ruiner) reader(stop chan struct{}, rng *rand.Rand) (read, refused int) {
 	for {
 		select {
@@ -191,16 +190,16 @@ func (s *ruiner) reader(stop chan struct{}, rng *rand.Rand) (read, refused int) 
 	}
 }
 
-// P1, P2, P3, P6: whatever happens to the files of one node at a time, under load
-// and with nodes and leaders going, everything acknowledged is there, once, where
-// it was said to be, on every node, and nothing else was ever read.
+// P1, P2, P3, P6: the files of one node at a time are damaged under load, while nodes restart and leaders
+// change. Every node ends with each acknowledged record once, at its acknowledged offset. No read returns
+// another record.
 func runRepairs(t *testing.T, seed uint64, rounds int) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) {
 			small(cfg)
 			cfg.ScrubRate = 1 << 20
 		})
-		if seed%2 == 0 { // disks that take their time, so that a leader's log often ends before its followers'
+		if seed%2 == 0 { // slow disks, so that a leader's log often ends before its followers'
 			c.made = func(id string, r *replica.Replica) {
 				disk := rand.New(rand.NewPCG(seed, uint64(id[1])))
 				r.BeforeStoring(func() { time.Sleep(time.Duration(disk.ExpFloat64() * float64(5*time.Millisecond))) })
@@ -227,7 +226,7 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 		readers.Wait()
 		c.produce([16]byte{42}, 0, "the end")
 		for _, n := range c.up() {
-			n.provoke() // what was in memory when it was last read may be damaged on disk
+			n.provoke() // entries that were last read from memory may be damaged on disk
 			n.healed()
 		}
 		want := c.leader().raw()

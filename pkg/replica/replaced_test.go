@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// others returns the running nodes but n.
+// others returns the running nodes except n.
 func (c *cluster) others(n *node) (rest []*node) {
 	for _, x := range c.up() {
 		if x != n {
@@ -33,8 +33,8 @@ func (c *cluster) leads(d time.Duration) bool {
 	return false
 }
 
-// A node goes back to a disk whose last entry was never committed. The leader's entries take its
-// place, and the node still waits for what it had acknowledged behind them.
+// A node goes back to a disk whose last entry was never committed. The leader's entries replace that entry, and
+// the node still waits for the later entries that it had acknowledged.
 func TestAnOldTailIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -63,7 +63,7 @@ func TestAnOldTailIsReplaced(t *testing.T) {
 			whole, late = late, whole
 		}
 		_ = late.stop()
-		for i := range byte(16) { // more than one RPC takes
+		for i := range byte(16) { // too much for one RPC
 			c.produce([16]byte{20 + i}, 0, string(make([]byte, 1<<20-100)))
 		}
 		old.visible(26)
@@ -76,7 +76,7 @@ func TestAnOldTailIsReplaced(t *testing.T) {
 	})
 }
 
-// The same where a checkpoint takes the place of everything that the node has.
+// As in TestAnOldTailIsReplaced, but a checkpoint replaces the node's whole log.
 func TestAnOldLogIsReplacedByACheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.CheckpointEntries, cfg.SegmentBytes = 8, 4096 })
@@ -108,8 +108,8 @@ func TestAnOldLogIsReplacedByACheckpoint(t *testing.T) {
 	})
 }
 
-// goesBackAndGetsSome has old start on an earlier disk and get some of what it lacks, until enough
-// says so. Then the whole one is away again, and no node may lead until it is back.
+// goesBackAndGetsSome starts old on an earlier disk, and lets it catch up until enough returns true. Then whole
+// stops again, and no node may lead until it is back.
 func (c *cluster) goesBackAndGetsSome(net *paths, old *node, before *memfs.FS, whole, late *node, enough func() bool) {
 	_ = old.stop()
 	_ = whole.stop()

@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Consumers work off their records while all disks are below their reserve. Only a dead letter has to wait.
+// Consumers keep finishing records while all disks are below their reserve. Only a dead letter has to wait.
 func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := bootDisks(t, replica.NoLast)
@@ -64,10 +64,10 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 			}, "%s has both consumers at the last record", n.id)
 		}
 
-		// A consumer that repeats itself for ever leaves a segment and an eighth of the reserve.
+		// A consumer that repeats a call for ever still leaves a segment and an eighth of the reserve free.
 		same := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 500)
 		for {
-			synctest.Wait() // for the look at the disk: this small reserve lasts only a few calls
+			synctest.Wait() // let the node check its disk: this small reserve lasts only a few calls
 			_, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: same})
 			if !errors.As(err, new(*dispatch.RefusedError)) {
 				require.ErrorAs(t, err, new(*replica.DiskLowError))

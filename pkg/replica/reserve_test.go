@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// Sizes of the disks here. Nobody is below the reserve while the log is small.
+// Sizes of the disks in these tests. All nodes are above the reserve while the log is small.
 const (
 	diskSegment = 64 << 10
 	diskReserve = 8 * diskSegment
@@ -55,7 +55,7 @@ func bootDisks(t *testing.T, off ...replica.Switch) *disks {
 	return d
 }
 
-// leave sets how many bytes a node's disk has left, outsiders having the rest.
+// leave sets the free bytes of a node's disk, as if other programs used the rest.
 func (d *disks) leave(n *node, bytes int64) {
 	q := d.quota[n.id]
 	q.Outside(diskBytes - q.Used() - bytes)
@@ -78,7 +78,7 @@ func sized(i, size int) string {
 	return fmt.Sprintf("record %d ", i) + string(bytes.Repeat([]byte{'x'}, size))
 }
 
-// refused asks the leader to take a record, which it must not.
+// refused checks that the leader refuses a record, and names the given nodes as low.
 func (d *disks) refused(low ...*node) {
 	d.t.Helper()
 	var e *replica.DiskLowError
@@ -131,7 +131,7 @@ func TestAMajorityOfDisksIsLow(t *testing.T) {
 		d.settle()
 		put()
 
-		// Whoever is down does not count as above.
+		// A node that is down does not count as above the reserve.
 		require.NoError(t, f[1].stop())
 		time.Sleep(5 * time.Second)
 		_, err := l.r.Submit(one("x"))
@@ -146,9 +146,9 @@ func TestAMajorityOfDisksIsLow(t *testing.T) {
 
 		require.Equal(t, term, l.r.View().Term, "Raft did not suffer")
 
-		// Nobody else could lead and take records.
+		// No other node could lead and take records.
 		d.leave(f[0], diskReserve/2)
-		d.settle() // known before the leader looks for an heir
+		d.settle() // the leader learns this before it looks for a successor
 		d.leave(l, diskReserve/2)
 		d.settle()
 		time.Sleep(5 * time.Second)
@@ -163,8 +163,8 @@ func TestAMajorityOfDisksIsLow(t *testing.T) {
 	})
 }
 
-// However fast records come, half of the reserve is left: they are refused before the
-// disks are looked at by the clock, which hardly moves here.
+// Half of the reserve stays free however fast records come. The leader refuses them without waiting for the
+// periodic disk check, since the clock hardly moves here.
 func TestFastProducesLeaveTheReserve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := bootDisks(t)
@@ -190,8 +190,8 @@ func TestFastProducesLeaveTheReserve(t *testing.T) {
 	})
 }
 
-// A leader that alone is below its reserve does not keep the others from taking
-// records: it hands over, and comes to lead again only when somebody must.
+// If only the leader is below its reserve, it transfers leadership so that the others can take records. It
+// leads again only when it has to.
 func TestALowLeaderHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := bootDisks(t)
@@ -216,8 +216,7 @@ func TestALowLeaderHandsOver(t *testing.T) {
 	})
 }
 
-// A new leader knows at once how its voters stand, and takes records before it
-// does.
+// A new leader learns at once whether its voters' disks are low, and takes records until it knows.
 func TestANewLeaderKnowsTheDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := bootDisks(t)
@@ -244,8 +243,8 @@ func TestANewLeaderKnowsTheDisks(t *testing.T) {
 	})
 }
 
-// I22: disks that only produces fill are never full: what was reserved is there for
-// retention, which frees them. Without the reserve they are.
+// I22: produces alone never fill a disk. The reserve stays available to retention, which frees space. Without
+// the reserve the disks get full.
 func TestProducesNeverFillADisk(t *testing.T) {
 	for _, off := range [][]replica.Switch{nil, {replica.NoReserve}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -257,7 +256,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 				}
 				return n
 			}
-			// Twice what a disk holds; one who is refused lets retention work.
+			// Write twice the size of a disk. After each refusal, run retention.
 			for next*20_000 < 2*diskBytes && full() == 0 {
 				l := d.leader()
 				x, err := l.r.Submit(replica.Batch{Producer: [16]byte{1}, Owner: 1, FirstSeq: uint64(next), Count: 1,
@@ -297,8 +296,8 @@ func TestProducesNeverFillADisk(t *testing.T) {
 	}
 }
 
-// The records that were on their way when the disks of a majority filled up are
-// still taken, or the retention behind them could never be.
+// Followers still take the records that were in flight when the disks of a majority filled up. Otherwise the
+// retention entry behind those records could never commit.
 func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 	for _, off := range [][]replica.Switch{nil, {replica.NoLast}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -345,9 +344,8 @@ func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 	}
 }
 
-// A node that is almost full falls behind, and the others go on without it. It
-// takes up again where it stopped within moments of having room, with nothing
-// but its own space to thank for it; Raft never wavers.
+// A node whose disk is almost full falls behind, and the others continue without it. It resumes within moments
+// of having space, and needs nothing else for that. The term never changes.
 func TestABareNodeFallsBehindAndCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := bootDisks(t, replica.NoLast)
@@ -380,8 +378,8 @@ func TestABareNodeFallsBehindAndCatchesUp(t *testing.T) {
 	})
 }
 
-// A node that is low, not bare, keeps up: behind a segment of records there comes
-// the retention that frees one.
+// A node whose disk is low but not almost full keeps up. Each segment of records is followed by a retention
+// entry that frees a segment.
 func TestALowNodeLivesOnRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := bootDisks(t)
@@ -398,7 +396,7 @@ func TestALowNodeLivesOnRetention(t *testing.T) {
 		n.visible(uint64(next))
 		d.leave(n, diskReserve*7/8)
 		d.settle()
-		// Between two segments it may have too little for a moment. It goes on with the next ones.
+		// Between two segments the node may briefly lack space. It continues with the next ones.
 		low := 0
 		for i := 0; i < 40 || n.r.Log().Visible() < uint64(next); i++ {
 			if n.r.Stats().DiskLow {

@@ -36,7 +36,7 @@ var sizes = map[string]struct {
 	nodeID(1): {2048, 16}, nodeID(2): {4096, 5}, nodeID(3): {3000, 33}, nodeID(4): {5000, 21},
 }
 
-// retention runs f over a cluster that keeps what retain says.
+// retention runs f over a cluster with the retention settings in retain.
 func retention(t *testing.T, seed int64, retain replica.Retain, conf func(*replica.Config), off []replica.Switch, f func(*retaining)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &retaining{stop: make(chan struct{}), skew: map[string]time.Duration{}}
@@ -97,8 +97,8 @@ func (s *retaining) watchClocks() {
 	}
 }
 
-// reader reads the log from whichever node runs, each record once, and goes on
-// from the lowest offset when it is told that it was too slow.
+// reader reads each record once, from any running node. If retention overtakes it, it continues from the lowest
+// offset.
 type reader struct {
 	seen    map[uint64]string
 	skipped int
@@ -131,7 +131,7 @@ func (s *retaining) read(r *reader, n *node, limit int) {
 	}
 }
 
-// agrees checks what a reader saw against what was acknowledged.
+// agrees compares the records that a reader saw with the acknowledged ones.
 func (s *retaining) agrees(r *reader) {
 	for off, m := range r.seen {
 		if want, ok := s.acked[off]; ok {
@@ -140,8 +140,8 @@ func (s *retaining) agrees(r *reader) {
 	}
 }
 
-// The bound of DESIGN.md: what is kept by size, a segment that lies across the
-// start and the newest one, and two steps between kept checkpoints.
+// bound returns the limit of DESIGN.md on a log's size: the retained bytes, the segment that lies across the
+// start, the newest segment, and two intervals between kept checkpoints.
 func bound(id string, retain replica.Retain) int64 {
 	const entry = 200 // bytes of a frame here, at most
 	steps := max(2*retain.Bytes/32, 0) + 2*int64(sizes[id].entries+64)*entry
@@ -161,7 +161,7 @@ func TestRetentionUnderTrouble(t *testing.T) {
 			n := s.node(nodeID(1 + s.rng.IntN(3)))
 			for i := 1; i <= 3; i++ {
 				if x := s.node(nodeID(i)); x.r == nil {
-					n = x // one at a time, or nobody could lead
+					n = x // only one is down at a time, or no node could lead
 				}
 			}
 			switch s.rng.IntN(6) {
@@ -188,7 +188,7 @@ func TestRetentionUnderTrouble(t *testing.T) {
 				up := s.ordered()
 				x := up[s.rng.IntN(len(up))]
 				s.read(tailing, x, 20)
-				if s.rng.IntN(40) == 0 && round%10 < 3 { // it sleeps for long
+				if s.rng.IntN(40) == 0 && round%10 < 3 { // the slow reader takes long pauses
 					s.read(slow, x, 3)
 				}
 				if s.rng.IntN(10) == 0 {
@@ -222,7 +222,7 @@ func TestRetentionUnderTrouble(t *testing.T) {
 			}
 		}
 		s.put(producers[0])
-		time.Sleep(time.Minute) // for what goes slowly
+		time.Sleep(time.Minute) // let slow background work finish
 		s.check()
 		require.NotZero(s.t, lowest)
 		for _, n := range s.up() {
@@ -248,7 +248,7 @@ func TestRetentionUnderTrouble(t *testing.T) {
 	})
 }
 
-// What is kept can be changed while the log is in use, and back.
+// The retention settings can be changed, and changed back, while the log is in use.
 func TestWhatIsKeptChanges(t *testing.T) {
 	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
 		fill := func() {
@@ -266,7 +266,7 @@ func TestWhatIsKeptChanges(t *testing.T) {
 		fill()
 		require.Zero(s.t, lowest(), "all of it")
 
-		// How much goes can be told before.
+		// Loss predicts how much a setting would remove.
 		loss := func(to replica.Retain) replica.Loss {
 			l, err := s.leader().r.Loss(to)
 			require.NoError(s.t, err)
@@ -301,8 +301,8 @@ func TestWhatIsKeptChanges(t *testing.T) {
 	})
 }
 
-// A follower whose disk is slow is overtaken again and again while it is sent
-// entries, and comes up all the same once it can.
+// Retention repeatedly overtakes a follower with a slow disk while it receives entries. The follower still
+// catches up once its disk is fast.
 func TestRetentionOvertakesASlowFollower(t *testing.T) {
 	var mu sync.Mutex
 	pause := time.Duration(0)
@@ -350,8 +350,7 @@ func TestRetentionOvertakesASlowFollower(t *testing.T) {
 	})
 }
 
-// By age, on an idle cluster too: records go after their time, whoever leads,
-// and the next offset goes on counting.
+// Records expire by age under any leader, on an idle cluster too. The next offset keeps counting.
 func TestRetentionByAge(t *testing.T) {
 	retain := replica.Retain{Age: 90 * time.Second}
 	quiet := func(cfg *replica.Config) { cfg.Announce = -1 }
@@ -381,7 +380,7 @@ func TestRetentionByAge(t *testing.T) {
 		}
 		s.put([16]byte{2})
 		s.check()
-		// Every entry of retention has its price: while nothing expires there is none.
+		// Each retention entry has a cost, so the leader writes none while nothing expires.
 		before := s.leader().r.Stats().LastIndex
 		time.Sleep(30 * time.Second)
 		require.Equal(s.t, before, s.leader().r.Stats().LastIndex)
@@ -393,8 +392,7 @@ func (s *retaining) lose1(n *node) {
 	n.start()
 }
 
-// A leader whose clock is wrong lets nothing age; with the check off it gives
-// all away.
+// A leader whose clock is wrong expires no records. With the check off it expires all of them.
 func testSkewedLeader(t *testing.T, off ...replica.Switch) (lowest uint64) {
 	retain := replica.Retain{Age: 90 * time.Second}
 	retention(t, 1, retain, nil, off, func(s *retaining) {
@@ -409,7 +407,7 @@ func testSkewedLeader(t *testing.T, off ...replica.Switch) (lowest uint64) {
 		if len(off) > 0 {
 			return
 		}
-		// What it stamped meanwhile is kept with its neighbours, and then goes.
+		// A record stamped by the wrong clock is kept as long as its neighbours, and then expires.
 		s.putAs(l, [16]byte{2})
 		s.skewed(l.id, 0)
 		for range 10 {
@@ -434,7 +432,7 @@ func testSkewedLeader(t *testing.T, off ...replica.Switch) (lowest uint64) {
 	return lowest
 }
 
-// putAs is put with the stamp of a node's clock.
+// putAs is like put, but takes the timestamp from n's clock.
 func (s *retaining) putAs(n *node, p [16]byte) {
 	pending, err := n.r.Submit(replica.Batch{Producer: p, Owner: 1, FirstSeq: s.seq[p], Count: 1,
 		Records: framed("stamped"), Timestamp: s.clock(n.id).UnixNano()})
@@ -454,7 +452,7 @@ func TestWithoutTheClockCheckEverythingGoes(t *testing.T) {
 	require.Equal(t, uint64(101), testSkewedLeader(t, replica.Trusting))
 }
 
-// Retention never reaches beyond the end, whoever asks for it.
+// The lowest offset never passes the end of the log, even on request.
 func TestLowestIsNeverBeyondTheEnd(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)

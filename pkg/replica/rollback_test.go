@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// lostMemory makes a cluster of three in which one node has everything, one had it and goes
-// back to a disk from before, and one was away. All are stopped.
+// lostMemory returns a stopped cluster of three. whole has all records, old had them but went back to an
+// earlier disk, and late was away while the last ones were written.
 func lostMemory(t *testing.T, off ...replica.Switch) (c *cluster, whole, old, late *node) {
 	c = boot(t, 3, nil, off...)
 	p := [16]byte{1}
@@ -44,9 +44,8 @@ func lostMemory(t *testing.T, off ...replica.Switch) (c *cluster, whole, old, la
 	return c, whole, old, late
 }
 
-// A node that comes back on an older disk elects nobody who lacks what it had
-// acknowledged: started together with the others, none of which leads yet, it waits
-// for the one that has everything.
+// A node that comes back on an older disk elects no leader that lacks entries which the node had acknowledged.
+// If all nodes start together and none leads yet, it waits for the one that has everything.
 func TestANodeFromThePastWaitsForWhatItHadAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
@@ -76,7 +75,7 @@ func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
 			}
 			old.visible(40)
 			late.visible(40)
-			time.Sleep(5 * time.Second) // late hears how far old has come
+			time.Sleep(5 * time.Second) // late learns how far old's log reaches
 			_ = late.stop()
 			c.produce([16]byte{1}, 40, numbered(40, 50)...)
 			c.close()
@@ -96,7 +95,7 @@ func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
 	}
 }
 
-// It keeps what it was told: the complete node goes away again before the other has
+// The node remembers what it learnt about its past. The complete node stops again before the old one has
 // fetched anything, and no node leads until it is back.
 func TestANodeFromThePastKeepsWhatItWasTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -119,8 +118,8 @@ func TestANodeFromThePastKeepsWhatItWasTold(t *testing.T) {
 	})
 }
 
-// Every machine is restored, each from another moment. What the disks do not have any
-// more is lost, and the cluster goes on with the rest.
+// Every machine is restored, each from another moment. Records that no disk has are lost, and the cluster
+// continues with the rest.
 func TestAWholeClusterFromThePast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
@@ -136,13 +135,13 @@ func TestAWholeClusterFromThePast(t *testing.T) {
 		}
 		for i := 3; i < 6; i++ {
 			c.produce(p, uint64(i*10), numbered(i*10, i*10+10)...)
-			time.Sleep(time.Second) // the marks of all are on all disks
+			time.Sleep(time.Second) // every disk gets the marks of all nodes
 		}
 		marks := c.node(nodeID(1)).fs
 		for i, fs := range before {
 			n := c.node(nodeID(i + 1))
 			_ = n.stop()
-			if i == 0 { // a file from later, as a careless copy has it
+			if i == 0 { // a newer file, as a careless copy may include
 				b, err := vfs.ReadFile(marks, "data/acknowledged")
 				require.NoError(t, err)
 				require.NoError(t, vfs.WriteFileAtomic(fs, "data/acknowledged", b))
@@ -162,8 +161,8 @@ func TestAWholeClusterFromThePast(t *testing.T) {
 	})
 }
 
-// Where the cluster did lose records, since the one node that had them was away for
-// too long, that node says so, keeps them, and does not start on its data again.
+// The cluster loses records if the only node that has them is away for too long. That node reports the loss,
+// keeps the records, and does not start on its data again.
 func TestANodeKeepsWhatTheClusterLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
@@ -199,7 +198,7 @@ func TestANodeKeepsWhatTheClusterLost(t *testing.T) {
 	})
 }
 
-// Nodes of a version that knows no marks elect leaders with those that do.
+// Nodes of a version without marks can elect leaders together with nodes that have marks.
 func TestMarksBesideAnOlderVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
@@ -220,8 +219,7 @@ func TestMarksBesideAnOlderVersion(t *testing.T) {
 	})
 }
 
-// The file of marks is a safety net: whatever a crash or a fault leaves of it, the node
-// starts.
+// The file of marks is only a safeguard: the node starts even if the file is damaged or missing.
 func TestADamagedFileOfMarks(t *testing.T) {
 	for name, damage := range map[string]func(fsys *memfs.FS, file string) error{
 		"gone":  func(fsys *memfs.FS, file string) error { return fsys.Remove(file) },

@@ -14,18 +14,17 @@ import (
 )
 
 const (
-	// rollingWriters write a record each, one after the other, during a rolling restart.
+	// rollingWriters is the number of writers during a rolling restart. Each writes one record at a time.
 	rollingWriters = 4
-	// rollingDeadline is how long one of them waits for an outcome.
+	// rollingDeadline is how long a writer waits for an outcome.
 	rollingDeadline = 5 * time.Second
-	// rollingAway is how long a node is down in it.
+	// rollingAway is how long each node is down.
 	rollingAway = 16 * time.Second
 )
 
-// rollingRestart stops the nodes one after the other as an operator does, the next as soon
-// as the one before is ready again, and gives how many records were written and how many
-// outcomes the writers did not learn in time. One node has a slow disk, and so takes seconds
-// to catch up.
+// rollingRestart restarts the nodes as an operator does, each as soon as the previous one is ready again. It
+// returns the number of records written, and of outcomes that the writers did not learn in time. One node has a
+// slow disk, and so takes seconds to catch up.
 func rollingRestart(t *testing.T, bugs bugs) (written, unknown int64) {
 	run(t, func() {
 		w := newWorld(simOptions{seed: 1, log: hclog.NewNullLogger(), bugs: bugs, apart: func(h *simHost) {
@@ -83,7 +82,7 @@ func (w *world) write(msg string) error {
 	return err
 }
 
-// restart stops a node as SIGTERM does, and starts it again. It returns when that is ready.
+// restart stops a node as SIGTERM does, and starts it again. It returns when the node is ready.
 func (w *world) restart(h *simHost) {
 	n := w.running(h)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
@@ -107,8 +106,8 @@ func (w *world) restart(h *simHost) {
 	}
 }
 
-// Nodes that are restarted one after the other, each when the one before is ready, leave a
-// majority that is up to date: every writer learns what became of its records.
+// Restarting each node once the previous one is ready keeps a majority up to date, so every writer learns the
+// outcome of its records.
 func TestARollingRestartByReadiness(t *testing.T) {
 	written, unknown := rollingRestart(t, bugs{})
 	t.Logf("%d written", written)

@@ -21,7 +21,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// scrubbed runs a node alone that has about 120 KiB to scrub, 1 KiB a second.
+// scrubbed runs a single node that has about 120 KiB to scrub, at 1 KiB a second.
 func scrubbed(t *testing.T, use func(n *node, refuseNotes *faultfs.Switch), more ...faultfs.Rule) {
 	synctest.Test(t, func(t *testing.T) {
 		refuse := &faultfs.Switch{}
@@ -47,15 +47,15 @@ func scrubbed(t *testing.T, use func(n *node, refuseNotes *faultfs.Switch), more
 	})
 }
 
-// looked is the note that a stopped node left.
+// looked returns the scrub note that a stopped node left.
 func looked(t *testing.T, fs vfs.FS) (*datadir.ScrubNote, *offline.Node) {
 	o := inspect(t, fs)
 	require.NoError(t, o.Close())
 	return o.Scrub, o
 }
 
-// A node that is stopped before a pass is through goes on with it, so that one
-// that is often restarted reads all of a long log some day.
+// A node that is stopped during a pass resumes it, so even a node that restarts often eventually reads all of a
+// long log.
 func TestAScrubGoesOnAfterARestart(t *testing.T) {
 	scrubbed(t, func(n *node, _ *faultfs.Switch) {
 		first := time.Now()
@@ -78,7 +78,7 @@ func TestAScrubGoesOnAfterARestart(t *testing.T) {
 		require.True(t, note.Finished.After(was.Began))
 		require.Zero(t, note.Began)
 
-		// And the next one begins at the start.
+		// The next pass begins at the start of the log.
 		n.start()
 		require.Eventually(t, func() bool { return n.r.Stats().Scrub.Passes == 1 }, 4*time.Minute, time.Second)
 		require.InDelta(t, 120<<10, n.r.Stats().Scrub.Bytes, 25<<10)
@@ -101,8 +101,8 @@ func TestAScrubGoesOnAfterACrash(t *testing.T) {
 	})
 }
 
-// The note is worth nothing but time: damaged, it is found and the pass begins
-// anew; and one that cannot be written harms nobody.
+// The note only saves time. A damaged note is detected, and the pass begins again. A failure to write the note
+// does no harm.
 func TestAScrubWithoutItsNote(t *testing.T) {
 	scrubbed(t, func(n *node, refuseNotes *faultfs.Switch) {
 		time.Sleep(70 * time.Second)
@@ -120,12 +120,12 @@ func TestAScrubWithoutItsNote(t *testing.T) {
 	})
 }
 
-// A segment that does not read ends each pass, and what is before it is read in each.
+// An unreadable segment ends each pass, but each pass still reads the data before it.
 func TestAScrubThatCannotReadOnBeginsAnew(t *testing.T) {
 	var sick faultfs.Switch
 	var bad atomic.Pointer[string]
 	scrubbed(t, func(n *node, _ *faultfs.Switch) {
-		require.NoError(t, n.stop()) // so that segments are known by their names
+		require.NoError(t, n.stop()) // so that segments are opened under their final names
 		n.start()
 		n.await("to lead", func(v replica.View) bool { return v.IsLeader })
 		names, err := n.fs.List("/data/log")

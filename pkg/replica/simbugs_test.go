@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// plantedBugs are mistakes in replication that the simulator has to find. Each
-// says what it is and which checks may be the first to see it.
+// plantedBugs are mistakes in replication that the simulator has to find. Each has a description, and lists the
+// checks that may catch it first.
 var plantedBugs = []struct {
 	name, what string
 	caught     []string
@@ -104,8 +104,8 @@ func TestPlantedBugs(t *testing.T) {
 	}
 }
 
-// skipWithRace leaves a search for a planted bug to make test. With the race detector it takes many minutes, and
-// runs no other code than TestSimulation and TestRollbacks do.
+// skipWithRace skips a search for a planted bug under the race detector, where it takes many minutes and runs
+// only code that TestSimulation and TestRollbacks run too. "make test" runs the search.
 func skipWithRace(t *testing.T) {
 	t.Helper()
 	if testutil.Race {

@@ -15,10 +15,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// oracle knows everything that happened in a simulated cluster and compares
-// each step with Raft's safety properties and with what logd promises. The names
-// of its checks are in the violations, and the tests of planted bugs ask for
-// them.
+// oracle knows everything that happened in a simulated cluster, and compares each step with Raft's safety
+// properties and logd's promises. Each violation names its check, and the tests of planted bugs expect those
+// names.
 type oracle struct {
 	mu    sync.Mutex
 	begin time.Time
@@ -29,15 +28,15 @@ type oracle struct {
 
 	entries map[place]fact       // every entry that any node stored
 	chosen  []uint64             // term of each committed entry, by index; 0 unknown
-	by      []uint64             // the term in which it was known to be committed, by index; not before it was
+	by      []uint64             // by index, the term in which it was seen committed; never earlier than the commit
 	leaders map[uint64]string    // by term
-	lasts   map[uint64]appliedAt // what applying an entry led to
-	applied uint64               // newest entry applied by anybody
+	lasts   map[uint64]appliedAt // the result of applying each entry, by index
+	applied uint64               // newest entry applied by any node
 	config  raft.Configuration   // newest committed
 	configs map[place]string     // servers, of each configuration entry
 	shadows map[string]*shadow
 
-	anyReady bool // nodes may be ready too early: a test looks at what comes of it
+	anyReady bool // nodes may be ready too early, because a test examines the effect
 
 	model   *simModel
 	content []string // by position
@@ -66,10 +65,10 @@ func newOracle(model *simModel) *oracle {
 	return o
 }
 
-// digest is over everything a state machine is.
+// digest returns a checksum of a state machine's whole state.
 func digest(m *machine.Machine) uint32 { return crc32.Checksum(m.Encode(), castagnoli) }
 
-// made sees a machine a node starts with.
+// made checks the state machine that a node starts with.
 func (o *oracle) made(n *simNode, m *machine.Machine, visible uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -90,7 +89,7 @@ func (o *oracle) made(n *simNode, m *machine.Machine, visible uint64) {
 	}
 }
 
-// applies follows an entry of a node's state machine.
+// applies checks an entry that a node's state machine has applied.
 func (o *oracle) applies(n *simNode, l *raft.Log, m *machine.Machine, outcomes []machine.Outcome, pub []commitlog.Applied) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -203,8 +202,8 @@ func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub
 	}
 }
 
-// born notes a record at the next offset; mu is held. It may be there twice
-// only if its producer or key was forgotten between, or nobody could know.
+// born notes a record at the next offset; mu is held. A record may appear twice only if its producer or key was
+// forgotten in between, or if its anonymous producer did not learn the outcome.
 func (o *oracle) born(id string, h *entry.Batch, index uint64, msg string) {
 	if off, ok := o.first[msg]; ok {
 		since := o.births[off]
@@ -222,8 +221,7 @@ func (o *oracle) born(id string, h *entry.Batch, index uint64, msg string) {
 	o.births = append(o.births, index)
 }
 
-// acks checks what a producer was told. since is what sent gave when the batch
-// was sent first.
+// acks checks the result that a producer got. since is the value of sent when the batch was first sent.
 func (o *oracle) acks(n *simNode, res Result, msgs []string, since uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -252,7 +250,7 @@ func (o *oracle) acks(n *simNode, res Result, msgs []string, since uint64) {
 	}
 }
 
-// sent returns the offset that a batch sent from now on cannot be below.
+// sent returns the lowest offset that a batch sent from now on may get.
 func (o *oracle) sent() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -273,7 +271,7 @@ func (o *oracle) evicted(id [16]byte) bool {
 	return o.model.gone[id] > 0
 }
 
-// reads checks what a reader got of a node.
+// reads checks the records that a reader got from a node.
 func (o *oracle) reads(n *simNode, batches []commitlog.RecordBatch, visible uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -309,7 +307,7 @@ func (o *oracle) committed() uint64 {
 	return uint64(len(o.content))
 }
 
-// ready checks what a node has that says that it is ready.
+// ready checks that a node that reports ready has the records that were committed when it started.
 func (o *oracle) ready(n *simNode, visible uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -322,7 +320,7 @@ func (o *oracle) ready(n *simNode, visible uint64) {
 	}
 }
 
-// ended judges why a node stopped by itself.
+// ended checks that a node that stopped by itself had a reason to.
 func (o *oracle) ended(n *simNode, err error) {
 	if err == nil || !n.alive.Load() {
 		return

@@ -13,13 +13,13 @@ const (
 	ruleSkipped = "nothing is skipped" // only a client, a dead letter or retention finishes a record
 )
 
-// consumed is what the clients of cursors and queues have said and heard.
+// consumed records what the clients of cursors and queues have reported and been told.
 type consumed struct {
-	handled   map[simInput]bool      // a client has begun to say that it is done
+	handled   map[simInput]bool      // a client has begun to report it as done
 	givenUp   map[simInput]bool      // a client has begun to give it up
 	confirmed map[simInput]int       // the value of counts.Confirmed before a client first heard that it is done
 	holders   map[record.Mark]string // the worker of each receipt
-	start     record.Position        // the highest at which the log of a node has begun
+	start     record.Position        // the highest position at which any node's log has begun
 }
 
 func newConsumed() consumed {
@@ -63,7 +63,7 @@ func (o *oracle) tells(set map[simInput]bool, token record.Mark) {
 	set[o.inputOf(token)] = true
 }
 
-// confirmations returns the time of a call that begins, for delivers.
+// confirmations returns the number of confirmations so far. delivers uses it as the start time of a call.
 func (o *oracle) confirmations() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -18,7 +18,7 @@ type simConsumer struct {
 	epoch    uint64 // 0 until compareConsumers has learnt it
 	settings entry.Settings
 
-	first, top    record.Offset // all records below first are finished; no mark was about top or a later one
+	first, top    record.Offset // all records below first are finished; all marks were about records below top
 	finished      map[record.Offset]bool
 	retried       map[record.Offset]record.Mark // the last failed attempt
 	dead, skipped uint64
@@ -46,7 +46,7 @@ func (c *simConsumer) openBelow(end record.Offset) (open []record.Offset) {
 	return open
 }
 
-// beginEpoch puts a consumer that stands at first in the place of any other of that name.
+// beginEpoch creates a consumer at offset first. It replaces any consumer of that name.
 func (m *simModel) beginEpoch(name record.Consumer, first record.Offset, settings entry.Settings) {
 	m.consumers[name] = &simConsumer{
 		name: name, topic: m.topic(name.Topic), settings: settings, first: first, top: first,
@@ -115,7 +115,7 @@ func (m *simModel) judgeMark(mark *record.Mark) (machine.Verdict, []record.Offse
 	return machine.Accepted, []record.Offset{mark.Offset}
 }
 
-// mark returns the verdict on a mark, and carries it out. output is what its part appends.
+// mark applies a mark and returns its verdict. output is the part that carries the mark, if any.
 func (m *simModel) mark(mark *record.Mark, output *record.Part) machine.Verdict {
 	verdict, offsets := m.judgeMark(mark)
 	c := m.consumers[mark.Consumer]
@@ -141,8 +141,8 @@ func (m *simModel) mark(mark *record.Mark, output *record.Part) machine.Verdict 
 	return verdict
 }
 
-// compareConsumers returns the rule by which the consumers of actual differ from the model's, and how. It learns
-// new epochs from actual: any number will do that no consumer had before.
+// compareConsumers compares the consumers of actual with the model's, and returns the violated rule and the
+// difference. It learns new epochs from actual, and accepts any number that no consumer had before.
 func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ error) {
 	count := 0
 	for got := range actual.Consumers() {
@@ -167,7 +167,7 @@ func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ err
 	return "", nil
 }
 
-// compare is compareConsumers for one of them.
+// compare is compareConsumers for one consumer.
 func (c *simConsumer) compare(got *machine.Consumer) (rule string, _ error) {
 	for offset := min(c.first, got.FirstOpen()); offset < max(c.top, got.Next); offset++ {
 		in, last := simInput{c, offset}, c.retried[offset]

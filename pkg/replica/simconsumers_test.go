@@ -60,7 +60,7 @@ func (w *world) consumers() {
 	}
 }
 
-// dawdle pauses for less than most, and reports whether the client is to go on.
+// dawdle pauses for a random time up to most, and reports whether the client should continue.
 func (c *simClient) dawdle(most time.Duration) bool {
 	return c.isCalm || c.pause(time.Duration(1+c.rng.Int64N(int64(most))))
 }
@@ -68,7 +68,7 @@ func (c *simClient) dawdle(most time.Duration) bool {
 // oneIn reports true once in n calls, and never for a calm client.
 func (c *simClient) oneIn(n int) bool { return !c.isCalm && c.rng.IntN(n) == 0 }
 
-// atLeader runs step at one of the nodes that take themselves for the leader, if there is any.
+// atLeader runs step at one of the nodes that believe they lead, if there is any.
 func (c *simClient) atLeader(step func(*simClient, context.Context, *simNode)) {
 	leaders := slices.DeleteFunc(c.up(), func(n *simNode) bool { return n.r.View().State != StateLeader })
 	if len(leaders) > 0 {
@@ -142,7 +142,7 @@ func (c *simClient) next(ctx context.Context, n *simNode) {
 	}
 }
 
-// stream owns a cursor, and reads the records that there are.
+// stream owns a cursor, and reads the available records.
 func (c *simClient) stream(ctx context.Context, n *simNode) {
 	since := c.o.confirmations()
 	h, err := n.r.Consumers().Hold(ctx, dispatch.Caller{}, c.consumer, c.done, true)
@@ -162,7 +162,8 @@ func (c *simClient) stream(ctx context.Context, n *simNode) {
 	}
 }
 
-// handle takes a while over a record of a cursor, and may commit it. It reports false if the client dies first.
+// handle spends some time on a record of a cursor, and may commit it. It reports false if the client dies
+// first.
 func (c *simClient) handle(done record.Mark) bool {
 	if c.done = ""; !c.dawdle(200*time.Millisecond) || c.oneIn(10) {
 		return false
@@ -216,7 +217,8 @@ func (c *simClient) work(ctx context.Context, n *simNode) {
 	c.settle(n, got, since)
 }
 
-// settle acknowledges the records that n has delivered to a call which began after so many confirmations.
+// settle acknowledges the records that n has delivered. since is the number of confirmations when the call
+// began.
 func (c *simClient) settle(n *simNode, got []dispatch.Delivery, since int) {
 	for _, d := range got {
 		if !c.o.delivers(n, c.id, d.Receipt, d.Record, since) {
@@ -233,8 +235,8 @@ func (c *simClient) settle(n *simNode, got []dispatch.Delivery, since int) {
 	}
 }
 
-// prepareQueue creates the queue, or at times ends its pause, and reports whether it exists. ByKey and MaxAttempts
-// stay as they are during an epoch, so the oracle can hold each delivery to them.
+// prepareQueue creates the queue, or at times ends its pause, and reports whether it exists. ByKey and
+// MaxAttempts stay as they are during an epoch, so the oracle can check each delivery against them.
 func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
 	r, err := n.r.Topics().Consumer(c.consumer)
 	change := entry.ConsumerChange{Op: entry.Ensure, Sets: entry.SetsPaused, Progress: entry.Progress{
@@ -246,7 +248,7 @@ func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
 	return r.Consumer != nil
 }
 
-// ack says one thing about a received record.
+// ack sends one random acknowledgement for a received record.
 func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 	a := dispatch.Ack{Receipts: []string{receipt.Token()}}
 	switch {

@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-// crafts lets a checkpoint arrive that the leader might have sent: from any node,
-// for before, inside or beyond the log of the one that gets it.
+// crafts sends nodes checkpoints that the leader might have sent. Each comes from any node, and may lie before,
+// inside or beyond the receiver's log.
 func (w *world) crafts(rng *rand.Rand) {
 	for w.pause(time.Duration(2000+rng.IntN(20000)) * time.Millisecond) {
 		l, up := w.leader(), w.up()
@@ -49,7 +49,7 @@ func (w *world) crafts(rng *rand.Rand) {
 	}
 }
 
-// checkpoint reads one of a node's, on a goroutine that may end with the node.
+// checkpoint reads a random checkpoint of the node, on a goroutine that may end with the node.
 func (n *simNode) checkpoint(rng *rand.Rand) (meta *raft.SnapshotMeta, state []byte, err error) {
 	pick := rng.IntN(1 << 20)
 	done := make(chan struct{})

@@ -14,13 +14,12 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// simDisk is the disk of one life of a node: slow, at times full, broken or
-// stuck, and gone when the life is over.
+// simDisk is the disk of one life of a node. It is slow, and at times full, broken or stuck. It fails for good
+// when that life ends.
 //
-// No operation takes virtual time: many happen under a mutex, and a goroutine
-// that waits for a mutex keeps a bubble's clock from moving. Time passes around
-// the calls of Raft's (simStore), and what has to happen in the middle of a write
-// happens at an operation, see arm.
+// No operation takes virtual time, because many run under a mutex, and a goroutine that waits for a mutex stops
+// a bubble's clock. Time passes around Raft's calls instead (simStore). A fault in the middle of a write is
+// triggered by an operation; see arm.
 type simDisk struct {
 	mem *memfs.FS
 	fs  vfs.FS
@@ -28,7 +27,7 @@ type simDisk struct {
 	dead   atomic.Bool  // every operation fails
 	full   atomic.Bool  // nothing new fits
 	broken atomic.Bool  // the next write or sync fails
-	fuse   atomic.Int64 // operations until what arm asked for; 0: not armed
+	fuse   atomic.Int64 // operations until burn is called; 0: not armed
 
 	mu     sync.Mutex
 	rng    *rand.Rand    // guarded by mu
@@ -46,7 +45,7 @@ func newSimDisk(mem *memfs.FS, rng *rand.Rand, slow time.Duration, lies bool) *s
 	return d
 }
 
-// arm has burn called in the middle of the nth changing operation from now on.
+// arm makes the disk call burn in the middle of the nth changing operation from now on.
 func (d *simDisk) arm(n int, burn func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -54,7 +53,7 @@ func (d *simDisk) arm(n int, burn func()) {
 	d.fuse.Store(int64(n))
 }
 
-// act decides about an operation.
+// act decides whether an operation fails.
 func (d *simDisk) act(op faultfs.Op) (int, error) {
 	if d.dead.Load() {
 		return 0, syscall.EIO
@@ -76,7 +75,7 @@ func (d *simDisk) act(op faultfs.Op) (int, error) {
 		return 0, syscall.ENOSPC
 	case (op.Kind == faultfs.Write || op.Kind == faultfs.Sync) && d.broken.CompareAndSwap(true, false):
 		if op.Kind == faultfs.Sync {
-			// What a kernel does then: the pages count as clean.
+			// A kernel marks the pages as clean after a failed sync.
 			_ = d.mem.MarkClean(op.Path)
 		}
 		return 0, syscall.EIO
@@ -84,7 +83,7 @@ func (d *simDisk) act(op faultfs.Op) (int, error) {
 	return -1, nil
 }
 
-// wait passes the time that a durable write takes, while the disk is not stuck.
+// wait sleeps for the duration of a durable write. If the disk is stuck, it first waits for thaw.
 func (d *simDisk) wait() {
 	d.mu.Lock()
 	frozen := d.frozen
@@ -119,7 +118,7 @@ func (d *simDisk) thaw() {
 	}
 }
 
-// die makes everything from now on fail.
+// die makes all later operations fail.
 func (d *simDisk) die() {
 	d.dead.Store(true)
 	d.thaw()

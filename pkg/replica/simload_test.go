@@ -22,15 +22,15 @@ func simFramed(msgs ...string) []byte {
 	return b
 }
 
-// openBatch is a batch that its producer has not heard of yet.
+// openBatch is a batch whose outcome its producer does not know yet.
 type openBatch struct {
 	batch Batch
 	msgs  []string
 	since uint64 // see oracle.sent
 }
 
-// simProxy is a producer as a proxy is one: a window of batches in flight, the
-// same sequence again until it is decided, through whoever leads.
+// simProxy produces as a proxy does. It keeps a window of batches in flight, and resends each with the same
+// sequence through the current leader until it is decided.
 type simProxy struct {
 	w          *world
 	rng        *rand.Rand
@@ -61,7 +61,7 @@ func (k *simKeys) add(b openBatch) {
 	}
 }
 
-// pick returns one of them, if there is any.
+// pick returns a random recent record, if there is any.
 func (k *simKeys) pick(rng *rand.Rand) (b openBatch, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -116,15 +116,14 @@ func (p *simProxy) submit(n *simNode, b *openBatch) (*Pending, error) {
 	return n.r.Submit(batch)
 }
 
-// send submits what is not in flight. It reports false when the node takes no
-// more.
+// send submits the open batches that are not in flight. It reports false when the node takes no more.
 func (p *simProxy) send(n *simNode) bool {
 	for i := len(p.flight); i < len(p.open); i++ {
 		x, err := p.submit(n, &p.open[i])
 		if err != nil {
 			return false
 		}
-		if p.rng.IntN(32) == 0 { // the same once more while it is in flight
+		if p.rng.IntN(32) == 0 { // repeat the batch while it is in flight
 			p.twice(n, &p.open[i])
 		}
 		p.flight = append(p.flight, x)
@@ -132,7 +131,7 @@ func (p *simProxy) send(n *simNode) bool {
 	return true
 }
 
-// twice submits a batch that is in flight already: it has to be answered alike.
+// twice submits a batch that is already in flight. Both copies must get the same answer.
 func (p *simProxy) twice(n *simNode, b *openBatch) {
 	x, err := p.submit(n, b)
 	if err != nil {
@@ -164,8 +163,7 @@ func within(x *Pending, d time.Duration) (Result, error) {
 	return x.Wait(ctx)
 }
 
-// hear takes the outcome of the oldest batch. It reports false when everything
-// has to be sent again.
+// hear waits for the outcome of the oldest batch. It reports false when all open batches have to be sent again.
 func (p *simProxy) hear() bool {
 	res, err := within(p.flight[0], 2*time.Second)
 	if !p.on.alive.Load() {
@@ -187,7 +185,7 @@ func (p *simProxy) hear() bool {
 		if !p.w.o.evicted(p.id) {
 			p.w.o.violate("once", "producer %x, sequence %d: %v", p.id[8:], first.batch.FirstSeq, err)
 		}
-		p.fresh() // what was open is never decided, at least not for us
+		p.fresh() // this producer never learns the outcome of its open batches
 		return false
 	case errors.As(err, &fence):
 		p.w.o.violate("once", "producer %x in epoch %d: %v", p.id[8:], p.epoch, err)
@@ -201,8 +199,7 @@ func (p *simProxy) hear() bool {
 	return false
 }
 
-// run produces until everything stops, and then until what is open is decided,
-// or it is clear that nobody leads any more.
+// run produces until the simulation stops.
 func (p *simProxy) run() {
 	w := p.w
 	p.fresh()
@@ -239,25 +236,25 @@ func (p *simProxy) run() {
 	}
 }
 
-// mischief does what a producer must not, and expects to be refused.
+// mischief sends a batch that a producer must not send, and expects a refusal.
 func (p *simProxy) mischief(n *simNode) {
 	b := openBatch{batch: Batch{Producer: p.id, Owner: 7, Epoch: p.epoch, FirstSeq: p.seq + 100, Count: 1}, msgs: []string{fmt.Sprintf("mischief %d", p.rng.Uint64())}}
 	kind := p.rng.IntN(5)
 	switch kind {
 	case 0: // a gap
-	case 1: // a stranger
+	case 1: // an unknown producer
 		b.batch.Producer, b.batch.FirstSeq = [16]byte{66, byte(p.rng.IntN(256))}, 5
-	case 2: // somebody else's id
+	case 2: // another owner's id
 		if p.made == 0 {
 			return
 		}
 		b.batch.Owner = 8
-	case 3: // a zombie
+	case 3: // an older epoch
 		if p.epoch == 0 {
 			return
 		}
 		b.batch.Epoch, b.batch.FirstSeq = p.epoch-1, 0
-	case 4: // begin again: what is open is given up
+	case 4: // begin a new epoch, and give up the open batches
 		p.epoch++
 		p.seq, p.open, p.flight = 0, nil, nil
 		return
@@ -272,8 +269,8 @@ func (p *simProxy) mischief(n *simNode) {
 	}
 }
 
-// anonymous produces without sequences: what was sent and not heard of is sent
-// again, and then may be there twice.
+// anonymous produces without sequences. It resends a record whose outcome it did not learn, so the record may
+// appear twice.
 func (w *world) anonymous(rng *rand.Rand) {
 	for i := 0; ; i++ {
 		msg := fmt.Sprintf("anonymous/%d", i)
@@ -304,7 +301,7 @@ func (w *world) anonymous(rng *rand.Rand) {
 	}
 }
 
-// reader follows the log through one node after another, from where it was.
+// reader follows the log, and continues each time on a random node.
 func (w *world) reader(rng *rand.Rand) {
 	var next uint64
 	type life struct { // of a node's state machine

@@ -20,7 +20,7 @@ type fact struct {
 	prevTerm uint64
 }
 
-// shadow is what a node's disk has to hold.
+// shadow is the oracle's record of what a node's disk must hold.
 type shadow struct {
 	known    bool
 	start    place
@@ -43,11 +43,11 @@ func (o *oracle) shadow(id string) *shadow {
 	return s
 }
 
-// term is the one that its node is in.
+// term returns the node's current term.
 func (s *shadow) term() uint64 {
 	term := []byte(s.stable["CurrentTerm"])
 	if len(term) == 0 {
-		return 0 // it has never been in one
+		return 0 // it has never stored a term
 	}
 	return binary.BigEndian.Uint64(term)
 }
@@ -161,7 +161,7 @@ func (o *oracle) cut(n *simNode, first uint64) {
 	}
 }
 
-// opened compares what a node finds on its disk with what has to be there.
+// opened compares the data that a node finds on its disk with its shadow.
 func (o *oracle) opened(id string, log *commitlog.Log, get func(string) string) {
 	start, last := log.Start(), log.Last()
 	now := []place{{start.Index, start.Term}}
@@ -201,8 +201,8 @@ func (o *oracle) recalled(id string, s *shadow, get func(string) string) {
 		}
 		s.stable[key] = v
 	}
-	// A vote that was under way when the node died was given if it is there now, and
-	// otherwise nobody has heard of it.
+	// A vote that was being stored when the node died counts if it is on the disk now. Otherwise no other node
+	// has heard of it.
 	if vote, under := s.setting["LastVoteCand"]; under && s.stable["LastVoteCand"] == vote {
 		s.votes[s.stable["LastVoteTerm"]] = vote
 	}
@@ -223,7 +223,7 @@ func (o *oracle) compare(id string, s *shadow, now []place) {
 		return
 	}
 	if p, ok := s.at(start.index); !ok || p.term != start.term {
-		// Not what it held: a checkpoint was installed, in the place of everything.
+		// The node did not hold this entry, so a checkpoint has replaced its whole log.
 		o.counts.Installs++
 		o.note(id, "was given a checkpoint at .., of term .., over ..", start.index, start.term, s.last().index)
 		if last != start {
@@ -290,7 +290,7 @@ func (o *oracle) set(n *simNode, key, val string) {
 	}
 }
 
-// became follows each change of Raft's state on a node.
+// became records and checks each change of Raft's state on a node.
 func (o *oracle) became(n *simNode, state raft.RaftState, term uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -306,8 +306,8 @@ func (o *oracle) became(n *simNode, state raft.RaftState, term uint64) {
 	}
 	o.counts.Elections++
 	o.leads(id, term)
-	// What a later term than this one committed, a leader need not have: votes that took
-	// long can make one when the next has long been elected.
+	// A leader need not have entries that a later term committed. Delayed votes can elect it long after its
+	// successor.
 	for i := s.start.index + 1; i < uint64(len(o.chosen)); i++ {
 		p, ok := s.at(i)
 		if c := o.chosen[i]; c != 0 && o.by[i] < term && (!ok || p.term != c) {
@@ -325,7 +325,7 @@ func (o *oracle) leads(id string, term uint64) {
 	o.leaders[term] = id
 }
 
-// sends sees an AppendEntries: nobody but the leader of its term sends one.
+// sends checks that only the leader of a term sends an AppendEntries of that term.
 func (o *oracle) sends(n *simNode, req *raft.AppendEntriesRequest) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// The machine decides as the model does, also about marks that no leader has handed out, and over checkpoints.
+// The machine decides as the model does, even for marks that no leader has handed out, and across checkpoints.
 func TestConsumersAgainstTheModel(t *testing.T) {
 	seen := map[machine.Verdict]int{}
 	for seed := range uint64(30) {

@@ -36,7 +36,7 @@ func (w *world) membership(rng *rand.Rand) {
 			}
 			w.promote(id)
 		case len(voters) < 3 || len(voters) < 5 && rng.IntN(2) == 0:
-			// A name nobody has: a new one, or that of a wiped node.
+			// Pick an unused name: a new one, or that of a wiped node.
 			name := 1 + rng.IntN(6)
 			taken := slices.ContainsFunc(voters, func(id string) bool { return identity.NameOf(id) == fmt.Sprintf("n%d", name) })
 			if taken {
@@ -68,7 +68,7 @@ func (w *world) membership(rng *rand.Rand) {
 	}
 }
 
-// promote returns a vote to a node once it has caught up.
+// promote makes a node a voter once it has caught up.
 func (w *world) promote(id string) {
 	w.mu.Lock()
 	h := w.hosts[id]

@@ -8,8 +8,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// simModel says what the state machine has to decide. It is written down a
-// second time, as simply as can be: lists, and everything is looked for.
+// simModel predicts the state machine's decisions. It is a second implementation, as simple as possible, with
+// lists and linear searches.
 type simModel struct {
 	next      record.Position
 	topics    []*simTopic // all that ever existed, by id

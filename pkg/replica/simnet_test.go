@@ -17,22 +17,21 @@ import (
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-// simNet is a network of byte streams in virtual time. It delays each piece,
-// breaks connections with what is under way on them, holds back one direction of
-// a link or both, refuses new connections to a node, and says again, on a connection of its own, what was said long
-// ago: TCP repeats and reorders nothing within a connection, so that is how an
-// RPC comes twice, late or out of order.
+// simNet is a network of byte streams in virtual time. It delays each piece, breaks connections and loses their
+// data in flight, holds back one or both directions of a link, and refuses new connections to a node. It also
+// replays old RPCs on new connections. TCP repeats and reorders nothing within a connection, so this is the
+// only way for an RPC to arrive twice, late or out of order.
 type simNet struct {
 	mu     sync.Mutex
 	rng    *rand.Rand          // guarded by mu
-	delay  time.Duration       // mean of a piece's; guarded by mu
+	delay  time.Duration       // mean delay of a piece; guarded by mu
 	breaks int                 // connections broken per 10,000 pieces; guarded by mu
 	held   map[[2]string]bool  // directions that pass nothing; guarded by mu
 	closed map[[2]string]bool  // {from, to} that cannot connect anew; guarded by mu
 	live   map[*simConn]bool   // ends of open connections; guarded by mu
 	said   []saying            // a ring of old RPCs; guarded by mu
 	place  int                 // the next one to forget
-	accept map[string]*simNode // who listens; guarded by mu
+	accept map[string]*simNode // the listening node, by id; guarded by mu
 	counts struct{ dials, ghosts, broken int }
 }
 
@@ -50,7 +49,7 @@ func newSimNet(rng *rand.Rand) *simNet {
 
 var errSimRefused = errors.New("connection refused")
 
-// dial connects an incarnation with whoever listens under an id.
+// dial connects an incarnation to the node that listens under an id.
 func (n *simNet) dial(ctx context.Context, from *simNode, to string) (net.Conn, error) {
 	n.mu.Lock()
 	peer := n.accept[to]
@@ -58,7 +57,7 @@ func (n *simNet) dial(ctx context.Context, from *simNode, to string) (net.Conn, 
 	lat := n.latency()
 	n.counts.dials++
 	n.mu.Unlock()
-	if blocked { // a SYN that nobody answers
+	if blocked { // an unanswered SYN
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	}
@@ -71,7 +70,7 @@ func (n *simNet) dial(ctx context.Context, from *simNode, to string) (net.Conn, 
 	return near, nil
 }
 
-// readIndex carries one question from an incarnation to whoever listens under an id.
+// readIndex carries one ReadIndex call from an incarnation to the node that listens under an id.
 func (n *simNet) readIndex(ctx context.Context, from *simNode, to string) (record.Position, error) {
 	n.mu.Lock()
 	peer := n.accept[to]
@@ -104,12 +103,12 @@ func (n *simNet) connect(a, b *simNode, from, to string) *simConn {
 	return near
 }
 
-// blocked reports whether no new connection comes about; mu is held.
+// blocked reports whether new connections between the two nodes are blocked; mu is held.
 func (n *simNet) blocked(from, to string) bool {
 	return n.held[[2]string{from, to}] || n.held[[2]string{to, from}] || n.closed[[2]string{from, to}]
 }
 
-// shut refuses new connections, until release: those that are open go on.
+// shut refuses new connections until release. Open connections keep working.
 func (n *simNet) shut(links ...[2]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -118,7 +117,7 @@ func (n *simNet) shut(links ...[2]string) {
 	}
 }
 
-// latency draws one; mu is held.
+// latency returns a random delay; mu is held.
 func (n *simNet) latency() time.Duration {
 	d := n.delay/2 + time.Duration(n.rng.Int64N(int64(n.delay)+1))
 	if n.rng.IntN(64) == 0 {
@@ -127,7 +126,7 @@ func (n *simNet) latency() time.Duration {
 	return d
 }
 
-// hold makes directions pass nothing, until release.
+// hold blocks the given directions until release.
 func (n *simNet) hold(links ...[2]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -136,8 +135,7 @@ func (n *simNet) hold(links ...[2]string) {
 	}
 }
 
-// release lets everything pass again: of the connections that were stuck some
-// go on where they were, and others are gone.
+// release unblocks all links. Each stuck connection either resumes or is reset, at random.
 func (n *simNet) release() {
 	n.mu.Lock()
 	var gone []*simConn
@@ -174,7 +172,7 @@ func (n *simNet) drop(node *simNode) {
 	}
 }
 
-// remember keeps an RPC, in the place of an older one; mu is held.
+// remember keeps an RPC, and drops the oldest if the ring is full; mu is held.
 func (n *simNet) remember(s saying) {
 	if len(n.said) < rememberedSayings {
 		n.said = append(n.said, s)
@@ -184,8 +182,7 @@ func (n *simNet) remember(s saying) {
 	n.place = (n.place + 1) % len(n.said)
 }
 
-// ghost says something again that was said before: to the node that it was for,
-// if that still listens. Its answer is lost.
+// ghost replays an old RPC to its original receiver, if that node still listens. It discards the answer.
 func (n *simNet) ghost(cluster string) bool {
 	n.mu.Lock()
 	if len(n.said) == 0 {
@@ -215,7 +212,7 @@ type simPipe struct {
 	pieces   []piece   // guarded by mu; in order
 	rest     []byte    // of the piece being read; guarded by mu
 	last     time.Time // when the newest piece arrives; guarded by mu
-	err      error     // ends reading, once nothing is left if it is io.EOF; guarded by mu
+	err      error     // ends reading; io.EOF does so only after the remaining data; guarded by mu
 	deadline time.Time // of the reader; guarded by mu
 	wake     chan struct{}
 }
@@ -280,8 +277,8 @@ func (p *simPipe) read(b []byte) (int, error) {
 	}
 }
 
-// arrived copies what has come into b, or says why nothing will, or when to look
-// again: at next, if it is not zero, and whenever p wakes.
+// arrived copies received data into b, or returns the error that ends reading. With neither, the caller tries
+// again when p wakes, or at next if that is not zero.
 func (p *simPipe) arrived(b []byte) (n int, next time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -315,7 +312,7 @@ func (p *simPipe) arrived(b []byte) (n int, next time.Time, err error) {
 // simConn is one end of a connection.
 type simConn struct {
 	net      *simNet
-	node     *simNode // whose end it is; nil: nobody's
+	node     *simNode // the owner of this end, or nil
 	from, to string
 	client   bool
 	in, out  *simPipe

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Votes of term 23 that arrive after term 24 has committed an entry of term 22 make a
-// leader that has not got it, and need not have.
+// Votes of term 23 may arrive after term 24 has committed an entry of term 22. The leader that they elect lacks
+// that entry, which is no violation.
 func TestLeaderCompletenessIsOfTheCommittingTerm(t *testing.T) {
 	for by, want := range map[uint64]bool{22: false, 23: true, 24: true} {
 		o := newOracle(newSimModel(1, 1))
@@ -20,12 +20,12 @@ func TestLeaderCompletenessIsOfTheCommittingTerm(t *testing.T) {
 	}
 }
 
-// A vote counts once it is stored: one that a crash took with it was given to nobody.
+// A vote counts once it is stored. A vote that a crash lost was never given.
 func TestAVoteCountsOnceItIsStored(t *testing.T) {
 	const id, term = "n4.00000004", "\x00\x00\x00\x00\x00\x00\x00\x32"
 	for name, tc := range map[string]struct {
-		stored string // in the end, of the vote for itself
-		want   string // violated
+		stored string // what the disk holds after the crash during its vote for itself
+		want   string // the violated check
 	}{
 		"it was lost":             {"", ""},
 		"it was there after all":  {id, "one vote a term"},

@@ -19,10 +19,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// playRollbacks runs clients while nodes come back on disks of an earlier time: one
-// node, or all but one, and whole disks or single files of them. One node always keeps
-// everything that is committed, and is never away for longer than a process takes to
-// start. So nothing may be lost, and the cluster comes together after each time.
+// playRollbacks runs clients while nodes come back on older disks. A rollback hits one node or all but one, and
+// whole disks or single files. One node always keeps all committed entries, and is never away for longer than a
+// process takes to start. So nothing may be lost, and the cluster must recover after each rollback.
 func (w *world) playRollbacks() {
 	w.clients()
 	w.begin(w.rollbacks)
@@ -32,8 +31,8 @@ func (w *world) playRollbacks() {
 	w.pause(w.opt.length)
 }
 
-// rollbackParts are the parts of a data directory that go back alone. The first, every
-// file, stands for the restore of a machine.
+// rollbackParts are the parts of a data directory that can be rolled back alone. The first covers every file,
+// and stands for the restore of a machine.
 var rollbackParts = []string{"data/", "data/", "data/", "data/log/", "data/raft-state", "data/acknowledged", "data/checkpoints/"}
 
 func (w *world) rollbacks(rng *rand.Rand) {
@@ -67,7 +66,7 @@ func (w *world) rollbacks(rng *rand.Rand) {
 			w.net.release()
 			continue
 		}
-		all := rng.IntN(2) == 0   // every process ends, not only those that go back
+		all := rng.IntN(2) == 0   // every process ends, even on nodes without a rollback
 		power := rng.IntN(3) == 0 // by a loss of power
 		most := 1 + rng.IntN(2)*len(hosts)
 		part := rollbackParts[rng.IntN(len(rollbackParts))]
@@ -99,7 +98,7 @@ func (w *world) rollbacks(rng *rand.Rand) {
 			}
 			h.start()
 		}
-		if !all && rng.IntN(2) == 0 { // the one that has everything ends, too, a moment later
+		if !all && rng.IntN(2) == 0 { // the complete node ends too, a moment later
 			if !w.pause(ms(0, 500)) {
 				return
 			}
@@ -126,8 +125,8 @@ func (w *world) complete() (best *simHost) {
 	return best
 }
 
-// rollBack puts part of an earlier disk in the place of what a dead node left. It
-// reports whether a node can be opened on that; if not, the disk stays as it was.
+// rollBack replaces part of a dead node's disk with that of an earlier disk. It reports whether a node can be
+// opened on the result. If not, the disk stays as it was.
 func (w *world) rollBack(h *simHost, past *memfs.FS, part string) bool {
 	w.mu.Lock()
 	mem := h.mem.Kill()
@@ -199,7 +198,7 @@ func (o *oracle) forgets(id, part string) {
 	o.note(id, "goes back to an older "+part)
 }
 
-// caughtUp waits until there is a leader and every node has what that one had applied.
+// caughtUp waits until there is a leader, and every node is ready and within 100 entries of it.
 func (w *world) caughtUp() bool {
 	what := ""
 	for late := time.Now().Add(time.Minute); time.Now().Before(late); {
@@ -225,7 +224,7 @@ func (w *world) caughtUp() bool {
 	return false
 }
 
-// Nodes that come back on older disks cost no committed entry.
+// No committed entry is lost when nodes come back on older disks.
 func TestRollbacks(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -238,7 +237,7 @@ func TestRollbacks(t *testing.T) {
 	}
 }
 
-// Without the rule that votes keeps (I27), the same rollbacks lose records.
+// Without the rule about votes (I27), the same rollbacks lose records.
 func TestRollbacksNeedTheRuleAboutVotes(t *testing.T) {
 	skipWithRace(t)
 	for seed := uint64(0); seed < 40; seed++ {

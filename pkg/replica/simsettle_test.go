@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// settle ends all trouble and checks that the cluster comes together: it has a
-// leader, takes produces, and every member has everything.
+// settle ends all trouble and checks that the cluster recovers: it has a leader and takes produces, and every
+// member has all records.
 func (w *world) settle() {
 	w.net.release()
 	w.net.mu.Lock()
@@ -45,7 +45,7 @@ func (w *world) settle() {
 	w.drain()
 }
 
-// together says what is still missing.
+// together returns "" if the cluster has recovered, and otherwise describes what is missing.
 func (w *world) together() string {
 	l := w.leader()
 	if l == nil || !l.r.View().IsLeader {
@@ -69,8 +69,8 @@ func (w *world) together() string {
 			return id + " is not up"
 		}
 		s := n.r.Stats()
-		// A node's lowest offset is the cluster's, or where its own log begins if
-		// that is later, as behind a checkpoint that was crafted.
+		// A node's lowest offset is the cluster's, or the start of its own log if that is later. A crafted
+		// checkpoint can cause that.
 		lowest := n.r.Log().Start().Offset
 		if e := l.r.engine.Load(); e != nil {
 			lowest = max(lowest, uint64(e.fsm.lowest()))
@@ -86,7 +86,7 @@ func (w *world) together() string {
 	return ""
 }
 
-// final reads everything of every member.
+// final reads all records of every member.
 func (w *world) final() {
 	voters, others := w.members()
 	for _, id := range append(voters, others...) {

@@ -49,8 +49,8 @@ func (h *simHost) probe(n *simNode) *probe {
 	}
 }
 
-// configured compares the configuration Raft starts with and the newest one in
-// the log or, with none there, committed below it.
+// configured compares Raft's starting configuration with the newest one in the log. If the log has none, it
+// uses the newest committed one below the log's start.
 func (o *oracle) configured(n *simNode, r *raft.Raft) {
 	f := r.GetConfiguration()
 	if f.Error() != nil {
@@ -78,7 +78,7 @@ func (o *oracle) configured(n *simNode, r *raft.Raft) {
 	}
 }
 
-// simStore is what Raft stores through.
+// simStore is the store that Raft uses. It adds the disk's delays and reports changes to the oracle.
 type simStore struct {
 	*raftstore.Store
 	n *simNode
@@ -101,7 +101,7 @@ func (s *simStore) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// show is a planted bug: records can be read when they are stored.
+// show is a planted bug: records can be read as soon as they are stored.
 func (s *simStore) show(logs []*raft.Log) {
 	for _, l := range logs {
 		if l.Type != raft.LogCommand || entry.IsControl(l.Data) {

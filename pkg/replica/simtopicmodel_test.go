@@ -164,7 +164,7 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 	return out, placed
 }
 
-// repeatParts returns the outcomes of the parts of a batch that came before.
+// repeatParts returns the outcomes of the parts of a repeated batch.
 func (m *simModel) repeatParts(h *entry.Batch, placed map[int]record.Position) (out []machine.PartOutcome) {
 	for from := 0; from < len(h.Parts); from = len(out) {
 		for _, o := range m.judge(h, from) {

@@ -92,8 +92,8 @@ func (p *simProxy) makeGroup(n *simNode, seq uint64) []record.Part {
 	return group
 }
 
-// acksParts checks what a producer was told of a batch with parts: an acknowledged part is at its offset,
-// and a refused one is nowhere.
+// acksParts checks the result that a producer got for a batch with parts. An acknowledged part must be at its
+// offset, and a refused one must not be in the log.
 func (o *oracle) acksParts(n *simNode, b *Batch, res Result) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -124,7 +124,7 @@ func (o *oracle) acksParts(n *simNode, b *Batch, res Result) {
 	}
 }
 
-// has reports whether those records are at offset, and below that position.
+// has reports whether the records in want are at offset, and below the given position.
 func (t *simTopic) has(offset record.Offset, want []string, below record.Position) bool {
 	return int(offset)+len(want) <= len(t.records) && slices.EqualFunc(t.records[offset:][:len(want)], want,
 		func(r simRecord, text string) bool { return r.text == text && r.position < below })
@@ -142,7 +142,8 @@ func (w *world) topicReader(rng *rand.Rand) {
 	}
 }
 
-// readTopic reads once and compares with the model. It returns the offset to go on at, and t.Next if it cannot.
+// readTopic reads once and compares with the model. It returns the offset to continue at, or t.Next if it
+// cannot continue.
 func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, maxBytes int) record.Offset {
 	e := n.r.engine.Load()
 	batches, err := n.r.Topics().Read(t, offset, maxBytes, func(n int) []byte { return make([]byte, n) })

@@ -13,8 +13,7 @@ import (
 // run runs f in a bubble.
 func run(t *testing.T, f func()) { synctest.Test(t, func(*testing.T) { f() }) }
 
-// play lets clients and trouble loose until the time is over, or something was
-// found.
+// play runs clients and faults until the time is over or the oracle finds a violation.
 func (w *world) play() {
 	w.clients()
 	w.begin(w.weather)
@@ -29,7 +28,7 @@ func (w *world) play() {
 	w.pause(w.opt.length)
 }
 
-// begin runs f in a goroutine with chance of its own.
+// begin runs f in a goroutine with its own random source.
 func (w *world) begin(f func(*rand.Rand)) {
 	w.streams++
 	rng := rand.New(rand.NewPCG(w.opt.seed, 1000+w.streams))
@@ -40,10 +39,10 @@ func (w *world) begin(f func(*rand.Rand)) {
 	}()
 }
 
-// clients begins those that produce and read.
+// clients starts the producers and readers.
 func (w *world) clients() {
 	producers := uint64(0)
-	next := func() uint64 { // producers of one bubble, but on several goroutines
+	next := func() uint64 { // the producers share one bubble, but run on several goroutines
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		producers++
@@ -61,7 +60,7 @@ func (w *world) clients() {
 	w.begin(w.reader)
 }
 
-// weather changes how the network is.
+// weather causes random network faults.
 func (w *world) weather(rng *rand.Rand) {
 	for w.pause(time.Duration(1+rng.IntN(8000)) * time.Millisecond) {
 		ids := w.listeners()
@@ -77,11 +76,11 @@ func (w *world) weather(rng *rand.Rand) {
 			w.net.delay = time.Duration(100+rng.IntN(20000)) * time.Microsecond
 			w.net.breaks = rng.IntN(40) * rng.IntN(4)
 			w.net.mu.Unlock()
-		case 2: // nobody hears a node
+		case 2: // a node cannot send
 			for _, x := range ids {
 				links = append(links, [2]string{n, x})
 			}
-		case 3: // a node hears nobody
+		case 3: // a node cannot receive
 			for _, x := range ids {
 				links = append(links, [2]string{x, n})
 			}
@@ -159,14 +158,14 @@ func (w *world) crashes(rng *rand.Rand) {
 			}
 		}
 		if rng.IntN(4) > 0 {
-			n.faulty.Store(true) // a part of a write may be seen to fail before the end
+			n.faulty.Store(true) // the node may see part of a write fail before it dies
 			n.disk.arm(1+rng.IntN(40), func() { down(hit...) })
 			if !w.pause(time.Duration(rng.IntN(1500)) * time.Millisecond) {
 				return
 			}
 		}
 		down(hit...)
-		if rng.IntN(6) == 0 { // away for longer, behind everybody's start perhaps
+		if rng.IntN(6) == 0 { // away for longer, perhaps until it is behind the start of all logs
 			w.revive(n.host, time.Duration(2+rng.IntN(40))*time.Second)
 			hit = slices.DeleteFunc(hit, func(h *simHost) bool { return h == n.host })
 		}
@@ -194,9 +193,8 @@ func (w *world) revive(h *simHost, after time.Duration) {
 	}()
 }
 
-// disks makes disks slow, full, broken, or stuck, and whole nodes stopped: for
-// one that is, the network and the disk stand still together. Whoever stopped by
-// itself because of it is started again.
+// disks makes disks slow, full, broken or stuck. It also suspends whole nodes, by halting their network and
+// disk together. It restarts nodes that stop because of these faults.
 func (w *world) disks(rng *rand.Rand) {
 	for w.pause(time.Duration(500+rng.IntN(15000)) * time.Millisecond) {
 		for _, h := range w.all() {
@@ -245,7 +243,7 @@ func (w *world) disks(rng *rand.Rand) {
 			n.disk.mu.Unlock()
 		}
 		if rng.IntN(2) == 0 {
-			w.revive(n.host, time.Duration(rng.IntN(5000))*time.Millisecond) // if it stops, or stopped
+			w.revive(n.host, time.Duration(rng.IntN(5000))*time.Millisecond) // in case it stops, or has stopped
 		}
 	}
 }
@@ -259,8 +257,8 @@ func (w *world) isolate(n *simNode) {
 	w.net.hold(links...)
 }
 
-// playStalls is play with one kind of trouble: a leader hangs in a write and is cut off, so it takes itself for
-// the leader while another one serves.
+// playStalls is play with one kind of trouble: a leader hangs in a write and is cut off, so it believes that it
+// leads while another one serves.
 func (w *world) playStalls() {
 	w.begin(w.anonymous)
 	w.begin(w.retention)
@@ -279,14 +277,14 @@ func (w *world) playStalls() {
 	}
 }
 
-// ghosts lets old RPCs arrive.
+// ghosts replays old RPCs.
 func (w *world) ghosts(rng *rand.Rand) {
 	for w.pause(time.Duration(rng.IntN(600)) * time.Millisecond) {
 		w.net.ghost(simCluster)
 	}
 }
 
-// leaders hands leadership on.
+// leaders transfers leadership at random times.
 func (w *world) leaders(rng *rand.Rand) {
 	for w.pause(time.Duration(1000+rng.IntN(30000)) * time.Millisecond) {
 		l := w.leader()

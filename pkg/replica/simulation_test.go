@@ -18,12 +18,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// simLength is the trouble of one seed, in virtual time.
+// simLength is how long the faults of one seed last, in virtual time.
 const simLength = 10 * time.Minute
 
-// TestSimulation is some virtual minutes of the simulator, in which Raft's
-// safety properties and what logd promises are checked at every step. Many more
-// are run by make sim; one seed again by make sim SIM_SEED=n.
+// TestSimulation runs the simulator for some virtual minutes, and checks Raft's safety properties and logd's
+// promises at every step. "make sim" runs many more, and "make sim SIM_SEED=n" repeats one seed.
 func TestSimulation(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -41,7 +40,7 @@ func (r simResult) require(t *testing.T, seed uint64) {
 	}
 }
 
-// report is everything about a violation.
+// report describes a violation, with the end of the trace.
 func (r simResult) report(seed uint64) string {
 	return fmt.Sprintf("%s\nseed %d, %v into it: violated %q: %s", r.tail, seed, r.found.at, r.found.check, r.found.text)
 }
@@ -64,7 +63,7 @@ func (c *counts) add(d counts) {
 	}
 }
 
-// simLine is what a process that simulates says of a seed, begun or done.
+// simLine is a child process's report that it has begun or finished a seed.
 type simLine struct {
 	Seed      uint64
 	Done      bool
@@ -85,10 +84,9 @@ func env(t *testing.T, name string, otherwise float64) float64 {
 	return v
 }
 
-// TestSim is make sim. It runs seeds in a process for each core, from SIM_FROM
-// on, until SIM_HOURS virtual hours are done or SIM_FOR seconds have passed; or
-// one, SIM_SEED, SIM_TRIES times: a seed repeats the trouble, and what goroutines
-// make of it is theirs.
+// TestSim implements "make sim". It runs seeds from SIM_FROM on, in one process for each core, until SIM_HOURS
+// virtual hours are done or SIM_FOR seconds have passed. With SIM_SEED it runs that seed SIM_TRIES times,
+// because a seed repeats the faults but not the scheduling of goroutines.
 func TestSim(t *testing.T) {
 	hours, seconds := env(t, "SIM_HOURS", 0), env(t, "SIM_FOR", 0)
 	one := os.Getenv("SIM_SEED")
@@ -113,7 +111,7 @@ func TestSim(t *testing.T) {
 	s.run(int(env(t, "SIM_PROCS", float64(runtime.NumCPU()))))
 }
 
-// simulateMany is a process of make sim: seed after seed, until its parent ends it.
+// simulateMany runs seed after seed in a child process of "make sim", until its parent ends it.
 func simulateMany(t *testing.T, seed, step uint64, tries int) {
 	out := json.NewEncoder(prefixed{os.Stdout})
 	for ; tries != 0; seed, tries = seed+step, tries-1 {
@@ -206,7 +204,7 @@ func (s *simRun) run(procs int) {
 	}
 }
 
-// follow reads what a process says, to its end.
+// follow reads a child process's output to its end.
 func (s *simRun) follow(r *bufio.Reader) (last uint64, rest string) {
 	var other tailBuffer
 	for {
@@ -233,7 +231,7 @@ func (s *simRun) follow(r *bufio.Reader) (last uint64, rest string) {
 	}
 }
 
-// end stops every process; bad is why, "" when it is enough.
+// end stops every process. bad is the failure, or "" if the run is complete.
 func (s *simRun) end(bad string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

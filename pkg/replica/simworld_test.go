@@ -20,7 +20,7 @@ import (
 
 const simCluster = "5f0e0d0c-0b0a-4908-8706-050403020100"
 
-// simOptions say what a simulation is like.
+// simOptions configure a simulation.
 type simOptions struct {
 	seed   uint64
 	length time.Duration // of trouble, in virtual time
@@ -41,22 +41,22 @@ type world struct {
 	opt    simOptions
 	o      *oracle
 	net    *simNet
-	rng    *rand.Rand // of whoever makes the world
+	rng    *rand.Rand // for the goroutine that creates the world
 	stop   chan struct{}
 	wg     sync.WaitGroup // clients, nemeses, administrators
 	reaped sync.WaitGroup // incarnations that died
 
-	streams uint64 // of chance, given out by begin
+	streams uint64 // random sources given out by begin
 
 	heartbeat time.Duration
 	commit    time.Duration
 
 	mu    sync.Mutex
 	hosts map[string]*simHost // by id; those that are away too; guarded by mu
-	ids   []string            // rising in age; guarded by mu
+	ids   []string            // oldest first; guarded by mu
 }
 
-// simHost is a node's machine: what stays when the node dies.
+// simHost is a node's machine. It holds the state that survives the node's death.
 type simHost struct {
 	w    *world
 	id   string
@@ -69,11 +69,11 @@ type simHost struct {
 	slow                time.Duration
 	lies                bool // planted: syncs of segments do nothing
 	forgetVote, oldTerm bool // planted: not persisted
-	shows               bool // planted: shows what is stored
+	shows               bool // planted: shows records once they are stored
 	oldConfig           bool // planted: restores without the newest member
 
 	maxTopics uint32 // in its configuration
-	ownLimit  bool   // planted: it goes by maxTopics as a follower too
+	ownLimit  bool   // planted: it applies its own maxTopics as a follower too
 
 	leaving atomic.Bool // it may find itself removed, in this life or a later one
 
@@ -132,7 +132,7 @@ func (w *world) add(id string) *simHost {
 	return h
 }
 
-// all returns the machines in the order in which they came.
+// all returns the machines in the order in which they were added.
 func (w *world) all() (hosts []*simHost) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -160,7 +160,7 @@ func (w *world) running(h *simHost) *simNode {
 	return h.node
 }
 
-// start begins a life of a node on what its disk holds.
+// start begins a new life of a node, from the data on its disk.
 func (h *simHost) start() {
 	w := h.w
 	if w.running(h) != nil || w.o.failed() {
@@ -172,7 +172,7 @@ func (h *simHost) start() {
 	h.starting = h.starting || !busy
 	n.disk = newSimDisk(mem, rand.New(rand.NewPCG(h.rng.Uint64(), 3)), h.slow, h.lies)
 	w.mu.Unlock()
-	if busy { // somebody else is at it
+	if busy { // another goroutine is starting it, or has done so
 		return
 	}
 	defer func() {
@@ -213,12 +213,12 @@ func (h *simHost) start() {
 		err := r.Run(ctx)
 		w.o.ended(n, err)
 		close(n.ended)
-		h.die(n, n.disk.mem.Kill) // if it was not killed: a process that ended
+		h.die(n, n.disk.mem.Kill) // unless it was killed, the process has exited
 		_ = r.Close()             // on a disk that is gone
 	}()
 }
 
-// die ends a life, if it has not ended. What the disk then holds is left's.
+// die ends a life, unless it has already ended. left returns the contents of the disk afterwards.
 func (h *simHost) die(n *simNode, left func() *memfs.FS) bool {
 	w := h.w
 	w.o.mu.Lock()
@@ -245,7 +245,7 @@ func (h *simHost) kill() {
 	}
 }
 
-// lose takes the power away.
+// lose simulates a power loss.
 func (h *simHost) lose(seed uint64) {
 	if n := h.w.running(h); n != nil && h.die(n, func() *memfs.FS { return n.disk.mem.Crash(seed) }) {
 		h.w.o.say(h.id, "loses power")
@@ -259,7 +259,7 @@ func (o *oracle) count(f func(*counts)) {
 	f(&o.counts)
 }
 
-// leader returns a node that takes itself for the leader, nil if there is none.
+// leader returns a node that believes it leads, or nil if there is none.
 func (w *world) leader() *simNode {
 	for _, n := range w.up() {
 		if n.alive.Load() && n.r.View().State == StateLeader {
@@ -283,7 +283,7 @@ func (w *world) members() (voters, others []string) {
 	return voters, others
 }
 
-// pause waits, and reports false when everything is to stop.
+// pause waits for d, and reports false if the simulation stops first.
 func (w *world) pause(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -327,7 +327,7 @@ func (w *world) boot(n int) {
 	w.o.mu.Unlock()
 }
 
-// result is what a simulation comes to.
+// simResult is the outcome of a simulation.
 type simResult struct {
 	found   *violation
 	tail    string
@@ -335,8 +335,7 @@ type simResult struct {
 	counts  counts
 }
 
-// simulate runs one seed: trouble for a while, then none, and everything has to
-// come together.
+// simulate runs one seed. It causes faults for a while, and then checks that the cluster recovers.
 func simulate(t *testing.T, opt simOptions) (res simResult) {
 	run(t, func() {
 		if opt.log == nil {
@@ -366,7 +365,7 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 			}
 		}
 		w.reaped.Wait()
-		time.Sleep(30 * time.Second) // Raft's goroutines that stopped by themselves
+		time.Sleep(30 * time.Second) // wait for the goroutines of a Raft that stopped by itself
 		res.virtual = time.Since(begin)
 		res.counts, res.found = w.o.counts, w.o.found
 		res.counts.Ghosts = w.net.counts.ghosts

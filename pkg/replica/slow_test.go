@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// slowly produces for a minute on a cluster some of whose disks take that long to
-// sync, and says how it went.
+// slowly produces for a minute on a cluster in which some disks take the given time to sync. It returns the
+// number of records and of new terms, and the longest produce.
 func slowly(t *testing.T, heartbeat, sync time.Duration, leader bool, followers int) (records int, terms uint64, longest time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		switches := map[string]*faultfs.Switch{}
@@ -58,9 +58,9 @@ func slowly(t *testing.T, heartbeat, sync time.Duration, leader bool, followers 
 	return records, terms, longest
 }
 
-// Slow disks cost time, and nothing else: a leader is not deposed for its own, nor
-// for one follower's. With two of three slower than the lease the others cannot
-// tell it from a leader that is gone; that is what a longer heartbeat is for.
+// Slow disks cost only time. A leader is not deposed because its own disk or one follower's is slow. If two of
+// three disks are slower than the lease, the others cannot distinguish that from a lost leader, and the
+// heartbeat has to be longer.
 func TestSlowSyncs(t *testing.T) {
 	for name, tc := range map[string]struct {
 		heartbeat, sync time.Duration
@@ -88,8 +88,8 @@ func TestSlowSyncs(t *testing.T) {
 	}
 }
 
-// I14: a follower whose disk fails stops, and on a sound disk comes back with
-// everything. Its leader notices nothing but its absence.
+// I14: a follower whose disk fails stops, and on a healthy disk comes back with all records. Its leader notices
+// only its absence.
 func TestAFollowersDiskFails(t *testing.T) {
 	segment := faultfs.Name("*.free")
 	for name, tc := range map[string]struct {
@@ -121,7 +121,7 @@ func TestAFollowersDiskFails(t *testing.T) {
 				c.produce([16]byte{1}, 0, "record 0")
 				l := c.leader()
 				n := c.up()[slices.IndexFunc(c.up(), func(x *node) bool { return x != l })]
-				for n == l { // the order of up is any
+				for n == l { // up returns the nodes in any order
 					n = c.up()[0]
 				}
 				term := l.r.View().Term

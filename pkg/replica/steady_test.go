@@ -36,8 +36,8 @@ type sim struct {
 	sent  map[string]int // how often each record was sent
 }
 
-// put sends the producer's next record until its outcome is known, or the
-// virtual deadline passes, which is a failure: somebody must lead again.
+// put sends the producer's next record until its outcome is known. It fails the test if the virtual deadline
+// passes, because some node must lead again by then.
 func (s *sim) put(p [16]byte) {
 	msg := fmt.Sprintf("%d/%d", p[0], s.seq[p])
 	b := replica.Batch{Producer: p, Owner: 1, FirstSeq: s.seq[p], Count: 1, Records: framed(msg), Timestamp: time.Now().UnixNano()}
@@ -78,7 +78,7 @@ func (s *sim) ordered() (up []*node) {
 	return up
 }
 
-// check compares every running node with what was acknowledged.
+// check compares the records of every running node with the acknowledged ones.
 func (s *sim) check() {
 	s.equal()
 	for _, n := range s.ordered() {

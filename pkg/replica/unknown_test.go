@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// A committed entry that this version cannot read stops the node, with a message that
-// says what to do, as often as it is started. It is never skipped, and nothing is lost.
+// A committed entry that this version cannot read stops the node at every start, with a message that says what
+// to do. The entry is never skipped, and nothing is lost.
 func TestAnEntryOfANewerVersionStopsTheNode(t *testing.T) {
 	t.Parallel()
 	newer := map[string][]byte{
@@ -32,7 +32,8 @@ func TestAnEntryOfANewerVersionStopsTheNode(t *testing.T) {
 			later := entries(6, 7, 2, "later")
 			for run := range 3 {
 				c.eventually(func() bool {
-					// Cut off by the end, or lost on a connection of the run before.
+					// The call may fail because the node stops, or because its connection is from the previous
+					// run.
 					_, _ = p.appendEntries(n.id, 2, 4, 2, 7, append([]*raft.Log{unknown}, later...)...)
 					return len(n.ended) > 0
 				}, "it ends")

@@ -10,9 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 )
 
-// Changes of the leader are those that a running node sees: who is restarted while a
-// leader leads learns of it, which changed nothing. A rolling restart would else look
-// like a cluster that cannot keep a leader.
+// Only changes of leader that a running node sees are counted. Learning of the current leader after a restart
+// is no change. Otherwise a rolling restart would look like a cluster that cannot keep a leader.
 func TestAStartIsNoChangeOfLeader(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	r := &Replica{metrics: newMetrics(reg), logger: hclog.NewNullLogger(), viewed: make(chan struct{}), consumers: dispatch.New(nil, nil)}
@@ -32,9 +31,9 @@ func TestAStartIsNoChangeOfLeader(t *testing.T) {
 		want   float64
 	}{
 		{"", 0},  // just started
-		{"a", 0}, // which led all along
+		{"a", 0}, // a was the leader all along
 		{"", 0},
-		{"a", 0}, // it was only not heard of
+		{"a", 0}, // the node had only lost contact with a
 		{"b", 1},
 		{"", 1},
 		{"a", 2},

@@ -39,14 +39,13 @@ func (p *paths) lose(from, to *node, which func(rpc []byte) bool) {
 
 func every([]byte) bool { return true }
 
-// onPath is a connection of Raft's. One goroutine at a time writes an RPC, and then reads
-// the answer.
+// onPath is a Raft connection. One goroutine at a time writes an RPC, and then reads the answer.
 type onPath struct {
 	net.Conn
 	paths   *paths
 	path    [2]string
 	greeted bool // the preface was sent
-	within  bool // an RPC
+	within  bool // an RPC is being written
 }
 
 func (c *onPath) Write(b []byte) (int, error) {
@@ -70,9 +69,8 @@ func (c *onPath) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A node gives up entries that it had acknowledged for those of a new leader, and the
-// leader is gone for good before the node has an entry as new as its own were. The others
-// elect a leader all the same.
+// A new leader's entries replace entries that a node had acknowledged. That leader stops for good before the
+// node has an entry as new as the replaced ones. The remaining nodes still elect a leader.
 func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -98,7 +96,7 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 			require.NoError(t, err)
 		}
 
-		// The next one is, too, with one entry of a newer term.
+		// The next leader is cut off too, with one entry of a newer term.
 		net.lose(rest[0], rest[1], every)
 		net.lose(rest[1], rest[0], every)
 		common := rest[0].r.Log().Last()
@@ -107,7 +105,7 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 		if third.r.Log().Last() > common {
 			second, third = third, second
 		}
-		time.Sleep(time.Second) // what it has acknowledged to itself is in its file
+		time.Sleep(time.Second) // its own mark reaches its file
 		own := second.r.Log().Last()
 		_ = second.stop()
 		net.lose(second, third, nil)
@@ -178,8 +176,8 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 	})
 }
 
-// A node may have voted in terms that the others are far from: its own term was repaired, or it
-// heard of such a node. The others elect a leader beyond those terms at once.
+// A node may have voted in terms far ahead of the others, because its own term was repaired or it heard of such
+// a node. The others elect a leader beyond those terms at once.
 func TestTermsThatAreFarAhead(t *testing.T) {
 	for _, ahead := range []uint64{1, 20, 1 << 20} {
 		synctest.Test(t, func(t *testing.T) {
