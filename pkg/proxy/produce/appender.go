@@ -18,11 +18,10 @@ import (
 // many of each producer for deduplication.
 const window = 5
 
-// appender is the ordered way of one principal's records into the log: a queue of records, and
-// at most window batches without an outcome. Records with a request id go through an appender
-// of their own. A node may refuse any of them for its id, and what the other records there are
-// told then depends on their ids too. Records that need parts go through a third one, so the others
-// never wait for topics to be enabled.
+// appender appends one principal's records to the log in order. It has a queue of records, and at most window
+// batches without an outcome. Records with a request id go through an appender of their own, because a node may
+// refuse any of them for its id, and the outcomes of the others then depend on their ids too. Records that need
+// parts go through a third one, so the others never wait for topics to be enabled.
 //
 // While it has work, an appender has one goroutine that chooses the leader (run). With an open
 // stream it has two more (appendStream's send and recv). It keeps its producer id when it is
@@ -45,7 +44,7 @@ type appender struct {
 	stream    *appendStream        // the open one, or nil; guarded by mu
 	maxRecord int                  // bytes of a record that the node of the stream takes; 0: not known; guarded by mu
 	greeted   bool                 // the header of the open stream has come, so maxRecord is final; guarded by mu
-	cramped   bool                 // the last batch ended for the number of its parts; guarded by mu
+	cramped   bool                 // the last batch reached the limit on parts; guarded by mu
 	idle      bool                 // the sender sleeps on work; guarded by mu
 	waiting   bool                 // run sleeps on news without a stream; guarded by mu
 	// stalled is when the leader stopped making progress. It is 0 while the leader makes some,
@@ -88,9 +87,9 @@ func signal(c chan struct{}) {
 
 var errRetired = errors.New("appender is retired")
 
-// enqueue takes o, which came over the connection from. After an error o still belongs to the
-// caller; isNoRoom tells whether there was no room for it. If the appender is idle, the
-// caller's goroutine sends o, which does not block.
+// enqueue takes o, which came over the connection from. After an error o still belongs to the caller, and
+// isNoRoom reports whether a bound was the cause. If the appender is idle, the caller's goroutine sends o,
+// which does not block.
 func (a *appender) enqueue(o *op, from net.Addr) error {
 	o.queued = a.svc.now()
 	a.mu.Lock()
@@ -169,10 +168,9 @@ func (a *appender) noteMaxRecord(header metadata.MD) {
 // isTooLarge returns whether the node is known to refuse a record of n bytes. mu is held.
 func (a *appender) isTooLarge(n int) bool { return a.maxRecord > 0 && n > a.maxRecord }
 
-// idleStream returns the open stream and locks its turn if the caller should send on it, else
-// nil. That spares a call that waits alone the time to wake the sender. It is so if no batch
-// is in flight, and no crowd is coming that would fill a larger batch. gRPC then has room, so
-// sending does not block. mu is held.
+// idleStream returns the open stream and locks its turn if the caller should send on it, else nil. The caller
+// sends if no batch is in flight, and too few records are expected to fill a larger batch. A lone call then
+// saves the time to wake the sender. gRPC has room in this case, so sending does not block. mu is held.
 func (a *appender) idleStream(now int64) *appendStream {
 	s := a.stream
 	if !a.idle || s == nil || s.ctx.Err() != nil || len(a.inflight) > 0 || a.admits() == admitNone ||

@@ -53,7 +53,7 @@ func (a *appender) open(up route.Upstream) *appendStream {
 	return s
 }
 
-// send opens the stream at the node. Then it sends the batches in flight, and those that come.
+// send opens the stream at the node. Then it sends the batches in flight, and new ones as they come.
 func (s *appendStream) send() {
 	defer close(s.done)
 	defer s.cancel(errBroken)

@@ -81,7 +81,7 @@ func (b *batch) buildRecords() {
 	b.records = mem.NewBuffer(recs, &buffers.Pool)
 }
 
-// number makes the head, which has the place of b among its producer's batches.
+// number encodes the head of b, with its producer, epoch and sequence number.
 func (b *batch) number(producer [16]byte, epoch uint32) {
 	if b.head != nil {
 		b.head.Free()

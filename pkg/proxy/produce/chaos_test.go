@@ -19,7 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// acks has what clients were told.
+// acks has the offsets that clients were told.
 type acks struct {
 	mu sync.Mutex
 	at map[string]uint64
@@ -170,7 +170,7 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 		}
 		if rng.IntN(4) > 0 {
 			c.Publish()
-		} // else the proxy has only what nodes tell it, until the next line but one
+		} // otherwise the proxy has only the nodes' hints, until the next Publish
 		grown = logLen() + 10
 		c.Publish()
 		require.Eventually(t, func() bool { return logLen() > grown || t.Failed() }, 30*time.Second, time.Millisecond)

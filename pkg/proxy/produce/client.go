@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// client is a source of records: the unary produces of one connection to one appender, or one
-// ProduceStream. It has a queue of its own, so that other clients' records do not stand before
-// its own, and its share of the bounds.
+// client is a source of records: the unary produces of one connection to one appender, or one ProduceStream.
+// Each client has its own share of the bounds, and its own queue, so that its records do not wait behind those
+// of other clients.
 type client struct {
 	// Guarded by the appender's mu.
 	waiting opQueue

@@ -52,8 +52,8 @@ func isFinal(info apierr.Info) bool {
 	return info.Code == codes.Unimplemented || info.Code == codes.PermissionDenied || info.Code == codes.Unauthenticated
 }
 
-// doubtTopics has the next stream enable topics again if err, the end of a stream, may mean that
-// the cluster lacks them. A cluster loses them when it is rebuilt from a node that was behind.
+// doubtTopics makes the next stream enable topics again if err, which ended a stream, may mean that the cluster
+// lacks them. A cluster loses them when it is rebuilt from a node that was behind.
 func (a *appender) doubtTopics(err error) {
 	if reason := apierr.ReasonOf(err); a.kind == inParts && (reason == apierr.ReasonNotSent || reason == apierr.ReasonInvalid) {
 		a.svc.hasTopics.Store(false)

@@ -5,9 +5,9 @@ import "hash/maphash"
 // maxProven bounds the topics that a gate remembers, to about 300 KB.
 const maxProven = 1 << 14
 
-// gate decides how the records of one ProduceStream travel. The refusal of a part does not stop
-// the parts behind it. So a record that may well be refused is the only one of its stream without
-// an outcome: a conditional record, one with a done, and the first record for a topic.
+// gate decides how the records of one ProduceStream travel. The refusal of a part does not stop the parts
+// behind it. So a record that may well be refused must be the only one of its stream without an outcome. That
+// applies to a conditional record, one with a done, and the first record for a topic.
 type gate struct {
 	kind     kind   // changes once, to inParts, while the stream has no other record under way
 	topic    string // of the last record

@@ -96,8 +96,8 @@ func TestSilentLeaderIsTriedAgain(t *testing.T) {
 	require.Equal(t, []string{"x"}, c.Values())
 }
 
-// A node may name a leader of a term that there never was. The proxy forgets that leader as
-// soon as the named node names another. Otherwise nothing would ever be appended again.
+// A node may name a leader of a term that never existed. The proxy forgets that leader as soon as the named
+// node names another. Otherwise nothing would ever be appended again.
 func TestALeaderThatNeverWasIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")

@@ -2,9 +2,8 @@ package produce
 
 import "time"
 
-// A client is light if the most that it held of late is at most a lightPart of what the
-// heaviest client held, and that one held at least heavyBytes. "Of late" is within the last one
-// to two periods of peakFor.
+// A client is light if its recent peak of held bytes is at most 1/lightPart of the heaviest client's, and the
+// heaviest held at least heavyBytes. "Recent" means within the last one to two periods of peakFor.
 //
 // For unevenFor after a light client's record came, a batch has at most unevenBytes, unless one
 // record is larger.
@@ -16,7 +15,7 @@ const (
 	peakFor     = 100 * time.Millisecond
 )
 
-// peak is the greatest value of late: of this period of peakFor, and of the one before.
+// peak is the greatest recent value: that of this period of peakFor and of the one before.
 type peak struct {
 	period      int64
 	now, before int64
@@ -42,8 +41,8 @@ func (p *peak) move(at int64) {
 	}
 }
 
-// weigh notes what c holds, now that a record of it has come, and lets c go ahead of heavier
-// clients if it is light. mu is held.
+// weigh notes the bytes that c holds after a new record, and lets c go ahead of heavier clients if it is light.
+// mu is held.
 func (a *appender) weigh(c *client, now int64) {
 	c.most.see(c.held.bytes, now)
 	a.heaviest.see(c.held.bytes, now)
@@ -57,17 +56,16 @@ func (a *appender) weigh(c *client, now int64) {
 	}
 }
 
-// isLight returns whether c holds so much less than the heaviest client that it would wait for
-// that client's records, and not for its own. What c has held for long counts too. mu is held.
+// isLight returns whether c holds so much less than the heaviest client that it would wait for that client's
+// records, and not for its own. It uses the greater of c's recent peak and its current bytes. mu is held.
 func (a *appender) isLight(c *client, now int64) bool {
 	most := a.heaviest.lately(now)
 	return most >= heavyBytes && max(c.most.lately(now), c.held.bytes)*lightPart <= most
 }
 
-// isUneven returns whether light clients came beside heavy ones of late. The batches in flight
-// are then kept small, since the next light record waits for them. Clients that hold about the
-// same wait for each other whatever the size of a batch is, and large batches cost less. mu is
-// held.
+// isUneven returns whether light clients recently sent beside heavy ones. The batches in flight are then kept
+// small, since the next light record waits for them. Clients that hold about the same wait for each other
+// whatever the size of a batch is, and large batches cost less. mu is held.
 func (a *appender) isUneven(now int64) bool {
 	return a.unevenAt != 0 && now-a.unevenAt < int64(unevenFor)
 }

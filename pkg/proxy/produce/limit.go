@@ -41,8 +41,8 @@ type limiter struct {
 
 func newLimiter(most load) *limiter { return &limiter{most: most} }
 
-// take counts one record of n bytes of a client that has some already, or returns errFull or
-// errShare. One record always fits if there is no other.
+// take counts one record of n bytes for a client whose current load is has, or returns errFull or errShare. One
+// record always fits if there is no other.
 func (l *limiter) take(has load, n int, stream bool) error {
 	one := load{1, int64(n)}
 	l.mu.Lock()
@@ -74,7 +74,7 @@ func checkFits(has, one, all, most load) error {
 	return nil
 }
 
-// release gives back what records counted: all of them, and those of streams among them.
+// release subtracts the load of finished records. streams is the part of all that came from streams.
 func (l *limiter) release(all, streams load) {
 	if all == (load{}) {
 		return

@@ -53,7 +53,7 @@ type op struct {
 
 	offset    record.Offset
 	offsets   []record.Offset // of the parts of group
-	position  record.Position // a node that shows it shows the outcome; 0: the leader has not judged the op
+	position  record.Position // a node that has reached it shows the outcome; 0: the leader has not judged the op
 	duplicate bool
 	err       error
 	span      trace.Span // of the client's call; nil: none is recorded

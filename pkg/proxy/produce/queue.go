@@ -75,7 +75,7 @@ func (q *fairQueue) added(o *op) {
 	if c.waiting.n > 1 {
 		return
 	}
-	// Between the present and the one served most, if it comes from another appender.
+	// A client from another appender may have any start, so clamp it between now and latest.
 	c.start = min(max(c.start, q.now), q.latest)
 	c.slot = len(q.line)
 	q.line = append(q.line, c)

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// hint is the leader that a node named in a refusal. It counts until a table knows as much.
+// hint is the leader that a node named in a refusal. It applies until a table has that leader or a later term.
 type hint struct {
 	id   string
 	term uint64
@@ -98,9 +98,8 @@ func (a *appender) run() {
 	}
 }
 
-// learn updates h and tells control with what the end of a stream says about the cluster. It
-// returns whether there is a new leader to go to at once, and for how long the node asks not
-// to be called.
+// learn updates h from err, which ended a stream, and passes the news on to control. It returns whether there
+// is a new leader to go to at once, and for how long the node asks not to be called.
 func (a *appender) learn(up route.Upstream, err error, h *hint) (hop bool, after time.Duration) {
 	info, _ := apierr.From(err)
 	from := up.ID()

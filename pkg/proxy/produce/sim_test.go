@@ -130,7 +130,7 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 						heard.note(sent[k], resp.Offset, nil)
 						continue
 					}
-					for ; k < len(sent); k++ { // NOT_SENT is about all that come after, too
+					for ; k < len(sent); k++ { // NOT_SENT applies to all later records too
 						heard.note(sent[k], 0, err)
 						if apierr.ReasonOf(err) != apierr.ReasonNotSent {
 							break

@@ -2,9 +2,9 @@ package produce
 
 import "github.com/logd-io/logd/pkg/record"
 
-// Two batches (ahead) are sent whatever is in them. But if there were crowded records of late,
-// the second one waits for more of them (isGathering). For each further batch worthwhile bytes
-// must be waiting.
+// The first two batches in flight (ahead) are sent whatever their size. But if the recent peak of records is at
+// least crowded, the second one waits for more records (isGathering). Each further batch needs worthwhile bytes
+// waiting.
 const (
 	ahead      = 2
 	crowded    = 8
@@ -24,11 +24,10 @@ const (
 	admitAll
 )
 
-// admits returns whose records may go into a new batch now. Two batches in flight keep the
-// leader busy: it writes one while the other is on its way. More would each be smaller, and
-// cost both sides as much again. So a third batch has to be worth it, or be of a record that
-// travels alone. Beside heavy clients it is for light ones, so that these do not wait for the
-// records of others. mu is held.
+// admits returns whose records may go into a new batch now. Two batches in flight keep the leader busy: it
+// writes one while the other is on its way. More batches would each be smaller, and cost both sides just as
+// much. So a third batch must be large enough, or have a record that travels alone. Beside heavy clients it is
+// reserved for light ones, so that these do not wait for the records of others. mu is held.
 func (a *appender) admits() admission {
 	switch n := len(a.inflight); {
 	case a.paused || n >= window || a.queue.n == 0:
@@ -59,10 +58,10 @@ func (a *appender) isSolo(o *op) bool { return o.alone || o.keyed && a.kind != i
 // as the last one was. mu is held.
 func (a *appender) hasPartsWaiting() bool { return a.cramped && a.queue.n >= record.MaxParts }
 
-// isGathering returns whether the next batch should wait for more records. Many clients that
-// each wait for an answer come back at about the same time. The first of them alone would make
-// a batch that costs both sides as much as a batch of half of them. So it waits for half of
-// them, and no longer than for the batches in flight. mu is held.
+// isGathering returns whether the next batch should wait for more records. Many clients that each wait for an
+// answer come back at about the same time. A batch for the first of them alone would cost both sides as much as
+// a batch for half of them. So the next batch waits for half of them, but only while batches are in flight. mu
+// is held.
 func (a *appender) isGathering() bool {
 	if len(a.inflight) == 0 {
 		return false

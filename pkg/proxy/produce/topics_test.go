@@ -110,8 +110,8 @@ func (c *pending) gets(offsets ...uint64) {
 	require.Equal(c.t, offsets, c.offsets)
 }
 
-// gather has the proxy keep new records, on an open stream to a, until a node leads again. The
-// function that it returns tells how many parts each batch had that a got since.
+// gather makes the proxy keep new records, on an open stream to a, until a node leads again. It returns a
+// function that lists the number of parts of each batch that a has got since.
 func (s scene) gather() func() []int {
 	require.NoError(s.t, s.call(to("warm", "up")).wait())
 	s.Lead("")

@@ -260,7 +260,7 @@ func (a attempt) check(log map[string]spot, next map[string]uint64) error {
 			return fmt.Errorf("part %d is at %d", i, first)
 		case first < next[p.Topic]:
 			return fmt.Errorf("part %d is before an earlier record of its client", i)
-		case a.err == nil || p.Topic != "default": // there, a later request may go through another appender
+		case a.err == nil || p.Topic != "default": // in the default topic, a later request may go through another appender
 			next[p.Topic] = first + uint64(len(p.Records))
 		}
 	}

@@ -172,9 +172,8 @@ func (svc *Service) refusal(err error) error {
 	return err
 }
 
-// dueOf returns the time at which the client must get its answer: a little before its
-// deadline, so that it learns the outcome and not only that it did not. It is 0 without a
-// deadline.
+// dueOf returns the time at which the client must get its answer, or 0 without a deadline. That time is a
+// little before the deadline, so that the client gets an outcome instead of a timeout.
 func (svc *Service) dueOf(ctx context.Context) int64 {
 	dl, ok := ctx.Deadline()
 	if !ok {
