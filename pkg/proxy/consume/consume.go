@@ -80,9 +80,9 @@ func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, 
 	return &relay.Encoded{Data: mem.BufferSlice{mem.SliceBuffer(got.reply)}}, nil
 }
 
-// Read reads one record of the listener's topic for the proxy itself, as principal, in the way of
-// a client's Consume. It belongs to no session: it does not wait for what clients have seen, and
-// what it sees does not bind them.
+// Read reads one record of the listener's topic for the proxy itself, as principal, like a client's Consume. It
+// belongs to no session: it does not wait for records that clients have seen, and it advances no client's
+// position.
 func (svc *Service) Read(ctx context.Context, principal string, offset record.Offset) (*logv1.Record, error) {
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()

@@ -22,9 +22,9 @@ const (
 
 // feed has the records of one fetch, for all tails that read it.
 //
-// It is never ahead of its fastest reader by more than the chunk that is being read and the
-// next one. So a feed whose readers are all slow asks nothing of the node. It never waits for
-// a slower reader, which finds that its place has gone.
+// It is never ahead of its fastest reader by more than the chunk that is being read and the next one. So a feed
+// whose readers are all slow asks nothing of the node. It never waits for a slower reader, whose next record
+// may therefore leave the ring.
 //
 // run is its goroutine. It ends when the last reader leaves or when fetching ends, and
 // relay.Relay's Close waits for it.
@@ -79,7 +79,7 @@ func (g *feed) low() record.Offset {
 // hasPlace returns whether a tail at cursor can read g.
 func (g *feed) hasPlace(cursor record.Offset) bool { return g.low() <= cursor && cursor <= g.next }
 
-// isAheadOf returns whether a tail that has a place in both should read g rather than o.
+// isAheadOf returns whether a tail that can read both feeds should read g rather than o.
 func (g *feed) isAheadOf(o *feed) bool {
 	return g.next > o.next || g.next == o.next && g.readers > o.readers
 }
@@ -95,7 +95,7 @@ func (g *feed) chunkAt(cursor record.Offset) *chunk {
 	return g.ring[i]
 }
 
-// want asks for one more chunk than there is.
+// want asks the fetch for one more chunk.
 func (g *feed) want() {
 	if g.wanted {
 		return
@@ -165,7 +165,7 @@ func (g *feed) publish(c *chunk) {
 	g.wakeReaders()
 }
 
-// demand waits until a reader wants one more chunk than there is.
+// demand waits until a reader wants another chunk.
 func (g *feed) demand(ctx context.Context) error {
 	for {
 		g.hub.mu.Lock()

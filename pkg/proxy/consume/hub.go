@@ -70,10 +70,10 @@ func (o *fanout) stats() (s fanoutStats) {
 
 // hub has the tails of one key and their feeds.
 //
-// A tail joins a feed that has its place, or starts one. If the feed leaves it behind, it does
-// the same again. If it has read all of its feed, it moves to a feed that is further on, or
-// that is at the same place and has at least as many readers. So tails at the same place end
-// up on one feed, and no tail waits for a slower one.
+// A tail joins a feed that covers its offset, or starts one. If the feed leaves it behind, it does the same
+// again. If it has read all of its feed, it moves to a feed that is further on, or that is at the same offset
+// and has at least as many readers. So tails at the same offset end up on one feed, and no tail waits for a
+// slower one.
 type hub struct {
 	fan   *fanout
 	key   hubKey
@@ -126,8 +126,8 @@ func (h *hub) look(t *tail) (c *chunk, news <-chan struct{}, err error) {
 		case g.err != nil:
 			err, carried := g.err, g.carried
 			h.leave(t)
-			// What a node says of the log's offsets holds for the position that the request
-			// carried, and may be older than a tail that came later.
+			// A node's error about offsets holds only for the position that the request carried. It may be out
+			// of date for a tail that joined later.
 			t.doubts = t.doubts || isBeyondEnd(err)
 			if carried == t.need() && (t.started || t.own) || !isAboutOffsets(err) {
 				return nil, nil, err
@@ -145,8 +145,7 @@ func (h *hub) look(t *tail) (c *chunk, news <-chan struct{}, err error) {
 	}
 }
 
-// attach makes t a reader of the feed furthest on that has its place, or of a new one. mu is
-// held.
+// attach makes t a reader of the most advanced feed that covers its offset, or of a new one. mu is held.
 func (h *hub) attach(t *tail) error {
 	var best *feed
 	if !t.alone {
@@ -169,8 +168,8 @@ func (h *hub) attach(t *tail) error {
 	return nil
 }
 
-// better returns a feed that t, which has read all of g, should move to, or nil. Of two feeds
-// at the same place, the one with more readers draws those of the other. mu is held.
+// better returns a feed that t, which has read all of g, should move to, or nil. If two feeds are at the same
+// offset, readers move to the one with more readers. mu is held.
 func (h *hub) better(g *feed, t *tail) (best *feed) {
 	if t.alone {
 		return nil

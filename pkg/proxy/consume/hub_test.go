@@ -174,7 +174,7 @@ func TestTailsMeet(t *testing.T) {
 	c.Fill(20)
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
 	ctx := forwardtest.Context(t, 60*time.Second)
-	// One is at the end. One more comes from the beginning, and goes over to it.
+	// One tail is at the end. Another starts at the beginning, and joins its fetch.
 	x := tailFrom(t, p, ctx, 20)
 	require.Eventually(t, func() bool { asked, _ := fetched(c); return asked == 1 }, 20*time.Second, time.Millisecond)
 	y := tailFrom(t, p, ctx, 0)
@@ -189,7 +189,7 @@ func TestTailsMeet(t *testing.T) {
 	asked, _ = fetched(c)
 	require.Equal(t, 2, asked, "neither asked again")
 
-	// Of two groups at the same place the larger draws the other, which is waiting.
+	// Of two groups at the same offset, the smaller one, which is waiting, joins the larger.
 	q := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
 	b := c.Nodes["b"]
 	x = tailFrom(t, q, ctx, 30)
@@ -417,7 +417,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 	}
 }
 
-// A fetch that was asked for before a stream began does not tell it where the log ends: its
+// The answer to a fetch from before a stream began does not decide where the log ends for that stream. Its
 // client may have heard of more records since.
 func TestVerdictsAreNoOlderThanTheStream(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")

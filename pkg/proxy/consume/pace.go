@@ -33,8 +33,8 @@ type watch struct {
 	fetches int // guarded by the pacer's mu
 }
 
-// begin returns the heartbeat of r's fetch from up. Until done is called, it may call leave to say
-// that the table has no place for up.
+// begin returns the heartbeat of r's fetch from up. Until done is called, it may call leave to report that the
+// table no longer lists up.
 func (p *pacer) begin(r *reader, up route.Upstream, leave func()) (every time.Duration, done func()) {
 	if !r.topic.isNamed() {
 		return heartbeat, func() {}

@@ -61,10 +61,10 @@ func (svc *Service) learnShared(t topic, principal string) {
 // unreachable is a position beyond every record there can be.
 const unreachable = record.Position(math.MaxUint64)
 
-// askPosition asks the leader how far the log goes. The Offsets call would not do: a node
-// that leads no more answers it, and so does one that has just started and not caught up. But
-// a node refuses an unreachable position as unknown only after it has made sure that it leads.
-// The question names t, since the principal may have no right on any other topic.
+// askPosition asks the leader how far the log goes. It cannot use the Offsets call, which a deposed leader
+// answers too, as does a node that has just started and not caught up. But a node refuses an unreachable
+// position as unknown only after it has made sure that it leads. The question names t, since the principal may
+// have no right on any other topic.
 func (svc *Service) askPosition(ctx context.Context, t topic) (visible record.Position, err error) {
 	r := svc.reader(t, routingKey(ctx))
 	r.leaderOnly = true

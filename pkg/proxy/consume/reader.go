@@ -27,18 +27,18 @@ const deadlineSkew = 10 * time.Millisecond
 // errNoNode means that no node is left to try for now.
 var errNoNode = errors.New("no node to read from")
 
-// reader is the way of one read through the nodes: by policy among the followers, then the
-// leader, then again when there is a newer table or after a pause.
+// reader takes one read through the nodes. It tries the followers by policy and then the leader, and starts
+// again when there is a newer table or after a pause.
 type reader struct {
 	svc   *Service
 	topic topic
 	key   string
 	skip  []string // ids of nodes not to be tried again with table
 	table *route.Table
-	// leaderOnly is set when a follower said what only the leader may tell a client.
+	// leaderOnly is set when a follower gave an answer that a client may get only from the leader.
 	leaderOnly bool
-	// linear is set for a linearizable read. A node that answers it has reached the position
-	// that the leader had, so it may say what otherwise only the leader may.
+	// linear is set for a linearizable read. A node that answers it has reached the position that the leader
+	// had, so it may give answers that otherwise only the leader may give.
 	linear bool
 	rounds int
 	chosen route.Upstream // the node that next picks, once; nil: any
@@ -110,9 +110,9 @@ func (r *reader) rest(ctx context.Context) error {
 // reload takes the newest table. Nodes that were tried stay tried.
 func (r *reader) reload() { r.table = r.svc.relay.Tables.Load() }
 
-// shouldLeave returns whether the newest table has no place for up, which is being read from,
-// and has another node. It also does if none of the cluster's nodes answers. It is called for
-// every message, and is cheap while the table stays the same.
+// shouldLeave returns whether the newest table lacks up, which is being read from, and has another node. It
+// also returns true if none of the cluster's nodes answers. It is called for every message, and is cheap while
+// the table stays the same.
 func (r *reader) shouldLeave(up route.Upstream) bool {
 	t := r.svc.relay.Tables.Load()
 	if t == r.table {
@@ -195,9 +195,9 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 	}
 }
 
-// failed returns the error of a read that no node has answered in time. It is the first of:
-// that the nodes belong to another cluster, what a node said last if that was an error of
-// apierr, and what was missing.
+// failed returns the error of a read that no node has answered in time. It prefers the error that the nodes
+// belong to another cluster, then a node's last error if that is from apierr. Otherwise the error says what was
+// missing.
 func (r *reader) failed(err, last error) error {
 	if errors.Is(err, context.Canceled) {
 		return status.FromContextError(err).Err()

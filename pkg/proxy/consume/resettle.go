@@ -9,14 +9,14 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// Streams spread again when a follower has been there, or been back, for a while. Each draws a
-// time between these, so that they do not all move at once.
+// Streams spread again a while after a follower has joined or returned. Each picks a random time between these
+// two, so that they do not all move at once.
 const (
 	resettleAfter  = 10 * time.Second
 	resettleWithin = 30 * time.Second
 )
 
-// errResettle ends a fetch from one node that goes on at the node in reader.chosen.
+// errResettle ends a fetch from one node, so that it continues at the node in reader.chosen.
 var errResettle = errors.New("streams are spread again")
 
 // home is the node that the policy has chosen for a feed. A feed that had to leave it returns
@@ -30,8 +30,7 @@ type home struct {
 	again time.Time    // when to look again; zero: when there is another table
 }
 
-// elsewhere returns the node to go on with if it is time to leave up for it, else nil. It is
-// called for every message.
+// elsewhere returns the node to move to if it is time to leave up, else nil. It is called for every message.
 func (h *home) elsewhere(r *reader, up route.Upstream) route.Upstream {
 	if h.id == "" {
 		h.choose(r.table, up)

@@ -27,9 +27,9 @@ func requireTooOld(t *testing.T, err error, offset, lowest uint64) {
 	}
 }
 
-// A stream that retention overtakes while it moves between nodes ends with the lowest offset,
-// on the word of the leader. It neither skips the removed records nor looks for them for ever.
-// A new stream from the lowest offset works.
+// If retention overtakes a stream while it moves between nodes, the stream ends with the lowest offset that the
+// leader reports. It neither skips the removed records nor looks for them for ever. A new stream from the
+// lowest offset works.
 func TestStreamThatRetentionOvertook(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")

@@ -23,8 +23,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// How reads come to lie on the nodes, seen from a client's end, for each policy.
-// The streams here are of different principals, so that none is shared.
+// These tests check how each policy spreads reads over the nodes, as a client sees it. The streams have
+// different principals, so that none is shared.
 
 // spreading returns a cluster with leader a and n records, and a proxy that reads by the named
 // policy. It has made the first read, which asks the leader for its position.
@@ -321,11 +321,11 @@ func TestLeastRequestCountsStreamsAsOpenCalls(t *testing.T) {
 			require.NoError(t, err)
 		}
 		unary, _ = counted(c)
-		require.InDelta(t, 100, unary["b"], 50, "%v", unary) // seven deviations of a coin
+		require.InDelta(t, 100, unary["b"], 50, "%v", unary) // seven standard deviations of a fair coin
 	})
 }
 
-// waitUntil waits for a condition that no channel tells.
+// waitUntil polls for a condition that no channel signals.
 func waitUntil(t *testing.T, ok func() bool) {
 	t.Helper()
 	require.Eventually(t, ok, time.Minute, time.Millisecond)

@@ -27,7 +27,7 @@ type tail struct {
 	by      string          // the node that the record came from
 	span    trace.Span      // of the stream; nil: none is recorded
 	asked   record.Position // the session's position at the start
-	doubts  bool            // a node has put the cursor beyond the end, so asked binds; until started
+	doubts  bool            // a node said that the cursor is beyond the end, so fetches carry asked; until started
 	shown   record.Position // behind the last record that was delivered
 	alone   bool            // the next fetch must be its own; until a record is delivered
 
@@ -157,8 +157,8 @@ func (t *tail) deliver(ctx context.Context, c *chunk) error {
 	return nil
 }
 
-// need returns the position that a fetch for t must have reached. The session's position would hold
-// back records that a slow follower has, so it counts only against the word that they do not exist.
+// need returns the position that a fetch for t must have reached. The session's position would hold back
+// records that a slow follower has, so it is used only after a node has said that the records do not exist.
 func (t *tail) need() record.Position {
 	if t.doubts && !t.started {
 		return t.asked
