@@ -182,7 +182,7 @@ type Conn struct {
 	// Keep counts the connection as one of that caller, or returns the refusal. The door calls it
 	// for the first request that passes the guards.
 	Keep func(caller string) error
-	// Abort closes the connection without a last word.
+	// Abort closes the connection without sending anything more.
 	Abort func()
 
 	timeout time.Duration // of a write

@@ -55,7 +55,7 @@ func (x *exchange) callContext(ctx context.Context) context.Context {
 			md[p.key] = append(md[p.key], values...)
 		}
 	}
-	// The position that one client sends must not speak for the principal's other clients.
+	// The position that one client sends must not apply to the principal's other clients.
 	if x.door.cfg.TLS && md[record.MetadataSession] == nil && md[record.MetadataPosition] == nil {
 		md[record.MetadataSession] = []string{sharedSession}
 	}

@@ -73,7 +73,7 @@ func grpcFollowsHTTP(w world) {
 	require.Contains(w, services.Msg.String(), `"log.v1.Topics"`)
 	s.shows("/metrics", "logproxy_connections 1")
 
-	// The guards spare only what gRPC's server would take.
+	// The guards exempt only requests that gRPC's server would take.
 	s.post("/v1/topics/mixed/records", "x", "Content-Type: application/grpc", "Logd-Client: 1").has(403, "hosts")
 	s.post("/log.v1.Topics/Produce", `{"topic":"mixed"}`, asJSON, "Logd-Client: 1").has(403, "hosts")
 

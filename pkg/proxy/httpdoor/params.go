@@ -79,7 +79,7 @@ func (p *params) millis(name string) *uint32 {
 	})
 }
 
-// start returns where the parameter, or else the text otherwise, says that reading begins.
+// start returns the point at which reading begins. It parses the parameter, or otherwise if that is absent.
 func (p *params) start(name, otherwise string) startat.Start {
 	text := cmp.Or(p.Get(name), otherwise)
 	start, err := startat.Parse(text, time.Now().UTC())

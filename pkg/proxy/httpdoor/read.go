@@ -75,7 +75,7 @@ func (x *exchange) locate(ctx context.Context, sel selection) (span, error) {
 	if s.topicID == got.GetTopicId() && got.GetLowest() <= s.first && s.first <= s.next {
 		return s, nil
 	}
-	// A follower that lags may have told the offsets. Only the leader refuses a read.
+	// The offsets may come from a follower that lags. Only the leader refuses a read.
 	err := x.call(ctx, logv1.Topics_Consume_FullMethodName, &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: s.first}, new(logv1.ConsumeResponse))
 	if outside, ok := asOutOfRange(err); ok && outside.Next == s.first {
 		return span{s.topicID, s.first, s.first}, nil
@@ -89,7 +89,7 @@ func asOutOfRange(err error) (apierr.OutOfRange, bool) {
 	return outside, ok
 }
 
-// follow gives each the n records from the first of s on, and waits for those that do not exist yet.
+// follow calls each for n records, from the first of s on. It waits for records that do not exist yet.
 func (x *exchange) follow(ctx context.Context, s span, n uint64, each func(*logv1.Record) error) error {
 	req, err := proto.Marshal(&logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: s.first})
 	if err != nil {

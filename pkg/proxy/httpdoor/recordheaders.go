@@ -21,8 +21,8 @@ const (
 	keyHeader    = "Logd-Key"
 	headerPrefix = "Logd-Header-"
 
-	// An answer carries at most so much of a record's key and headers. Node refuses an answer with
-	// 16 KiB of headers, and Python one with 100.
+	// These limit the key and headers of a record in an answer. Node.js refuses an answer with 16 KiB of
+	// headers, and Python one with 100 headers.
 	maxShownBytes   = 8 << 10
 	maxShownHeaders = 64
 )

@@ -73,7 +73,7 @@ func manyLinesAreRepeatable(w world) {
 	const at, key = "/v1/topics/many/records", "Idempotency-Key: 1"
 	s, letters := w.start(), strings.Repeat("abcde", 500)
 	s.post(at, linesOf(letters)+"?", asLines).has(400, "line 2501")
-	s.post(at+"?expected_offset=0", linesOf(letters[:1000]), asLines, key).has(200) // what a proxy that died has got in
+	s.post(at+"?expected_offset=0", linesOf(letters[:1000]), asLines, key).has(200) // the lines that a proxy appended before it died
 	slow := w.start(func(c *config.Proxy) { c.Limits.RequestRate = 2 })             // its third batch has to wait
 	for _, through := range []site{slow, s} {
 		through.post(at+"?expected_offset=0", linesOf(letters), asLines, key).has(200, `"offset":0,"count":2500,"last_offset":2499`)

@@ -92,7 +92,7 @@ func (x *exchange) tail(ctx context.Context, sel selection) error {
 	return err
 }
 
-// run delivers the selection, and returns the error that no waiting cures.
+// run delivers the selection and retries after errors. It returns an error that a retry cannot fix.
 func (t *liveTail) run(ctx context.Context) error {
 	for wait := shortestPause; ; wait = min(2*wait, longestPause) {
 		err := t.deliver(ctx)
@@ -122,7 +122,8 @@ func (t *liveTail) deliver(ctx context.Context) error {
 		}
 	}
 	if err == nil && t.sel.from == (startat.Start{FromEnd: true}) && t.out.isOpen() {
-		// The client has been listening while no node told the end, and expects what came meanwhile.
+		// The client was already listening while no node reported the end, and expects the records appended
+		// since then.
 		t.sel.from = startat.Start{Time: t.began}
 		s, err = t.locate(ctx, t.sel)
 	}

@@ -24,7 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-const bound = time.Minute // a machine that hangs, not a claim
+const bound = time.Minute // only detects a hang; it is no claim about speed
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
