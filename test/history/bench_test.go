@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// large is a clean history of n events: 64 writers at once, two tails, a reader, and
-// somebody who asks where the log ends.
+// large returns a clean history of n events: 64 concurrent writers, two tails, a reader, and a client that asks
+// where the log ends.
 func large(n int) *history.History {
 	const writers = 64
 	h := &history.History{}
@@ -71,7 +71,7 @@ type instant struct{ grpc.ClientConnInterface }
 
 func (instant) Invoke(context.Context, string, any, any, ...grpc.CallOption) error { return nil }
 
-// BenchmarkRecord is what recording adds to a call.
+// BenchmarkRecord measures the cost that recording adds to a call.
 func BenchmarkRecord(b *testing.B) {
 	r := history.NewRecorder()
 	req := &logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 64)}}

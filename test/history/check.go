@@ -35,20 +35,20 @@ const (
 	ExactlyOnce    Rule = "exactly-once"
 )
 
-// Violation is what in a history contradicts a rule.
+// Violation is a part of a history that contradicts a rule.
 type Violation struct {
 	Rule   Rule
 	Why    string
-	Events []int // indexes of History.Events: the ones involved
+	Events []int // the events involved, as indexes of History.Events
 }
 
-// Report is what a check found, and how much it looked at.
+// Report holds the findings of a check, and counts of what it examined.
 type Report struct {
 	h     *History
 	topic string // the topic that is being checked
-	index []int  // where its events are in h; nil: at the same index
+	index []int  // the indexes of its events in h; nil: the same indexes
 
-	// Violations holds the first of each rule; Count all of them.
+	// Violations holds the first few violations of each rule. Count counts all of them.
 	Violations []Violation
 	Count      map[Rule]int
 
@@ -57,7 +57,7 @@ type Report struct {
 	Unknown    int // produces of unknown outcome
 	Refused    int // produces that certainly had no effect
 	Reads      int // records read one at a time
-	Linear     int // of these, and of answers about the end, linearizable
+	Linear     int // linearizable reads and answers about the end
 	EndAnswers int // answers that say where the log ends
 	Streams    int // ConsumeStreams
 	Delivered  int // records they delivered
@@ -70,7 +70,7 @@ type Report struct {
 	Outputs    int // appended with the done of an input
 }
 
-// mostShown is how many violations of one rule a report keeps: they come in crowds.
+// mostShown is how many violations of one rule a report keeps. One fault often causes many.
 const mostShown = 5
 
 func (r *Report) broken(rule Rule, events []int, format string, args ...any) {
@@ -89,7 +89,7 @@ func (r *Report) broken(rule Rule, events []int, format string, args ...any) {
 	}
 }
 
-// Err is nil when nothing was found, and tells all that is kept otherwise.
+// Err returns an error that lists the kept violations, or nil if there are none.
 func (r *Report) Err() error {
 	if len(r.Violations) == 0 {
 		return nil
@@ -140,18 +140,18 @@ type check struct {
 	log  *Log
 	next uint64 // log.Next()
 
-	owner []int32 // by place in the log: the produce its record came from, or nobody
-	sent  []int64 // by place: when that was sent first
-	// stands is where the records of unacknowledged produces are, by event, as far
-	// as their content says it: those that share it with another are left out.
+	owner []int32 // by place in the log: the produce that sent the record, or nobody
+	sent  []int64 // by place: when the record was first sent
+	// stands has the offsets of the records of unacknowledged produces, by event, as identified by their
+	// content. It is not used for produces that share their content with another.
 	stands map[int32]uint64
-	shared map[int32]bool // unacknowledged, and with the content of another
+	shared map[int32]bool // unacknowledged produces with the same content as another
 }
 
-// nobody stands for an event that there is not.
+// nobody is the index that means no event.
 const nobody = -1
 
-// Check holds everything in h against everything else. For one topic it takes time and memory in
+// Check checks all events and logs of h against each other. For one topic it takes time and memory in
 // proportion to the number of events and records.
 func Check(h *History) *Report {
 	topics := h.Topics()
@@ -237,7 +237,7 @@ func (c *check) nodes() {
 	}
 }
 
-// at is the record at off, when the log has it.
+// at returns the record at off, if the log has it.
 func (c *check) at(off uint64) (r Record, place int, ok bool) {
 	if off < c.log.Base || off >= c.next {
 		return Record{}, 0, false
@@ -246,8 +246,8 @@ func (c *check) at(off uint64) (r Record, place int, ok bool) {
 	return c.log.Records[place], place, true
 }
 
-// level is the bucket of a length of log: 0 for all that ends at or before the base,
-// and the last one for all that is longer than the log.
+// level returns the bucket for a log length. Lengths up to the base share bucket 0, and lengths beyond the
+// log's share the last one.
 func (c *check) level(length uint64) int {
 	if length < c.log.Base {
 		return 0
@@ -255,7 +255,7 @@ func (c *check) level(length uint64) int {
 	return int(min(length-c.log.Base, uint64(len(c.log.Records))+1))
 }
 
-// ranges looks at single answers, and at what they say there is.
+// ranges checks each answer by itself, and the range of offsets that it reports.
 func (c *check) ranges() {
 	for i := range c.h.Events {
 		e := &c.h.Events[i]
@@ -273,8 +273,8 @@ func (c *check) ranges() {
 	}
 }
 
-// contents holds every record read against the log, and where the log has none
-// against the first reader.
+// contents compares every record that was read with the log. If the log lacks the record, it compares with the
+// first reader's.
 func (c *check) contents() {
 	beyond := map[uint64]int{} // offset → first reader
 	first := make([]int32, len(c.log.Records))

@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// send is one record on its way: one produce, or all of one request id. What was
-// refused is none.
+// send is one attempt to append a record: one produce, or all tries with one request id. A refused produce is
+// not a send.
 type send struct {
 	sum    uint64
 	time   int64
 	first  int32 // the earliest try
 	start  int64 // when that began
 	ack    int32 // the first acknowledgement, or nobody
-	placed bool  // it was acknowledged, or a record was found to be its
+	placed bool  // it was acknowledged, or a record was matched to it
 }
 
 // claim finds out which send each record of the log came from.
@@ -29,8 +29,8 @@ func (c *check) claim() {
 	c.rest(waiting)
 }
 
-// acknowledged gives away what was acknowledged to sends without a request id. It
-// returns the produces that have one, and the sends without an acknowledgement.
+// acknowledged assigns records to the acknowledged sends that have no request id. It returns the produces that
+// have an id, and the sends without an acknowledgement.
 func (c *check) acknowledged() (keyed []int32, waiting []send) {
 	var wrong []int32
 	for i := range c.h.Events {
@@ -51,12 +51,13 @@ func (c *check) acknowledged() (keyed []int32, waiting []send) {
 	return keyed, waiting
 }
 
-// take gives the record at the acknowledged offset to produce i, if it is its.
+// take assigns the record at the acknowledged offset to produce i. It returns false if the record cannot be
+// that produce's.
 func (c *check) take(i int32, start int64) bool {
 	e := &c.h.Events[i]
 	rec, place, ok := c.at(e.Offset)
 	if !ok {
-		return e.Offset < c.log.Base // it was there once: nothing can be said
+		return e.Offset < c.log.Base // the record is gone and cannot be checked
 	}
 	if c.owner[place] != nobody || !e.matches(rec) {
 		return false
@@ -65,12 +66,12 @@ func (c *check) take(i int32, start int64) bool {
 	return true
 }
 
-// matches says whether rec can be what e sent.
+// matches reports whether rec can be the record that e sent.
 func (e *Event) matches(rec Record) bool {
 	return e.Sum == rec.Sum && (e.Time == 0 || e.Time == rec.Time)
 }
 
-// misplaced says what is wrong with an acknowledgement whose record is not its.
+// misplaced reports the violation for an acknowledgement whose offset does not hold its record.
 func (c *check) misplaced(i int32) {
 	e := &c.h.Events[i]
 	_, place, ok := c.at(e.Offset)
@@ -84,8 +85,8 @@ func (c *check) misplaced(i int32) {
 	}
 }
 
-// requests makes one send of the tries of each request id, and gives it what was
-// acknowledged to any of them.
+// requests merges the tries of each request id into one send, and assigns it the record that was acknowledged
+// to any of them.
 func (c *check) requests(keyed []int32, waiting *[]send) {
 	type request struct{ key, sum uint64 }
 	byKey := make(map[request]int, len(keyed))
@@ -122,9 +123,9 @@ func (c *check) requests(keyed []int32, waiting *[]send) {
 	}
 }
 
-// rest gives the records that nobody was acknowledged to the sends with an unknown
-// outcome: of those with the same content, the earlier record to the earlier send,
-// which contradicts real time only when every other way does.
+// rest assigns the unacknowledged records to the sends with an unknown outcome. Among sends with the same
+// content, the earlier send gets the earlier record. That contradicts real time only if every other assignment
+// does.
 func (c *check) rest(waiting []send) {
 	bySum := map[uint64][]*send{}
 	for i := range waiting {
@@ -165,7 +166,7 @@ func (c *check) rest(waiting []send) {
 	c.orphans(orphans)
 }
 
-// orphans says what is wrong with records that no send is left for.
+// orphans reports the violations for records that no send is left for.
 func (c *check) orphans(places []int) {
 	if len(places) == 0 {
 		return

@@ -14,7 +14,7 @@ type input struct {
 	said      int   // the Finish that began first, or nobody
 	confirmed int   // the Finish that was confirmed first, or nobody
 	outputs   []int // the Finishes whose output is in the log
-	// needsOutput says that the client of the first Finish for this very record sent an output.
+	// needsOutput is true if the client of the first Finish for exactly this record sent an output.
 	needsOutput bool
 }
 

@@ -13,8 +13,7 @@ import (
 	"github.com/logd-io/logd/test/history/linear"
 )
 
-// ofLinear are the rules that are about appends and reads of one log, and so the ones
-// that Porcupine has a word on.
+// ofLinear are the rules about appends and reads of one log, which Porcupine can also check.
 var ofLinear = []history.Rule{
 	history.Acknowledged, history.Once, history.SameOffset, history.NotSent, history.Stranger,
 	history.RealTime, history.Linearizable, history.Content, history.Unseen,
@@ -86,9 +85,8 @@ func disturb(rng *rand.Rand, h *history.History) {
 	}
 }
 
-// TestAgreesWithPorcupine checks thousands of small histories, as a correct log made
-// them and with something changed in them, with both checkers, and with one of
-// sessions that compares all with all.
+// TestAgreesWithPorcupine runs thousands of small histories, both correct and disturbed, through both checkers
+// and through a session checker that compares all pairs of events.
 func TestAgreesWithPorcupine(t *testing.T) {
 	cases := 10000
 	if testing.Short() {
@@ -136,8 +134,7 @@ func TestAgreesWithPorcupine(t *testing.T) {
 	require.NotZero(t, stale)
 }
 
-// sessionsOK compares every answer about the end with all that its session was told
-// before.
+// sessionsOK compares every answer about the end with all earlier answers in its session.
 func sessionsOK(h *history.History) bool {
 	length := func(e *history.Event) uint64 {
 		switch {

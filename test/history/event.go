@@ -10,7 +10,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// Op is what an event is about.
+// Op is the kind of an event.
 type Op uint8
 
 // The operations.
@@ -24,29 +24,28 @@ const (
 	Finish                // a client said that the record at Offset is done; OK: that was confirmed
 )
 
-// Outcome is what became of it.
+// Outcome is the result of an event.
 type Outcome uint8
 
 // The outcomes.
 const (
-	Unknown         Outcome = iota // no answer, or one that leaves it open
-	OK                             // acknowledged, read, told
+	Unknown         Outcome = iota // no answer, or an inconclusive one
+	OK                             // acknowledged, read or answered
 	Refused                        // it certainly had no effect, and never will
 	OutOfRange                     // the log was said to be [Lowest, Next)
 	PositionUnknown                // the log was said to end at Next, before the session's position
 )
 
-// Forever is the End of what was never answered.
+// Forever is the End of an event that was never answered.
 const Forever = math.MaxInt64
 
-// Event is one thing a client did, and what it was told. Times are nanoseconds
-// since the recording began.
+// Event is one action of a client and its answer. Times are nanoseconds since the recording began.
 type Event struct {
 	Op      Op
 	Outcome Outcome
 	Linear  bool   // a linearizable read
 	Conn    int32  // index in History.Conns
-	Stream  int32  // the ProduceStream or ConsumeStream it is of, from 1; 0: none
+	Stream  int32  // the number of its ProduceStream or ConsumeStream, from 1; 0: none
 	Start   int64  // before the request can have been sent
 	End     int64  // after the answer had come
 	Asked   uint64 // Consume, Open: the offset asked for; Take: that in the token
@@ -55,10 +54,10 @@ type Event struct {
 	Next    uint64 // Ends, OutOfRange, PositionUnknown
 	Sum     uint64 // Produce, Consume, Deliver: the record's Sum
 	Time    int64  // its timestamp; 0 in a Produce that leaves it to the log
-	Key     uint64 // Produce: of principal and request id; 0: it had none
+	Key     uint64 // Produce: hash of principal and request id; 0: it had no id
 
 	Topic string // empty: the unnamed log. The second topic that has the name x is "x#2"
-	Batch int32  // the ProduceBatch, or the Produce with a done, it is of, from 1; 0: none
+	Batch int32  // the number of its ProduceBatch, or Produce with a done, from 1; 0: none
 	// Conditional marks a Produce whose record must get the offset Asked, and the Ends that
 	// stands for its conflict.
 	Conditional bool
@@ -67,8 +66,7 @@ type Event struct {
 	Queue    bool
 }
 
-// knows is the length of log that e proves to exist by its end; 0 when it proves
-// nothing.
+// knows returns the log length that e proves to exist by its end, or 0 if it proves nothing.
 func (e *Event) knows() uint64 {
 	switch {
 	case e.Outcome == OutOfRange || e.Outcome == PositionUnknown || e.Outcome == OK && e.Op == Ends:
@@ -79,16 +77,16 @@ func (e *Event) knows() uint64 {
 	return 0
 }
 
-// answersEnd says whether e told its client that the log ends at Next.
+// answersEnd reports whether e told its client that the log ends at Next.
 func (e *Event) answersEnd() bool {
 	return e.Op == Ends && e.Outcome == OK || e.Outcome == OutOfRange || e.Outcome == PositionUnknown
 }
 
-// Who is who was connected.
+// Who identifies the client of a connection.
 type Who struct {
 	Name      string `json:"name"`
-	Session   string `json:"session,omitempty"`   // empty: nothing is promised to it as a session
-	Principal string `json:"principal,omitempty"` // whose request ids it sends
+	Session   string `json:"session,omitempty"`   // empty: no session guarantees apply
+	Principal string `json:"principal,omitempty"` // the scope of its request ids
 }
 
 // Record is a record as it is in a log.
@@ -108,7 +106,7 @@ type Log struct {
 // Next is the offset after the last record.
 func (l *Log) Next() uint64 { return l.Base + uint64(len(l.Records)) }
 
-// Add appends what was read from the node, in order.
+// Add appends a record that was read from the node. Records must come in order.
 func (l *Log) Add(rec *logv1.Record) error {
 	if len(l.Records) == 0 {
 		l.Base = rec.GetOffset()
@@ -120,16 +118,15 @@ func (l *Log) Add(rec *logv1.Record) error {
 	return nil
 }
 
-// History is what was recorded. The events of one stream are in the order in which
-// they happened; otherwise the order means nothing. The first log of a topic is the one that
-// clients are held against.
+// History is a recording. The events of one stream are in the order in which they happened. Otherwise the order
+// means nothing. Clients' events are checked against the first log of their topic.
 type History struct {
 	Conns  []Who
 	Events []Event
 	Logs   []Log
 }
 
-// Clone is a copy that shares nothing with h.
+// Clone returns a copy that shares nothing with h.
 func (h *History) Clone() *History {
 	c := &History{
 		Conns:  append([]Who(nil), h.Conns...),
@@ -142,8 +139,7 @@ func (h *History) Clone() *History {
 	return c
 }
 
-// Sum stands for all of a record that a client decides: value, key and headers, by
-// FNV-1a.
+// Sum returns an FNV-1a hash of the parts of a record that a client chooses: value, key and headers.
 func Sum(rec *logv1.Record) uint64 {
 	h := fnv.New64a()
 	var n [8]byte
@@ -169,7 +165,7 @@ var (
 func (o Op) String() string      { return opNames[o] }
 func (o Outcome) String() string { return outcomeNames[o] }
 
-// Format is an event as a line for people.
+// Format returns an event as a human-readable line.
 func (h *History) Format(e *Event) string {
 	who := Who{Name: "?"}
 	if int(e.Conn) < len(h.Conns) {

@@ -9,8 +9,8 @@ import (
 	"slices"
 )
 
-// line is one line of a file: a connection, an event, the head of a log, or one of
-// its records. Connections come first, and the records of a log after its head.
+// line is one line of a file: a connection, an event, the head of a log, or one of its records. Connections
+// come first, and the records of a log follow its head.
 type line struct {
 	Conn *Who `json:"conn,omitempty"`
 

@@ -19,7 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// lie is what a liar does wrong, now and then.
+// lie is a fault that a liar shows now and then.
 type lie string
 
 const (
@@ -44,8 +44,8 @@ const (
 	refusesExisting lie = "refuses an offset inside the range that it names"
 )
 
-// liar is a log in memory behind gRPC, as two proxies of it, with a switchable lie.
-// Every seventh chance to lie is taken.
+// liar serves an in-memory log over gRPC as one of its two proxies, with a configurable lie. It takes every
+// seventh chance to lie.
 type liar struct {
 	logv1.UnimplementedLogServer
 	lie    lie
@@ -62,7 +62,7 @@ type liarLog struct {
 	hole    int // place of a record that comes later, plus one
 }
 
-// lies says whether this chance is taken. mu is held.
+// lies reports whether l takes this chance to lie. mu is held.
 func (l *liar) lies(what lie) bool {
 	if l.lie != what {
 		return false
@@ -71,7 +71,7 @@ func (l *liar) lies(what lie) bool {
 	return l.chances%7 == 0
 }
 
-// put appends rec and answers its offset. mu is held.
+// put appends rec and returns its offset. mu is held.
 func (l *liar) put(rec *logv1.Record) uint64 {
 	rec = proto.CloneOf(rec)
 	rec.Offset, rec.Timestamp = uint64(len(l.records)), 1+int64(len(l.records))
@@ -151,7 +151,7 @@ func (l *liar) ProduceStream(s grpc.BidiStreamingServer[logv1.ProduceRequest, lo
 			continue
 		}
 		if l.lies(dropsFromStream) {
-			// The next one is in, and the stream breaks before anything is told.
+			// The next record is appended, and the stream breaks before any answer.
 			l.mu.Unlock()
 			if req, err = s.Recv(); err != nil {
 				return nil
@@ -189,7 +189,7 @@ func (l *liar) Consume(_ context.Context, req *logv1.ConsumeRequest) (*logv1.Con
 	return &logv1.ConsumeResponse{Record: l.shown(off)}, nil
 }
 
-// shown is the record at off for a reader. mu is held.
+// shown returns the record at off as a reader gets it. mu is held.
 func (l *liar) shown(off uint64) *logv1.Record {
 	rec := l.records[off]
 	if l.lies(showsDifferent) {
@@ -246,7 +246,7 @@ func (l *liar) ConsumeStream(req *logv1.ConsumeRequest, s grpc.ServerStreamingSe
 	}
 }
 
-// serve is a connection to l.
+// serve serves l and returns a connection to it.
 func serve(t *testing.T, l *liar) *grpc.ClientConn {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)

@@ -19,8 +19,7 @@ import (
 	"github.com/logd-io/logd/test/history/plant"
 )
 
-// live runs clients of every kind through real connections to a log that tells a lie,
-// and returns what they were told.
+// live runs clients of every kind through real connections to a log that tells a lie, and returns their history.
 func live(t *testing.T, what lie) *history.History {
 	t.Helper()
 	log := &liarLog{keys: map[string]uint64{}, grew: make(chan struct{})}
@@ -41,7 +40,7 @@ func live(t *testing.T, what lie) *history.History {
 		a, b := logv1.NewLogClient(r.Conn(first, w)), logv1.NewLogClient(r.Conn(second, other))
 		wg.Go(func() { do(who, a, b) })
 	}
-	for i := range 4 { // writers, who hear errors from liars and go on
+	for i := range 4 { // writers, which ignore errors from liars
 		client(fmt.Sprint("writer ", i), "first proxy", func(who string, a, _ logv1.LogClient) {
 			for i := range each {
 				_, _ = a.Produce(ctx, record(who, i))
@@ -99,7 +98,7 @@ func live(t *testing.T, what lie) *history.History {
 	return r.History()
 }
 
-// tail reads a stream until stop is closed; records that nobody reads are no loss here.
+// tail reads a stream until stop is closed. It need not read every record.
 func tail(ctx context.Context, conn grpc.ClientConnInterface, stop <-chan uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -151,8 +150,8 @@ func produceAll(ctx context.Context, client logv1.LogClient, n int, who string, 
 	}
 }
 
-// TestLiarsAreCaught runs real clients through a server that tells one lie, and each
-// is found by the rule it breaks.
+// TestLiarsAreCaught runs real clients against a server that tells one lie. The rule that each lie breaks must
+// catch it.
 func TestLiarsAreCaught(t *testing.T) {
 	for what, rule := range map[lie]history.Rule{
 		losesAcked: history.SameOffset, appendsTwice: history.Once, repeatsOffset: history.SameOffset,
@@ -170,8 +169,8 @@ func TestLiarsAreCaught(t *testing.T) {
 	}
 }
 
-// TestHonestLogIsClean: nothing is found where nothing is wrong, also after a history
-// has been to a file and back, and Porcupine finds nothing either.
+// TestHonestLogIsClean: a correct log has no violations, its history survives a round trip through a file, and
+// Porcupine finds nothing either.
 func TestHonestLogIsClean(t *testing.T) {
 	for range 5 {
 		h := live(t, honest)
@@ -190,8 +189,8 @@ func TestHonestLogIsClean(t *testing.T) {
 	}
 }
 
-// TestPlantsAreFound puts every kind of violation into a clean history of real
-// clients, and each is found by the rule it breaks.
+// TestPlantsAreFound puts every kind of violation into a clean history of real clients. The rule that each one
+// breaks must catch it.
 func TestPlantsAreFound(t *testing.T) {
 	plantsAreFound(t, live(t, honest))
 }

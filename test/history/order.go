@@ -2,11 +2,10 @@ package history
 
 import "math"
 
-// order checks real time. Appends happen in the order of their offsets, so each has
-// an earliest moment: the latest start of it and of all before it, linearizable
-// answers that the log ends between them included. A history of appends and reads is
-// linearizable exactly when nothing that proves an append to have happened ended
-// before that append's earliest moment.
+// order checks real time. Appends happen in the order of their offsets, so each has an earliest moment. That is
+// the latest start among the append, all earlier appends, and the linearizable answers that the log ends
+// between them. A history of appends and reads is linearizable exactly when no event that proves an append
+// ended before that append's earliest moment.
 func (c *check) order() {
 	// By level: the latest start of a linearizable answer that the log ends there.
 	ended, by := make([]int64, len(c.sent)+2), make([]int32, len(c.sent)+2)
@@ -21,8 +20,8 @@ func (c *check) order() {
 			}
 		}
 	}
-	// By place: the earliest moment, and the event whose start that is; and the same of
-	// sending alone, which accuses first.
+	// By place: the earliest moment, and the event that starts then. sent considers only the sends, which are
+	// blamed first.
 	all, sent := newMoments(len(c.sent)), newMoments(len(c.sent))
 	for place := range c.sent {
 		all.note(place, ended[place], by[place])
@@ -30,7 +29,7 @@ func (c *check) order() {
 		sent.note(place, c.sent[place], c.owner[place])
 	}
 
-	told := map[int32]bool{} // one start that is too late is found by all that comes after it
+	told := map[int32]bool{} // report a late start once, although all later events reveal it
 	for i := range c.h.Events {
 		e := &c.h.Events[i]
 		level := c.level(e.knows())
@@ -53,8 +52,8 @@ func (c *check) order() {
 	}
 }
 
-// moments has, by place in the log, the latest start that is known of there and of all
-// places before, and the event whose start that is.
+// moments has, for each place in the log, the latest known start at or before that place, and the event with
+// that start.
 type moments struct {
 	at   []int64
 	by   []int32
@@ -66,7 +65,7 @@ func newMoments(places int) *moments {
 	return &moments{at: make([]int64, places), by: make([]int32, places), most: math.MinInt64, who: nobody}
 }
 
-// note is called for the places in their order, as often as there are starts.
+// note records a start at a place. Calls must come in the order of the places, once for each start.
 func (m *moments) note(place int, start int64, event int32) {
 	if start > m.most {
 		m.most, m.who = start, event
@@ -74,7 +73,7 @@ func (m *moments) note(place int, start int64, event int32) {
 	m.at[place], m.by[place] = m.most, m.who
 }
 
-// after answers the event that started after end, if there is one.
+// after returns the event with the latest start up to place, and whether it started after end.
 func (m *moments) after(place int, end int64) (event int32, is bool) {
 	return m.by[place], end < m.at[place]
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// A record that was read before it was sent is that, also where somebody was told later
-// still that the log ends before it.
+// A record that was read before it was sent breaks real time, even if a client was told still later that the
+// log ends before the record.
 func TestASendAccusesFirst(t *testing.T) {
 	h := large(2000)
 	var sent, told int64
@@ -34,7 +34,7 @@ func TestASendAccusesFirst(t *testing.T) {
 	report := history.Check(early)
 	require.Positive(t, report.Count[history.RealTime], "%v", report.Err())
 
-	// Read after it was sent, and before somebody was told that it is not there.
+	// The record is read after it was sent, but before a client was told that it is not there.
 	for i := range early.Events {
 		if e := &early.Events[i]; e.Op == history.Deliver && e.Stream == 1 && e.Offset == at {
 			e.Start, e.End = told-1, told-1

@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// Recorder records what clients do and are told.
+// Recorder records clients' requests and the answers to them.
 type Recorder struct {
 	began   time.Time
 	streams atomic.Int32 // numbers given to streams
@@ -30,8 +30,8 @@ type Recorder struct {
 // NewRecorder begins a recording.
 func NewRecorder() *Recorder { return &Recorder{began: time.Now(), deletions: map[string]int{}} }
 
-// Conn is a client's connection whose calls of log.v1 are recorded. It may be used
-// by many goroutines; with one each they do not meet.
+// Conn is a client's connection whose calls of log.v1 are recorded. Many goroutines may use it. Goroutines with
+// a Conn each do not contend.
 type Conn struct {
 	r     *Recorder
 	cc    grpc.ClientConnInterface
@@ -42,8 +42,8 @@ type Conn struct {
 	events []Event // guarded by mu
 }
 
-// Conn records what goes through cc as done by who. All connections of one session
-// have its name.
+// Conn returns a connection that records the calls through cc as made by who. All connections of one session
+// must have the same who.Session.
 func (r *Recorder) Conn(cc grpc.ClientConnInterface, who Who) *Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -60,8 +60,7 @@ func (r *Recorder) AddLog(l Log) {
 	r.logs = append(r.logs, l)
 }
 
-// History is what was recorded so far. What has not been answered yet is in it,
-// with an unknown outcome.
+// History returns the recording so far. Unanswered calls are included, with an unknown outcome.
 func (r *Recorder) History() *History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -84,7 +83,7 @@ func (r *Recorder) History() *History {
 
 func (r *Recorder) now() int64 { return int64(time.Since(r.began)) }
 
-// begin notes what is about to be sent, and answers its place in c.events.
+// begin records an event that is about to be sent, and returns its index in c.events.
 func (c *Conn) begin(e Event) int {
 	e.Conn, e.End = c.index, Forever
 	c.mu.Lock()
@@ -94,7 +93,7 @@ func (c *Conn) begin(e Event) int {
 	return len(c.events) - 1
 }
 
-// end notes at, when an answer came, and what it was.
+// end records that event i got its answer at time at. what fills in the answer.
 func (c *Conn) end(i int, at int64, what func(*Event)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,7 +102,7 @@ func (c *Conn) end(i int, at int64, what func(*Event)) {
 	what(e)
 }
 
-// Invoke is one unary call.
+// Invoke makes and records one unary call.
 func (c *Conn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	call := func() error { return c.cc.Invoke(ctx, method, args, reply, opts...) }
 	if req, ok := args.(*logv1.ProduceBatchRequest); ok {
@@ -158,7 +157,7 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	return s, nil
 }
 
-// consuming is a ConsumeStream. It is sent to once, before anything is received.
+// consuming records a ConsumeStream. The client sends on it once, before it receives anything.
 type consuming struct {
 	grpc.ClientStream
 	c      *Conn
@@ -199,14 +198,14 @@ func (s *consuming) RecvMsg(m any) error {
 	return nil
 }
 
-// producing is a ProduceStream. It is sent to and received from by two goroutines.
+// producing records a ProduceStream. One goroutine sends on it while another receives.
 type producing struct {
 	grpc.ClientStream
 	c      *Conn
 	stream int32
 
 	mu      sync.Mutex
-	pending []int // places of what was sent and has no answer yet, oldest first; guarded by mu
+	pending []int // indexes of the events that have no answer yet, oldest first; guarded by mu
 }
 
 func (s *producing) SendMsg(m any) error {
@@ -219,8 +218,8 @@ func (s *producing) SendMsg(m any) error {
 	return s.ClientStream.SendMsg(m)
 }
 
-// RecvMsg gives answers to what was sent, in its order. An error is about the first
-// record without an answer; of those behind it nothing is known.
+// RecvMsg matches answers to the sent records, in order. An error applies to the first record without an
+// answer. The outcome of later records stays unknown.
 func (s *producing) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	at := s.c.r.now()
@@ -248,8 +247,8 @@ func (e *Event) read(rec *logv1.Record) {
 	e.Offset, e.Sum, e.Time = rec.GetOffset(), Sum(rec), rec.GetTimestamp()
 }
 
-// failed says what err leaves known. A produce of which nothing is known has no end:
-// it may be appended at any time to come.
+// failed sets the outcome of e from err. A produce with an unknown outcome has no end, because it may be
+// appended at any later time.
 func (e *Event) failed(err error) {
 	info, _ := apierr.From(err)
 	u := func(key string) uint64 { n, _ := info.Uint(key); return n }
@@ -272,7 +271,7 @@ func (e *Event) failed(err error) {
 // requestID is the metadata that makes two sends one.
 const requestID = "logd-request-id"
 
-// key stands for the principal and the request id of a call; 0 without one.
+// key returns a hash of the principal and the request id of a call, or 0 if the call has no id.
 func (c *Conn) key(ctx context.Context) uint64 {
 	md, _ := metadata.FromOutgoingContext(ctx)
 	id := md.Get(requestID)

@@ -39,8 +39,8 @@ func (failingStream) SendMsg(any) error   { return nil }
 func (failingStream) CloseSend() error    { return nil }
 func (s failingStream) RecvMsg(any) error { return s.err }
 
-// What an error leaves known decides what the log may hold: a mistake here is a
-// violation that is not seen, or one that is none.
+// The outcome derived from an error decides what the log may hold. A mistake here hides a violation or reports
+// a false one.
 func TestWhatErrorsLeaveKnown(t *testing.T) {
 	for name, tc := range map[string]struct {
 		err  error
@@ -106,7 +106,7 @@ func TestWhatErrorsLeaveKnown(t *testing.T) {
 	}
 }
 
-// Two sends are one when principal and request id are.
+// Two sends are the same when their principal and request id are equal.
 func TestRequestIDs(t *testing.T) {
 	r := history.NewRecorder()
 	send := func(principal string, ids ...string) {
@@ -131,7 +131,7 @@ func TestRequestIDs(t *testing.T) {
 	require.Zero(t, e[4].Key)
 }
 
-// A sum stands for all that a client decides of a record, and for nothing else.
+// A sum covers exactly the parts of a record that a client chooses.
 func TestSum(t *testing.T) {
 	seen := map[uint64]int{}
 	for i, rec := range []*logv1.Record{

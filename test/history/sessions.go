@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// known is what a session knows to be longer than the length at hand, and since when.
+// known has the times since which a session knows that the log is longer than the current length of the walk.
 type known struct {
 	wrote, read     int64 // the earliest end of a write's acknowledgement, and of a read
 	wroteBy, readBy int32
 }
 
-// sessions checks that where the log ends nobody is told less than his session knew
-// when he asked. Lengths are walked downwards: by the time an answer is looked at,
-// its session holds the earliest end of all that proves more.
+// sessions checks that no answer reports a shorter log than the client's session knew when the client asked. It
+// walks the lengths downwards. When it reaches an answer, the session's state therefore holds the earliest end
+// of all events that prove a longer log.
 func (c *check) sessions() {
 	number := map[string]int{"": nobody}
 	session := make([]int, len(c.h.Conns))
@@ -35,7 +35,7 @@ func (c *check) sessions() {
 	order, begin := c.byLevel(func(e *Event) bool { return e.knows() > 0 || e.answersEnd() })
 	for level := len(begin) - 2; level >= 0; level-- {
 		bucket := order[begin[level]:begin[level+1]]
-		if level == 0 || level == len(begin)-2 { // those hold many lengths
+		if level == 0 || level == len(begin)-2 { // these buckets hold many lengths
 			slices.SortFunc(bucket, func(a, b int32) int {
 				return cmp.Compare(c.h.Events[b].knows(), c.h.Events[a].knows())
 			})
@@ -51,8 +51,8 @@ func (c *check) sessions() {
 	}
 }
 
-// oneLength looks at the events that prove one length of log, when all that prove
-// more are in state.
+// oneLength checks the events that prove one log length. All events that prove a longer log must already be in
+// state.
 func (c *check) oneLength(state []known, session []int, events []int32) {
 	for _, i := range events {
 		e := &c.h.Events[i]
@@ -84,8 +84,8 @@ func (c *check) oneLength(state []known, session []int, events []int32) {
 	}
 }
 
-// byLevel is a counting sort of the events that want takes by the length they prove:
-// those of level l are order[begin[l]:begin[l+1]].
+// byLevel does a counting sort of the events that want accepts, by the length that they prove. The events of
+// level l are order[begin[l]:begin[l+1]].
 func (c *check) byLevel(want func(*Event) bool) (order []int32, begin []int) {
 	begin = make([]int, len(c.log.Records)+3)
 	for i := range c.h.Events {

@@ -7,11 +7,10 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// simulated is the history of a few clients of a correct log in one process. Every
-// operation takes effect at some moment between its start and its end; time goes on
-// now and then, so that events meet. Some produces are told nothing or refused, some
-// records are sent twice, some requests repeated, and reads that are not linearizable
-// are of a log that lags, as far as their session lets it.
+// simulated is the history of a few clients of a correct log in one process. Every operation takes effect at
+// some moment between its start and its end. Time advances only now and then, so that events coincide. Some
+// produces get no answer or are refused, some records are sent twice, and some requests are repeated. Reads
+// that are not linearizable see a log that lags as far as their session allows.
 type simulated struct {
 	rng   *rand.Rand
 	h     *history.History
@@ -22,7 +21,7 @@ type simulated struct {
 	floor []uint64 // by client, what its session knows
 }
 
-// pendingOp is what a client is in.
+// pendingOp is a client's current operation.
 type pendingOp struct {
 	event  int
 	done   bool // it has taken effect
@@ -122,7 +121,7 @@ func (s *simulated) end(c int, op *pendingOp) {
 	e := &s.h.Events[op.event]
 	switch {
 	case e.Op == history.Produce && e.Outcome == history.Unknown:
-		return // it is never heard of again
+		return // it never gets an answer
 	case e.Op == history.Produce:
 		if e.Outcome == history.OK {
 			e.Offset = op.offset

@@ -37,15 +37,14 @@ func (c *check) streams() {
 	}
 }
 
-// producers checks that what a ProduceStream sent stands in the log in its order,
-// and is all that it sent up to some record.
+// producers checks that the log has a prefix of each ProduceStream's records, in the stream's order.
 func (c *check) producers() {
 	type state struct {
-		last   int32 // the latest of it that stands in the log
+		last   int32 // the stream's latest record that is in the log
 		at     uint64
 		any    bool
-		absent int32 // the first that does not, plus one
-		blind  bool  // content is shared with other sends: what is not acknowledged is not looked at
+		absent int32 // its first record that is not, plus one
+		blind  bool  // content is shared with other sends, so unacknowledged records are not checked
 	}
 	var all []state // by stream
 	for i := range c.h.Events {

@@ -36,7 +36,7 @@ func (h *History) Of(topic string) (part *History, index []int) {
 	return part, index
 }
 
-// conditions checks that conditional records stand where they had to, and that conflicts were real.
+// conditions checks that conditional records have their expected offsets, and that conflicts were real.
 func (c *check) conditions() {
 	for i := range c.h.Events {
 		e := &c.h.Events[i]
@@ -72,7 +72,7 @@ type spot struct {
 	offset uint64
 }
 
-// across checks what holds between topics, after each topic has been checked by itself.
+// across checks the rules between topics, after each topic has been checked by itself.
 type across struct {
 	*Report
 	topics   map[string]*check
@@ -177,7 +177,7 @@ func (a *across) sessions() {
 	}
 }
 
-// missed checks that answer i could leave out the record behind the end that it names.
+// missed checks that answer i was allowed to omit the record at the next offset that it reports.
 func (a *across) missed(i int, s *sight, first []int) {
 	e := &a.h.Events[i]
 	if _, place, ok := a.topics[e.Topic].at(e.Next); ok && place < len(first) && a.h.Events[first[place]].End < s.sent.n {

@@ -75,7 +75,7 @@ func (p *play) holds(topic, content string) {
 	p.AddLog(l)
 }
 
-// Each history is correct, but for one lie that breaks one rule.
+// Each history is correct, except for one lie that breaks one rule.
 func TestLiesAboutTopicsAreFound(t *testing.T) {
 	lost, zero := context.DeadlineExceeded, proto.Uint64(0)
 	for name, c := range map[string]lying{

@@ -1,11 +1,10 @@
-// Package linear checks histories, or samples of them, with Porcupine: a search for
-// an order of the operations that an append-only log could have done one after the
-// other. It knows nothing of how package history checks, and takes exponential time
-// where that takes linear; the two have to agree.
+// Package linear checks histories, or samples of them, with Porcupine. Porcupine searches for an order in which
+// an append-only log could have done the operations one after the other. This check is independent of the one
+// in package history, and takes exponential time where that takes linear time. The two must agree.
 //
-// The log of the model appends a record and says where, and reads the record at an
-// offset or says where it ends. A read that is not linearizable may be of any moment
-// before its answer, since all it is promised is that what it saw had been committed.
+// The model's log appends a record and returns its offset. A read returns the record at an offset, or where the
+// log ends. A read that is not linearizable may reflect any moment before its answer, because its only
+// guarantee is that it saw committed data.
 package linear
 
 import (
@@ -24,11 +23,11 @@ import (
 type kind uint8
 
 const (
-	appends kind = iota // a record; told where
-	unsure              // a record, and nobody was told where
-	reads               // the record at an offset
+	appends kind = iota // appends a record; the client learned its offset
+	unsure              // appends a record; no client learned its offset
+	reads               // reads the record at an offset
 	ends                // asks where the log ends
-	never               // what no log does: one request at two offsets
+	never               // impossible for any log: one request at two offsets
 )
 
 type input struct {
@@ -37,9 +36,9 @@ type input struct {
 	sum    uint64
 }
 
-// model is a log of the offsets from base on. Its states are slices of sums. What
-// nobody was told the place of goes only where final, which is what is read in the
-// end, has it: any other step leads nowhere, and there are too many of them.
+// model returns a model of the log from offset base on. Its states are slices of sums. final is the log as read
+// at the end. An append with an unknown offset may go only where final has its record, because any other step
+// is a dead end and there are too many of them.
 func model(base uint64, final []history.Record) porcupine.Model {
 	end := base + uint64(len(final))
 	return porcupine.Model{
@@ -73,22 +72,21 @@ func model(base uint64, final []history.Record) porcupine.Model {
 	}
 }
 
-// Check looks for an order of what h says about the offsets [from, to) of the log:
-// the appends to them, the reads of them, the answers that the log ends at one of
-// them or at to, and what the log holds there in the end. That is a part of h that
-// is linearizable by itself when h is. It answers also how many operations it took.
+// Check searches for an order of h's operations on the offsets [from, to) of the log: the appends, the reads,
+// the answers that the log ends at one of these offsets or at to, and the log's final content there. If h is
+// linearizable, this part is linearizable by itself. Check also returns the number of operations.
 func Check(h *history.History, from, to uint64, limit time.Duration) (porcupine.CheckResult, int) {
 	ops := operations(h, from, to)
 	log := &h.Logs[0]
 	return porcupine.CheckOperationsTimeout(model(from, log.Records[from-log.Base:to-log.Base]), ops, limit), len(ops)
 }
 
-// forever is the return of what was never answered.
+// forever is the return time of an operation that was never answered.
 const forever = int64(history.Forever)
 
 func operations(h *history.History, from, to uint64) []porcupine.Operation {
 	log := &h.Logs[0]
-	within := map[uint64]int{} // how often
+	within := map[uint64]int{} // number of records with each sum
 	for off := from; off < to; off++ {
 		within[log.Records[off-log.Base].Sum]++
 	}
@@ -145,7 +143,7 @@ func operations(h *history.History, from, to uint64) []porcupine.Operation {
 		}
 	}
 	ops = possible(ops, within)
-	// What is there in the end, after everything but what never ends.
+	// Read the final content after all operations that end.
 	for off := from; off < to; off++ {
 		add(input{kind: reads, offset: off, sum: log.Records[off-log.Base].Sum}, last+1, last+1)
 	}
@@ -153,8 +151,8 @@ func operations(h *history.History, from, to uint64) []porcupine.Operation {
 	return ops
 }
 
-// possible leaves out unsure appends for which there is no record: of those with the
-// same content the first to be sent can stand for any of the others.
+// possible drops the unsure appends for which there is no record. Among appends with the same content, the
+// first one sent can stand for any of the others.
 func possible(ops []porcupine.Operation, within map[uint64]int) []porcupine.Operation {
 	slices.SortStableFunc(ops, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 	return slices.DeleteFunc(ops, func(op porcupine.Operation) bool {
@@ -167,7 +165,7 @@ func possible(ops []porcupine.Operation, within map[uint64]int) []porcupine.Oper
 	})
 }
 
-// merge is one operation of two tries of one request.
+// merge combines two tries of one request into one operation.
 func merge(op porcupine.Operation, in input, call, ret int64) porcupine.Operation {
 	op.Call, op.Return = min(op.Call, call), min(op.Return, ret)
 	if in.kind == appends {
@@ -176,10 +174,10 @@ func merge(op porcupine.Operation, in input, call, ret int64) porcupine.Operatio
 	return op
 }
 
-// Sampled is what Sample looked at.
+// Sampled counts what Sample checked.
 type Sampled struct {
 	Windows, Ops int
-	Unknown      int // windows that were given up for time
+	Unknown      int // windows that timed out
 }
 
 // Sample checks windows of width offsets at random places, in the topics of h in turn, and

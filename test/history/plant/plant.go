@@ -1,6 +1,6 @@
-// Package plant puts violations into clean histories, one kind each, as small as it
-// can be and with everything else left as it fits. A checker that passes them is
-// worth nothing, and a history that offers no place for one says little.
+// Package plant puts violations into clean histories. Each plant is one kind of violation, as small as
+// possible, and leaves the rest of the history consistent. A checker must catch them all. A history that has no
+// place for one proves little.
 package plant
 
 import (
@@ -12,12 +12,12 @@ import (
 // Plant is one kind of violation.
 type Plant struct {
 	Name string
-	Rule history.Rule // that has to be found broken; others may be, too
-	// Into changes h, somewhere at random, and says whether h has a place for it.
+	Rule history.Rule // the checker must report this rule, and may report others too
+	// Into changes h at a random place, and reports whether h had a place for the violation.
 	Into func(h *history.History, rng *rand.Rand) bool
 }
 
-// All are the kinds.
+// All lists every kind of violation.
 var All = []Plant{
 	{"an acknowledged record is lost", history.Acknowledged, lost},
 	{"an acknowledged record is another one", history.Acknowledged, wrongContent},
@@ -45,7 +45,7 @@ var All = []Plant{
 	{"a node's log is shorter", history.Nodes, nodeShorter},
 }
 
-// pick is the index of a random event that fits, or false.
+// pick returns the index of a random event that fits, or false.
 func pick(h *history.History, rng *rand.Rand, fits func(e *history.Event) bool) (int, bool) {
 	if len(h.Events) == 0 {
 		return 0, false
@@ -86,7 +86,7 @@ func rewrite(h *history.History, off uint64, rec history.Record) {
 	}
 }
 
-// swap lets two acknowledged records change places, for everybody.
+// swap exchanges two acknowledged records, in every log and for every client.
 func swap(h *history.History, a, b *history.Event) {
 	l := &h.Logs[0]
 	ra, rb := l.Records[a.Offset-l.Base], l.Records[b.Offset-l.Base]
@@ -204,12 +204,12 @@ func staleLinear(h *history.History, rng *rand.Rand) bool {
 	return ok
 }
 
-// outOfRange makes e's record not there.
+// outOfRange changes e to an answer that its record does not exist.
 func outOfRange(e *history.Event) {
 	e.Outcome, e.Lowest, e.Next, e.Offset, e.Sum, e.Time = history.OutOfRange, 0, e.Offset, 0, 0, 0
 }
 
-// behind is two records of one produce stream, one after the other.
+// behind returns two acknowledged records of one produce stream, the earlier one first.
 func behind(h *history.History, rng *rand.Rand) (a, b int, ok bool) {
 	b, ok = pick(h, rng, func(e *history.Event) bool {
 		if !acked(e) || e.Stream == 0 {
@@ -240,8 +240,7 @@ func hole(h *history.History, rng *rand.Rand) bool {
 	if !ok {
 		return false
 	}
-	// Nobody was told of its record; another one stands in its place, of somebody who
-	// was told nothing either.
+	// The produce loses its acknowledgement, and another unacknowledged record takes its place.
 	e := &h.Events[a]
 	other := history.Event{Op: history.Produce, Conn: e.Conn, End: history.Forever, Sum: e.Sum ^ 1}
 	rewrite(h, e.Offset, history.Record{Sum: other.Sum, Time: 1})
@@ -250,7 +249,7 @@ func hole(h *history.History, rng *rand.Rand) bool {
 	return true
 }
 
-// inside is a delivery that is neither the first nor the last of its stream.
+// inside returns a delivery that is neither the first nor the last of its stream.
 func inside(h *history.History, rng *rand.Rand) (int, bool) {
 	return pick(h, rng, func(e *history.Event) bool {
 		before, after := false, false
@@ -307,8 +306,8 @@ func unseen(h *history.History, rng *rand.Rand) bool {
 	return ok
 }
 
-// answer is an event of a session about the end of the log, and one before it of the
-// same session that proves more than nothing.
+// answer returns a session's answer about the end of the log, and an earlier event of the same session, such
+// that fits accepts the pair.
 func answer(h *history.History, rng *rand.Rand, fits func(before, e *history.Event) bool) (before, i int, ok bool) {
 	i, ok = pick(h, rng, func(e *history.Event) bool {
 		session := h.Conns[e.Conn].Session

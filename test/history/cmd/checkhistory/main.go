@@ -1,6 +1,5 @@
-// Checkhistory checks histories that were kept as files, as test/history writes
-// them: what contradicts what, with the events involved, and samples of what is
-// linearizable by Porcupine.
+// Checkhistory checks history files that test/history wrote. It prints each violation with the events involved,
+// and checks samples for linearizability with Porcupine.
 //
 //	go run ./test/history/cmd/checkhistory [flags] file...
 package main
@@ -41,7 +40,7 @@ func main() {
 	os.Exit(code)
 }
 
-// check says on w what it finds in a file, and whether that is nothing.
+// check checks a file and prints the findings to w. ok is true if there are none.
 func check(w io.Writer, name string, windows int, width, seed uint64) (ok bool, err error) {
 	f, err := os.Open(name)
 	if err != nil {

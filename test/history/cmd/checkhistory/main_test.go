@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// small is three records written one after the other, and read by a stream.
+// small returns a history of three records that are written in sequence and read by a stream.
 func small() *history.History {
 	h := &history.History{Conns: []history.Who{{Name: "writer", Session: "s"}, {Name: "tail"}}}
 	l := history.Log{Node: "a"}
@@ -29,8 +29,7 @@ func small() *history.History {
 	return h
 }
 
-// A kept file is checked as the history that it was, and what is wrong is shown with
-// the events involved.
+// A kept file is checked like the original history, and violations are shown with the events involved.
 func TestKeptFiles(t *testing.T) {
 	file := func(h *history.History) string {
 		name := filepath.Join(t.TempDir(), "kept.jsonl.gz")
