@@ -9,9 +9,9 @@ import (
 
 // The checks that catch bugs.
 const (
-	byCalls  = "calls"  // a call of the workload itself is answered wrongly
+	byCalls  = "calls"  // a call of the workload itself gets a wrong answer
 	byCrash  = "crash"  // a state that a crash left
-	byDamage = "damage" // a flipped bit in what is acknowledged
+	byDamage = "damage" // a flipped bit in acknowledged data
 )
 
 // bug is a planted bug, and which checks must catch it.
@@ -21,11 +21,11 @@ type bug struct {
 	plant      func(*config)
 }
 
-// lying plants a bug by a filesystem that does not do what it is told; each
-// session, as each process, has one of its own.
+// lying plants a bug through a filesystem that does not do what it is asked. Each session, like a process, gets
+// its own lie.
 func lying(f func() lie) func(*config) { return func(c *config) { c.lie = f } }
 
-// skips is a lie about one kind of operation on files with a suffix.
+// skips plants a lie that skips one kind of operation on files with the suffix.
 func skips(kind, suffix string) func(*config) {
 	return lying(func() lie {
 		return func(_ *disk, e *event) bool { return e.kind == kind && is(e.name, suffix) }
@@ -67,7 +67,7 @@ func find(name string) (bug, bool) {
 	return bug{}, false
 }
 
-// sealUnsynced skips the sync behind the cut of a segment just written to.
+// sealUnsynced skips the sync after the truncation of a segment that was just written to.
 func sealUnsynced() lie {
 	const written, sealed = 1, 2
 	return func(_ *disk, e *event) bool {
@@ -98,7 +98,7 @@ func removalUnsynced() lie {
 	return dirUnsynced(func(e *event) bool { return e.kind == "remove" && is(e.name, ".seg") })
 }
 
-// dirUnsynced skips the sync of a directory that follows a change of it.
+// dirUnsynced skips the sync of a directory after an event that matches after.
 func dirUnsynced(after func(*event) bool) lie {
 	skip := false
 	return func(_ *disk, e *event) bool {
@@ -111,20 +111,19 @@ func dirUnsynced(after func(*event) bool) lie {
 	}
 }
 
-// rewriteSkipped skips writes of what is there already.
+// rewriteSkipped skips writes of bytes that the segment already has.
 func rewriteSkipped() lie {
 	return func(_ *disk, e *event) bool {
 		if e.kind != "write" || !is(e.name, ".seg") {
 			return false
 		}
 		b := make([]byte, len(e.data))
-		n, _ := e.file.File.ReadAt(b, e.off) // short: it differs
+		n, _ := e.file.File.ReadAt(b, e.off) // a short read counts as different
 		return n == len(b) && bytes.Equal(b, e.data)
 	}
 }
 
-// startLast holds the renames of the start record and its copy back until the
-// sync of the directory behind a removal.
+// startLast delays the renames of the start record and its copy until the directory sync that follows a removal.
 func startLast() lie {
 	var held []event
 	removed := false

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-// call makes one call, which takes the log from what it is to after.
+// call makes one call, which changes the log from its current model to after.
 func (s *session) call(what string, after *model, f func() error) error {
 	return s.callAs(expect{what: what, before: s.now, after: after}, f)
 }
@@ -83,7 +83,7 @@ func (s *session) append() error {
 	return s.call(fmt.Sprintf("append entries %d to %d", es[0].Index, es[len(es)-1].Index), s.now.with(es), func() error { return s.store1(es) })
 }
 
-// store1 is one call that stores entries.
+// store1 stores entries in one call.
 func (s *session) store1(es []commitlog.Entry) error {
 	if s.store == nil {
 		return s.log.Append(es)
@@ -95,7 +95,7 @@ func (s *session) store1(es []commitlog.Entry) error {
 	return s.store.StoreLogs(logs)
 }
 
-// cuttable is the first entry that may be cut.
+// cuttable returns the index of the first entry that may be cut.
 func (s *session) cuttable() uint64 { return max(s.now.commit, s.now.start.Index) + 1 }
 
 func (s *session) truncate() error {
@@ -115,7 +115,7 @@ func (s *session) cut(from uint64) error {
 	return s.log.TruncateSuffix(from)
 }
 
-// cutCommitted asks for what must be refused.
+// cutCommitted tries to cut committed entries, which the log must refuse.
 func (s *session) cutCommitted() error {
 	if s.known <= s.now.start.Index {
 		return s.append()
@@ -133,7 +133,7 @@ func (s *session) cutCommitted() error {
 func (s *session) publish() error {
 	from := s.now.commit + 1
 	if n := len(s.now.batches); n > 0 {
-		from = s.now.batches[n-1].Index + 1 // again, what a rewind dropped
+		from = s.now.batches[n-1].Index + 1 // republish the batches that a rewind dropped
 	}
 	from = max(from, s.now.start.Index+1)
 	if s.now.visible == s.now.start.Offset {
@@ -165,7 +165,7 @@ func (s *session) syncOffsets() error {
 	return s.call("sync the offset index", after, s.log.SyncOffsets)
 }
 
-// startAt is the start behind a published batch.
+// startAt returns the start that follows a published batch.
 func startAt(m *model, b commitlog.Applied) commitlog.Start {
 	return commitlog.Start{Index: b.Index, Term: m.term(b.Index), Offset: b.FirstOffset + uint64(b.Count)}
 }
@@ -211,8 +211,7 @@ func (s *session) sweep() error {
 	return nil
 }
 
-// elsewhere is a checkpoint of another node's, which this log conflicts with or
-// does not reach.
+// elsewhere returns the start of another node's checkpoint. This log conflicts with it or does not reach it.
 func (s *session) elsewhere() commitlog.Start {
 	s.term = max(s.term, s.now.term(s.now.last())) + 1
 	low := s.cuttable()
@@ -234,8 +233,8 @@ func (s *session) reopen() error {
 	return s.open(exactly("reopen", s.now))
 }
 
-// use is what a recovered log must be good for: it takes entries, cuts them,
-// takes others, and is the same when it is opened again.
+// use checks that a recovered log is usable. It appends entries, cuts the last one, appends others, and checks
+// that the log is the same after reopening.
 func (s *session) use() error {
 	if err := s.append(); err != nil {
 		return err

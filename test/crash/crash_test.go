@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// build makes the program as make crash does: without the race detector, which
-// would make it ten times slower and has nothing to find in one goroutine a log.
+// build builds the program as make crash does, without the race detector. The detector would make it ten times
+// slower, and has nothing to find with one goroutine per log.
 func build(t *testing.T) string {
 	t.Helper()
 	bin := filepath.Join(t.TempDir(), "crash")
@@ -22,7 +22,7 @@ func build(t *testing.T) string {
 	return bin
 }
 
-// crash runs the program, and returns what it said and whether all was well.
+// crash runs the program, and returns its output and whether it succeeded.
 func crash(t *testing.T, bin string, args ...string) (stdout, stderr string, clean bool) {
 	t.Helper()
 	var out, progress bytes.Buffer
@@ -53,8 +53,8 @@ func TestCrashStates(t *testing.T) {
 	t.Log(stderr + stdout)
 }
 
-// Every planted bug is caught, by a check that is there for it; the table of
-// them is bugs. The same workloads are clean without one.
+// Each planted bug in the table bugs is caught by a check that is meant for it. The same workloads pass without
+// a bug.
 func TestPlantedBugs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-race runs it")

@@ -9,10 +9,9 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// damage flips bits of what a workload left, which is all acknowledged: what
-// is read then is right or reported, and never missing. In some the durable
-// end is lost as well, and with it, as README says, the last write may be.
-// These disks are no crash states, and are not counted as such.
+// damage flips bits in the files that a workload left, in which everything is acknowledged. Each read must then
+// return the right data or report the damage, and nothing may be missing. Some disks also lose the durable end,
+// and may then lose the last write, as README says. These disks do not count as crash states.
 func (e *enumeration) damage(s *session) *violation {
 	w := newSession(e.cfg, s.mem.Kill(), e.rng)
 	err := w.protect(func() error {
@@ -58,7 +57,7 @@ func (s *session) flip() (what string, err error) {
 	for _, dir := range []string{"/data", "/data/log", "/data/checkpoints"} {
 		names, err := s.mem.List(dir)
 		if err != nil {
-			continue // a log alone has fewer
+			continue // a log without a store has fewer directories
 		}
 		for _, n := range names {
 			name := path.Join(dir, n)
@@ -133,8 +132,7 @@ func (s *session) readDamaged(m *model, mayLose uint64) error {
 	return nil
 }
 
-// damagedCheckpoint says whether one is missing or unreadable: an older one is
-// then used.
+// damagedCheckpoint reports whether a checkpoint is missing or unreadable. An older one is then used.
 func (s *session) damagedCheckpoint(m *model) bool {
 	metas, err := s.store.Snapshots().List()
 	if err != nil {

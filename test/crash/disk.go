@@ -10,22 +10,22 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// disk is a memfs that is full, fails or lies when told to. It knows files by
-// the names they have now, where faultfs knows them by those they were opened by.
+// disk is a memfs that can be made to be full, fail or lie. It knows files by their current names, whereas
+// faultfs knows them by the names they were opened with.
 type disk struct {
 	*memfs.FS
 	lie       lie // nil: honest
 	full      bool
-	failSync  int        // the so manyth sync from now on fails; 0: none
+	failSync  int        // the nth sync from now on fails; 0: none
 	failWrite int        // likewise, and that write stops in the middle
-	opening   sync.Mutex // Open opens many files at once, and nothing else happens then
+	opening   sync.Mutex // Open opens many files at once, while nothing else runs
 	open      map[string][]*file
 }
 
 // event is an operation about to happen.
 type event struct {
 	kind string // sync, syncdir, rename, remove, write, truncate
-	name string // base name, now
+	name string // current base name
 	to   string // of a rename, base name
 	dir  string
 	file *file
@@ -34,7 +34,7 @@ type event struct {
 	size int64
 }
 
-// lie decides about an operation; true: it is reported as done, and was not.
+// lie decides about an operation. If it returns true, the disk skips the operation and reports success.
 type lie func(d *disk, e *event) bool
 
 func newDisk(mem *memfs.FS) *disk { return &disk{FS: mem, open: map[string][]*file{}} }
@@ -45,7 +45,7 @@ type file struct {
 	vfs.File
 	d    *disk
 	name string
-	note int // a lie's own
+	note int // for a lie's own use
 }
 
 func (d *disk) opened(f vfs.File, err error, name string) (vfs.File, error) {
@@ -60,7 +60,7 @@ func (d *disk) opened(f vfs.File, err error, name string) (vfs.File, error) {
 }
 
 func (d *disk) Create(name string) (vfs.File, error) {
-	if d.full && !is(name, ".off") { // publishing has no way to wait
+	if d.full && !is(name, ".off") { // publishing cannot wait for space
 		return nil, syscall.ENOSPC
 	}
 	f, err := d.FS.Create(name)
@@ -144,8 +144,8 @@ func (f *file) Allocate(size int64) error {
 	return f.File.Allocate(size)
 }
 
-// Sync that fails leaves the file as a kernel does: what was written is marked
-// clean, and no later sync writes it.
+// Sync, when it fails, leaves the file as a kernel does: the written data is marked clean, and no later sync
+// writes it.
 func (f *file) Sync() error {
 	if f.d.failSync > 0 {
 		if f.d.failSync--; f.d.failSync == 0 {

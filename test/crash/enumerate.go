@@ -14,10 +14,10 @@ import (
 // limits say how much of a workload is enumerated.
 type limits struct {
 	calls int // of a workload
-	every int // states at one operation that are enumerated in order
-	some  int // states at one operation that are drawn beyond those
-	deep  int // one in so many states is recovered on a recording, and crashed again everywhere
-	again int // states at one operation of such a recovery
+	every int // states per operation that are enumerated in order
+	some  int // further states per operation that are drawn at random
+	deep  int // one in this many states has its recovery recorded and crashed after each operation
+	again int // states per operation of such a recovery
 }
 
 // run is one run of the program.
@@ -29,7 +29,7 @@ type run struct {
 	cfg     func(*config)
 	hash    maphash.Seed
 	states  atomic.Int64
-	checked atomic.Int64 // states that were opened, the same ones at another call included
+	checked atomic.Int64 // states that were opened, including repeats at another call
 	damaged atomic.Int64 // damaged disks
 	works   atomic.Int64
 	seen    seen
@@ -44,7 +44,7 @@ type seen struct {
 	}
 }
 
-// add returns whether sum is new.
+// add adds sum and reports whether it is new.
 func (s *seen) add(sum uint64) bool {
 	p := &s.parts[sum%uint64(len(s.parts))]
 	p.Lock()
@@ -62,7 +62,7 @@ func (r *run) done() bool { return r.stopped.Load() || r.states.Load() >= r.want
 // violation is a promise that was not kept.
 type violation struct {
 	seed, workload uint64
-	check          string // that found it
+	check          string // the check that found it
 	where          string
 	calls          []string
 	err            error
@@ -72,7 +72,7 @@ func (v *violation) Error() string {
 	return fmt.Sprintf("workload %d, %s: %v", v.workload, v.where, v.err)
 }
 
-// workload makes workload number w and crashes it everywhere.
+// workload runs workload number w and crashes it after each operation.
 func (r *run) workload(w uint64) *violation {
 	rng := rand.New(rand.NewPCG(r.seed, w))
 	cfg := &config{store: w%2 == 1, segmentBytes: []int64{512, 1024, 1024, 2048, 6144}[rng.IntN(5)], favour: rng.IntN(60)}
@@ -106,7 +106,7 @@ func (r *run) workload(w uint64) *violation {
 	return nil
 }
 
-// enumeration is the crashes of one workload.
+// enumeration enumerates the crashes of one workload.
 type enumeration struct {
 	*run
 	cfg      *config
@@ -122,8 +122,7 @@ func (e *enumeration) violation(check string, h history, where string, err error
 	return v
 }
 
-// crash crashes s after each of its operations. again: s is itself what a
-// crash left.
+// crash crashes s after each of its operations. again means that s itself began from a crash state.
 func (e *enumeration) crash(s *session, where string, again bool) *violation {
 	checked := map[[2]uint64]bool{} // by sum and step
 	for op := range s.mem.Ops() + 1 {
@@ -172,7 +171,7 @@ func (e *enumeration) crash(s *session, where string, again bool) *violation {
 	return nil
 }
 
-// check opens what a crash left, uses it, and now and then crashes that as well.
+// check opens a crash state and uses it. Sometimes it crashes that session as well.
 func (e *enumeration) check(fs *memfs.FS, want expect, h history, where string, again bool) *violation {
 	deep := !again && e.rng.IntN(e.deep) == 0
 	if deep {

@@ -1,19 +1,16 @@
-// Command crash makes every state that a crash could leave of a commit log or
-// a raft store, as far as time allows, and holds each against a naive model.
+// Command crash generates every state in which a crash could leave a commit log or a raft store, as far as time
+// allows, and checks each against a naive model.
 //
-// Workloads are made at random, by seed, of appends, truncations, rolls,
-// retention, resets and installed checkpoints, checkpoints, votes, publishing
-// and rewinding of the offset index, full and failing disks, and reopening; odd
-// ones are whole stores, even ones logs alone. Most begin to use five topics
-// at some entry. Each is crashed after every
-// operation of the filesystem: killed, and losing power in every way that
-// memfs knows while those are few, in drawn ways beyond. What is left must
-// open, hold what was acknowledged and nothing else, be the same when opened
-// again, and be good for more. One in a few is crashed again, after every
-// operation of its recovery and of what was done after.
+// Workloads are random, by seed. They consist of appends, truncations, rolls, retention, resets and installed
+// checkpoints, checkpoints, votes, publishing and rewinding of the offset index, full and failing disks, and
+// reopening. Odd workloads use a whole store, even ones only a log. Most begin to use five topics at some
+// entry. Each is crashed after every filesystem operation, by a kill and by power loss. The command tries every
+// power loss that memfs knows while there are few, and random ones beyond that. The remaining state must open,
+// hold the acknowledged data and nothing else, be the same when opened again, and stay usable. Some states are
+// crashed again, after every operation of their recovery and of the calls that follow it.
 //
-// A state is counted once, whichever operation led to it: it is all names and
-// all bytes of a filesystem, synced and not, by a hash of 64 bits.
+// A state counts once, whichever operation led to it. It is identified by a 64-bit hash of all names and bytes
+// of the filesystem, synced or not.
 package main
 
 import (
@@ -104,13 +101,13 @@ func program(args []string, stdout, stderr io.Writer) int {
 	return 0
 }
 
-// What is made of a workload.
+// How much of each workload is enumerated.
 var (
 	usual = limits{calls: 24, every: 24, some: 10, deep: 40, again: 2}
 	brief = limits{calls: 24, every: 4, some: 4, deep: 40, again: 1}
 )
 
-// all makes workloads until enough is done or one has a violation.
+// all runs workloads until it has done enough or finds a violation.
 func (r *run) all(ctx context.Context, o options, progress io.Writer) *violation {
 	var (
 		next  atomic.Uint64

@@ -7,8 +7,8 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-// model is all that a log, or a store, should be. It is immutable; the calls of
-// a workload derive one from another.
+// model is the expected state of a log or a store. It is immutable: each call of a workload derives a new model
+// from the previous one.
 type model struct {
 	start   commitlog.Start
 	entries []commitlog.Entry   // from start.Index+1 on
@@ -19,9 +19,9 @@ type model struct {
 	commit  uint64
 	origin  uint64 // the offset at which the log was emptied; topics have batches below it elsewhere
 
-	// Of a store.
+	// Only for a store.
 	keys   map[string]string
-	checks []check // every checkpoint made in this log, rising; a store may have dropped some
+	checks []check // every checkpoint made in this log, oldest first; a store may have dropped some
 }
 
 type check struct {
@@ -65,14 +65,14 @@ func (m *model) with(es []commitlog.Entry) *model {
 	return c
 }
 
-// cut drops the entries from from on.
+// cut returns m without the entries at index from and later.
 func (m *model) cut(from uint64) *model {
 	c := m.clone()
 	c.entries = c.entries[:from-m.start.Index-1]
 	return c
 }
 
-// from moves the start up.
+// from returns m with its start moved up to s.
 func (m *model) from(s commitlog.Start) *model {
 	c := m.clone()
 	c.entries = c.entries[s.Index-m.start.Index:]
@@ -81,7 +81,7 @@ func (m *model) from(s commitlog.Start) *model {
 	return c
 }
 
-// rewound drops what was published from the offset next on.
+// rewound returns m without the batches published at offset next and later.
 func (m *model) rewound(next uint64) *model {
 	c := m.clone()
 	for len(c.batches) > 0 && c.batches[len(c.batches)-1].FirstOffset >= next {
@@ -95,26 +95,24 @@ func emptied(m *model, s commitlog.Start) *model {
 	return &model{start: s, visible: s.Offset, synced: s.Offset, high: s.Offset, origin: s.Offset, commit: s.Index, keys: m.keys}
 }
 
-// expect is what a crash may leave during a call: the log as it was before, as
-// it would have been after, or, where neither emptied the other, any prefix
-// between the two.
+// expect describes the states that a crash during a call may leave: the log before the call, the log after it,
+// or any prefix between the two. A prefix is allowed only if the call does not empty the log.
 type expect struct {
 	what          string
 	before, after *model
 	emptied       bool
-	damaged       bool // a disk lied as well: what is missing is repaired from the model
+	damaged       bool // the disk is damaged too: missing entries are repaired from the model
 }
 
 func exactly(what string, m *model) expect { return expect{what: what, before: m, after: m} }
 
-// step is an expectation and the operation of the filesystem from which on it
-// holds.
+// step is an expectation and the filesystem operation from which it applies.
 type step struct {
 	op int
 	expect
 }
 
-// history is rising.
+// history is a list of steps in the order of their operations.
 type history []step
 
 func (h history) at(op int) (n int) {
@@ -124,7 +122,7 @@ func (h history) at(op int) (n int) {
 	return n
 }
 
-// longer is the side that has all entries there may be.
+// longer returns the model, before or after, that has all entries that may exist.
 func (e *expect) longer() *model {
 	if e.after.last() > e.before.last() {
 		return e.after
@@ -132,8 +130,7 @@ func (e *expect) longer() *model {
 	return e.before
 }
 
-// match returns the model that a log with this start and last entry is held
-// against, cut to it.
+// match returns the model to compare with a log that has this start and last entry, cut to that range.
 func (e *expect) match(start commitlog.Start, last uint64) (*model, error) {
 	var side *model
 	switch start {

@@ -8,12 +8,12 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// repair damages segments of a closed log, opens it, and puts back what is
-// missing, as from a peer that has all of it committed.
+// repair damages segments of a closed log, opens it, and restores the missing entries, as if from a peer that
+// has committed all of them.
 func (s *session) repair() error {
 	for range 2 {
-		// Behind the damage stands another write, so that it is never taken for a
-		// torn tail, not even where a power loss takes the durable end away.
+		// Another write follows the damage, so that the damage never looks like a torn tail, even if a power
+		// loss removes the durable end.
 		es := s.fresh(1)
 		if err := s.call("append", s.now.with(es), func() error { return s.store1(es) }); err != nil {
 			return err
@@ -34,7 +34,7 @@ func (s *session) repair() error {
 	return s.open(e)
 }
 
-// flipSegment flips a bit of a segment, not in its log's last entry.
+// flipSegment flips a bit of a segment, outside the log's last entry.
 func (s *session) flipSegment() error {
 	var names []string
 	all, err := s.mem.List("/data/log")

@@ -18,7 +18,7 @@ import (
 
 // config is what all sessions of one workload share.
 type config struct {
-	store        bool   // a raftstore, not a log alone
+	store        bool   // use a raftstore, not only a log
 	segmentBytes int64  // small, so that few entries cross segments
 	favour       int    // the call that is made more often than others
 	topicsFrom   uint64 // the first entry whose batches have topics; 0: none
@@ -26,8 +26,7 @@ type config struct {
 	lie          func() lie // nil: the disk is honest
 }
 
-// session is a log or a store on one filesystem, open or not, and what it
-// should be.
+// session is a log or a store on one filesystem, open or not, and its expected state.
 type session struct {
 	cfg   *config
 	mem   *memfs.FS
@@ -35,14 +34,13 @@ type session struct {
 	rng   *rand.Rand
 	log   *commitlog.Log
 	store *raftstore.Store // nil for a log alone
-	fatal error            // that the store reported
-	// sick: the crash was during a repair, and a kill leaves what was repaired in
-	// the page cache alone. A power loss then brings the damage back, where Open
-	// finds it as it did before.
+	fatal error            // the fatal error that the store reported
+	// sick means that the crash came during a repair. A kill leaves the repaired data only in the page cache. A
+	// power loss then brings the damage back, and Open finds it again.
 	sick bool
 
 	now     *model
-	known   uint64 // commit index that the open log was told of
+	known   uint64 // commit index that the open log was given
 	term    uint64
 	variant byte
 	history history
@@ -52,13 +50,13 @@ func newSession(cfg *config, mem *memfs.FS, rng *rand.Rand) *session {
 	return &session{cfg: cfg, mem: mem, rng: rng, disk: newDisk(mem)}
 }
 
-// expect notes what a crash from now on may leave.
+// expect records which states a crash may leave from now on.
 func (s *session) expect(e expect) {
 	e.damaged = e.damaged || s.sick
 	s.history = append(s.history, step{s.mem.Ops(), e})
 }
 
-// open opens what is there, holds it against e, and goes on from what it found.
+// open opens the log, checks it against e, and continues from the state that it found.
 func (s *session) open(e expect) (err error) {
 	e.damaged = e.damaged || s.sick
 	s.expect(e)
@@ -84,10 +82,10 @@ func (s *session) open(e expect) (err error) {
 	return nil
 }
 
-// start opens the log, a damaged one too if it may be.
+// start opens the log. If damaged is set, it accepts a damaged one.
 func (s *session) start(damaged bool) (err error) {
 	if s.cfg.lie != nil {
-		s.disk.lie = s.cfg.lie() // another process, another lie
+		s.disk.lie = s.cfg.lie() // each process gets a new lie
 	}
 	fsys := s.disk
 	if s.cfg.store {
@@ -116,8 +114,7 @@ func (s *session) close() error {
 	return s.log.Close()
 }
 
-// verify holds the open log against e and rewinds it as its owner would. It
-// returns what the log is.
+// verify checks the open log against e and rewinds it as its owner would. It returns the log's model.
 func (s *session) verify(e expect) (*model, error) {
 	m, err := e.match(s.log.Start(), s.log.Last())
 	if err != nil {
@@ -154,7 +151,7 @@ func (s *session) verify(e expect) (*model, error) {
 	return m, s.verifyIndex(m)
 }
 
-// verifyOffsets reads every record batch there is.
+// verifyOffsets reads and checks every record batch.
 func (s *session) verifyOffsets(m *model) error {
 	if v, low := s.log.Visible(), s.log.Lowest(); v != m.visible || low != m.start.Offset {
 		return fmt.Errorf("offsets are [%d, %d), not [%d, %d)", low, v, m.start.Offset, m.visible)
@@ -182,7 +179,7 @@ func (s *session) verifyOffsets(m *model) error {
 	return nil
 }
 
-// verifyStore holds votes and checkpoints against e.
+// verifyStore checks votes and checkpoints against e.
 func (s *session) verifyStore(e expect, m *model) (*model, error) {
 	m = m.clone()
 	m.keys = map[string]string{}
@@ -272,15 +269,13 @@ func describe(e *commitlog.Entry) string {
 	return fmt.Sprintf("{index %d, term %d, type %d, %d bytes, variant %d}", e.Index, e.Term, e.Type, len(e.Data), e.Data[8])
 }
 
-// ended is what a call is reported as that did not return: the store met a
-// fatal fault and ended the goroutine.
+// ended is the error for a call that did not return, because the store met a fatal fault and ended the goroutine.
 type ended struct{ cause error }
 
 func (e *ended) Error() string { return fmt.Sprintf("the store ended the goroutine: %v", e.cause) }
 func (e *ended) Unwrap() error { return e.cause }
 
-// protect runs f on a goroutine of its own, since a store ends those that meet
-// a fatal fault.
+// protect runs f on its own goroutine, because a store ends a goroutine that meets a fatal fault.
 func (s *session) protect(f func() error) error {
 	result := make(chan error, 1) // sent to once
 	go func() {

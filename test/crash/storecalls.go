@@ -25,7 +25,7 @@ func (s *session) vote() error {
 
 var configuration = raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: "n1", Address: "a:1"}}}
 
-// checkpoint covers what is published, as the state machine's does.
+// checkpoint makes a checkpoint of the published entries, as the state machine does.
 func (s *session) checkpoint() error {
 	n := len(s.now.batches)
 	if n == 0 || s.now.batches[n-1].Index <= max(s.now.start.Index, s.now.newest().index) {

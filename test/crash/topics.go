@@ -121,7 +121,7 @@ func (s *session) verifyIndex(m *model) error {
 	return err
 }
 
-// repairOffsets writes the file of the index again in which the log starts, if that is sealed.
+// repairOffsets rewrites the index file in which the log starts, if that file is sealed.
 func (s *session) repairOffsets() error {
 	names, err := s.mem.List("/data/log")
 	if err != nil {

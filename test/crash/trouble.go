@@ -6,9 +6,8 @@ import (
 	"syscall"
 )
 
-// fullDisk makes calls while nothing can be created or allocated. What it
-// refuses changes nothing; but what a store cannot put in place of what it cut
-// ends it.
+// fullDisk makes calls while nothing can be created or allocated. A refused call must change nothing. A store
+// ends, however, if it cannot replace entries that it has cut.
 func (s *session) fullDisk() error {
 	s.disk.full = true
 	defer func() { s.disk.full = false }()
@@ -38,8 +37,8 @@ func (s *session) fullDisk() error {
 	return nil
 }
 
-// badDisk makes calls until a write or a sync of one fails, which ends the
-// process, and opens what that left in the page cache.
+// badDisk makes calls until a write or a sync fails, which ends the process. It then opens the state left in
+// the page cache.
 func (s *session) badDisk() error {
 	if s.rng.IntN(2) == 0 {
 		s.disk.failSync = 1 + s.rng.IntN(4)
