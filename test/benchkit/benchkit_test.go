@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A goal whose verdict is always ok is worth nothing.
+// The verdict must be MISS when a figure misses its target.
 func TestVerdicts(t *testing.T) {
 	for want, got := range map[string]string{
 		"GOAL a/b 0.900 s >=0.85 s ok":     Goal.line("a/b", 0.9, ">=", 0.85, " s"),

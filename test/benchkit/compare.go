@@ -8,23 +8,22 @@ import (
 	"time"
 )
 
-// Contender is one of those that are compared.
+// Contender is one of the systems that are compared.
 type Contender struct {
 	Name string
-	// Measure works for d and tells what it got done.
+	// Measure runs for d and returns the load that it achieved.
 	Measure func(ctx context.Context, d time.Duration) (Load, error)
-	// CPU reads the CPU time that the processes taking part have used, by
-	// column of the table.
+	// CPU returns the CPU time that the processes involved have used, by column of the table.
 	CPU func() ([]time.Duration, error)
 }
 
-// Result is what one measurement of one contender gave.
+// Result is one measurement of one contender.
 type Result struct {
 	Load
 	CPU []time.Duration // by column
 }
 
-// PerSecond is what most goals compare.
+// PerSecond returns the throughput, which most goals compare.
 func PerSecond(r Result) float64 { return r.Load.PerSecond }
 
 // P50 is the median of the calls, in seconds.
@@ -33,17 +32,16 @@ func P50(r Result) float64 { return r.Load.P50.Seconds() }
 // P99 is the 99th percentile of the calls, in seconds.
 func P99(r Result) float64 { return r.Load.P99.Seconds() }
 
-// CPU is the CPU time of a column in microseconds a record, which are seconds a
-// million records.
+// CPU returns a column's CPU time in microseconds per record, which equals seconds per million records.
 func CPU(column int) func(Result) float64 {
 	return func(r Result) float64 { return r.CPU[column].Seconds() * 1e6 / float64(r.Count) }
 }
 
-// Results are the rounds by contender.
+// Results holds the result of each round, by contender.
 type Results map[string][]Result
 
-// Compare measures the contenders in turn and shows the medians in a table;
-// columns name its columns of CPU time.
+// Compare measures the contenders in turn and prints the medians in a table. columns names the table's columns
+// of CPU time.
 func (s Settings) Compare(ctx context.Context, title string, columns []string, contenders []Contender) (Results, error) {
 	about := time.Duration(len(contenders)) * (min(s.Time, warmUp) + time.Duration(s.Rounds)*s.Time)
 	fmt.Fprintf(os.Stderr, "... %s: %d rounds of %d, about %s\n", title, s.Rounds, len(contenders), about.Round(time.Second))
@@ -106,17 +104,16 @@ func row(name string, rs []Result) string {
 	return b.String()
 }
 
-// Bound is a goal of one contender beside another, or what is aimed at next.
+// Bound is a goal, current or future, for the ratio between two contenders.
 type Bound struct {
 	Kind
 	Name            string
 	Of              func(Result) float64
 	Us, Them        string
-	AtLeast, AtMost float64 // the one that is not 0: of the ratio
+	AtLeast, AtMost float64 // limit of the ratio; the one that is not 0 applies
 }
 
-// Hold prints the lines of the bounds. Those between contenders of which one was
-// not measured are left out.
+// Hold prints a line for each bound. It skips a bound if one of its contenders was not measured.
 func (rs Results) Hold(bounds ...Bound) {
 	for _, b := range bounds {
 		us, them := rs[b.Us], rs[b.Them]

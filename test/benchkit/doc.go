@@ -1,7 +1,5 @@
-// Package benchkit is what the benchmark commands have in common: flags, rounds
-// in which everything that is compared has its turn, load, and the lines that
-// goals end in.
+// Package benchkit has the code that the benchmark commands share: flags, rounds that measure each contender in
+// turn, load, and the lines that report goals.
 //
-// It needs nothing but the standard library, since the commands that measure
-// logd beside its peers are modules of their own.
+// It needs only the standard library, because the commands that compare logd with its peers are separate modules.
 package benchkit

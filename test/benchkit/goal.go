@@ -2,17 +2,16 @@ package benchkit
 
 import "fmt"
 
-// Kind tells what has to hold from what is aimed at next.
+// Kind distinguishes goals that must hold from future aims.
 type Kind string
 
 // The kinds of goals.
 const (
 	Goal Kind = "GOAL"
-	Next Kind = "NEXT" // to be had one day; nobody is held to it
+	Next Kind = "NEXT" // a future aim, not a requirement
 )
 
-// AtLeast prints the line of a goal that a figure reaches from below:
-// "GOAL <name> <figure> <target> ok|MISS".
+// AtLeast prints the line of a goal that a figure must reach: "GOAL <name> <figure> <target> ok|MISS".
 func (k Kind) AtLeast(name string, figure, target float64, unit string) {
 	fmt.Println(k.line(name, figure, ">=", target, unit))
 }
@@ -23,7 +22,7 @@ func (k Kind) AtMost(name string, figure, target float64, unit string) {
 }
 
 func (k Kind) line(name string, figure float64, sign string, target float64, unit string) string {
-	verdict := "MISS" // also of a figure that is no number
+	verdict := "MISS" // also if figure is NaN
 	if sign == ">=" && figure >= target || sign == "<=" && figure <= target {
 		verdict = "ok"
 	}

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// Load is what workers got done.
+// Load is the work that workers completed.
 type Load struct {
 	Count     int
 	PerSecond float64
 	P50, P99  time.Duration // of one call
 }
 
-// Run lets workers make calls for d, each one at a time, and waits for the last
-// answer. The first error of a call ends all of them, and is the error.
+// Run lets each worker make one call at a time for d, and waits for the last answer. The first error of a call
+// stops all workers, and Run returns it.
 func Run(ctx context.Context, workers int, d time.Duration, call func(ctx context.Context, worker int) error) (Load, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -44,7 +44,7 @@ func Run(ctx context.Context, workers int, d time.Duration, call func(ctx contex
 	return Timed(slices.Concat(took...), elapsed)
 }
 
-// Timed returns the load of calls that took these times. It sorts them.
+// Timed returns the load of calls with these durations. It sorts all.
 func Timed(all []time.Duration, elapsed time.Duration) (Load, error) {
 	if len(all) == 0 {
 		return Load{}, errors.New("nothing was done in the time")
@@ -58,8 +58,8 @@ func Timed(all []time.Duration, elapsed time.Duration) (Load, error) {
 	}, nil
 }
 
-// Done is what count records that were handled since begun make, when their
-// single times say nothing.
+// Done returns the load of count records handled since begun. It is for records whose individual durations have
+// no meaning.
 func Done(count int, begun time.Time) Load {
 	return Load{Count: count, PerSecond: float64(count) / time.Since(begun).Seconds()}
 }

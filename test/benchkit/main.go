@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Settings are what every benchmark is told by flags.
+// Settings are the flag values that all benchmarks share.
 type Settings struct {
 	Rounds int           // how often each figure is measured
 	Time   time.Duration // how long one measurement takes
@@ -22,7 +22,7 @@ type Settings struct {
 // Figure is something that a command measures.
 type Figure struct {
 	Name  string
-	Extra bool // only when -only names it
+	Extra bool // runs only when -only names it
 	Run   func(context.Context) error
 }
 
@@ -30,17 +30,15 @@ type Figure struct {
 type Command struct {
 	Name  string
 	About string // a sentence for its usage
-	// Settings has the defaults, and after the flags were parsed what they say.
-	// Without a Time there is no -time.
+	// Settings holds the defaults, and the flags' values after parsing. If Time is 0, there is no -time flag.
 	*Settings
 	Figures []Figure
-	// Around, if not nil, runs around all figures: it is where they get what
-	// they share.
+	// Around, if not nil, wraps the run of all figures. It sets up what they share.
 	Around func(ctx context.Context, figures func(context.Context) error) error
 }
 
-// Main parses the flags, those of the command itself among them, measures the
-// figures in turn until one fails or a signal comes, and returns the exit code.
+// Main parses the flags, including the command's own, and measures the figures in turn until one fails or a
+// signal arrives. It returns the exit code.
 func (c *Command) Main() (code int) {
 	var normal, all []string
 	for _, f := range c.Figures {

@@ -6,11 +6,10 @@ import (
 	"math/rand/v2"
 )
 
-// Record is the value of what a client writes, again and again and never the
-// same, of bytes that nothing compresses.
+// Record is the value that a client writes. It is incompressible and differs for each write.
 type Record []byte
 
-// NewRecord makes a record of 8 bytes or more; those of other clients differ.
+// NewRecord returns a record of size bytes, which must be at least 8. Each client gets different bytes.
 func NewRecord(client, size int) Record {
 	var seed [32]byte
 	binary.LittleEndian.PutUint64(seed[:], uint64(client))
@@ -19,7 +18,7 @@ func NewRecord(client, size int) Record {
 	return r
 }
 
-// Next turns it into the client's next record.
+// Next turns r into the client's next record.
 func (r Record) Next() {
 	binary.LittleEndian.PutUint64(r, binary.LittleEndian.Uint64(r)+1)
 }
@@ -27,7 +26,7 @@ func (r Record) Next() {
 // Sizes are the sizes of records that commands measure with.
 var Sizes = []int{100, 1024}
 
-// SizeName is how a size stands in names of goals.
+// SizeName formats a size for the name of a goal.
 func SizeName(size int) string {
 	if size >= 1<<10 {
 		return fmt.Sprintf("%dKiB", size>>10)

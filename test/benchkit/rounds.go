@@ -9,10 +9,9 @@ import (
 // warmUp is how long each contender runs before the first round.
 const warmUp = time.Second
 
-// Interleave measures each of n contenders once a round, in turn, since nothing
-// but neighbouring measurements can be compared on a machine that is shared.
-// Every round begins with the next contender; what came out of the warm-up is
-// thrown away. The result is by contender, then by round.
+// Interleave measures each of n contenders once per round, in turn, because on a shared machine only
+// neighbouring measurements are comparable. Each round begins with the next contender. The warm-up is
+// discarded. The result is indexed by contender, then by round.
 func Interleave[T any](ctx context.Context, s Settings, n int, measure func(ctx context.Context, i int, d time.Duration) (T, error)) ([][]T, error) {
 	got := make([][]T, n)
 	for i := range n {
@@ -36,8 +35,7 @@ func Interleave[T any](ctx context.Context, s Settings, n int, measure func(ctx 
 	return got, nil
 }
 
-// Median is the median of what of makes of each x, of two in the middle the
-// higher one.
+// Median returns the median of of(x) over xs. Of two middle values it returns the higher one.
 func Median[T any](xs []T, of func(T) float64) float64 {
 	v := make([]float64, len(xs))
 	for i, x := range xs {
@@ -47,8 +45,8 @@ func Median[T any](xs []T, of func(T) float64) float64 {
 	return v[len(v)/2]
 }
 
-// Ratio is the median of the ratios that the rounds gave, which moves less than
-// the ratio of the medians while the machine gets faster and slower.
+// Ratio returns the median of the rounds' ratios. When the machine's speed varies, that is steadier than the
+// ratio of the medians.
 func Ratio[T any](as, bs []T, of func(T) float64) float64 {
 	v := make([]float64, len(as))
 	for i := range as {
