@@ -10,8 +10,8 @@ const (
 	warning  = "warning"
 	info     = "info"
 
-	// What one cluster is told from another by. Prometheus leaves out the labels that
-	// there are not: namespace is Kubernetes', cluster whatever the scrape says.
+	// The labels that distinguish clusters. Prometheus ignores absent ones. namespace comes from Kubernetes,
+	// and cluster from the scrape configuration.
 	by = "cluster, namespace, job"
 	// The Prometheus operator puts the namespace before a job.
 	nodes   = `job=~"(.*/)?logd"`
@@ -19,17 +19,17 @@ const (
 
 	// The error budget: one call in a thousand.
 	budget = "0.001"
-	// Codes that are not the caller's doing. A stream's end says little: it ends when
-	// its client goes, and has an alert of its own.
+	// Codes that are not the caller's fault. Streams are left out, because they end when their client leaves
+	// and have their own alert.
 	ourFault = `code=~"Aborted|DataLoss|DeadlineExceeded|Internal|Unavailable|Unknown",` + unary
 	overload = `code="ResourceExhausted",` + unary
 	unary    = `method!~".*Stream|Watch"`
 )
 
-// failed is the rate of unary calls that failed by no doing of their callers, for each
-// of by. more is put into each selector. Proxies and nodes refuse for want of room, which
-// is their doing, and a client that is past its own rate, which is not, with one code: the
-// second is taken off, and of each proxy no more than there is, as rates are estimates.
+// failed returns the rate of unary calls that failed through no fault of their callers, grouped by the labels
+// in by. more is added to each selector. One code covers both a proxy or node that has no room, which counts,
+// and a client over its own rate, which does not. The second kind is subtracted. Rates are estimates, so each
+// proxy's difference is clamped at 0.
 func failed(by, more, window string) string {
 	if by != "" {
 		by += ", "
@@ -41,7 +41,7 @@ func failed(by, more, window string) string {
 			` or 0 * sum by (BY) (rate(logproxy_requests_total{` + unary + `MORE}[WINDOW])))`)
 }
 
-// Rules are all there are.
+// Rules returns all groups of rules.
 func Rules() []Group {
 	return []Group{
 		{Name: "logd.records", Rules: records()},
@@ -84,8 +84,8 @@ func nodeAlerts() []Rule {
 			`sum by (`+by+`) (logd_replica_leader) > 1`,
 			"{{ $labels.job }} has {{ $value }} leaders.",
 			"One cluster cannot have two leaders for a minute. Either two clusters are scraped as one job, or their nodes have been mixed."),
-		// A node counts what it sees while it runs, so the one that sees most is asked. A
-		// roll moves the lead as often as there are voters, if each new leader is next.
+		// A node counts only the changes that it sees while it runs, so the highest count is used. A rolling
+		// restart can move the lead once per voter, if each new leader restarts next.
 		alert(warning, "LogdLeaderFlaps", "1m",
 			`max by (`+by+`) (increase(logd_replica_leader_changes_total[15m])) >= 1 + max by (`+by+`) (max_over_time(logd_replica_voters[15m]))`,
 			"{{ $labels.job }} changed its leader {{ printf \"%.0f\" $value }} times in 15 minutes.",
@@ -185,7 +185,7 @@ func nodeAlerts() []Rule {
 	}
 }
 
-// sharedAlerts are about what both programs have.
+// sharedAlerts returns the alerts that apply to both programs.
 func sharedAlerts() []Rule {
 	const day = 86400
 	end := `logd_tls_not_after_seconds - time() < `

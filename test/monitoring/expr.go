@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// A Selector is a metric in an expression, with what it is matched by.
+// A Selector is a metric in an expression, with its label matchers.
 type Selector struct {
 	Metric   string
 	Matchers string // with braces; empty when there are none
@@ -14,7 +14,7 @@ type Selector struct {
 func (s Selector) String() string { return s.Metric + s.Matchers }
 
 var (
-	// selector finds metrics by how ours, and those of Go programs, begin.
+	// selector finds our metrics, and those of any Go program, by their prefixes.
 	selector = regexp.MustCompile(`\b((?:logd|logproxy|grpc_server|grpc_client|go|process)_\w+|(?:job|instance):[\w:]+|up\b)(\{[^}]*\})?`)
 	matcher  = regexp.MustCompile(`(\w+)\s*(?:=~|!~|!=|=)\s*"[^"]*"`)
 	grouping = regexp.MustCompile(`\b(?:by|without|on|ignoring|group_right|group_left)\s*\(([^)]*)\)`)
@@ -22,7 +22,7 @@ var (
 	word     = regexp.MustCompile(`[A-Za-z_:][\w:]*`)
 )
 
-// Selectors are the metrics of an expression, in order, each once.
+// Selectors returns the metrics of an expression, in order, each once.
 func Selectors(expr string) (all []Selector) {
 	seen := map[Selector]bool{}
 	for _, m := range selector.FindAllStringSubmatch(expr, -1) {
@@ -35,7 +35,7 @@ func Selectors(expr string) (all []Selector) {
 	return all
 }
 
-// Labels are those that a selector matches.
+// Labels returns the labels that the selector matches on.
 func (s Selector) Labels() (all []string) {
 	for _, m := range matcher.FindAllStringSubmatch(s.Matchers, -1) {
 		all = append(all, m[1])
@@ -43,7 +43,7 @@ func (s Selector) Labels() (all []string) {
 	return all
 }
 
-// Groupings are the labels by which an expression aggregates or joins.
+// Groupings returns the labels by which an expression aggregates or joins.
 func Groupings(expr string) (all []string) {
 	for _, m := range grouping.FindAllStringSubmatch(expr, -1) {
 		for l := range strings.SplitSeq(m[1], ",") {
@@ -55,8 +55,7 @@ func Groupings(expr string) (all []string) {
 	return all
 }
 
-// Words are what is left of an expression without its metrics and labels: functions
-// and operators.
+// Words returns the functions and operators of an expression: the words other than metrics and labels.
 func Words(expr string) []string {
 	for _, r := range []*regexp.Regexp{selector, duration, grouping} {
 		expr = r.ReplaceAllString(expr, " ")
@@ -64,7 +63,7 @@ func Words(expr string) []string {
 	return word.FindAllString(expr, -1)
 }
 
-// Anchor is where a page's heading is found, by GitHub's rules for plain ones.
+// Anchor returns the anchor of a heading, by GitHub's rules for plain headings.
 func Anchor(heading string) string {
 	var b strings.Builder
 	for _, r := range strings.ToLower(heading) {

@@ -1,6 +1,6 @@
 package monitoring
 
-// Files are what is made, by path from the top of the repository.
+// Files returns the generated files, by path from the top of the repository.
 func Files() (map[string][]byte, error) {
 	files := map[string][]byte{}
 	var err error

@@ -70,7 +70,7 @@ type (
 		Type string `json:"type"`
 		UID  string `json:"uid"`
 	}
-	// A Panel shows queries, or is a row that heads those below it.
+	// A Panel shows queries, or is a row that heads the panels below it.
 	Panel struct {
 		ID          int          `json:"id"`
 		Type        string       `json:"type"`
@@ -82,7 +82,7 @@ type (
 		Targets     []Target     `json:"targets,omitempty"`
 		FieldConfig *fieldConfig `json:"fieldConfig,omitempty"`
 		Options     any          `json:"options,omitempty"`
-		Panels      any          `json:"panels,omitempty"` // of a row: none, it is open
+		Panels      any          `json:"panels,omitempty"` // empty for a row, which is expanded
 	}
 	gridPos struct {
 		H int `json:"h"`
@@ -117,13 +117,13 @@ type (
 	}
 	step struct {
 		Color string   `json:"color"`
-		Value *float64 `json:"value"` // nil: from below
+		Value *float64 `json:"value"` // nil: no lower bound
 	}
 )
 
 var prometheus = datasource{Type: "prometheus", UID: "${datasource}"}
 
-// JSON is the dashboard's file.
+// JSON returns the content of the dashboard's file.
 func (d Dashboard) JSON() ([]byte, error) {
 	b, err := json.MarshalIndent(d, "", "  ")
 	if err != nil {
@@ -132,10 +132,10 @@ func (d Dashboard) JSON() ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
-// filter stands as @ in the queries below.
+// filter replaces @ in the queries below.
 const filter = `cluster=~"$cluster",job=~"$job",instance=~"$instance"`
 
-// newDashboard lays rows out. build is the metric that every process of the kind has.
+// newDashboard lays out the rows. build is a metric that every process of the program has.
 func newDashboard(uid, title, description, build string, rows []row) Dashboard {
 	d := Dashboard{
 		UID: uid, Title: title, Description: description, Tags: []string{"logd"}, SchemaVersion: 39, Version: 1,
@@ -177,8 +177,7 @@ func newDashboard(uid, title, description, build string, rows []row) Dashboard {
 // width of a dashboard, in Grafana's columns.
 const width = 24
 
-// values is a variable with the values of a label; all is everything, also where
-// there is no such label.
+// values returns a variable with the values of a label. Its choice All also matches series without the label.
 func values(name, label, query string) variable {
 	return variable{
 		Name: name, Label: label, Type: "query", Datasource: &prometheus, Definition: query,
@@ -205,7 +204,7 @@ func targets(queries []query, instant bool) (all []Target) {
 	return all
 }
 
-// graph is a time series from zero.
+// graph returns a time series panel whose axis starts at zero.
 func graph(title, unit, description string, queries ...query) Panel {
 	zero := 0
 	return Panel{
@@ -223,7 +222,7 @@ func graph(title, unit, description string, queries ...query) Panel {
 	}
 }
 
-// stat is one figure. colors are a colour, and then in turn from where on and which.
+// stat returns a panel with one figure. colors is the base colour, followed by pairs of a threshold and its colour.
 func stat(title, unit, description, expr string, colors ...any) Panel {
 	p := Panel{
 		Type: "stat", Title: title, Description: description, GridPos: gridPos{H: 4, W: 4}, Datasource: &prometheus,
@@ -246,7 +245,7 @@ func stat(title, unit, description, expr string, colors ...any) Panel {
 	return p
 }
 
-// names is a stat that shows its legends.
+// names returns a stat panel that shows its legends.
 func names(title, description string, queries ...query) Panel {
 	p := stat(title, "none", description, "")
 	p.GridPos = gridPos{H: 8, W: 8}
@@ -255,7 +254,7 @@ func names(title, description string, queries ...query) Panel {
 	return p
 }
 
-// quantiles are the median and the 99th percentile of a histogram, by labels.
+// quantiles returns queries for the median and the 99th percentile of a histogram, by labels.
 func quantiles(histogram, matchers, by, legend string) []query {
 	if matchers != "" {
 		matchers += ","

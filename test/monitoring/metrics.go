@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// MetricsPage lists every metric. test/metrics holds it against running processes.
+// MetricsPage lists every metric. test/metrics checks it against running processes.
 const MetricsPage = "docs/ops/metrics.md"
 
 // A Metric is what the page says about one metric.

@@ -50,7 +50,7 @@ func metrics(t *testing.T) map[string]monitoring.Metric {
 	return all
 }
 
-// asked is one expression, and where it stands.
+// asked is one expression and the place where it is used.
 type asked struct{ place, expr string }
 
 func expressions() (all []asked) {
@@ -69,10 +69,10 @@ func expressions() (all []asked) {
 	return all
 }
 
-// What a scrape adds to every series.
+// The labels that a scrape adds to every series.
 var ofTheScrape = []string{"job", "instance", "cluster", "namespace"}
 
-// What PromQL understands, as far as it is used.
+// The words of PromQL that the expressions use.
 var ofPromQL = strings.Fields(`sum clamp_min max min count rate increase histogram_quantile min_over_time max_over_time predict_linear
 	absent time vector floor and or on group_right by`)
 
@@ -133,7 +133,7 @@ func TestEveryMetricAndLabelExists(t *testing.T) {
 	}
 }
 
-// A name that is not there must be noticed, whatever it begins with.
+// An unknown name must be noticed, whatever its prefix.
 func TestWhatIsUnknownIsNoticed(t *testing.T) {
 	require.Equal(t, []string{"rate", "acme_total", "and"}, monitoring.Words(`rate(acme_total[5m]) and logd_x`))
 	require.Equal(t, []monitoring.Selector{{"logd_x", ""}, {"up", `{job="logd"}`}},
@@ -201,8 +201,8 @@ func TestLinksOfThePageLeadSomewhere(t *testing.T) {
 	}
 }
 
-// promtool says whether the tests of the rules pass; this, that they are about all of
-// them: each alert has one in which it is silent first, and then fires.
+// promtool checks that the tests of the rules pass. This test checks that they cover every alert: each has a
+// test in which it is silent first and then fires.
 func TestEveryAlertIsTested(t *testing.T) {
 	type sample struct {
 		Labels string
@@ -243,7 +243,7 @@ func TestEveryAlertIsTested(t *testing.T) {
 	}
 }
 
-// firing is how a test of the rules asks what fires.
+// firing is the query with which a test of the rules lists the firing alerts.
 const firing = `count by (alertname) (ALERTS{alertstate="firing"})`
 
 func TestDashboardsAreWhole(t *testing.T) {
@@ -287,8 +287,7 @@ func TestDashboardsAreWhole(t *testing.T) {
 	}
 }
 
-// Grafana is not here to be asked. That a file is JSON with the fields it reads is
-// what can be seen without it.
+// Without Grafana, the test can only check that each file is JSON with the fields that Grafana reads.
 func TestDashboardsAreJSON(t *testing.T) {
 	uids := map[string]bool{}
 	for _, path := range []string{"deploy/grafana/logd.json", "deploy/grafana/logproxy.json"} {

@@ -7,7 +7,7 @@ const (
 	perConsumer = "{{topic}}: {{kind}} {{consumer}}"
 )
 
-// Node is the dashboard of logd.
+// Node returns the dashboard of logd.
 func Node() Dashboard {
 	return newDashboard("logd-node", "logd", "Whether a cluster can write, how fast, and what is wrong with its nodes.", "logd_build_info", []row{
 		{"Can it write", []Panel{
@@ -236,7 +236,7 @@ func Node() Dashboard {
 	})
 }
 
-// gossip is what a program of that name shows of it, besides members.
+// gossip returns the program's panels about gossip, except for its members.
 func gossip(program string) []Panel {
 	of := func(metric string) string {
 		return "sum by (instance) (increase(" + program + metric + "{@}[$__rate_interval]))"
@@ -259,7 +259,7 @@ func gossip(program string) []Panel {
 	}
 }
 
-// throttled is what a program of that name shows of principals and their rates.
+// throttled returns the program's panels about principals and their rates.
 func throttled(program string) []Panel {
 	return []Panel{
 		graph("Principals over their rates", "cps", "Times a principal exceeded a rate in `limits`, and had to wait or was refused.",
@@ -271,7 +271,7 @@ func throttled(program string) []Panel {
 	}
 }
 
-// process is what every process of that program shows.
+// process returns the panels about the program's processes.
 func process(program string) []Panel {
 	return []Panel{
 		graph("Memory", "bytes", "Resident, and Go's heap in use.",

@@ -1,6 +1,6 @@
 package monitoring
 
-// Proxy is the dashboard of logproxy.
+// Proxy returns the dashboard of logproxy.
 func Proxy() Dashboard {
 	return newDashboard("logd-proxy", "logproxy", "The calls that proxies serve, hold and refuse, and the nodes that they use.", "logproxy_build_info", []row{
 		{"Can it serve", []Panel{

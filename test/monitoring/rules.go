@@ -10,7 +10,7 @@ import (
 // Runbook is the page with a section for each alert.
 const Runbook = "docs/ops/monitoring.md"
 
-// runbookURL is where operators read it.
+// runbookURL is where operators read the Runbook.
 const runbookURL = "https://github.com/logd-io/logd/blob/main/" + Runbook + "#"
 
 // A Group is evaluated in order, at one time.
@@ -29,20 +29,20 @@ type Rule struct {
 	Annotations Annotations `yaml:"annotations,omitempty"`
 }
 
-// Labels of an alert. critical: clients are told no, or soon will be, or records are
-// in danger. warning: somebody has to look today. info: worth knowing.
+// Labels of an alert. The severity critical means that clients are refused, or soon will be, or that records
+// are in danger. warning means that an operator must look today. info is worth knowing.
 type Labels struct {
 	Severity string `yaml:"severity,omitempty"`
 }
 
-// Annotations are what whoever is called reads first.
+// Annotations are the text that the operator on call reads first.
 type Annotations struct {
 	Summary     string `yaml:"summary,omitempty"`
 	Description string `yaml:"description,omitempty"`
 	RunbookURL  string `yaml:"runbook_url,omitempty"`
 }
 
-// RulesYAML is the rule file of groups.
+// RulesYAML returns the rule file for groups.
 func RulesYAML(groups []Group) ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteString("# Made by `go test ./test/monitoring -update`; not to be edited.\n")

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/test/monitoring"
 )
 
-// notShown are metrics that are in no panel, and why nobody would look for them there.
+// notShown lists the metrics that are in no panel, each with the reason.
 var notShown = map[string]string{
 	`logd_mirror_.*`: "a mirror has its own page, and alerts",
 
@@ -33,7 +33,7 @@ var notShown = map[string]string{
 	`logproxy_route_tables_total`:                                                                  "what a table changes is shown",
 }
 
-// A metric that nobody shows is one that nobody sees before it is too late.
+// Every metric needs a panel or a reason in notShown, or operators would see it too late.
 func TestEveryMetricIsShown(t *testing.T) {
 	shown := map[string]bool{}
 	for _, d := range []monitoring.Dashboard{monitoring.Node(), monitoring.Proxy()} {

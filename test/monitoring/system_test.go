@@ -75,15 +75,15 @@ var rightlyEmpty = map[string]string{
 	`logproxy_requests_total{method=~".*Stream",code=~"DataLoss|Internal|Unavailable|Unknown"}`: "no stream of this test's fails, and a code that never was has no series",
 }
 
-// afterAFailure are the metrics that have no series until a node has gone.
+// afterAFailure are the metrics that have no series until a node has failed.
 var afterAFailure = []string{"logproxy_watch_failures_total"}
 
-// patience bounds any wait. No claim is made about times.
+// patience bounds every wait. The test does not check timing.
 const patience = 80 * time.Second
 
-// A real Prometheus, with the configuration that is shipped, scrapes a real cluster
-// under load: every query of the dashboards has data, every rule is evaluated, nothing
-// fires; then a node is killed, and that is seen.
+// A real Prometheus with the shipped configuration scrapes a real cluster under load. Every query of the
+// dashboards has data, every rule is evaluated, and no alert fires. Then a node is killed, and the alerts
+// notice.
 func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	prometheus := program(t, "prometheus")
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 3*time.Minute, errors.New("the test took too long"))
@@ -174,7 +174,7 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	}
 	t.Logf("%d queries had data %s after the cluster was begun", total-len(later), time.Since(began).Round(time.Second))
 
-	// Every rule is evaluated, and there is nothing to be told.
+	// Every rule is evaluated, and no alert fires.
 	states := func() map[string]string {
 		var found struct {
 			Groups []struct {
@@ -210,7 +210,7 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 		return nil
 	})
 
-	// A node is killed. What tells of it has to wait for its time, but is seen.
+	// A node is killed. Its alerts become pending, since they fire only after a delay.
 	require.NoError(t, leader.Kill())
 	p.until("the dead node is seen", func() error {
 		now := states()
@@ -238,10 +238,10 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	t.Logf("all %d had, and the killed node was seen, after %s", total, time.Since(began).Round(time.Second))
 }
 
-// ofASlowMachine are alerts that a machine busy with other tests may rightly be near.
+// ofASlowMachine are alerts that may rightly be pending on a machine that is busy with other tests.
 var ofASlowMachine = []string{"LogdSyncSlow", "LogdGossipUnhealthy", "LogproxyHolds", "LogdLeaderFlaps"}
 
-// rules let the nodes join, the proxy's clients do everything, and the harness look on.
+// rules let the nodes join, the proxy's clients do everything, and the harness observe.
 const rules = `p, nodes, *, join
 g, node1, nodes
 g, node2, nodes
@@ -252,7 +252,7 @@ p, proxy1, *, produce
 p, proxy1, *, consume
 `
 
-// work is traffic of every kind that the dashboards show.
+// work starts traffic of every kind that the dashboards show.
 func work(ctx context.Context, t *testing.T, proxy *harness.Proxy) {
 	t.Helper()
 	ctx, stop := context.WithCancel(ctx)
@@ -288,8 +288,7 @@ func work(ctx context.Context, t *testing.T, proxy *harness.Proxy) {
 	})
 }
 
-// mixed are calls that are few: reads of sessions, linearizable ones, offsets, and one
-// that is refused.
+// mixed makes the rarer calls: session reads, linearizable reads, GetOffsets, and a produce that is refused.
 func mixed(ctx context.Context, client logv1.LogClient) {
 	session := metadata.AppendToOutgoingContext(ctx, "logd-session", "watched")
 	tick := time.NewTicker(100 * time.Millisecond)
@@ -309,11 +308,11 @@ func mixed(ctx context.Context, client logv1.LogClient) {
 // server is a Prometheus.
 type server struct {
 	t    *testing.T
-	ctx  context.Context // of the test, which it lives as long as
+	ctx  context.Context // the test's context; the server lives as long as the test
 	base string
 }
 
-// start runs it with the configuration that is shipped: other addresses, a faster pace.
+// start runs Prometheus with the shipped configuration, but with other addresses and shorter intervals.
 func (p *server) start(path string, c *harness.Cluster, proxy *harness.Proxy) {
 	p.t.Helper()
 	dir := p.t.TempDir()
@@ -395,10 +394,10 @@ func (p *server) get(path string, form url.Values, data any) error {
 	return json.Unmarshal(answer.Data, data)
 }
 
-// ofGrafana are its variables, as with All chosen everywhere.
+// ofGrafana replaces Grafana's variables as if All were chosen everywhere.
 var ofGrafana = strings.NewReplacer("$__rate_interval", "10s", "$cluster", ".*", "$job", ".*", "$instance", ".*")
 
-// values asks how many values that are numbers an expression has.
+// values returns how many numeric values an expression has.
 func (p *server) values(expr string) (n int, err error) {
 	var vector struct {
 		Result []struct {
@@ -417,7 +416,7 @@ func (p *server) values(expr string) (n int, err error) {
 	return n, nil
 }
 
-// lacking asks the queries that have not had data yet, and forgets those that have.
+// lacking runs the queries and removes those that have data. It returns an error that lists the rest.
 func (p *server) lacking(queries map[asked]bool) error {
 	var missing []string
 	for a := range queries {
@@ -437,5 +436,5 @@ func (p *server) lacking(queries map[asked]bool) error {
 	return nil
 }
 
-// labelValues is how Grafana is told what to choose from.
+// labelValues matches the query that gives a Grafana variable its choices.
 var labelValues = regexp.MustCompile(`^label_values\((.+), (\w+)\)$`)
