@@ -25,12 +25,12 @@ const (
 	streamers = 4  // each one ProduceStream at a time
 	tails     = 3  // ConsumeStreams that last as long as the load
 	slow      = 4  // ConsumeStreams read a record at a time
-	deaf      = 10 // ConsumeStreams that nobody reads
+	deaf      = 10 // ConsumeStreams that are never read
 	churners  = 2  // a new connection for every two calls
-	leavers   = 4  // calls given up at any moment
+	leavers   = 4  // calls abandoned at a random moment
 )
 
-// ledger is what was produced. A number is produced once.
+// ledger tracks the produced records. Each number is produced once.
 type ledger struct {
 	next atomic.Uint64
 
@@ -55,7 +55,7 @@ func (l *ledger) end() uint64 {
 	return l.highest
 }
 
-// counts are for the line of progress.
+// counts are for the progress line.
 type counts struct {
 	unary, streamed, read, churned, left, hostile, troubles atomic.Uint64
 	longest                                                 atomic.Int64 // of one unary produce, in ns
@@ -68,7 +68,7 @@ func (c *counts) String() string {
 
 type client func(ctx, load context.Context) error
 
-// clients starts those who behave.
+// clients starts the well-behaved clients.
 func (s *soak) clients(do func(string, func(ctx, load context.Context) error)) {
 	var producing sync.WaitGroup
 	quiet := make(chan struct{}) // closed when nothing is produced any more
@@ -107,7 +107,8 @@ func (s *soak) clients(do func(string, func(ctx, load context.Context) error)) {
 	}
 }
 
-// paced calls f n times a second in all of the workers of its kind, until load ends.
+// paced calls f at regular intervals until load ends. If each call handles each records, all workers of one
+// kind together reach half of s.rate.
 func (s *soak) paced(load context.Context, workers, each int, f func() error) error {
 	tick := time.NewTicker(time.Second * time.Duration(workers*each) / time.Duration(max(s.rate/2, 1)))
 	defer tick.Stop()
@@ -266,7 +267,7 @@ func (s *soak) tail(ctx context.Context, quiet <-chan struct{}) error {
 	return err
 }
 
-// stream gives f streams from somewhere in the log, each for a while.
+// stream passes f streams that begin at random offsets, each for a while.
 func (s *soak) stream(ctx, load context.Context, f func(context.Context, uint64, grpc.ServerStreamingClient[logv1.ConsumeResponse]) error) error {
 	for load.Err() == nil {
 		err := func() error {
@@ -318,7 +319,7 @@ func (s *soak) deaf(ctx, load context.Context) error {
 	})
 }
 
-// leave makes calls that it gives up at a moment that it does not choose.
+// leave makes calls and abandons them at a random moment.
 func (s *soak) leave(ctx, load context.Context) error {
 	conn, err := harness.Naive(s.proxy.Addr)
 	if err != nil {
@@ -346,7 +347,7 @@ func (s *soak) leave(ctx, load context.Context) error {
 		switch status.Code(err) {
 		case codes.OK, codes.Canceled, codes.DeadlineExceeded, codes.OutOfRange:
 		default:
-			// Nobody who could answer was found in the little time there was.
+			// The proxy found no node that could answer in the short time.
 			switch apierr.ReasonOf(err) {
 			case apierr.ReasonNotSent, apierr.ReasonNotRead, apierr.ReasonBehind, apierr.ReasonDraining:
 			default:
@@ -359,7 +360,7 @@ func (s *soak) leave(ctx, load context.Context) error {
 	return nil
 }
 
-// wait is a pause that ends with ctx.
+// wait sleeps for d or until ctx ends.
 func wait(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -15,7 +15,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// hostiles starts a client that means harm. What it is told is of no interest.
+// hostiles starts a hostile client. The answers that it gets are ignored.
 func (s *soak) hostiles(do func(string, func(ctx, load context.Context) error)) {
 	do("hostile client", func(_, load context.Context) error {
 		for load.Err() == nil {
@@ -29,7 +29,7 @@ func (s *soak) hostiles(do func(string, func(ctx, load context.Context) error)) 
 }
 
 var attacks = []func(ctx context.Context, addr string){
-	// Many connections that say nothing, or half of what they should.
+	// Many connections that send nothing, or only a part of the preface.
 	func(ctx context.Context, addr string) {
 		for i := range 200 {
 			if c := connect(ctx, addr); c != nil {
@@ -57,7 +57,7 @@ var attacks = []func(ctx context.Context, addr string){
 			}
 		}
 	}),
-	// More streams than there may be, of which nothing is ever read.
+	// More streams than the limit allows, none of which is read.
 	speak(func(ctx context.Context, f *http2.Framer, c net.Conn) {
 		for i := range uint32(1500) {
 			if call(f, 2*i+1, 0) != nil {
@@ -76,7 +76,7 @@ var attacks = []func(ctx context.Context, addr string){
 		for f.WritePing(false, [8]byte{}) == nil && ctx.Err() == nil {
 		}
 	}),
-	// A message that never comes to its end.
+	// A message that never ends.
 	speak(func(ctx context.Context, f *http2.Framer, c net.Conn) {
 		if open(f, 1, 0) == nil {
 			_ = f.WriteData(1, false, []byte{0, 0, 15, 0, 0, 'x'})
@@ -94,8 +94,7 @@ func connect(ctx context.Context, addr string) net.Conn {
 	return c
 }
 
-// speak is an attack by a client that has said hello. It reads what it is told,
-// and looks at none of it.
+// speak returns an attack that begins after the HTTP/2 preface. It reads and discards all answers.
 func speak(attack func(context.Context, *http2.Framer, net.Conn)) func(context.Context, string) {
 	return func(ctx context.Context, addr string) {
 		c := connect(ctx, addr)
@@ -115,7 +114,7 @@ func speak(attack func(context.Context, *http2.Framer, net.Conn)) func(context.C
 	}
 }
 
-// open begins a ConsumeStream, with so many bytes of headers too many.
+// open begins a ConsumeStream with extra additional bytes of headers.
 func open(f *http2.Framer, id uint32, extra int) error {
 	var b bytes.Buffer
 	enc := hpack.NewEncoder(&b)
@@ -124,7 +123,7 @@ func open(f *http2.Framer, id uint32, extra int) error {
 		{Name: ":path", Value: logv1.Log_ConsumeStream_FullMethodName}, {Name: "content-type", Value: "application/grpc"},
 		{Name: "te", Value: "trailers"}, {Name: "x-more", Value: strings.Repeat("x", extra)},
 	} {
-		_ = enc.WriteField(h) // a buffer takes all
+		_ = enc.WriteField(h) // a write to a buffer never fails
 	}
 	const frame = 16 << 10
 	block := b.Bytes()
@@ -139,7 +138,7 @@ func open(f *http2.Framer, id uint32, extra int) error {
 	return err
 }
 
-// call is a whole ConsumeStream from offset 0.
+// call sends a complete request for a ConsumeStream from offset 0.
 func call(f *http2.Framer, id uint32, extra int) error {
 	if err := open(f, id, extra); err != nil {
 		return err

@@ -1,8 +1,7 @@
-// Command soak runs a real cluster for minutes under everything at once: naive
-// producers and consumers of every kind, clients that do not read or mean harm,
-// nodes that are killed and drained. Nobody who behaves may see an error, nothing
-// may be lost, doubled or out of order, and when all have gone the proxy must be
-// what it was at the start.
+// Command soak runs a real cluster for minutes under every kind of stress at once: naive producers and
+// consumers of every kind, clients that do not read or are hostile, and nodes that are killed and drained.
+// Well-behaved clients must see no error. No record may be lost, duplicated or reordered. After all clients
+// have left, the proxy must return to the resources that it used at the start.
 package main
 
 import (

@@ -12,21 +12,21 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// What the proxy may keep of all that it has met, when that has gone.
+// How much more than at the start the proxy may use after all clients have left.
 const (
 	goroutinesKept = 30
 	filesKept      = 10
 	goneWithin     = 3 * time.Minute
 )
 
-// memoryKept is how much of the memory that the load took may not have gone back to
-// the system. The runtime gives it back slowly.
+// memoryKept is how much of the memory that the load took may remain with the proxy. The runtime returns memory
+// to the system slowly.
 const memoryKept = 96 << 20
 
 // progressEvery is how often a line is written.
 const progressEvery = 10 * time.Second
 
-// errVerdict says that the cluster did not do as it must.
+// errVerdict means that the cluster failed the soak.
 var errVerdict = errors.New("failed")
 
 type soak struct {
@@ -78,7 +78,7 @@ func (s *soak) run(ctx context.Context) (err error) {
 	}
 	s.say("three nodes and a proxy, %s leads; seed %d", leader.Name, s.seed)
 
-	// What is made once and stays, such as connections and pools, is not counted.
+	// Warm up, so that things that are created once and stay, such as connections and pools, do not count.
 	if err := s.phase(ctx, 2*time.Second, false); err != nil {
 		return err
 	}
@@ -97,11 +97,11 @@ func (s *soak) run(ctx context.Context) (err error) {
 
 // phase runs all clients for d, with trouble or without, and waits for each of them.
 func (s *soak) phase(ctx context.Context, d time.Duration, trouble bool) error {
-	// Clients stop at the end of load, calls under way at that of ctx: the last ones finish.
+	// Clients stop when load ends. Their calls use ctx, so the last ones finish.
 	load, stop := context.WithTimeout(ctx, d)
 	defer stop()
 	var wg sync.WaitGroup
-	failed := make(chan error, 1) // the first; nobody waits for room
+	failed := make(chan error, 1) // the first error; senders never block
 	do := func(what string, run func(ctx, load context.Context) error) {
 		wg.Go(func() {
 			if err := run(ctx, load); err != nil {
@@ -145,7 +145,7 @@ func (s *soak) progress(ctx, load context.Context) error {
 	}
 }
 
-// settled waits until the proxy's figures stand still.
+// settled waits until the proxy's figures stop changing.
 func (s *soak) settled(ctx context.Context) (v vitals, err error) {
 	still := 0
 	err = every(ctx, time.Second, func() (bool, error) {
@@ -164,7 +164,7 @@ func (s *soak) settled(ctx context.Context) (v vitals, err error) {
 	return v, err
 }
 
-// every calls f at once and then every d, until it says that it is done.
+// every calls f at once and then every d, until f reports that it is done.
 func every(ctx context.Context, d time.Duration, f func() (done bool, err error)) error {
 	tick := time.NewTicker(d)
 	defer tick.Stop()

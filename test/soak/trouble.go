@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// trouble takes one node after the other away and gives it back, each only when all
-// are well: leader and follower in turn, killed and drained.
+// trouble stops and restarts one node at a time, each only when all nodes are healthy. It alternates between
+// leader and follower, and between kill and drain.
 func (s *soak) trouble(ctx, load context.Context) error {
 	rng := rand.New(rand.NewPCG(s.seed, 1))
 	for round := 0; ; round++ {

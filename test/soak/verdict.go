@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// vitals are what the proxy's process takes.
+// vitals are the resources that the proxy's process uses.
 type vitals struct {
 	goroutines, files, memory, connections, calls float64
 }
@@ -59,8 +59,7 @@ func (s *soak) vitals(ctx context.Context) (v vitals, err error) {
 	return v, nil
 }
 
-// verdict holds the logs against what was acknowledged, and the proxy against what
-// it was at the start.
+// verdict compares the logs with the acknowledgements, and the proxy's vitals with those at the start.
 func (s *soak) verdict(ctx context.Context, start vitals) error {
 	var bad []error
 	s.say("waiting until the proxy has let go of everything")
