@@ -27,8 +27,8 @@ type Load struct {
 	Producers int
 	Total     uint64   // the number of records; 0: no limit until Stop
 	Text      []string // lines that the records contain in turn
-	Topics    []string // that the records go to in turn, named as for InTopic; none: the unnamed log
-	Pace      func()   // if set, a producer calls it behind each acknowledgement
+	Topics    []string // topics that the records go to in turn, named as for InTopic; none: the unnamed log
+	Pace      func()   // if set, a producer calls it after each acknowledgement
 
 	next    atomic.Uint64
 	acked   atomic.Uint64

@@ -17,7 +17,7 @@ func records(numbers ...uint64) []*logv1.Record {
 	return recs
 }
 
-// A checker that finds nothing wrong with a wrong log is worth nothing.
+// Check must find the faults of a wrong log.
 func TestCheckFindsWhatIsWrong(t *testing.T) {
 	acked := map[uint64]uint64{7: 0, 3: 1, 5: 2}
 	for name, tc := range map[string]struct {

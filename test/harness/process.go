@@ -67,7 +67,7 @@ func (p *Process) running() bool {
 	}
 }
 
-// Running returns whether the process was started and has not ended.
+// Running reports whether the process was started and has not ended.
 func (p *Process) Running() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -156,7 +156,7 @@ func (p *Process) CPU() (time.Duration, error) {
 	return CPU(p.PID())
 }
 
-// CPU is the user and system time that any process has used.
+// CPU returns the user and system time that the process pid has used.
 func CPU(pid int) (time.Duration, error) { return cpuTime(pid) }
 
 // Tail returns the end of the process's output, at most n lines.
