@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 )
 
-// What the page on security shows of a policy stands in the example.
+// Every policy rule that the page on security shows is in the example.
 func TestTheShownRulesAreTheExamples(t *testing.T) {
 	readme, err := os.ReadFile("../docs/ops/security.md")
 	require.NoError(t, err)

@@ -11,9 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDefectsPageNamesItsTests compares docs/defects.md with the code: a test on
-// the page is in the package it stands behind, and a test named after a defect is
-// in the row of that defect.
+// TestDefectsPageNamesItsTests compares docs/defects.md with the code. Each test on the page is in the package
+// named before it, and each test named after a defect is in that defect's row.
 func TestDefectsPageNamesItsTests(t *testing.T) {
 	page, err := os.ReadFile("../docs/defects.md")
 	require.NoError(t, err)
@@ -59,7 +58,7 @@ func TestDefectsPageNamesItsTests(t *testing.T) {
 	}
 }
 
-// testFunctions are all tests and fuzz targets there are, as "package test".
+// testFunctions returns all tests and fuzz targets, as "package test".
 func testFunctions(t *testing.T) map[string]bool {
 	t.Helper()
 	found := make(map[string]bool)

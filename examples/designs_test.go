@@ -12,9 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// designs are the pages with numbered invariants, and the packages that keep
-// them: what cites a number there, cites that page. strict pages have a test that
-// cites each invariant.
+// designs lists the pages with numbered invariants, and the packages that keep them. A number cited in these
+// packages refers to that page. Each invariant of a strict page is cited by a test.
 var designs = []struct {
 	page     string
 	packages []string

@@ -1,5 +1,4 @@
-// Package examples_test loads every configuration that ships, the way the
-// program it is for would.
+// Package examples_test loads every configuration that ships, as its program would.
 package examples_test
 
 import (
@@ -17,9 +16,8 @@ import (
 
 const deploy = "../deploy"
 
-// TestEveryConfigurationLoads finds the files rather than listing them, so that
-// a new one is loaded too. What a deployment puts into the environment is read
-// from the deployment.
+// TestEveryConfigurationLoads finds the files rather than listing them, so that a new one is loaded too. It
+// reads each deployment's environment variables from the deployment's files.
 func TestEveryConfigurationLoads(t *testing.T) {
 	environs := map[string][][]string{
 		"../deploy/docker/config/node.hcl":   composeEnvirons(t, "node1", "node2", "node3"),
@@ -75,7 +73,7 @@ func TestTheBrokenExampleReportsItsThreeMistakes(t *testing.T) {
 	}
 }
 
-// load reads a file as the program that its name says: a proxy's is called so.
+// load reads a file as its program would. The file's name says which program that is.
 func load(file string, environ []string) error {
 	from := config.From{Paths: []string{file}, Environ: environ}
 	if strings.Contains(filepath.Base(file), "proxy") {
@@ -117,7 +115,7 @@ func parse(t *testing.T, file string, into any) {
 	require.NoError(t, yaml.Unmarshal(text, into))
 }
 
-// composeEnvirons are the environments of services of compose.yaml.
+// composeEnvirons returns the environments of services of compose.yaml.
 func composeEnvirons(t *testing.T, services ...string) [][]string {
 	t.Helper()
 	var compose struct {
@@ -139,8 +137,7 @@ func composeEnvirons(t *testing.T, services ...string) [][]string {
 	return environs
 }
 
-// podEnviron is the environment of the container that runs our agent in the pod
-// called name.
+// podEnviron returns the environment of the container that runs our agent in the pod called name.
 func podEnviron(t *testing.T, file, name string) []string {
 	t.Helper()
 	type container struct {

@@ -28,8 +28,8 @@ type process interface {
 	AdminAddr() string
 }
 
-// TestEveryExampleStarts starts a process with each example as it is, but for the
-// files and addresses, which the environment puts in a place of the test's own.
+// TestEveryExampleStarts starts a process with each example. Environment variables replace only its files and
+// addresses with the test's own.
 func TestEveryExampleStarts(t *testing.T) {
 	for _, file := range configurations(t) {
 		if !strings.HasPrefix(file, "hcl/") || filepath.Base(file) == "broken.hcl" {
@@ -73,8 +73,7 @@ func answers(t *testing.T, addr, path string) bool {
 	return res.Body.Close() == nil && res.StatusCode == http.StatusOK
 }
 
-// certificate is one of the cluster that the examples are of, in variables of the
-// environment.
+// certificate makes a certificate for the examples' cluster, and returns environment variables that name its files.
 func certificate(t *testing.T, role tlsconf.Role, name string, prefixes ...string) (environ []string) {
 	t.Helper()
 	files := tlstest.NewCA(t, "example").Files(t, role, name)

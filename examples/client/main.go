@@ -1,11 +1,11 @@
-// Command client is a naive client of the log: it knows the address of a proxy and
-// the service's generated stub, and nothing of nodes, leaders or failovers. It
-// appends numbered records, reads them back as they come, and counts.
+// Command client is a naive client of the log. It knows the address of a proxy and the service's generated
+// stub, and nothing of nodes, leaders or failovers. It appends numbered records, reads them back as they come,
+// and counts.
 //
 //	acked 1234  read 1234  repeated 0  longest wait 12ms
 //
-// A line a second says how far it is. Told to end, it has what is under way finish,
-// and fails if a record is missing, there twice, or out of turn.
+// It prints its progress once a second. When asked to stop, it finishes the calls in progress. It fails if a
+// record is missing, duplicated or out of order.
 package main
 
 import (
@@ -60,8 +60,8 @@ func or(s, otherwise string) string {
 	return otherwise
 }
 
-// transport is mutual TLS where LOGD_CACERT, LOGD_CERT and LOGD_KEY name the files
-// for it; without them, plaintext, which a proxy speaks on its own machine only.
+// transport returns mutual TLS if LOGD_CACERT, LOGD_CERT and LOGD_KEY name the files for it. Otherwise it
+// returns plaintext, which a proxy accepts only on its own machine.
 func transport() (credentials.TransportCredentials, error) {
 	file := os.Getenv("LOGD_CACERT")
 	if file == "" {
@@ -85,7 +85,7 @@ func transport() (credentials.TransportCredentials, error) {
 // loader makes the load and counts.
 type loader struct {
 	log logv1.LogClient
-	run string // tells its records from those of others, and of its lives before
+	run string // distinguishes its records from those of other clients and earlier runs
 
 	acked, repeated atomic.Uint64
 	longest         atomic.Int64 // nanoseconds from a record's first attempt to its outcome
@@ -93,7 +93,7 @@ type loader struct {
 	read, twice, late atomic.Uint64 // of the records read
 }
 
-// finish is how long what is under way may take at the end.
+// finish is how long calls in progress may take at the end.
 const finish = 30 * time.Second
 
 func load(ctx context.Context, address string, producers, rate int) error {
@@ -101,8 +101,7 @@ func load(ctx context.Context, address string, producers, rate int) error {
 	if err != nil {
 		return err
 	}
-	// A proxy that is away is back in a moment; grpc alone would look for it every two
-	// minutes in the end.
+	// A proxy that is down returns in a moment. By default, gRPC backs off to one attempt every two minutes.
 	soon := backoff.DefaultConfig
 	soon.MaxDelay = time.Second
 	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(creds),
@@ -115,7 +114,7 @@ func load(ctx context.Context, address string, producers, rate int) error {
 	_, _ = rand.Read(id[:]) // never fails
 	l := &loader{log: logv1.NewLogClient(conn), run: hex.EncodeToString(id[:])}
 
-	// life outlives ctx, whose end is only the wish to stop.
+	// life outlives ctx, whose end only asks the client to stop.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	from, err := l.beginning(ctx)
@@ -164,7 +163,7 @@ func (l *loader) String() string {
 		l.acked.Load(), l.read.Load(), l.repeated.Load(), time.Duration(l.longest.Load()).Round(time.Millisecond))
 }
 
-// again is the pause before what failed is tried again.
+// again is the pause before a retry.
 const again = 200 * time.Millisecond
 
 func pause(ctx context.Context, d time.Duration) bool {
@@ -178,7 +177,7 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// beginning is the end of the log as it is now.
+// beginning returns the log's current next offset, where reading begins.
 func (l *loader) beginning(ctx context.Context) (uint64, error) {
 	for said := false; ; said = true {
 		res, err := l.log.GetOffsets(ctx, &logv1.GetOffsetsRequest{})
@@ -194,9 +193,9 @@ func (l *loader) beginning(ctx context.Context) (uint64, error) {
 	}
 }
 
-// produce appends one record after the other until ctx ends. A proxy hides what
-// happens behind it; what is left is the proxy's own end. A call that fails then is
-// repeated under the id it had, and is in the log once all the same.
+// produce appends one record after the other until ctx ends. The proxy hides failures in the cluster, but the
+// proxy itself may stop. A call that fails is repeated with the same request id, so its record is still in the
+// log only once.
 func (l *loader) produce(ctx, life context.Context, p int, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -226,8 +225,7 @@ func (l *loader) produce(ctx, life context.Context, p int, every time.Duration) 
 	}
 }
 
-// tail reads the log on from an offset, and goes by what each producer's next
-// record has to be.
+// tail reads the log from an offset on, and checks that each producer's records come in order.
 func (l *loader) tail(ctx context.Context, from uint64, producers int) {
 	next := make([]int, producers)
 	for ctx.Err() == nil {
@@ -245,7 +243,7 @@ func (l *loader) tail(ctx context.Context, from uint64, producers int) {
 			var run string
 			var p, i int
 			if _, err := fmt.Sscanf(string(res.GetRecord().GetValue()), "%s %d %d", &run, &p, &i); err != nil || run != l.run || p >= producers {
-				continue // somebody else's
+				continue // another client's record
 			}
 			switch {
 			case i < next[p]:

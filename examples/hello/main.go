@@ -17,7 +17,7 @@ func main() {
 	os.Exit(1)
 }
 
-// hello ends with an error: the log goes on.
+// hello returns only on an error, because the log has no end.
 func hello(ctx context.Context) error {
 	conn, err := grpc.NewClient("localhost:8410", grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
