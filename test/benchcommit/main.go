@@ -1,5 +1,5 @@
-// Command benchcommit measures how long a durable commit takes, beside the commit of another
-// version of the programs, on disks of different speed. build.sh makes programs for it.
+// Command benchcommit measures how long a durable commit takes, compared with another version of the programs,
+// on disks of different speed. build.sh builds the programs for it.
 //
 // Every goal ends in a line "GOAL <name> <figure> <target> ok|MISS".
 package main
@@ -26,11 +26,11 @@ const (
 	old     = "old"
 )
 
-// disk is a speed of disks, and what is to hold with it.
+// disk is a disk speed and the goals at that speed.
 type disk struct {
-	slower time.Duration // what each sync takes longer than on this machine's disk
-	alone  float64       // goal for one call at a time, in floors; 0: none
-	many   float64       // goal for p50 with 64 calls in flight, beside the old version
+	slower time.Duration // how much longer each sync takes than on this machine's disk
+	alone  float64       // goal for one call at a time, as a multiple of the floor; 0: none
+	many   float64       // goal for p50 with 64 calls in flight, relative to the old version
 }
 
 var disks = []disk{
@@ -65,7 +65,7 @@ func main() {
 
 func (d disk) name() string { return "sync+" + d.slower.String() }
 
-// cluster is one that is up, with clients of its leader.
+// cluster is a running cluster with clients of its leader.
 type cluster struct {
 	*harness.Cluster
 	clients []logv1.LogClient
@@ -160,8 +160,8 @@ func (b *bench) measure(ctx context.Context, d disk) (err error) {
 	return nil
 }
 
-// floor is the least that a commit can take: one sync, one round trip between nodes, and a
-// call that writes nothing, which is also taken for the round trip.
+// floor returns the least time that a commit can take: one sync, one round trip between nodes, and a call that
+// writes nothing. The time of that call also serves as the estimate of the round trip.
 func (b *bench) floor(ctx context.Context, c *cluster, dir string, d disk) (time.Duration, error) {
 	call, err := benchkit.Run(ctx, 1, b.Time, func(ctx context.Context, _ int) error {
 		_, err := c.clients[0].GetOffsets(ctx, &logv1.GetOffsetsRequest{})

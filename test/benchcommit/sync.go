@@ -11,8 +11,7 @@ import (
 	"github.com/logd-io/logd/test/benchkit"
 )
 
-// syncTime returns the median time of a small write with its sync, into a file that has its
-// space.
+// syncTime returns the median time of a small write and its sync in a preallocated file.
 func syncTime(dir string, d time.Duration) (_ time.Duration, err error) {
 	name := filepath.Join(dir, "sync")
 	f, err := vfs.OS{}.Create(name)
