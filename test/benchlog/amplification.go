@@ -46,8 +46,8 @@ func (f countFile) WriteAt(b []byte, off int64) (int, error) {
 	return n, err
 }
 
-// amplification measures what a node writes to its data directory, frames,
-// offset index, checkpoints and all, for each byte of its records.
+// amplification measures how many bytes a node writes to its data directory per byte of records. That includes
+// frames, the offset index and checkpoints.
 func (b *bench) amplification(ctx context.Context) error {
 	fmt.Printf("\nbytes written to the data directory ÷ bytes of records\n")
 	for _, c := range []struct{ n, size int }{{1, 1024}, {16, 1024}, {64, 1024}, {64, 100}} {
@@ -80,7 +80,7 @@ func (b *bench) amplify(ctx context.Context, n, size int) (ratio float64, err er
 	}
 	total := int64(amplifiedBytes)
 	if n*size < 32<<10 {
-		total /= 8 // small batches take their time
+		total /= 8 // small batches are slow
 	}
 	before := fsys.written.Load()
 	if err := s.produce(ctx, batch(n, size), manyInFlight, total); err != nil {
@@ -92,11 +92,11 @@ func (b *bench) amplify(ctx context.Context, n, size int) (ratio float64, err er
 const (
 	fewRecords, manyRecords = 64, 512
 	allocationBatches       = 5000
-	allocationTarget        = 0.01 // by far less than one a record
+	allocationTarget        = 0.01 // far less than one per record
 )
 
-// allocations measures how many allocations a record costs beyond those of its
-// batch: what batches of many records cost more than batches of few.
+// allocations measures how many allocations a record costs beyond those of its batch. It compares batches of
+// many records with batches of few.
 func (b *bench) allocations(ctx context.Context) error {
 	dir, remove, err := b.temp()
 	if err != nil {

@@ -24,7 +24,7 @@ func records(n, size int) [][]byte {
 	return out
 }
 
-// append measures durable appends: the records of a call are entries of their own.
+// append measures durable appends. Each record of a call is its own entry.
 func (b *bench) append(ctx context.Context) error {
 	cases := []struct {
 		size, batch int

@@ -1,11 +1,9 @@
-// Command benchlog measures the local log beside its peers: hashicorp/raft-wal,
-// tidwall/wal, raft-boltdb, and what a log can at best be, a preallocated file
-// that is written and synced.
+// Command benchlog compares the local log with hashicorp/raft-wal, tidwall/wal, raft-boltdb, and the best case
+// for a log: a preallocated file that is written and synced.
 //
-// It is a module of its own, so that the peers are no dependencies of logd.
-// Whatever is compared runs in turn, slice by slice, and each round gives a
-// ratio; the median of the rounds is the figure. Every goal ends in a line
-// "GOAL <name> <figure> <target> ok|MISS".
+// It is a separate module, so that the peers are not dependencies of logd. The contenders run in turn, slice by
+// slice, and each round gives a ratio. The figure is the median of the rounds. Every goal ends in a line "GOAL
+// <name> <figure> <target> ok|MISS".
 package main
 
 import (
@@ -61,7 +59,7 @@ func (b *bench) around(ctx context.Context, figures func(context.Context) error)
 // one has the room.
 func (b *bench) temp() (string, func(), error) {
 	dir, err := os.MkdirTemp(b.dir, "")
-	return dir, func() { _ = os.RemoveAll(dir) }, err // what is left goes with the whole folder
+	return dir, func() { _ = os.RemoveAll(dir) }, err // leftovers are removed with the parent folder
 }
 
 func median(v []float64) float64 {

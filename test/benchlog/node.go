@@ -25,7 +25,7 @@ type solo struct {
 	ended  chan error // capacity 1: what Run returned
 }
 
-// openSolo opens the node in dir, a new one or one that was there.
+// openSolo opens the node in dir, which may be new or exist already.
 func openSolo(fsys vfs.FS, dir string) (*solo, error) {
 	r, err := replica.Open(replica.Config{
 		ID: soloID, FS: fsys, Dir: dir,
@@ -83,8 +83,8 @@ func batch(n, size int) replica.Batch {
 	return b
 }
 
-// produce appends batches until their records have so many bytes. inFlight is
-// how many are submitted and not yet decided: those that wait share an entry.
+// produce appends batches until their records have total bytes. inFlight is how many batches are submitted and
+// not yet decided. Batches that wait share an entry.
 func (s *solo) produce(ctx context.Context, b replica.Batch, inFlight int, total int64) error {
 	bytes := int64(len(b.Records))
 	var waiting []*replica.Pending

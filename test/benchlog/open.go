@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// smallLog ends as far behind a checkpoint, one every 64 MiB, as any large
-	// log measured here: what lies between is read, whatever the size of the log.
+	// smallLog ends as far after its last checkpoint (one every 64 MiB) as any large log measured here. Opening
+	// reads that part, whatever the size of the log.
 	smallLog        = checkpointEvery + beyond
 	checkpointEvery = replica.CheckpointBytes
 	beyond          = 36 << 20

@@ -84,8 +84,7 @@ func (b *bench) scanRate(ctx context.Context, dir string, i int) (rate float64, 
 	return median(rates), context.Cause(ctx)
 }
 
-// filled makes a log of entries with perEntry records of 1 KiB, published, with
-// a tail cache that holds next to none of it.
+// filled makes a log of published entries with perEntry records of 1 KiB. Its tail cache holds almost none of them.
 func filled(dir string, size int64) (*commitlog.Log, error) {
 	log, err := commitlog.Open(commitlog.Options{FS: vfs.OS{}, Dir: dir, CacheBytes: 1 << 20})
 	if err != nil {
@@ -108,8 +107,7 @@ func filled(dir string, size int64) (*commitlog.Log, error) {
 	return log, log.SyncOffsets()
 }
 
-// fetchAll reads a log by offset from its beginning to its end, into the same memory
-// again and again, as a node does that sends it off.
+// fetchAll reads a whole log by offset. It reuses one buffer, as a node does when it sends records.
 func fetchAll(log *commitlog.Log) (n int, err error) {
 	buf := make([]byte, 2*fetchBytes)
 	room := func(n int) []byte { return buf[:n] }
@@ -126,8 +124,7 @@ func fetchAll(log *commitlog.Log) (n int, err error) {
 	return n, nil
 }
 
-// cold measures fetches of 1 MiB from a log that is in no cache beside reads of
-// its files, 1 MiB at a time.
+// cold compares fetches of 1 MiB from an uncached log with plain reads of its files, 1 MiB at a time.
 func (b *bench) cold(ctx context.Context) error {
 	dir, remove, err := b.temp()
 	if err != nil {

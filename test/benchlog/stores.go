@@ -20,16 +20,14 @@ import (
 
 // store is a log on a disk, as this benchmark needs it.
 type store interface {
-	// append stores the records behind those stored before, each as an entry of
-	// its own, and returns when they are durable.
+	// append stores each record as its own entry at the end of the log, and returns when they are durable.
 	append(records [][]byte) error
 	// scan reads every entry in order and returns how many there are.
 	scan() (int, error)
 	io.Closer
 }
 
-// contenders are what is measured, the log itself second: it is compared with
-// the first.
+// contenders are the stores to measure. The commit log is second, and is compared with the first.
 var contenders = []struct {
 	name string
 	open func(dir string) (store, error)
@@ -46,8 +44,7 @@ const (
 	theOurs = 1
 )
 
-// rawFile is what a log can at best be: one write and one fdatasync a batch into
-// a file that has its blocks.
+// rawFile is the best case for a log: one write and one fdatasync per batch into a preallocated file.
 type rawFile struct {
 	dir   string
 	n     int
@@ -142,7 +139,7 @@ func openRaftWAL(dir string) (store, error) {
 }
 
 func openBolt(dir string) (store, error) {
-	// It warns of its own size with the standard logger.
+	// The store warns about its own size through the standard logger.
 	log.SetOutput(io.Discard)
 	s, err := boltdb.New(boltdb.Options{Path: filepath.Join(dir, "bolt"), MsgpackUseNewTimeFormat: true})
 	return &raftLog{LogStore: s, Closer: s, next: 1}, err

@@ -50,7 +50,7 @@ func (b *bench) topics(ctx context.Context) error {
 type topicLog struct {
 	dir    string
 	log    *commitlog.Log
-	last   uint64 // entry
+	last   uint64 // index of the last entry
 	heads  []commitlog.Chain
 	random *rand.Rand
 	buf    []byte
@@ -104,7 +104,7 @@ func timed(n int, unit time.Duration, f func() error) func() (float64, error) {
 	}
 }
 
-// fill writes the log, and prints what a batch took.
+// fill writes the log, and prints the time per batch.
 func (t *topicLog) fill() error {
 	if err := t.open(); err != nil {
 		return err
@@ -139,7 +139,7 @@ func (t *topicLog) fill() error {
 	return t.log.SyncOffsets()
 }
 
-// open opens the log as a node does that has a checkpoint at its end.
+// open opens the log like a node that has a checkpoint at the log's end.
 func (t *topicLog) open() (err error) {
 	t.log, err = commitlog.Open(commitlog.Options{FS: vfs.OS{}, Dir: t.dir, CacheBytes: 1 << 20, VerifiedTo: t.last})
 	return err
