@@ -1,5 +1,5 @@
-// Command benchmirror measures logd mirror beside a ProduceStream into the target whose records another
-// connection reads from the source.
+// Command benchmirror compares logd mirror with a plain copy, in which one connection reads the source and a
+// ProduceStream writes the records to the target.
 //
 // Every goal ends in a line "GOAL <name> <figure> <target> ok|MISS".
 package main
@@ -34,7 +34,7 @@ type site struct {
 	leader *client.Client
 }
 
-// round is what both contenders reached, in records a second.
+// round holds the rates of both contenders in records per second, and the mirror's memory.
 type round struct{ stream, mirror, memory float64 }
 
 func main() {

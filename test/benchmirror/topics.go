@@ -17,7 +17,7 @@ const (
 	idleTime   = 10 * time.Second
 )
 
-// manyTopics prints what a mirror of 10,000 topics takes to begin, to idle and to promote.
+// manyTopics prints the cost for a mirror of 10,000 topics to start, to idle and to promote.
 func manyTopics(ctx context.Context, from, to *site) (err error) {
 	for first := 0; first < topicCount; first += partCount {
 		parts := make([]*logv1.TopicRecords, partCount)
