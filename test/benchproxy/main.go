@@ -1,13 +1,10 @@
-// Command benchproxy measures what a proxy between naive clients and a durable
-// cluster of three real processes costs: logproxy, and in its place nginx and
-// haproxy, which take plaintext on loopback and speak mTLS to a node as it does,
-// beside the same clients straight on that node.
+// Command benchproxy measures the cost of a proxy between naive clients and a durable cluster of three real
+// processes. It measures logproxy, nginx and haproxy, which all take plaintext on loopback and speak mTLS to a
+// node. The baseline is the same clients connected directly to that node.
 //
-// The same code with as many connections drives all of them, in turn, on the
-// CPUs that they share. After each window the records that were acknowledged are
-// counted in the log, and the last ones read; one error fails the run. Every
-// goal ends in a line "GOAL <name> <figure> <target> ok|MISS", and what is aimed
-// at next in one that begins with NEXT.
+// The same code drives each of them in turn, with the same number of connections, on shared CPUs. After each
+// window it counts the acknowledged records in the log and reads the last ones. One error fails the run. Every
+// goal ends in a line "GOAL <name> <figure> <target> ok|MISS". The line of a future aim begins with NEXT.
 package main
 
 import (
@@ -24,8 +21,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// heartbeat is longer than by default, so that a machine that is busy does not
-// change the leader in the middle. It costs nothing that is measured.
+// heartbeat is longer than the default, so that a busy machine does not change the leader during a run. It does
+// not affect the measurements.
 const heartbeat = time.Second
 
 func main() {

@@ -19,8 +19,8 @@ const (
 	memoryRecord = 1024
 )
 
-// memory measures what logproxy has resident: before it has a client, and at
-// most with 64 of them, each with a connection of its own.
+// memory measures the resident memory of logproxy before it has a client, and its peak with 64 clients, each
+// with its own connection.
 func (b *bench) memory(ctx context.Context, w *world) error {
 	idle, err := w.proxy.Memory()
 	if err != nil {

@@ -25,7 +25,7 @@ func (b *bench) besideOld(ctx context.Context, w *world) error {
 	if err := old.Start(); err != nil {
 		return fmt.Errorf("%w; make old OLD=<commit> builds it", err)
 	}
-	// Both begin in front of a cluster that is up, so that their idle memory compares.
+	// Both proxies start in front of a running cluster, so that their idle memory is comparable.
 	if err := errors.Join(w.proxy.Kill(), w.proxy.Start(), w.Ready(ctx)); err != nil {
 		return err
 	}

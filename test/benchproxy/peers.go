@@ -18,7 +18,7 @@ var configs embed.FS
 // peerHost is where the peers listen, on the network of the cluster.
 var peerHost = map[string]int{nginx: 201, haproxy: 202}
 
-// peerConfig is what the configuration of a peer is made from.
+// peerConfig has the values for the configuration of a peer.
 type peerConfig struct {
 	Dir      string // the peer's own
 	Listen   string // host:port of the plaintext listener

@@ -39,13 +39,12 @@ func (b *bench) produceStream(ctx context.Context, w *world) error {
 	return nil
 }
 
-// readRate is roughly how many records a second a consumer reads; with it the
-// log is long enough for a measurement.
+// readRate is roughly how many records per second a consumer reads. It determines how long the log must be for
+// a measurement.
 var readRate = map[int]int{100: 600_000, 1024: 250_000}
 
-// consumeStream measures one consumer that reads a part of the log over and
-// over, from the same follower in every case: the other one is killed, so that
-// logproxy has no choice.
+// consumeStream measures one consumer that reads a part of the log repeatedly. All targets read from the same
+// follower. The other follower is killed, so that logproxy has no choice.
 func (b *bench) consumeStream(ctx context.Context, w *world) error {
 	follower, other := w.followers[0], w.followers[1]
 	targets, err := b.open(ctx, w, follower, 1)

@@ -29,9 +29,8 @@ type target struct {
 	proxy *harness.Process // nil when there is none
 }
 
-// open opens the ways to node, the straight one first. conns is how many
-// connections each has. The proxy of ours finds the node by itself: it is up to
-// the caller that it does.
+// open opens the targets that lead to node, the direct one first. conns is how many connections each has.
+// logproxy chooses its node by itself, so the caller must make sure that it chooses this one.
 func (b *bench) open(ctx context.Context, w *world, node *harness.Node, conns int) ([]*target, error) {
 	var targets []*target
 	for _, name := range allTargets {
@@ -98,7 +97,7 @@ func (t *target) ready(ctx context.Context) error {
 	return nil
 }
 
-// contenders are the targets, each measured by measure.
+// contenders returns the targets as contenders, each measured by measure.
 func (w *world) contenders(targets []*target, measure func(context.Context, *target, time.Duration) (benchkit.Load, error)) []benchkit.Contender {
 	var cs []benchkit.Contender
 	for _, t := range targets {

@@ -51,7 +51,7 @@ func (b *bench) unary(ctx context.Context, w *world) error {
 	return nil
 }
 
-// client is one that makes a call at a time.
+// client makes one call at a time.
 type client struct {
 	logv1.LogClient
 	record benchkit.Record
@@ -87,8 +87,7 @@ func (c *client) produce(ctx context.Context) error {
 	return nil
 }
 
-// produceUnary lets n clients of t produce for d. way leads straight to the
-// leader, to look into the log.
+// produceUnary lets n clients of t produce for d. way leads directly to the leader, and is used to check the log.
 func (w *world) produceUnary(ctx context.Context, way, t *target, n, size int, d time.Duration) (benchkit.Load, error) {
 	from, err := w.next(ctx, way)
 	if err != nil {
@@ -117,7 +116,7 @@ func (w *world) produceUnary(ctx context.Context, way, t *target, n, size int, d
 	return load, nil
 }
 
-// counted makes sure that since from the log grew by what was acknowledged.
+// counted checks that the log has grown by acked records since offset from.
 func (w *world) counted(ctx context.Context, way *target, from uint64, acked int) error {
 	next, err := w.next(ctx, way)
 	if err != nil {

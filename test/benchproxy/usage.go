@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// The columns of CPU time: who takes part in a measurement.
+// The columns of CPU time: the processes that take part in a measurement.
 const (
 	leaderCPU = iota
 	followersCPU
@@ -17,7 +17,7 @@ const (
 
 var columns = []string{"leader", "followers", "proxy", "clients"}
 
-// usage reads the CPU clocks of all who take part, with proxy if it is not nil.
+// usage reads the CPU clocks of all processes that take part, including proxy if it is not nil.
 func (w *world) usage(proxy *harness.Process) ([]time.Duration, error) {
 	used := make([]time.Duration, len(columns))
 	add := func(column, pid int) error {

@@ -32,9 +32,8 @@ func (w *world) close() error {
 	return errors.Join(errs...)
 }
 
-// onlyMutualTLS makes sure that the leader answers nobody without a certificate.
-// Whatever gets answers from it through a proxy then proves that the proxy does
-// mutual TLS.
+// onlyMutualTLS checks that the leader refuses clients without a certificate. An answer through a proxy then
+// proves that the proxy uses mutual TLS.
 func (w *world) onlyMutualTLS(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -63,13 +62,13 @@ func (w *world) onlyMutualTLS(ctx context.Context) error {
 	return nil
 }
 
-// next is the offset that the leader, to which way leads, gives next.
+// next returns the leader's next offset. way must lead to the leader.
 func (w *world) next(ctx context.Context, way *target) (uint64, error) {
 	resp, err := logv1.NewLogClient(way.conns[0]).GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 	return resp.GetNext(), err
 }
 
-// readers is how many streams of records node n has been asked for.
+// readers returns how many streams of records node n has been asked for.
 func (w *world) readers(ctx context.Context, n *harness.Node) (float64, error) {
 	text, err := harness.Get(ctx, "http://"+n.Admin+"/metrics")
 	if err != nil {
