@@ -1,3 +1,3 @@
-// Package browser looks at the admin pages with a real browser: Debian's chromium,
-// through chromedp. It is a module of its own, so that the programs' has none of that.
+// Package browser tests the admin pages with a real browser: Debian's chromium, through chromedp. It is a
+// separate module, so that the programs do not depend on chromedp.
 package browser

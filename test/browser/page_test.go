@@ -37,15 +37,15 @@ import (
 
 var update = flag.Bool("update", false, "write the pictures of docs/images")
 
-const bound = 2 * time.Minute // a machine that hangs, not a claim
+const bound = 2 * time.Minute // only catches a hang; not a claim about speed
 
-// pictureMost is how large a picture of the documents may be.
+// pictureMost is the size limit of a picture for the documentation.
 const pictureMost = 150 << 10
 
 // step is something done in a tab.
 type step = chromedp.Action[chromedp.Void]
 
-// command is a command of the browser's protocol as a step.
+// command wraps a command of the browser's protocol as a step.
 func command[P, R any](cmd cdp.Command[P, R], params P) step {
 	return func(ctx context.Context, t *chromedp.Target) (chromedp.Void, error) {
 		_, err := cdp.Call(ctx, t, cmd, params)
@@ -65,11 +65,11 @@ type tab struct {
 	t               *testing.T
 
 	mu       sync.Mutex
-	problems []string // said on the console, or asked of another origin; guarded by mu
+	problems []string // console messages and requests to another origin; guarded by mu
 	asked    int      // requests; guarded by mu
 }
 
-// browser is a headless Chromium; the test is skipped where there is none.
+// browser starts a headless Chromium. It skips the test if there is none.
 func browser(t *testing.T) context.Context {
 	t.Helper()
 	path := ""
@@ -99,7 +99,7 @@ func browser(t *testing.T) context.Context {
 	return ctx
 }
 
-// open is a new tab at url, with do done before it.
+// open opens a new tab, runs the steps in do, and loads url.
 func open(t *testing.T, b context.Context, url string, do ...step) *tab {
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(b)
@@ -151,7 +151,7 @@ func (tb *tab) run(steps ...step) {
 	require.NoError(tb.t, chromedp.Do(ctx, steps...))
 }
 
-// eval is the value of a JavaScript expression.
+// eval returns the value of a JavaScript expression.
 func eval[T any](tb *tab, js string) T {
 	tb.t.Helper()
 	ctx, cancel := context.WithTimeout(tb, bound)
@@ -173,9 +173,9 @@ func (tb *tab) until(what, js string) {
 }
 
 const (
-	// answer is what a question of the page has as its answer.
+	// answer is a function that returns the page's answer to one of its questions.
 	answer = `((q) => [...document.querySelectorAll('#answers > div')].find((d) => d.querySelector('dt').textContent === q)?.querySelector('.text').textContent)`
-	// cell is the text of a node's cell by its column.
+	// cell is a function that returns the text in a node's row and a column.
 	cell = `((node, column) => {
 		const at = [...document.querySelectorAll('#nodes thead th')].findIndex((h) => h.textContent === column);
 		const row = [...document.querySelectorAll('#nodes tbody tr')].find((r) => r.children[0].textContent.startsWith(node + '.'));
@@ -184,7 +184,7 @@ const (
 	load = `((what) => [...document.querySelectorAll('#load tbody tr')].find((r) => r.children[0].textContent.startsWith(what))?.children[2].textContent)`
 )
 
-// start is a cluster with a leader, and a client of its proxy.
+// start returns a cluster with a leader, and a client of its proxy.
 func start(t *testing.T) (*devcluster.Cluster, logv1.LogClient) {
 	t.Helper()
 	c, err := devcluster.Start(devcluster.Options{AnyPort: true, Heartbeat: time.Second, Version: "v1.0.0"})
@@ -231,7 +231,7 @@ func traffic(t *testing.T, client logv1.LogClient) {
 	}
 }
 
-// A person looks at the page while the leader dies, and comes back.
+// A person looks at the page while the leader dies and comes back.
 func TestSystemPageShowsALeaderDie(t *testing.T) {
 	b := browser(t)
 	c, client := start(t)
@@ -244,7 +244,7 @@ func TestSystemPageShowsALeaderDie(t *testing.T) {
 	tb.until("the leader", fmt.Sprintf(`%s('Leader') === %q`, answer, leader.Name))
 	tb.until("writes", answer+`('You can write') === 'Yes' && `+answer+`('You can read') === 'Yes'`)
 
-	// A record that would be markup arrives in the tail, as text.
+	// A record that contains markup appears in the tail as text.
 	const nasty = `<img src=x onerror="document.title='owned'"><script>document.title='owned'</script>`
 	_, err := client.Produce(t.Context(), &logv1.ProduceRequest{Record: &logv1.Record{Key: []byte(nasty), Value: []byte(nasty)}})
 	require.NoError(t, err)
@@ -258,8 +258,8 @@ func TestSystemPageShowsALeaderDie(t *testing.T) {
 	tb.until("more of the tail", `document.querySelectorAll('#tail .offset').length > 10`)
 	tb.until("certificates", fmt.Sprintf(`/ days$/.test(%s(%q, 'Certificate'))`, cell, leader.Name))
 
-	// One that follows late is shown to be behind, by more than what comes between two words
-	// of where everybody is.
+	// A follower that lags is shown as behind, by more than the records that arrive between two reports of the
+	// nodes' positions.
 	var late *devcluster.Node
 	for _, n := range c.Nodes() {
 		if n != leader {
@@ -281,7 +281,7 @@ func TestSystemPageShowsALeaderDie(t *testing.T) {
 	tb.until("that it is back", fmt.Sprintf(`%s(%q, 'State') === 'ok'`, cell, leader.Name))
 	tb.clean()
 
-	// Paused, it stays as it is; let go, it goes on.
+	// The page stands still while paused, and continues when resumed.
 	tb.run(chromedp.Click(chromedp.CSS("#pause")))
 	require.Equal(t, "true", eval[string](tb, `document.getElementById('pause').getAttribute('aria-pressed')`))
 	require.Regexp(t, `^Paused at `, eval[string](tb, `document.getElementById('link').textContent`))
@@ -301,7 +301,7 @@ func TestSystemPageShowsALeaderDie(t *testing.T) {
 	}
 }
 
-// picture takes one of the whole page as it is with traffic.
+// picture takes a screenshot of the whole page under traffic.
 func picture(t *testing.T, tb *tab, scheme, name string) {
 	t.Helper()
 	tb.run(
@@ -345,7 +345,7 @@ func squeeze(shot []byte) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// Whoever has no mouse, or no screen, gets everywhere, and everything has a name.
+// A user without a mouse or a screen can reach everything, and everything has a name.
 func TestSystemPageIsAccessible(t *testing.T) {
 	b := browser(t)
 	c, _ := start(t)
@@ -379,8 +379,7 @@ func TestSystemPageIsAccessible(t *testing.T) {
 		require.Empty(t, eval[[]string](tb, `[...document.querySelectorAll('[id]')].map((e) => e.id).filter((id, i, all) => all.indexOf(id) !== i)`), "ids twice")
 		require.Empty(t, eval[[]string](tb, `[...document.querySelectorAll('[tabindex]')].filter((e) => e.tabIndex > 0).map((e) => e.id)`), "no order of its own")
 
-		// By keyboard: the way past the top first, then in the order of the page, and
-		// where one is can be seen.
+		// The keyboard reaches the skip link first, then the rest in the order of the page. The focus is visible.
 		var order []string
 		for range 40 {
 			tb.run(chromedp.KeyEvent(kb.Tab))
@@ -403,14 +402,14 @@ func TestSystemPageIsAccessible(t *testing.T) {
 		tb.run(chromedp.Focus(chromedp.CSS(".skip")), chromedp.KeyEvent(kb.Enter))
 		require.Equal(t, "main", eval[string](tb, `document.activeElement.id`), "the skip link")
 
-		// On a phone nothing has to be scrolled sideways but tables (WCAG 2.2, 1.4.10).
+		// On a phone only tables need horizontal scrolling (WCAG 2.2, 1.4.10).
 		tb.run(size(320, 640, true))
 		require.LessOrEqual(t, eval[int](tb, `document.documentElement.scrollWidth`), 320, url)
 		tb.clean()
 	}
 }
 
-// Without JavaScript the page is all there, as of when it was asked for.
+// Without JavaScript the page is complete, and shows the state at the time of the request.
 func TestSystemPageWithoutJavaScript(t *testing.T) {
 	b := browser(t)
 	c, _ := start(t)
