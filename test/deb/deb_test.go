@@ -22,7 +22,7 @@ import (
 
 const repo = "../.."
 
-// patience ends what hangs.
+// patience bounds a wait that hangs.
 const patience = 90 * time.Second
 
 var programs = []string{"logd", "logproxy"}
@@ -49,7 +49,7 @@ func output(t *testing.T, argv ...string) string {
 	return string(out)
 }
 
-// TestMain has the programs built once, and not for each package.
+// TestMain builds the programs once, and not for each package.
 func TestMain(m *testing.M) {
 	if out, err := exec.Command("make", "-s", "-C", repo, "build").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "make build: %v\n%s", err, out)
@@ -58,7 +58,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// packages makes both, of a version, and answers their files by name.
+// packages builds both packages with the version, and returns their contents by name.
 func packages(t *testing.T, version string) map[string][]byte {
 	t.Helper()
 	output(t, "make", "-s", "-C", repo, "-o", "build", "deb", "DEB_VERSION="+version)
@@ -73,7 +73,7 @@ func packages(t *testing.T, version string) map[string][]byte {
 	return made
 }
 
-// What is in the packages, and that they are the same whenever they are made.
+// The packages have the expected files, and their builds are reproducible.
 func TestSystemDebContents(t *testing.T) {
 	needs(t, "dpkg-deb")
 	first := packages(t, "1.2.3")
@@ -113,8 +113,8 @@ drwxr-x--- root/root /etc/NAME/tls/
 	}
 }
 
-// A machine's life with the packages: installed, filled in as README.Debian has it,
-// run as their user, upgraded with what was changed kept, removed, purged.
+// The packages are installed, configured as README.Debian says, run as their user, upgraded with local changes
+// kept, removed and purged.
 func TestSystemDebLifecycle(t *testing.T) {
 	needs(t, "dpkg", "adduser", "systemd-analyze", "unshare", "nsenter")
 	r := newRoot(t)
@@ -123,7 +123,7 @@ func TestSystemDebLifecycle(t *testing.T) {
 			r.write("/tmp/"+name+"_"+version+".deb", "0644", bytes.NewReader(content))
 		}
 	}
-	// A service manager that writes down what it is told.
+	// A fake service manager that records its commands.
 	r.sh("mkdir -p /run/systemd/system && rm -f /usr/bin/systemctl /bin/systemctl")
 	r.write("/usr/bin/systemctl", "0755", strings.NewReader("#!/bin/sh\necho \"$*\" >>/tmp/told\n"))
 	told := func() string {
@@ -142,12 +142,12 @@ func TestSystemDebLifecycle(t *testing.T) {
 `, r.stat("/var/lib/logd", "/var/lib/logproxy", "/etc/logd/tls", "/etc/logproxy/tls", "/etc/logd/logd.hcl"))
 	for _, name := range programs {
 		require.Regexp(t, `:/usr/sbin/nologin\n$`, r.run("getent", "passwd", name))
-		r.run(name, "validate", "-no-files", "/etc/"+name+"/"+name+".hcl") // as it comes
+		r.run(name, "validate", "-no-files", "/etc/"+name+"/"+name+".hcl") // as shipped
 		unit := "/usr/lib/systemd/system/" + name + ".service"
 		require.Empty(t, r.run("systemd-analyze", "verify", "--man=no", unit))
-		// A panic ends a Go program with 2, as a wrong command line does.
+		// A Go program exits with 2 on a panic, and also on a wrong command line.
 		require.NotContains(t, r.run("cat", unit), "\nRestartPreventExitStatus")
-		// In tenths. Most of what is left is that it is on the network.
+		// The threshold is in tenths. Most of the remaining exposure comes from network access.
 		r.run("systemd-analyze", "security", "--offline=true", "--threshold=15", "--no-pager", unit)
 		require.Contains(t, r.run("zcat", "/usr/share/man/man8/"+name+".8.gz"), ".SH FILES")
 		require.Equal(t, r.run("/usr/bin/"+name, "completion", "bash"), r.run("cat", "/usr/share/bash-completion/completions/"+name))
@@ -176,7 +176,7 @@ func TestSystemDebLifecycle(t *testing.T) {
 	r.fails("test", "-e", "/usr/bin/logd")
 	require.Equal(t, edited, r.sh("cat /etc/logd/logd.hcl"), "removing is not purging")
 
-	// A purge takes what the package brought. Records and keys it did not bring.
+	// A purge removes what the package installed. It leaves records and keys.
 	r.sh("touch /var/lib/logproxy/cluster")
 	out = r.run("dpkg", "--purge", "logd", "logproxy")
 	r.fails("test", "-e", "/var/lib/logproxy")
@@ -194,8 +194,7 @@ func TestSystemDebLifecycle(t *testing.T) {
 	}
 }
 
-// readme runs the commands that a package's README.Debian shows; what is waited for is up
-// to who calls it.
+// readme runs the commands that a package's README.Debian shows, except logd wait. Waiting is up to the caller.
 func (r *root) readme(name string) {
 	r.t.Helper()
 	text := r.run("cat", "/usr/share/doc/"+name+"/README.Debian")
@@ -206,8 +205,7 @@ func (r *root) readme(name string) {
 	r.sh(strings.Replace(commands, "\n    logd wait", "", 1))
 }
 
-// agent runs the node that was set up, as its user, until it can serve: alone, since
-// there are no others.
+// agent runs the configured node as its user until it can serve. The node runs alone, since there are no others.
 func (r *root) agent() {
 	r.t.Helper()
 	argv := r.command("setpriv", "--reuid=logd", "--regid=logd", "--clear-groups", "env",

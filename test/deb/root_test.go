@@ -14,11 +14,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// root is this machine, as a chroot sees it in which everything may be changed:
-// what is written goes to memory, and is gone with the test.
+// root is a chroot view of this machine in which everything may be changed. Writes go to memory, and vanish
+// when the test ends.
 type root struct {
 	t   *testing.T
-	pid int // of what holds the mounts
+	pid int // of the process that holds the mounts
 }
 
 // The first lines make the overlay; the last waits for the end of the test.
@@ -64,7 +64,7 @@ func (r *root) command(argv ...string) *exec.Cmd {
 	return cmd
 }
 
-// run answers all that the command wrote; it must succeed.
+// run runs a command that must succeed, and returns its output.
 func (r *root) run(argv ...string) string {
 	r.t.Helper()
 	out, err := r.command(argv...).CombinedOutput()
@@ -77,7 +77,7 @@ func (r *root) sh(script string) string {
 	return r.run("sh", "-euc", script)
 }
 
-// fails answers what a command wrote that must not succeed.
+// fails runs a command that must fail, and returns its output.
 func (r *root) fails(argv ...string) string {
 	r.t.Helper()
 	out, err := r.command(argv...).CombinedOutput()
@@ -94,7 +94,7 @@ func (r *root) write(path, mode string, content io.Reader) {
 	require.NoError(r.t, err, "%s: %s", path, out)
 }
 
-// stat answers mode, owner, group and name of what is there.
+// stat returns the mode, owner, group and name of each path.
 func (r *root) stat(paths ...string) string {
 	r.t.Helper()
 	return r.run(append([]string{"stat", "-c", "%a %U:%G %n"}, paths...)...)
