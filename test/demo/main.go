@@ -1,6 +1,6 @@
-// Command demo shows the main job with real processes: three storage nodes and
-// one proxy; naive producers and tails of three topics on the proxy; and a leader that is
-// killed twice. It ends with one line of figures, and fails when one is wrong.
+// Command demo shows the main job with real processes. It runs three storage nodes and one proxy, with naive
+// producers and tails of three topics on the proxy, and kills the leader twice. It ends with one line of
+// figures, and fails if one is wrong.
 package main
 
 import (
@@ -165,7 +165,7 @@ func (d *demo) kill(ctx context.Context, c *harness.Cluster) (*harness.Node, err
 	return leader, nil
 }
 
-// succeeded waits until somebody else leads.
+// succeeded waits until another node leads.
 func (d *demo) succeeded(ctx context.Context, c *harness.Cluster, dead *harness.Node) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -175,7 +175,7 @@ func (d *demo) succeeded(ctx context.Context, c *harness.Cluster, dead *harness.
 	return nil
 }
 
-// revive starts a killed node and waits until it holds what the others hold.
+// revive starts a killed node and waits until it has caught up.
 func (d *demo) revive(ctx context.Context, c *harness.Cluster, n *harness.Node, load *harness.Load, tail *tail) error {
 	at := load.Acked()
 	if err := n.Start(); err != nil {
@@ -200,7 +200,7 @@ func (d *demo) revive(ctx context.Context, c *harness.Cluster, n *harness.Node, 
 	return nil
 }
 
-// until waits for n acknowledgements or failures, showing how far things are.
+// until waits for n acknowledgements or failures, and shows the progress.
 func (d *demo) until(ctx context.Context, load *harness.Load, tail *tail, n uint64) error {
 	err := harness.Until(ctx, func() error {
 		d.progress(load, tail)
@@ -212,7 +212,7 @@ func (d *demo) until(ctx context.Context, load *harness.Load, tail *tail, n uint
 	return err
 }
 
-// verdict reads every node's whole log and holds it against the acknowledgements.
+// verdict reads every node's whole log and compares it with the acknowledgements.
 func (d *demo) verdict(ctx context.Context, c *harness.Cluster, conn grpc.ClientConnInterface, load *harness.Load, tail *tail) error {
 	d.say("reading every topic from each node")
 	var bad []error
@@ -278,8 +278,7 @@ func (d *demo) say(format string, args ...any) {
 	fmt.Printf("%6.1fs  %s\n", time.Since(d.start).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// progress is a line that is rewritten on a terminal, and a line now and then
-// elsewhere.
+// progress rewrites one line on a terminal. Elsewhere it prints a line now and then.
 func (d *demo) progress(load *harness.Load, tail *tail) {
 	every, end := 100*time.Millisecond, ""
 	if !d.tty {
