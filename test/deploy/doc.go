@@ -1,8 +1,6 @@
-// Package deploy tests what is in deploy: that the files are what Kubernetes, Helm,
-// Nomad and Grafana take, and that what they say of logd and logproxy (commands, flags,
-// ports, probes, names, files) is true of the programs. Package program has the
-// programs, k8s, nomad and grafana the tests. Nomad's own parser is in test/nomad.
+// Package deploy tests the files in deploy. It checks that Kubernetes, Helm, Nomad and Grafana accept them, and
+// that their commands, flags, ports, probes, names and files match logd and logproxy. Package program has the
+// programs, and packages k8s, nomad and grafana have the tests. Nomad's own parser is in test/nomad.
 //
-// It is a module of its own, so that none of what it imports is a dependency of
-// what ships.
+// It is a separate module, so that its imports are not dependencies of the programs that ship.
 package deploy

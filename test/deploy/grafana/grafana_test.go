@@ -1,4 +1,4 @@
-// Package grafana_test holds the dashboards to the model that Grafana publishes.
+// Package grafana_test checks the dashboards against the model that Grafana publishes.
 package grafana_test
 
 import (
@@ -18,8 +18,8 @@ import (
 
 const folder = "../../../deploy/grafana"
 
-// strictly says whether every field of a dashboard is known and none is missing. What
-// it decodes is of no use: it takes its own empty errors for errors.
+// strictly returns an error if a dashboard has an unknown field or lacks one. The decoded value is useless,
+// because the decoder treats its own empty error lists as errors.
 func strictly(text []byte) error {
 	var d dashboard.Dashboard
 	err := d.UnmarshalJSONStrict(text)
@@ -54,7 +54,7 @@ func TestDashboardsAreOfGrafanasModel(t *testing.T) {
 		}
 		require.Greater(t, queries, 30, path)
 
-		// What the model does not have is refused, in an option as well.
+		// A field that the model lacks is refused, also inside an option.
 		for _, known := range []string{`"schemaVersion"`, `"justifyMode"`, `"legendFormat"`} {
 			require.ErrorContains(t, strictly(bytes.Replace(text, []byte(known), []byte(`"acme"`), 1)), "acme", path)
 		}

@@ -11,8 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// page is docs/ops/kubernetes.md, whose commands are in blocks marked
-// "sh kubernetes".
+// page returns docs/ops/kubernetes.md, whose commands are in blocks marked "sh kubernetes".
 func page(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repo, "docs/ops/kubernetes.md"))
@@ -20,14 +19,14 @@ func page(t *testing.T) string {
 	return string(text)
 }
 
-// TestThePagesCommands runs them all, in their order, as an operator would:
-// logd's own as they are, kubectl and helm as stand-ins that know the same files.
+// TestThePagesCommands runs all commands of the page in order, as an operator would. logd's own run unchanged.
+// kubectl and helm are stand-ins that read the same files.
 func TestThePagesCommands(t *testing.T) {
 	o := operator(t)
 	n := 0
 	for _, line := range commands(t) {
 		n++
-		// What talks to a cluster that runs: TestThePodsRun has one.
+		// Commands that need a running cluster are only checked here. TestThePodsRun has a cluster.
 		if strings.Contains(line, " -address 127.0.0.1:8400 ") {
 			_, _, err := programs.Check(strings.Fields(line))
 			require.NoError(t, err)
@@ -41,10 +40,10 @@ func TestThePagesCommands(t *testing.T) {
 	}
 }
 
-// The stand-ins do refuse.
+// The stand-ins refuse wrong commands.
 func TestTheStandInsRefuse(t *testing.T) {
 	o := operator(t)
-	for _, line := range commands(t) { // what is there to be asked for
+	for _, line := range commands(t) { // set up the objects that the commands below refer to
 		if strings.HasPrefix(line, "kubectl apply -k deploy/k8s/overlays/") {
 			o.run(t, line)
 			break
@@ -69,7 +68,7 @@ func TestTheStandInsRefuse(t *testing.T) {
 	}
 }
 
-// commands are the page's, one a line.
+// commands returns the page's commands, one per line.
 func commands(t *testing.T) (lines []string) {
 	t.Helper()
 	parts := strings.Split("\n"+page(t), "\n```")
@@ -122,7 +121,7 @@ func (o *desk) run(t *testing.T, line string) {
 	require.NoError(t, err, "%s\n%s", line, out)
 }
 
-// secrets are those that the page's commands made in a namespace.
+// secrets returns the Secrets that the page's commands made in a namespace.
 func (o *desk) secrets(t *testing.T, namespace string) secrets {
 	t.Helper()
 	all := secrets{}
@@ -144,7 +143,7 @@ func (o *desk) secrets(t *testing.T, namespace string) secrets {
 	return all
 }
 
-// What the page links to is there.
+// The page's links lead to files that exist.
 func TestThePagesLinks(t *testing.T) {
 	links := regexp.MustCompile(`\]\(([^)#]+)`).FindAllStringSubmatch(page(t), -1)
 	require.NotEmpty(t, links)

@@ -70,7 +70,7 @@ func TestWrongValuesAreRefused(t *testing.T) {
 	}
 }
 
-// Processors are written as Kubernetes takes them: with or without quotes.
+// CPU counts may be written with or without quotes, as in Kubernetes.
 func TestProcessorsAsANumber(t *testing.T) {
 	for _, cpu := range []string{"2", "0.5", "\"2\"", "1500m"} {
 		out, err := helm(t, "nodes: {cpu: "+cpu+"}\ngateway: {enabled: true, cpu: "+cpu+"}", "")
@@ -79,7 +79,7 @@ func TestProcessorsAsANumber(t *testing.T) {
 	}
 }
 
-// Every value of the schema is in values.yaml, with what it is for a reader.
+// Every value of the schema is in values.yaml, where a reader learns its purpose.
 func TestTheSchemaAndTheValuesNameTheSame(t *testing.T) {
 	var schema map[string]any
 	read(t, filepath.Join(chartDir, "values.schema.json"), &schema)
@@ -108,7 +108,7 @@ func read(t *testing.T, path string, into any) {
 	require.NoError(t, sigsyaml.Unmarshal(text, into))
 }
 
-// The notes are shown to who installs: they must render with all values.
+// Helm shows the notes after an install, so they must render with all sets of values.
 func TestTheChartTellsWhatComesNext(t *testing.T) {
 	for name, text := range values {
 		notes := helmNotes(t, text)

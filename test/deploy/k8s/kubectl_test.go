@@ -18,10 +18,9 @@ import (
 	"github.com/logd-io/logd/test/deploy/program"
 )
 
-// kubectl and helm stand in for the tools in the commands of a page: this test's
-// own binary, found under their names. They know the few forms that the page has,
-// take the same files, and keep in the folder $CLUSTER what a cluster would:
-// Secrets as <namespace>/<name>/<key>, and what was applied.
+// kubectl and helm stand in for the tools in the commands of a page. They are this test's own binary under
+// those names. They know only the forms that the page uses, and take the same files as the tools. They keep the
+// cluster's state in the folder $CLUSTER: Secrets as <namespace>/<name>/<key>, and the applied objects.
 
 func kubectl(args []string) error {
 	cluster := os.Getenv("CLUSTER")
@@ -90,7 +89,7 @@ func kubectl(args []string) error {
 	return fmt.Errorf("%q is not a form that is known here", args)
 }
 
-// setOf is the set that a pod belongs to, called pod/x-0 or x-0; others stand for themselves.
+// setOf returns the StatefulSet of a pod named pod/x-0 or x-0. It returns the names of other kinds unchanged.
 func setOf(pod string) string {
 	name, is := strings.CutPrefix(pod, "pod/")
 	if !is && strings.Contains(pod, "/") {
@@ -182,7 +181,7 @@ func applied(cluster, namespace string, text []byte) error {
 	return nil
 }
 
-// exists is an error unless kind/name was applied.
+// exists returns an error unless kind/name was applied.
 func exists(home, kindAndName string) error {
 	_, err := os.Stat(filepath.Join(home, ".applied", kindAndName))
 	return err

@@ -22,7 +22,7 @@ var update = flag.Bool("update", false, "copy deploy/prometheus's rules to where
 var programs *program.Programs
 
 func TestMain(m *testing.M) {
-	// In the place of a tool, for the commands of docs/ops/kubernetes.md.
+	// Act as a stand-in for a tool, for the commands of docs/ops/kubernetes.md.
 	tools := map[string]func([]string) error{"kubectl": kubectl, "helm": helmCommand}
 	if tool, ok := tools[filepath.Base(os.Args[0])]; ok {
 		if err := tool(os.Args[1:]); err != nil {

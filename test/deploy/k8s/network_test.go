@@ -26,7 +26,7 @@ func selects(t *testing.T, s *metav1.LabelSelector, set map[string]string) bool 
 	return selector.Matches(labels.Set(set))
 }
 
-// namespaceOf is where an object goes.
+// namespaceOf returns the namespace that an object goes to.
 func namespaceOf(r rendering, o metav1.Object) string {
 	if n := o.GetNamespace(); n != "" {
 		return n
@@ -76,8 +76,8 @@ func TestServicesReachTheirPods(t *testing.T) {
 	}
 }
 
-// names are the names that DNS has for a StatefulSet's pods in one namespace, and
-// what they are called from others, with the pod of each.
+// names returns the DNS names of a StatefulSet's pods, within their namespace and from other namespaces. Each
+// name maps to its pod.
 func names(t *testing.T, r rendering) (inside, everywhere map[string]string) {
 	t.Helper()
 	inside, everywhere = map[string]string{}, map[string]string{}
@@ -95,8 +95,8 @@ func names(t *testing.T, r rendering) (inside, everywhere map[string]string) {
 	return inside, everywhere
 }
 
-// A node's name, the name it advertises and the names that others join by are
-// those of its pod, which stay when the pod is made anew.
+// A node's name, the name it advertises and the names that others join by come from its pod. They stay the same
+// when the pod is recreated.
 func TestNodesGoByTheNamesOfTheirPods(t *testing.T) {
 	n := 0
 	for _, r := range renderings(t) {
@@ -173,8 +173,8 @@ type side struct {
 
 func (p pod) side() side { return side{p.namespace, p.meta.Labels} }
 
-// allowed tells whether the policies of a rendering let one pod reach a port of
-// another: each side's, where it has any for that direction.
+// allowed reports whether the policies of a rendering let one pod reach a port of another. It checks each side
+// that has a policy for that direction.
 func allowed(t *testing.T, r rendering, from, to side, port int, protocol corev1.Protocol) bool {
 	t.Helper()
 	match := func(home string, peers []networkingv1.NetworkPolicyPeer, who side) bool {
@@ -219,7 +219,7 @@ func allowed(t *testing.T, r rendering, from, to side, port int, protocol corev1
 	})
 }
 
-// What has to talk can, through the policies of both sides; what need not cannot.
+// The policies of both sides allow the necessary connections and block the others.
 func TestNetworkPolicies(t *testing.T) {
 	const tcp, udp = corev1.ProtocolTCP, corev1.ProtocolUDP
 	sidecar := pods(rendered(t, "sidecar"))[0].side()
@@ -279,7 +279,7 @@ func TestNetworkPolicies(t *testing.T) {
 	require.Greater(t, n, 5)
 }
 
-// What the page has beside the policies opens the way to a collector, which they close.
+// The shipped policies block the way to a collector, and the page's additional policy opens it.
 func TestThePagesPolicyLetsTracesOut(t *testing.T) {
 	m := regexp.MustCompile("(?s)\n```yaml kubernetes\n(.*?)\n```").FindStringSubmatch(page(t))
 	require.NotNil(t, m)
@@ -297,7 +297,7 @@ func TestThePagesPolicyLetsTracesOut(t *testing.T) {
 	}
 }
 
-// relabels are the labels that a monitor sets, whatever else there is.
+// relabels returns the labels that a monitor sets unconditionally.
 func relabels(configs []monv1.RelabelConfig) map[string]string {
 	set := map[string]string{}
 	for _, c := range configs {
@@ -349,7 +349,7 @@ func TestMonitorsFindEveryAgent(t *testing.T) {
 	require.Positive(t, n)
 }
 
-// Of two clusters in one Kubernetes, each lets in and scrapes its own proxies alone.
+// When two clusters share one Kubernetes, each admits and scrapes only its own proxies.
 func TestClustersShareAKubernetes(t *testing.T) {
 	const label = "logd.io/cluster"
 	clusters := map[string]rendering{}

@@ -27,10 +27,10 @@ type pod struct {
 	namespace string
 	meta      metav1.ObjectMeta
 	spec      corev1.PodSpec
-	set       *appsv1.StatefulSet // whose pod it is; nil for other controllers
+	set       *appsv1.StatefulSet // the pod's StatefulSet; nil for other controllers
 }
 
-// pods are all pods of a StatefulSet, and one of each other controller.
+// pods returns all pods of each StatefulSet, and one pod of each other controller.
 func pods(r rendering) []pod {
 	var all []pod
 	add := func(o metav1.Object, name string, template corev1.PodTemplateSpec, set *appsv1.StatefulSet) {
@@ -54,12 +54,12 @@ func pods(r rendering) []pod {
 	return all
 }
 
-// containers are all of a pod's, those that run first in front.
+// containers returns all containers of a pod, init containers first.
 func (p pod) containers() []corev1.Container {
 	return slices.Concat(p.spec.InitContainers, p.spec.Containers)
 }
 
-// agents are the containers that run one of our programs as an agent.
+// agents returns the containers that run one of our programs as an agent.
 func (p pod) agents() (agents []corev1.Container) {
 	for _, c := range p.containers() {
 		if len(c.Command) > 1 && c.Command[1] == "agent" {
@@ -69,7 +69,7 @@ func (p pod) agents() (agents []corev1.Container) {
 	return agents
 }
 
-// agent is the one that there is.
+// agent returns the pod's only agent.
 func (p pod) agent(t *testing.T) corev1.Container {
 	t.Helper()
 	require.Len(t, p.agents(), 1, p.name)
@@ -78,8 +78,8 @@ func (p pod) agent(t *testing.T) corev1.Container {
 
 var reference = regexp.MustCompile(`\$\(([A-Za-z_][A-Za-z0-9_]*)\)`)
 
-// environ is a container's environment, as the kubelet expands it: a reference
-// sees what stands before it, and one to nothing stays as it is written.
+// environ returns a container's environment, as the kubelet expands it. A reference sees only earlier
+// variables, and an unresolved one stays as written.
 func (p pod) environ(t *testing.T, c corev1.Container, ip string) map[string]string {
 	t.Helper()
 	fields := map[string]string{"metadata.name": p.name, "metadata.namespace": p.namespace, "status.podIP": ip}
@@ -115,8 +115,8 @@ type file struct {
 	mode os.FileMode
 }
 
-// files are what a container finds in its mounts of ConfigMaps and Secrets.
-// Secrets are not in a rendering: they are given by name, and nil leaves them out.
+// files returns the files in a container's mounts of ConfigMaps and Secrets. A rendering has no Secrets, so the
+// caller passes them by name. nil leaves them out.
 func (p pod) files(t *testing.T, c corev1.Container, secrets map[string]map[string][]byte) map[string]file {
 	t.Helper()
 	found := map[string]file{}
@@ -206,7 +206,7 @@ func (s setup) cluster() string {
 	return s.proxy.Cluster
 }
 
-// joins are the addresses of gossip it is told, statics those of RPC.
+// joins returns the configured gossip addresses and the static RPC addresses.
 func (s setup) joins() (gossip, rpc []string) {
 	if s.node != nil {
 		return s.node.RetryJoin, nil
@@ -220,7 +220,7 @@ func (s setup) joins() (gossip, rpc []string) {
 	return gossip, rpc
 }
 
-// paths are the files that it names.
+// paths returns the files that the configuration names.
 func (s setup) paths() []string {
 	var all []string
 	add := func(path ...string) {
@@ -241,7 +241,7 @@ func (s setup) paths() []string {
 	return all
 }
 
-// ports are what other machines reach it by, as "number/protocol".
+// ports returns the ports that other machines can reach, as "number/protocol".
 func (s setup) ports(t *testing.T) []string {
 	t.Helper()
 	var all []string
@@ -269,8 +269,8 @@ func (s setup) ports(t *testing.T) []string {
 	return all
 }
 
-// load has the real package config read what an agent's container would: the
-// files that its flags name, out of its mounts, and its environment.
+// load loads an agent's configuration with the real package config, as its container would: from the mounted
+// files that its flags name, and from its environment.
 func (p pod) load(t *testing.T, c corev1.Container) setup {
 	t.Helper()
 	flags, rest, err := programs.Check(slices.Concat(c.Command, c.Args))
@@ -295,7 +295,7 @@ func (p pod) load(t *testing.T, c corev1.Container) setup {
 	}
 }
 
-// write puts files below root, each as change makes it.
+// write puts files below root, each passed through change.
 func write(t *testing.T, root string, files map[string]file, change func([]byte) []byte) {
 	t.Helper()
 	for path, f := range files {
@@ -306,7 +306,7 @@ func write(t *testing.T, root string, files map[string]file, change func([]byte)
 	}
 }
 
-// mounted tells whether path is below a mount of the container, and its volume.
+// mounted reports whether path is below a mount of the container, and returns its volume.
 func mounted(c corev1.Container, path string) (volume string, ok bool) {
 	for _, m := range c.VolumeMounts {
 		if rel, err := filepath.Rel(m.MountPath, path); err == nil && !strings.HasPrefix(rel, "..") {

@@ -13,8 +13,7 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-// What README.md shows of a pod is one of Kubernetes', with our flags, variables and
-// routes.
+// The pod in README.md is valid for Kubernetes, and uses our flags, variables and routes.
 func TestTheReadmesSidecar(t *testing.T) {
 	readme, err := os.ReadFile(filepath.Join(repo, "README.md"))
 	require.NoError(t, err)

@@ -34,7 +34,7 @@ import (
 
 const manifests = repo + "/deploy/k8s"
 
-// chartDir is seen from here, or from where a stand-in for helm runs.
+// chartDir is the chart's path, from here or from where a stand-in for helm runs.
 var chartDir = filepath.Join(cmp.Or(os.Getenv("REPO"), repo), "deploy/helm/logd")
 
 // A rendering is everything that one way of deploying asks Kubernetes for.
@@ -44,7 +44,7 @@ type rendering struct {
 	objects   []metav1.Object
 }
 
-// values are the sets of values that the chart is rendered with, beside its own.
+// values are the sets of values that the chart is rendered with, on top of its defaults.
 var values = map[string]string{
 	"default": ``,
 	"hand-made certificates and a gateway": `
@@ -73,8 +73,8 @@ networkPolicy: {enabled: false}
 `,
 }
 
-// renderings are all ways of deploying to Kubernetes that we ship: each folder
-// that kubectl apply -k takes, and the chart.
+// renderings returns all shipped ways of deploying to Kubernetes: each folder that kubectl apply -k takes, and
+// the chart.
 func renderings(t *testing.T) []rendering {
 	t.Helper()
 	if cached == nil {
@@ -83,7 +83,7 @@ func renderings(t *testing.T) []rendering {
 	return cached
 }
 
-var cached []rendering // what render made; the tests change nothing of it
+var cached []rendering // the result of render; tests do not change it
 
 func render(t *testing.T) []rendering {
 	t.Helper()
@@ -115,7 +115,7 @@ func render(t *testing.T) []rendering {
 	return append(all, rendering{"helm, another release", "storage", decode(t, text)})
 }
 
-// rendered is one of renderings.
+// rendered returns the rendering with that name.
 func rendered(t *testing.T, name string) rendering {
 	t.Helper()
 	all := renderings(t)
@@ -168,7 +168,7 @@ func template(values map[string]any, release, namespace string) (map[string]stri
 	return engine.Engine{Strict: true}.Render(chart, render)
 }
 
-// helmNotes is what is shown to who installs.
+// helmNotes returns the notes that Helm shows after an install.
 func helmNotes(t *testing.T, values string) string {
 	t.Helper()
 	given, err := chartutil.ReadValues([]byte(values))
@@ -196,8 +196,7 @@ var kinds = map[string]func() metav1.Object{
 	"monitoring.coreos.com/v1/ServiceMonitor": func() metav1.Object { return &monv1.ServiceMonitor{} },
 }
 
-// decode reads objects as an API server with strict field validation does: what
-// a type does not have, and what is there twice, is an error.
+// decode reads objects as an API server with strict field validation does. Unknown fields and duplicates are errors.
 func decode(t *testing.T, text []byte) []metav1.Object {
 	t.Helper()
 	var objects []metav1.Object
@@ -233,7 +232,7 @@ func decode(t *testing.T, text []byte) []metav1.Object {
 	}
 }
 
-// of are the objects of one type.
+// of returns the objects of one type.
 func of[T metav1.Object](r rendering) []T {
 	var all []T
 	for _, o := range r.objects {
@@ -244,7 +243,7 @@ func of[T metav1.Object](r rendering) []T {
 	return all
 }
 
-// named is the one of a type with a name.
+// named returns the object of one type with that name.
 func named[T metav1.Object](t *testing.T, r rendering, name string) T {
 	t.Helper()
 	for _, o := range of[T](r) {

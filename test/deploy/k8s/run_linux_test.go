@@ -23,12 +23,11 @@ import (
 // patience is how long anything may take before a test gives up.
 const patience = 2 * time.Minute
 
-// A kubelet runs the containers of pods as processes of this machine: with the
-// files of their volumes, their environment and their command line. A pod's
-// address is one of its own on loopback, so the ports are those in the manifests.
-// What is changed on the way is only what a container's own view would give:
-// mounts are folders below root, names of pods are addresses, and "all addresses"
-// and the loopback that a pod's containers share are the pod's address.
+// A kubelet runs the containers of pods as processes of this machine, with the files of their volumes, their
+// environment and their command line. Each pod has its own loopback address, so the ports are those in the
+// manifests. The kubelet changes only what a container's isolation would provide. Mounts become folders below
+// root, and pod names become addresses. "All addresses" and the loopback that a pod's containers share become
+// the pod's address.
 type kubelet struct {
 	t        *testing.T
 	net      [2]byte
@@ -45,7 +44,7 @@ func newKubelet(t *testing.T, secrets func(string) secrets) *kubelet {
 	return k
 }
 
-// place gives pods addresses, and the names of a StatefulSet's to all that come after.
+// place gives pods their addresses. Containers started later can use the names of a StatefulSet's pods.
 func (k *kubelet) place(r rendering) []pod {
 	all := pods(r)
 	inside, everywhere := names(k.t, r)
@@ -93,7 +92,7 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 	}
 	_, everywhere := names(t, p.in)
 	for name, value := range env {
-		if pod, ok := everywhere[value]; ok { // what a name in DNS stands for
+		if pod, ok := everywhere[value]; ok { // resolve the DNS name
 			value = k.ips[pod]
 		}
 		env[name] = change.Replace(value)
@@ -135,7 +134,7 @@ func (r *process) wrote(t *testing.T) string {
 	return string(text)
 }
 
-// probe does what the kubelet does with a probe, and tells whether it succeeds.
+// probe runs a probe as the kubelet does, and reports whether it succeeds.
 func (k *kubelet) probe(r *process, probe *corev1.Probe) (ok bool, says string) {
 	url := fmt.Sprintf("http://%s:%d%s", k.ips[r.p.name], portOf(k.t, r.c, probe), probe.HTTPGet.Path)
 	client := http.Client{Timeout: time.Second * time.Duration(max(1, probe.TimeoutSeconds)), Transport: &http.Transport{DisableKeepAlives: true}}
@@ -164,7 +163,7 @@ func (k *kubelet) until(r *process, probe *corev1.Probe) {
 	}, "%s of %s: %s", r.c.Name, r.p.name, probe.HTTPGet.Path)
 }
 
-// eventually waits for ok, which may fail the test: it runs in its goroutine.
+// eventually waits until ok returns true. ok runs in the test's goroutine, so it may fail the test.
 func eventually(t *testing.T, ok func() bool, what string, args ...any) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -180,8 +179,7 @@ func eventually(t *testing.T, ok func() bool, what string, args ...any) {
 	}
 }
 
-// stop does what the kubelet does at a pod's end; the process must end by itself
-// within the pod's grace period, in order.
+// stop ends a pod as the kubelet does. The process must exit cleanly within the pod's grace period.
 func (r *process) stop(t *testing.T) {
 	t.Helper()
 	require.NoError(t, r.cmd.Process.Signal(syscall.SIGTERM))
@@ -195,7 +193,7 @@ func (r *process) stop(t *testing.T) {
 	}
 }
 
-// ends waits for a container that is done by itself.
+// ends waits for a container that exits by itself.
 func (r *process) ends(t *testing.T) {
 	t.Helper()
 	select {
@@ -206,9 +204,9 @@ func (r *process) ends(t *testing.T) {
 	}
 }
 
-// TestThePodsRun does what docs/ops/kubernetes.md does, with the programs in the
-// places of the containers: Secrets by the page's commands, production's pods and
-// its gateway, a pod with a sidecar and a Job. It asks the probes all along.
+// TestThePodsRun follows docs/ops/kubernetes.md, with the programs in place of the containers. It makes Secrets
+// with the page's commands, and runs production's pods and gateway, a pod with a sidecar, and a Job. It checks
+// the probes throughout.
 func TestThePodsRun(t *testing.T) {
 	o := operator(t)
 	for _, line := range commands(t) {
@@ -259,7 +257,7 @@ func TestThePodsRun(t *testing.T) {
 	}
 	produce("one\ntwo\n")
 
-	// The sidecar first; its program when the startup probe says so.
+	// The sidecar starts first. Its program starts when the startup probe succeeds.
 	tail := k.place(rendered(t, "sidecar"))[0]
 	sidecar := k.start(tail, tail.agent(t))
 	k.until(sidecar, sidecar.c.StartupProbe)
@@ -284,14 +282,14 @@ func TestThePodsRun(t *testing.T) {
 	require.Contains(t, lines[1], `"offset":1`)
 	sidecar.stop(t)
 
-	// A node that is left alone is alive still, and is not restarted for it.
+	// A node that is left alone stays alive, so it is not restarted.
 	gateway.stop(t)
 	nodes[2].stop(t)
 	nodes[1].stop(t)
 	eventually(t, func() bool {
 		alive, says := k.probe(nodes[0], nodes[0].c.LivenessProbe)
 		require.True(t, alive, says)
-		return strings.Contains(nodes[0].wrote(t), "pre-vote campaign failed") // it knows by now
+		return strings.Contains(nodes[0].wrote(t), "pre-vote campaign failed") // it has noticed that it is alone
 	}, "the node that is left looks for a quorum")
 	nodes[0].stop(t)
 }

@@ -29,7 +29,7 @@ const gossipKey = "pUqJrVyVRgsXsZHXPd3c1Y8i6cS2ZSRDKe0e6k7Zrmc=\n"
 
 type secrets = map[string]map[string][]byte // by name and key
 
-// usages are what cert-manager makes of the words in a Certificate.
+// usages maps the usages in a Certificate to the bits that cert-manager sets.
 var usages = map[certv1.KeyUsage]func(*x509.Certificate){
 	certv1.UsageDigitalSignature: func(c *x509.Certificate) { c.KeyUsage |= x509.KeyUsageDigitalSignature },
 	certv1.UsageCertSign:         func(c *x509.Certificate) { c.KeyUsage |= x509.KeyUsageCertSign },
@@ -81,8 +81,7 @@ func issue(t *testing.T, c *certv1.Certificate, ca *x509.Certificate, caKey *ecd
 	}, leaf, key
 }
 
-// issuedSecrets are those that cert-manager makes of a rendering's Certificates,
-// whose issuers it follows.
+// issuedSecrets returns the Secrets that cert-manager makes from a rendering's Certificates and their issuers.
 func issuedSecrets(t *testing.T, r rendering) secrets {
 	t.Helper()
 	all := secrets{}
@@ -98,7 +97,7 @@ func issuedSecrets(t *testing.T, r rendering) secrets {
 		require.NotNil(t, issuers[c.Spec.IssuerRef.Name].Spec.SelfSigned)
 		all[c.Spec.SecretName], ca, caKey = issue(t, c, nil, nil)
 		certs = slices.Delete(slices.Clone(certs), i, i+1)
-	} else { // another's
+	} else { // an external CA
 		_, ca, caKey = issue(t, &certv1.Certificate{Spec: certv1.CertificateSpec{
 			CommonName: "company", IsCA: true, Duration: certs[0].Spec.Duration, PrivateKey: certs[0].Spec.PrivateKey,
 			Usages: []certv1.KeyUsage{certv1.UsageCertSign},
@@ -118,8 +117,7 @@ func issuedSecrets(t *testing.T, r rendering) secrets {
 	return all
 }
 
-// madeSecrets are those that an operator makes, with our own commands, and that
-// the comments in the files ask for.
+// madeSecrets returns the Secrets that an operator makes with our own commands, as the comments in the files ask.
 func madeSecrets(t *testing.T, r rendering) secrets {
 	t.Helper()
 	dir := t.TempDir()
@@ -156,11 +154,10 @@ func madeSecrets(t *testing.T, r rendering) secrets {
 	}
 }
 
-// The programs take the certificates and keys that are mounted, with the modes
-// they are mounted with; a node's names it as its configuration does, and holds
-// the name that it advertises.
+// The programs accept the mounted certificates and keys, with their modes. A node's certificate has the name
+// from its configuration and the name that it advertises.
 func TestCertificatesAreThoseThatTheProgramsTake(t *testing.T) {
-	// What it may be used for, and for nothing else: both ends of a connection.
+	// A certificate must be usable for both ends of a connection, and for nothing else.
 	serves := []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	issued := 0
 	for _, r := range renderings(t) {
@@ -222,9 +219,8 @@ func TestCertificatesAreThoseThatTheProgramsTake(t *testing.T) {
 	require.GreaterOrEqual(t, issued, 4)
 }
 
-// A CA that is made anew keeps its key, whatever cert-manager's default is: nodes get
-// ca.crt one after the other, and each must believe the others meanwhile. Other keys
-// last no longer than their certificates.
+// A renewed CA keeps its key, whatever cert-manager's default is. Nodes get ca.crt one after the other, and
+// each must trust the others meanwhile. Other keys last no longer than their certificates.
 func TestTheCAKeepsItsKey(t *testing.T) {
 	found := 0
 	for _, r := range renderings(t) {

@@ -32,7 +32,7 @@ func eachPod(t *testing.T, f func(t *testing.T, p pod)) {
 	require.Greater(t, n, 20)
 }
 
-// The namespaces that we make enforce it, so that a pod that breaks it is refused.
+// Our namespaces enforce the restricted standard, so a pod that breaks it would be refused.
 func TestPodsAreWithinTheRestrictedStandard(t *testing.T) {
 	evaluator, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
 	require.NoError(t, err)
@@ -49,7 +49,7 @@ func TestPodsAreWithinTheRestrictedStandard(t *testing.T) {
 		require.False(t, *p.spec.AutomountServiceAccountToken)
 		require.False(t, *p.spec.EnableServiceLinks, "LOGD_PORT and its like would be taken for settings")
 
-		// The evaluator does refuse.
+		// The evaluator refuses a pod that breaks the standard.
 		p.spec.Containers[0].SecurityContext.Capabilities = nil
 		require.False(t, allowed(p).Allowed)
 	})
@@ -87,7 +87,7 @@ func TestPortsAreThoseOfTheConfiguration(t *testing.T) {
 	})
 }
 
-// portOf is the number behind a probe's port.
+// portOf returns the number of a probe's port.
 func portOf(t *testing.T, c corev1.Container, probe *corev1.Probe) int {
 	t.Helper()
 	if n := probe.HTTPGet.Port.IntValue(); n != 0 {
@@ -108,7 +108,7 @@ func probes(c corev1.Container) map[string]*corev1.Probe {
 	return all
 }
 
-// That the paths answer as probes need is in TestProbesOfARunningPod.
+// TestThePodsRun checks that the paths answer as the probes need.
 func TestProbesAskTheAdminServer(t *testing.T) {
 	eachPod(t, func(t *testing.T, p pod) {
 		c := p.agent(t)
@@ -139,10 +139,10 @@ func TestPodsGetTheTimeThatADrainTakes(t *testing.T) {
 		grace := float64(*p.spec.TerminationGracePeriodSeconds)
 		require.GreaterOrEqual(t, grace, drain+10)
 		if p.meta.Labels["app.kubernetes.io/component"] == "gateway" {
-			// A Service makes connections for a moment after the pod was told to stop.
+			// A Service still routes connections for a moment after the pod was told to stop.
 			require.GreaterOrEqual(t, p.load(t, p.agent(t)).proxy.DrainDelay, 5*time.Second)
 		}
-		if len(p.spec.InitContainers) > 0 { // the program ends first, out of the same time
+		if len(p.spec.InitContainers) > 0 { // the program ends first, within the same grace period
 			require.GreaterOrEqual(t, grace, drain+30)
 		}
 		for _, c := range p.containers() {
@@ -175,7 +175,7 @@ func TestMemoryLimitsAreInOrder(t *testing.T) {
 	})
 }
 
-// What an agent's configuration names is mounted, and what it writes outlives it.
+// The files that an agent's configuration names are mounted, and the data that it writes outlives it.
 func TestFilesAreMounted(t *testing.T) {
 	eachPod(t, func(t *testing.T, p pod) {
 		c := p.agent(t)
@@ -207,7 +207,7 @@ func TestRetentionFitsTheVolume(t *testing.T) {
 	})
 }
 
-// A program talks to the address that it would on any machine, and finds a proxy.
+// A program uses the default address, as on any machine, and finds a proxy there.
 func TestSidecarsStartBeforeAndStopAfterThePrograms(t *testing.T) {
 	n := 0
 	eachPod(t, func(t *testing.T, p pod) {
@@ -232,7 +232,7 @@ func TestSidecarsStartBeforeAndStopAfterThePrograms(t *testing.T) {
 	require.Equal(t, 2, n)
 }
 
-// One node at a time, each ready before the next, and all at once at the start.
+// Nodes are updated one at a time, each ready before the next. At first they all start at once.
 func TestHowNodesAreRolled(t *testing.T) {
 	n := 0
 	for _, r := range renderings(t) {

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// variables are values for those of each job, by the first part of its file's name.
+// variables has values for each job's variables, by the first part of its file's name.
 var variables = map[string][]string{
 	"logd":       {"image=logd:dev", `join=["10.0.0.1:8401","10.0.0.2:8401"]`},
 	"app":        {"image=logd:dev"},
@@ -44,7 +44,7 @@ var shipped = sync.OnceValues(func() (map[string]*api.Job, error) {
 	return all, nil
 })
 
-// jobs are all that ship, by the first part of their file's name.
+// jobs returns all shipped jobs, by the first part of their file's name.
 func jobs(t *testing.T) map[string]*api.Job {
 	t.Helper()
 	all, err := shipped()
@@ -77,7 +77,7 @@ func (p place) argv(t *testing.T) []string {
 	return argv
 }
 
-// ours are the tasks that run one of our programs.
+// ours returns the tasks that run one of our programs.
 func ours(t *testing.T) (all []place) {
 	t.Helper()
 	jobs := jobs(t)
@@ -93,7 +93,7 @@ func ours(t *testing.T) (all []place) {
 	return all
 }
 
-// agents are those of ours that are an agent.
+// agents returns our tasks that run an agent.
 func agents(t *testing.T) (all []place) {
 	t.Helper()
 	for _, p := range ours(t) {

@@ -25,7 +25,7 @@ func parse(path string, vars ...string) (*api.Job, error) {
 	}
 	job := &api.Job{}
 	dec := json.NewDecoder(&out)
-	dec.DisallowUnknownFields() // or test/nomad has another version of the types
+	dec.DisallowUnknownFields() // fails if test/nomad has another version of the types
 	if err := dec.Decode(job); err != nil {
 		return nil, fmt.Errorf("%s as JSON: %w", path, err)
 	}
@@ -33,7 +33,7 @@ func parse(path string, vars ...string) (*api.Job, error) {
 	return job, nil
 }
 
-// What is not Nomad's is refused, with its place.
+// The parser refuses an invalid job, and names the place of the error.
 func TestWhatIsWrittenWrongIsRefused(t *testing.T) {
 	src, err := os.ReadFile(folder + "/logd.nomad.hcl")
 	require.NoError(t, err)

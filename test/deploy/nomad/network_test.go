@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// ports are the numbers that a group's labels have for its tasks.
+// ports returns the port numbers that a group's tasks see, by label.
 func ports(t *testing.T, g *api.TaskGroup) map[string]int {
 	t.Helper()
 	require.Len(t, g.Networks, 1)

@@ -53,8 +53,8 @@ func TestThePage(t *testing.T) {
 	}
 }
 
-// The page's commands: logd's are run; nomad's take the jobs that ship, with
-// variables they have, and files that are there by then.
+// The test runs the page's logd commands. Its nomad commands must name shipped jobs, variables that these have,
+// and files that exist by then.
 func TestThePagesCommands(t *testing.T) {
 	text, err := os.ReadFile(repo + "/docs/ops/nomad.md")
 	require.NoError(t, err)
@@ -113,7 +113,7 @@ func tasksOf(t *testing.T, job string) (names []string) {
 	return names
 }
 
-// What README.md shows of a job is one of Nomad's, with our flags.
+// The task in README.md is valid for Nomad, and uses our flags.
 func TestTheReadmesTask(t *testing.T) {
 	readme, err := os.ReadFile(repo + "/README.md")
 	require.NoError(t, err)

@@ -31,7 +31,7 @@ func TestPrometheusScrapesWhatNomadKnows(t *testing.T) {
 	text, err := os.ReadFile(repo + "/deploy/prometheus/prometheus.yml")
 	require.NoError(t, err)
 	require.NoError(t, yaml.Unmarshal(text, &other))
-	for i, s := range got.ScrapeConfigs { // rules and dashboards go by it
+	for i, s := range got.ScrapeConfigs { // rules and dashboards rely on the job's name
 		require.Equal(t, other.ScrapeConfigs[i].JobName, s.JobName)
 		require.Equal(t, map[string]string{"cluster": "nomad"}, s.StaticConfigs[0].Labels)
 	}

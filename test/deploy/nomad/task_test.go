@@ -46,8 +46,8 @@ func TestStopsGiveTheTimeThatADrainTakes(t *testing.T) {
 	}
 }
 
-// The sidecar runs before the program and is stopped after it; the program starts
-// when the log can be used, and its end is the group's.
+// The sidecar starts before the program and stops after it. The program starts when the log is usable, and the
+// group ends when the program does.
 func TestSidecarsOutliveThePrograms(t *testing.T) {
 	for _, name := range []string{"app", "batch"} {
 		g := group(t, jobs(t)[name])

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-// services are what Nomad knows in templates; two nodes and two proxies.
+// services are the services that Nomad offers to templates: two nodes and two proxies.
 var services = map[string][]service{
 	"logd":           {{"10.0.0.1", 8400}, {"10.0.0.2", 8400}},
 	"logd-gossip":    {{"10.0.0.1", 8401}, {"10.0.0.2", 8401}},
@@ -62,8 +62,8 @@ func stored(id string) map[string]map[string]string {
 	return map[string]map[string]string{"nomad/jobs/" + id: items}
 }
 
-// files are what a task's templates make, by their path in the task, and its
-// environment with what they add.
+// files returns the files that a task's templates make, by their path in the task, and the task's environment
+// with the templates' additions.
 func (p place) files(t *testing.T) (files map[string]string, environ []string) {
 	t.Helper()
 	files = map[string]string{}
@@ -86,7 +86,7 @@ func (p place) files(t *testing.T) (files map[string]string, environ []string) {
 	return files, environ
 }
 
-// load has the real package config read what the agent would.
+// load loads the agent's configuration with the real package config.
 func (p place) load(t *testing.T) (node *config.Node, proxy *config.Proxy) {
 	t.Helper()
 	flags, rest, err := programs.Check(p.argv(t))
@@ -128,8 +128,8 @@ func TestConfigurationsLoad(t *testing.T) {
 	}
 }
 
-// Every file that a configuration names is rendered, keys for the task's user
-// alone, and certificates are read again when they change.
+// Every file that a configuration names is rendered. Only the task's user can read keys, and certificates are
+// reloaded when they change.
 func TestSecretsAreRenderedAndReadAgain(t *testing.T) {
 	for _, p := range agents(t) {
 		node, proxy := p.load(t)

@@ -1,4 +1,4 @@
-// Package program builds logd and logproxy and asks them what they take.
+// Package program builds logd and logproxy and asks them which commands and flags they accept.
 package program
 
 import (
@@ -19,7 +19,7 @@ type Programs struct {
 	usage map[string]string // by words of the command; guarded by mu
 }
 
-// Build builds both programs from the checkout that this module stands in, into dir.
+// Build builds both programs into dir, from the checkout that contains this module.
 func Build(dir string) (*Programs, error) {
 	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/logd-io/logd").Output()
 	if err != nil {
@@ -33,13 +33,13 @@ func Build(dir string) (*Programs, error) {
 	return In(dir), nil
 }
 
-// In are the programs that have been built into dir.
+// In returns the programs that have been built into dir.
 func In(dir string) *Programs { return &Programs{dir: dir, usage: map[string]string{}} }
 
-// Dir is where they are, for PATH.
+// Dir returns the programs' folder, for PATH.
 func (p *Programs) Dir() string { return p.dir }
 
-// Path is where the program called name is.
+// Path returns the path of the program called name.
 func (p *Programs) Path(name string) string { return filepath.Join(p.dir, name) }
 
 var (
@@ -47,9 +47,8 @@ var (
 	command = regexp.MustCompile(`^[a-z-]+$`)
 )
 
-// Check says what is wrong with a command line as the programs see it: whether
-// the program has the command, and the command the flags, each with a value where
-// it takes one. Without an error it answers the values by flag, and what is left.
+// Check validates a command line. The program must have the command, the command must have the flags, and each
+// flag that takes a value must have one. Check returns the values by flag, and the remaining arguments.
 func (p *Programs) Check(argv []string) (flags map[string][]string, rest []string, err error) {
 	if len(argv) == 0 || argv[0] != "logd" && argv[0] != "logproxy" {
 		return nil, nil, fmt.Errorf("%q: neither logd nor logproxy", argv)
@@ -94,7 +93,7 @@ func (p *Programs) Check(argv []string) (flags map[string][]string, rest []strin
 	return flags, slices.Clone(rest), nil
 }
 
-// help is what `program command -h` prints, "" when there is no such command.
+// help returns the output of `program command -h`, or "" if there is no such command.
 func (p *Programs) help(words []string) (string, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
