@@ -1,4 +1,4 @@
-// Package jsonkeys holds the JSON that the commands and the admin port write to one
-// rule, which docs/ops/monitoring.md tells operators. It goes by the sources of the
-// types, so that a new one is held to it too. What is kept on disk has another: docs/format.md.
+// Package jsonkeys checks that the JSON of the commands and the admin port follows one rule, which
+// docs/ops/monitoring.md explains to operators. It reads the source of the types, so it checks new types too.
+// Data on disk follows another rule: docs/format.md.
 package jsonkeys

@@ -49,7 +49,7 @@ func TestKeys(t *testing.T) {
 
 var snake = regexp.MustCompile(`^[a-z][a-z0-9]*(_[a-z0-9]+)*$`)
 
-// instead are words that no key has, and what says it.
+// instead maps words that no key may contain to their replacements.
 var instead = map[string]string{
 	"addr": "address", "addrs": "addresses", "visible": "next_offset",
 	"ms": "seconds", "millis": "seconds", "us": "seconds", "micros": "seconds", "ns": "seconds", "nanos": "seconds",
@@ -58,13 +58,13 @@ var instead = map[string]string{
 	"cluster_name": "cluster", "cluster_uuid": "cluster_id", "leader_name": "leader_id",
 }
 
-// units are what a number with such a key counts, which the key's end says.
+// units lists, for a number with such a key, the units that the key may end in.
 var units = map[string][]string{
 	"lowest": {"offset", "position"}, "next": {"offset", "index"}, "first": {"offset", "index", "sequence"}, "last": {"offset", "index", "term"},
 	"free": {"bytes"}, "lag": {"records"}, "held": {"produces", "bytes"}, "commit": {"index"},
 }
 
-// problems is what is wrong with the keys of a struct; nothing, when it has none.
+// problems returns what is wrong with the keys of a struct. A struct without keys has no problems.
 func problems(s *ast.StructType) (wrong []string) {
 	var keys, bare []string
 	for _, f := range s.Fields.List {
