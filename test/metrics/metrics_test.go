@@ -1,6 +1,5 @@
-// Package metrics_test holds the promises about metrics: that docs/ops/metrics.md
-// lists what a running node and a running proxy have, that names follow the rules,
-// and that nobody makes up series.
+// Package metrics_test checks the promises about metrics: docs/ops/metrics.md lists the metrics of a running
+// node and a running proxy, names follow the rules, and labels have a bounded number of values.
 package metrics_test
 
 import (
@@ -38,7 +37,7 @@ var update = flag.Bool("update", false, "write what docs/ops/metrics.md lists; w
 
 const (
 	page  = "../../" + monitoring.MetricsPage
-	bound = 2 * time.Minute // a machine that hangs, not a claim
+	bound = 2 * time.Minute // only catches a hang; not a claim about speed
 )
 
 func TestMain(m *testing.M) {
@@ -55,8 +54,8 @@ type family struct {
 	labels        []string
 }
 
-// gather runs a cluster with some traffic and collects what its leader and its proxy
-// have: by name, and as they are scraped.
+// gather runs a cluster with some traffic, and returns the metrics of its leader and its proxy, both by name
+// and as scraped.
 func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 	t.Helper()
 	registries := map[string]*prometheus.Registry{}
@@ -73,7 +72,7 @@ func gather(t *testing.T) (map[string]*family, map[string][]*dto.MetricFamily) {
 			reg := telemetry.NewRegistry(program(name), telemetry.ReadBuild("v0"))
 			sink, err := telemetry.NewSink(program(name), reg)
 			require.NoError(t, err)
-			if len(registries) == 0 { // go-metrics knows one of a process
+			if len(registries) == 0 { // go-metrics has one sink per process
 				require.NoError(t, sink.InstallGlobal())
 			}
 			_, err = telemetry.NewLogger(telemetry.LogOptions{Name: program(name), Level: "off", Format: "text", Registerer: reg})
@@ -162,7 +161,7 @@ func ofMirror(t *testing.T, c *devcluster.Cluster) *prometheus.Registry {
 	return reg
 }
 
-// guess is the kind of a metric that has no value yet.
+// guess returns the kind of a metric that has no value yet.
 func guess(name string) string {
 	switch {
 	case strings.HasSuffix(name, "_total"):
@@ -180,7 +179,7 @@ type desc struct {
 
 var descPattern = regexp.MustCompile(`^Desc\{fqName: "([^"]+)", help: "(.*?)"(?:, unit: "[^"]*")?, constLabels: \{(.*)\}, variableLabels: \{(.*)\}\}$`)
 
-// descs are all that the registry may show, those without a value too.
+// descs returns all metrics that the registry may show, including those without a value.
 func descs(reg *prometheus.Registry) (all []desc) {
 	ch := make(chan *prometheus.Desc)
 	go func() {
@@ -234,8 +233,7 @@ func readPage(t *testing.T) (text, head string, listed map[string]monitoring.Met
 	return string(data), head, listed
 }
 
-// labels that may be used, and what bounds them. One that is not here is a question
-// of how many values it can have.
+// labels lists the allowed labels, and what bounds their values. Before adding one, ask how many values it can have.
 var labels = map[string]string{
 	"action": "of authz", "certificate": "leaf and ca", "code": "of gRPC", "grpc_code": "of gRPC", "grpc_method": "of our services, or other",
 	"grpc_service": "ours, or other", "grpc_type": "four, or other", "goversion": "one", "limit": "four", "source": "four", "why": "four", "method": "of our services, or other",
@@ -285,7 +283,7 @@ func TestNamesFollowTheRules(t *testing.T) {
 	}
 }
 
-// Dashboards and alerts go on working: docs/promises.md. The page lists today's metrics
+// Dashboards and alerts must keep working: see docs/promises.md. The page lists the current metrics
 // (TestThePageListsWhatThereIs).
 func TestReleasedMetrics(t *testing.T) {
 	_, _, listed := readPage(t)
