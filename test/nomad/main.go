@@ -1,12 +1,10 @@
-// Command nomad parses a job as `nomad job run` does, with Nomad's own parser, and
-// prints it as JSON for Nomad's API, as `nomad job run -output` does. What Nomad would
-// not take is an error, with its place.
+// Command nomad parses a job as `nomad job run` does, with Nomad's own parser, and prints it as JSON for
+// Nomad's API, as `nomad job run -output` does. An invalid job gives an error that names the place.
 //
 //	nomad <file> [<variable>=<value>]...
 //
-// It is a module and a program of its own, since the parser compiles with no hcl/v2 but
-// one of its own, while package config needs a release: test/deploy/nomad builds it and
-// runs it.
+// It is a separate module and program, because the parser compiles only with its own version of hcl/v2, while
+// package config needs a release. test/deploy/nomad builds it and runs it.
 package main
 
 import (
@@ -40,7 +38,7 @@ func parse(path string, vars []string) (*api.Job, error) {
 	}
 	return jobspec2.ParseWithConfig(&jobspec2.ParseConfig{
 		Path: path, Body: body, ArgVars: vars,
-		AllowFS: true, // jobs have their configurations in with file()
+		AllowFS: true, // jobs include their configurations with file()
 		Strict:  true, // a variable that the job does not have is an error
 	})
 }
