@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 )
 
-// variable is one of the environment, as a flag's usage names it.
+// variable matches an environment variable in a flag's usage.
 var variable = regexp.MustCompile(`\bLOG(D|PROXY)_[A-Z_]+\b`)
 
 // Commands lists a program's commands, with the flags that each takes and the variables

@@ -1,6 +1,5 @@
-// Package promises holds what a release has of commands, settings, metrics and the like:
-// everything that scripts, files and dashboards name. docs/promises.md is for engineers
-// whose change fails here.
+// Package promises checks that the names in a release stay: commands, settings, metrics and everything else
+// that scripts, files and dashboards refer to. If a change fails here, read docs/promises.md.
 package promises
 
 import (
@@ -15,11 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// released has the lists of the last release, from a folder two below the repository's.
+// released is the folder with the lists of the last release, relative to a folder two levels below the
+// repository's root.
 const released = "../../test/promises/released"
 
-// Hold fails t for each line that the last release has in its list and today does not. With
-// LOGD_TEST_RELEASE set, today's becomes the list.
+// Hold fails t for each line of the last release's list that today lacks. If LOGD_TEST_RELEASE is set, Hold
+// writes today as the new list.
 func Hold(t *testing.T, list string, today []string) {
 	t.Helper()
 	require.NotEmpty(t, today, "%s: found nothing", list)
@@ -34,7 +34,7 @@ func Hold(t *testing.T, list string, today []string) {
 	}
 }
 
-// Released returns a list of the last release; none while the first is written.
+// Released returns a list of the last release, or nil while the list is first being written.
 func Released(t *testing.T, list string) []string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(released, list+".txt"))

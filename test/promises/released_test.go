@@ -33,7 +33,7 @@ func settings(program, prefix string, block reflect.Type, path string) (lines []
 		line := program + " " + path + name
 		switch {
 		case kind == "block" && f.Type.Kind() == reflect.Slice:
-			// One of many has no variable.
+			// A repeated block has no variables.
 			lines = append(lines, settings(program, "", f.Type.Elem(), path+name+".*.")...)
 		case kind == "block":
 			lines = append(lines, settings(program, prefix, f.Type, path+name+".")...)
@@ -47,7 +47,7 @@ func settings(program, prefix string, block reflect.Type, path string) (lines []
 	return lines
 }
 
-// Scripts go by what a command exits with.
+// Scripts rely on a command's exit code.
 func TestReleasedExitCodes(t *testing.T) {
 	var lines []string
 	for what, err := range map[string]error{
