@@ -10,16 +10,14 @@ type Options struct {
 	// Servers are the credentials for the servers that calls go to. The host of each
 	// server's address is the name its certificate must have.
 	Servers credentials.TransportCredentials
-	// Ask is for the server that is asked who the servers are; nil: as Servers.
+	// Ask is the credentials for the server that lists the servers; nil: the same as Servers.
 	Ask credentials.TransportCredentials
-	// AskOnRefusal makes the client ask anew when a server refuses a call with
-	// FailedPrecondition, as one does that leads no more. The book's client does not:
-	// it asks anew when a connection breaks, and then only.
+	// AskOnRefusal makes the client ask for the servers again when one refuses a call with FailedPrecondition,
+	// as a former leader does. The book's client asks again only when a connection breaks.
 	AskOnRefusal bool
 }
 
-// Dial makes a connection to the servers that the one at address, host:port or
-// unix:///path, names.
+// Dial connects to the servers that the server at address lists. address is host:port or unix:///path.
 func Dial(address string, opt Options) (*grpc.ClientConn, error) {
 	if opt.Ask == nil {
 		opt.Ask = opt.Servers

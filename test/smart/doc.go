@@ -2,7 +2,6 @@
 // book "Distributed Services with Go": a gRPC resolver asks GetServers, and a picker
 // sends produces to the leader and consumes to the followers in turn.
 //
-// It is a stranger on purpose: it knows log.v1 and plain TLS, and nothing of ours
-// besides. Tests hold with it what such a client meets at a cluster and at a
-// proxy; nothing that ships imports it.
+// It is deliberately an outsider: it knows only log.v1 and plain TLS. Tests use it to check how such a client
+// fares with a cluster and with a proxy. Nothing that ships imports it.
 package smart

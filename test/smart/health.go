@@ -10,9 +10,8 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 )
 
-// ToLeader makes a connection whose calls go to the leader of the nodes at addresses,
-// host:port each. It needs nothing of its own: gRPC connects to all of them and takes the
-// one whose health says that it leads.
+// ToLeader makes a connection whose calls go to the leader of the nodes at addresses, each host:port. It needs
+// no custom balancer: gRPC connects to all nodes and uses the one whose health says that it leads.
 func ToLeader(addresses []string, servers credentials.TransportCredentials) (*grpc.ClientConn, error) {
 	var state resolver.State
 	for _, a := range addresses {

@@ -14,8 +14,8 @@ import (
 
 const policy = "smart_log"
 
-// The library finds balancers by name, one for all of a process. This one has no
-// state: each connection's pickers are its own.
+// gRPC finds balancers by name in a registry for the whole process. This balancer has no state, since each
+// connection has its own pickers.
 var _ = register()
 
 func register() bool {
@@ -44,7 +44,7 @@ type picker struct {
 	leader    balancer.SubConn // nil: none, or not connected
 	followers []balancer.SubConn
 	turn      atomic.Uint64
-	asker     *asker // nil: a refusal is nothing to it
+	asker     *asker // nil: refusals are ignored
 }
 
 func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {

@@ -16,14 +16,14 @@ import (
 
 const scheme = "smart"
 
-// How long a question may take, and the pause after one that failed: the library
-// asks again only when a connection breaks, and there may be none.
+// The timeout of a request for the servers, and the pause before a failed one is retried. gRPC itself asks
+// again only when a connection breaks, and there may be no connection.
 const (
 	askFor   = 2 * time.Second
 	askAfter = 200 * time.Millisecond
 )
 
-// builder makes one resolver a connection.
+// builder makes one resolver per connection.
 type builder struct{ opt Options }
 
 func (builder) Scheme() string { return scheme }
@@ -43,7 +43,7 @@ func (b builder) Build(target resolver.Target, cc resolver.ClientConn, _ resolve
 	return r, nil
 }
 
-// asker is a resolver that asks one server who the servers are.
+// asker is a resolver that asks one server for the list of servers.
 type asker struct {
 	cc        resolver.ClientConn
 	conn      *grpc.ClientConn // to that server
@@ -116,7 +116,7 @@ func (r *asker) ask(ctx context.Context) error {
 		}
 		addrs = append(addrs, a)
 	}
-	// What the balancer thinks of it, an empty list for instance, it acts on itself.
+	// The balancer handles its own errors, such as an empty list.
 	_ = r.cc.UpdateState(resolver.State{Addresses: addrs})
 	return nil
 }
