@@ -23,7 +23,7 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-const bound = 2 * time.Minute // a machine that hangs, not a claim
+const bound = 2 * time.Minute // only catches a hang; not a claim about speed
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.newSuspicion.func1"))
 }
 
-// span is a span and the program it is of.
+// span is a span and the program that it came from.
 type span struct {
 	*otlp.Span
 	of string
@@ -79,7 +79,7 @@ func (r *receiver) Export(_ context.Context, req *collector.ExportTraceServiceRe
 	return &collector.ExportTraceServiceResponse{}, nil
 }
 
-// find gives the spans that fit.
+// find returns the spans that fit.
 func (r *receiver) find(fits func(span) bool) (found []span) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -91,7 +91,7 @@ func (r *receiver) find(fits func(span) bool) (found []span) {
 	return found
 }
 
-// below gives those of that program and name right below parent.
+// below returns the children of parent with that program and name.
 func (r *receiver) below(parent span, of, name string) []span {
 	return r.find(func(s span) bool {
 		return s.of == of && s.Name == name && string(s.ParentSpanId) == string(parent.SpanId) && string(s.TraceId) == string(parent.TraceId)
@@ -174,7 +174,7 @@ func TestACallIsFollowedToItsCommit(t *testing.T) {
 	}
 	end()
 	_, _ = s.Recv()
-	require.NoError(t, c.Close()) // and with it everything is exported
+	require.NoError(t, c.Close()) // closing exports all spans
 	require.NoError(t, client.Close())
 
 	served := r.find(func(s span) bool {
@@ -213,7 +213,7 @@ func TestACallIsFollowedToItsCommit(t *testing.T) {
 	streams := r.find(func(s span) bool { return s.of == "logproxy" && s.Name == "log.v1.Log/ConsumeStream" })
 	require.Len(t, streams, 1)
 	segments := r.below(streams[0], "logproxy", "stream segment")
-	require.NotEmpty(t, segments) // more, where a node was slow and the stream moved on
+	require.NotEmpty(t, segments) // more than one if a node was slow and the stream moved on
 	end65, onNode := false, 0
 	for _, seg := range segments {
 		fetches := r.below(seg, "logproxy", "node.v1.Node/FetchStream")
@@ -226,7 +226,7 @@ func TestACallIsFollowedToItsCommit(t *testing.T) {
 	require.Empty(t, r.find(func(s span) bool { return s.Name == "node.v1.Node/Append" || s.Name == "node.v1.Node/WatchCluster" }), "what never ends has no span")
 }
 
-// What a client does not have recorded is not, when nothing begins here.
+// If the client does not ask for a trace and the servers start none themselves, nothing is recorded.
 func TestNothingIsRecordedThatNobodyAskedFor(t *testing.T) {
 	r := receive(t)
 	c := start(t, r.url, 1)
@@ -238,7 +238,7 @@ func TestNothingIsRecordedThatNobodyAskedFor(t *testing.T) {
 	require.Empty(t, r.find(func(span) bool { return true }))
 }
 
-// A collector that is not there costs spans, and nothing else.
+// An unreachable collector costs only spans.
 func TestACollectorThatIsNotThereHarmsNothing(t *testing.T) {
 	gone, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
