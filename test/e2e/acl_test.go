@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// groundRules are what a cluster with these proxies needs, whoever its clients are.
+	// groundRules are the rules that a cluster with these proxies needs for any clients.
 	groundRules = `p, nodes, *, join
 g, node1, nodes
 g, node2, nodes
@@ -39,8 +39,7 @@ g, proxy2, speakers
 g, proxy3, speakers
 g, proxy4, speakers
 `
-	// aliceAndBob: she may produce, he may only consume, and so may the clients of
-	// proxy1, who are nobody in particular.
+	// aliceAndBob lets alice produce. Bob and the anonymous clients of proxy1 may only consume.
 	aliceAndBob = groundRules + "p, alice, *, produce\np, bob, *, consume\np, proxy1, *, consume\n"
 )
 
@@ -51,7 +50,7 @@ type policed struct {
 	gateway *harness.Proxy // with TLS: its clients show certificates
 }
 
-// preparePoliced makes three nodes and the sidecar for itself, and starts nothing.
+// preparePoliced prepares three nodes and a sidecar that is its own principal. It starts nothing.
 func preparePoliced(t *testing.T, policy string) *policed {
 	t.Helper()
 	p := &policed{}
@@ -63,8 +62,8 @@ func preparePoliced(t *testing.T, policy string) *policed {
 	return p
 }
 
-// startPoliced starts three nodes and four proxies: sidecars for itself, alice and bob,
-// and a gateway.
+// startPoliced starts three nodes and four proxies: a sidecar that is its own principal, sidecars for alice and
+// bob, and a gateway.
 func startPoliced(t *testing.T) *policed {
 	t.Helper()
 	p := preparePoliced(t, aliceAndBob)
@@ -95,8 +94,7 @@ func (p *policed) write(text string) {
 	require.NoError(p.t, os.Rename(p.file+".new", p.file))
 }
 
-// conns are the ways in for somebody: through the gateway, a sidecar, and straight
-// to the node that leads and to one that follows.
+// conns returns a client's connections through the gateway, through a sidecar, and straight to the leader.
 func (p *policed) conns(name string, sidecar int) map[string]*grpc.ClientConn {
 	p.t.Helper()
 	gateway, err := p.DialProxy(name, p.gateway)
@@ -108,7 +106,7 @@ func (p *policed) conns(name string, sidecar int) map[string]*grpc.ClientConn {
 	}
 }
 
-// produceOne and consumeOne are on streams; produce and consume are unary.
+// produceOne and consumeOne use streams. produce and consume are unary.
 func produceOne(ctx context.Context, conn grpc.ClientConnInterface) error {
 	s, err := logv1.NewLogClient(conn).ProduceStream(ctx)
 	if err != nil {
@@ -148,7 +146,7 @@ var (
 	consuming = map[string]func(context.Context, grpc.ClientConnInterface) error{"Consume": consumeUnary, "ConsumeStream": consumeOne}
 )
 
-// audited waits for a line of a node's log, of any, with all of parts.
+// audited waits until some node's log has a line with all of parts.
 func (p *policed) audited(parts ...string) {
 	p.t.Helper()
 	p.until("an audit line with "+strings.Join(parts, " "), func() error {
@@ -172,8 +170,8 @@ func (p *policed) audited(parts ...string) {
 	})
 }
 
-// Who may do what is the same on every way in: by the certificate that a client shows
-// a node or a gateway, and through a sidecar by whom that says its clients are.
+// Permissions are the same on every way in. A node or a gateway goes by the client's certificate, and a sidecar
+// names the principal of its clients.
 func TestAliceProducesAndBobConsumes(t *testing.T) {
 	t.Parallel()
 	p := startPoliced(t)
@@ -200,12 +198,12 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 			require.ErrorContains(t, err, "may not produce")
 		}
 	}
-	// The clients of a sidecar that names nobody are the sidecar.
+	// If a sidecar names no principal, its clients act as the sidecar itself.
 	require.NoError(t, consumeUnary(p.ctx, p.naive()))
 	err := produceUnary(p.ctx, p.naive())
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
 	require.ErrorContains(t, err, "proxy1, for whom proxy1 speaks, may not produce")
-	// Carol may nothing.
+	// Carol has no permissions.
 	for way, conn := range p.conns("carol", 0) {
 		if way == "sidecar" {
 			continue
@@ -213,7 +211,7 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 		require.Equal(t, codes.PermissionDenied, status.Code(produceUnary(p.ctx, conn)), way)
 		require.Equal(t, codes.PermissionDenied, status.Code(consumeUnary(p.ctx, conn)), way)
 	}
-	// What she says she is counts for nothing: a node refuses it, a proxy does not pass it on.
+	// She cannot claim another principal: a node refuses the claim, and a proxy does not pass it on.
 	as := metadata.AppendToOutgoingContext(p.ctx, "logd-original-principal", "alice")
 	carol := p.conns("carol", 0)
 	for way, want := range map[string]string{"gateway": "carol, for whom", "leader": "only a proxy speaks for others"} {
@@ -221,7 +219,7 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 		require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", way, err)
 		require.ErrorContains(t, err, want)
 	}
-	// A proxy that says for nobody is refused, whatever the policy lets it do.
+	// A proxy that names no principal is refused, whatever the policy lets it do.
 	err = consumeUnary(p.ctx, p.dial("proxy1", p.leader()))
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
 	require.ErrorContains(t, err, "has to say for whom")
@@ -232,13 +230,12 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 	p.audited("audit: allowed", "method=/node.v1.Node/Promise", "/storage/")
 }
 
-// While one principal of a gateway is refused over and over, another of it produces
-// as if nothing were.
+// While one principal of a gateway is refused over and over, another produces undisturbed.
 func TestOneWhoIsRefusedDisturbsNobodyElse(t *testing.T) {
 	p := startPoliced(t)
 	alice, bob := p.conns("alice", 2)["gateway"], p.conns("bob", 3)["gateway"]
 	var refused, appended atomic.Int64
-	p.underOneLeader(func(*harness.Node) error { // another one is a reason to try again
+	p.underOneLeader(func(*harness.Node) error { // a change of leader causes retries
 		ctx, stop := context.WithCancel(p.ctx)
 		defer stop()
 		retried := p.gauge(p.gateway.Admin, "logproxy_forward_append_retries_total")
@@ -281,8 +278,8 @@ func TestOneWhoIsRefusedDisturbsNobodyElse(t *testing.T) {
 	require.Equal(t, appended.Load(), int64(next), "a refused record is in the log")
 }
 
-// The policy changes while everything runs: streams that may not go on end, the others
-// do not notice, and a file that does not load changes nothing.
+// The policy changes while everything runs. Streams that lose their permission end, and the others do not
+// notice. A file that does not load changes nothing.
 func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 	t.Parallel()
 	p := startPoliced(t)
@@ -317,7 +314,7 @@ func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 	}
 	goesOn()
 
-	// Half a file: nobody notices but the operator.
+	// Only the operator notices a truncated file.
 	p.write(groundRules + "p, bob, *, consu")
 	everywhere := func(what string, failing float64) {
 		t.Helper()
@@ -334,7 +331,7 @@ func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 	goesOn()
 	require.NoError(t, consumeUnary(p.ctx, bob["gateway"]))
 
-	// Bob may nothing any more.
+	// Bob loses all permissions.
 	p.write(groundRules + "p, alice, *, produce\n")
 	for range bob {
 		select {
@@ -348,7 +345,7 @@ func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 	everywhere("takes the file", 0)
 	goesOn()
 
-	// By an order, and now he may even produce; alice may not, and hears of it.
+	// After a SIGHUP Bob may even produce. Alice may not, and her streams fail.
 	p.write(groundRules + "p, bob, *, produce\np, bob, *, consume\n")
 	for _, n := range p.Nodes {
 		require.NoError(t, n.Signal(syscall.SIGHUP))
@@ -367,8 +364,8 @@ func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 	}
 }
 
-// A policy that forgets the nodes keeps them from forming a cluster. They say so, and
-// form one once it is mended.
+// A policy that forgets the nodes keeps them from forming a cluster. They say so, and form one once the policy
+// is fixed.
 func TestAPolicyThatForgetsTheNodes(t *testing.T) {
 	t.Parallel()
 	p := preparePoliced(t, "p, alice, *, produce\n")
@@ -387,7 +384,7 @@ func TestAPolicyThatForgetsTheNodes(t *testing.T) {
 	require.NoError(t, p.Ready(p.ctx))
 }
 
-// readiness is what a node says it waits for.
+// readiness returns what a node says it is waiting for.
 func (p *policed) readiness(n *harness.Node) string {
 	req, err := http.NewRequestWithContext(p.ctx, http.MethodGet, "http://"+n.Admin+"/readyz", nil)
 	require.NoError(p.t, err)

@@ -13,8 +13,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// move gives a stopped node another address. Whoever has the old one in retry_join
-// keeps it.
+// move gives a stopped node another address. It does not update any retry_join.
 func (w *world) move(n *harness.Node, host string) {
 	w.t.Helper()
 	text, err := os.ReadFile(n.Config)
@@ -33,7 +32,7 @@ func (w *world) move(n *harness.Node, host string) {
 	}
 }
 
-// known waits until every node, and who asks the proxy, is told where they are now.
+// known waits until every node reports the current addresses of all nodes.
 func (w *world) known() {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -57,8 +56,7 @@ func (w *world) known() {
 	}
 }
 
-// A node that comes back elsewhere is found by all, the proxy among them; its id
-// says who it is, and nothing else.
+// The other nodes and the proxy find a node that returns at another address. Only its id identifies it.
 func TestLongANodeMoves(t *testing.T) {
 	t.Parallel()
 	long(t)
@@ -80,7 +78,7 @@ func TestLongANodeMoves(t *testing.T) {
 	w.servesAlone()
 }
 
-// servesAlone has the proxy use every node: with one of them down the others do.
+// servesAlone takes each node down in turn, and requires that the proxy serves with the others.
 func (w *world) servesAlone() {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -92,8 +90,8 @@ func (w *world) servesAlone() {
 	}
 }
 
-// All come back elsewhere at once, with retry_join as it was: they remember nobody
-// that is there, so an operator gives them a name to find each other by.
+// All nodes return at other addresses at once. None of the addresses that they remember works, so an operator
+// updates retry_join to let them find each other.
 func TestLongAllNodesMove(t *testing.T) {
 	t.Parallel()
 	long(t)
@@ -115,8 +113,7 @@ func TestLongAllNodesMove(t *testing.T) {
 	w.boot(w.Nodes...)
 	require.Equal(t, uuid, w.formed(w.Nodes...))
 	w.known()
-	// The proxy was told the old addresses. A node finds it, from what gossip
-	// remembers.
+	// The proxy still has the old addresses. A node finds it through what gossip remembers.
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
 	off, err := produce(w.ctx, w.naive(), "after")
 	require.NoError(t, err)
@@ -127,8 +124,7 @@ func TestLongAllNodesMove(t *testing.T) {
 	w.servesAlone()
 }
 
-// Two nodes come back each at the other's old address. Who answers there is told by
-// its certificate, so nobody takes the one for the other.
+// Two nodes return, each at the other's old address. Their certificates identify them, so they are not confused.
 func TestLongTwoNodesSwapAddresses(t *testing.T) {
 	t.Parallel()
 	long(t)

@@ -24,7 +24,7 @@ func setting(t *testing.T, n *harness.Node, text string) {
 	require.NoError(t, f.Close())
 }
 
-// files is how many file descriptors a process has open.
+// files returns how many file descriptors a process has open.
 func files(p *harness.Process) int {
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", p.PID()))
 	if err != nil {
@@ -33,8 +33,8 @@ func files(p *harness.Process) int {
 	return len(open)
 }
 
-// flood keeps n connections open on each address that never say a word, new ones
-// for those that are closed. The returned function ends it.
+// flood keeps n silent connections open on each address, and replaces each one that is closed. The returned
+// function ends it.
 func flood(ctx context.Context, n int, addresses ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -58,8 +58,8 @@ func flood(ctx context.Context, n int, addresses ...string) (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// Whoever reaches the ports without a certificate can keep others out for a
-// while, but takes no file descriptor from the log: segments go on being opened.
+// An attacker who reaches the ports without a certificate can keep others out for a while, but takes no file
+// descriptors from the log. The node can still open segments.
 func TestFloodTakesNothingFromTheLog(t *testing.T) {
 	w := prepare(t, nil)
 	for _, n := range w.Nodes {

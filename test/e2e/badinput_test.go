@@ -25,8 +25,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// Bad requests: each gets a clear status, through the proxy and straight at the
-// leader, and the log goes on as if they had not been.
+// Each bad request gets a clear status, through the proxy and straight at the leader, and does not affect the log.
 func TestBadRequests(t *testing.T) {
 	w := calm(t)
 	for name, conn := range map[string]*grpc.ClientConn{
@@ -58,7 +57,7 @@ func TestBadRequests(t *testing.T) {
 			require.NoError(t, err, "an empty record is a record")
 			require.Equal(t, before+1, resp.GetOffset(), "nothing of the above is in the log")
 			resp, err = client.Produce(w.ctx, &logv1.ProduceRequest{})
-			if err == nil { // absent and empty are the same to some; never two offsets apart
+			if err == nil { // an absent record may count as empty; it takes only one offset
 				require.Equal(t, before+2, resp.GetOffset())
 			} else {
 				require.Equal(t, codes.InvalidArgument, status.Code(err))
@@ -87,7 +86,7 @@ func requireOutOfRange(t *testing.T, err error, off uint64) {
 	t.Fatalf("offset %d: no LocalizedMessage in %v", off, st.Details())
 }
 
-// Garbage on the port that gRPC and Raft share disturbs nobody else.
+// Garbage on the port that gRPC and Raft share does not disturb other clients.
 func TestGarbageOnTheRPCPort(t *testing.T) {
 	w := start(t)
 	tr := w.load()
@@ -213,7 +212,7 @@ func TestRefusesToStart(t *testing.T) {
 	tr.finish()
 }
 
-// A certificate of the wrong role gets nowhere on a connection either.
+// A certificate with the wrong role is also refused on a connection.
 func TestRolesOnTheWire(t *testing.T) {
 	w := start(t)
 	leader := w.leader()

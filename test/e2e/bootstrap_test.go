@@ -27,7 +27,7 @@ func (w *world) boot(nodes ...*harness.Node) {
 	}
 }
 
-// kill ends those of the nodes that run, with SIGKILL.
+// kill sends SIGKILL to each of the nodes that is running.
 func (w *world) kill(nodes ...*harness.Node) {
 	w.t.Helper()
 	for _, n := range nodes {
@@ -44,7 +44,7 @@ func (w *world) wipe(nodes ...*harness.Node) {
 	}
 }
 
-// readiness is what a running node says of why it is not ready, "" when it is.
+// readiness returns a running node's reason for not being ready, or "" if it is ready.
 func (w *world) readiness(n *harness.Node) (string, error) {
 	_, err := harness.Get(w.ctx, "http://"+n.Admin+"/readyz")
 	switch {
@@ -58,7 +58,7 @@ func (w *world) readiness(n *harness.Node) (string, error) {
 	return err.Error(), nil
 }
 
-// says waits until a node tells, in its readiness, all of parts.
+// says waits until a node's readiness contains all of parts.
 func (w *world) says(n *harness.Node, parts ...string) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("%s says %q", n.Name, parts), func() error {
@@ -75,12 +75,11 @@ func (w *world) says(n *harness.Node, parts ...string) {
 	})
 }
 
-// tells is says, by the other ways in which an operator may look: the log, and a
-// command.
+// tells is like says, but also checks the other places where an operator may look: the log and a command.
 func (w *world) tells(n *harness.Node, parts ...string) {
 	w.t.Helper()
 	w.says(n, parts...)
-	all := func(where string, look func() string) { // each says it in its own time
+	all := func(where string, look func() string) { // each may show it at a different time
 		w.until(fmt.Sprintf("%s of %s says %q", where, n.Name, parts), func() error {
 			text := look()
 			for _, part := range parts {
@@ -95,8 +94,7 @@ func (w *world) tells(n *harness.Node, parts ...string) {
 	all("logd members -admin", func() string { return w.logd("members", "-admin", n.Admin) })
 }
 
-// formed waits until these nodes, and nobody else, are one cluster in which all of
-// them vote, and returns its uuid.
+// formed waits until exactly these nodes are one cluster in which all of them vote, and returns its uuid.
 func (w *world) formed(nodes ...*harness.Node) string {
 	w.t.Helper()
 	for _, n := range nodes {
@@ -132,7 +130,7 @@ func (w *world) formed(nodes ...*harness.Node) string {
 	return uuids[0]
 }
 
-// without is prepare for a test that has to do with nodes only.
+// without is prepare for a test that only involves nodes.
 func without(t *testing.T, nodes int) *world {
 	t.Helper()
 	return prepare(t, nil, func(o *harness.Options) { o.Nodes = nodes })
@@ -150,7 +148,7 @@ func TestNodesStartAtOnce(t *testing.T) {
 	require.Len(t, uuids, 6)
 }
 
-// One after the other, the next when those before it wait for it.
+// The nodes start one after the other, each when the earlier ones are waiting for it.
 func TestNodesStartInAnyOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
@@ -168,7 +166,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 	}
 }
 
-// Without the third nothing happens, however often the others start.
+// Without the third node no cluster forms, however often the others start.
 func TestOneNodeIsMissing(t *testing.T) {
 	t.Parallel()
 	w := without(t, 3)
@@ -190,8 +188,8 @@ func TestOneNodeIsMissing(t *testing.T) {
 	w.formed(w.Nodes...)
 }
 
-// Four where three are expected. Either all wait, and say so, until one goes; or
-// three were quicker than the fourth, which then joins them.
+// Four nodes start where three are expected. Either all wait, and say so, until one leaves, or three form the
+// cluster first and the fourth joins them.
 func TestOneNodeTooMany(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -240,8 +238,8 @@ func rewrite(t *testing.T, file string, oldnew ...string) {
 
 const expect = "bootstrap_expect = "
 
-// Who was told another number keeps all from beginning, ends none, and when it is
-// mended they begin.
+// Nodes with a different bootstrap_expect keep all nodes from forming a cluster. No node exits, and they form
+// one once the number is fixed.
 func TestNodesToldDifferentNumbers(t *testing.T) {
 	t.Parallel()
 	w := without(t, 4)
@@ -249,7 +247,7 @@ func TestNodesToldDifferentNumbers(t *testing.T) {
 	for _, n := range groups[0] {
 		rewrite(t, n.Config, expect+"4", expect+"2")
 	}
-	// A pair that began before it met the others would be right to.
+	// Start the pair separately, since it could rightly form a cluster before it meets the others.
 	w.boot(w.Nodes[0], w.Nodes[2], w.Nodes[3])
 	w.tells(w.Nodes[0], "bootstrap_expect is 4 on node", "but 2 here")
 	for _, n := range groups[1] {
@@ -267,7 +265,7 @@ func TestNodesToldDifferentNumbers(t *testing.T) {
 	}
 	uuid := w.formed(w.Nodes...)
 
-	// On a node with state it does nothing.
+	// bootstrap_expect has no effect on a node with state.
 	n := w.Nodes[1]
 	w.kill(n)
 	rewrite(t, n.Config, expect+"4", expect+"2")
@@ -276,8 +274,8 @@ func TestNodesToldDifferentNumbers(t *testing.T) {
 	w.logs(n.Process, "bootstrap_expect does nothing")
 }
 
-// prime gives stopped nodes their ids and those in promised the promise to one
-// cluster of all of them, as a crash may leave them, and returns its uuid.
+// prime gives the stopped nodes their ids. The nodes in promised also get a promise to one cluster of all
+// nodes, as a crash may leave it. prime returns that cluster's uuid.
 func (w *world) prime(promised ...*harness.Node) (uuid string) {
 	w.t.Helper()
 	uuid = fmt.Sprintf("%08x-1111-4111-8111-111111111111", rand.Uint32())
@@ -297,7 +295,7 @@ func (w *world) prime(promised ...*harness.Node) (uuid string) {
 	return uuid
 }
 
-// Whoever had promised when all were killed, what they begin is what was promised.
+// However many nodes had promised when all were killed, they form the promised cluster.
 func TestKilledAfterPromises(t *testing.T) {
 	for n := 1; n <= 3; n++ {
 		w := without(t, 3)
@@ -308,8 +306,8 @@ func TestKilledAfterPromises(t *testing.T) {
 	}
 }
 
-// Killed at any moment of the beginning, all or some, again and again: a promise
-// that was once there stays, and is what they begin in the end.
+// All or some nodes are killed repeatedly at random moments of the bootstrap. A promise never disappears or
+// changes, and the nodes finally form the promised cluster.
 func TestLongKilledWhileTheyBegin(t *testing.T) {
 	t.Parallel()
 	long(t)

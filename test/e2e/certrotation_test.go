@@ -22,14 +22,14 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// TestCertificatesRotateUnderLoad replaces every certificate of a cluster and its
-// proxy, and then the CA: a bundle of both everywhere, new certificates, the new CA
-// alone. Clients notice nothing, and at the end the old CA is worth nothing.
+// TestCertificatesRotateUnderLoad replaces every certificate of a cluster and its proxy, and then the CA. The
+// steps for the CA are a bundle of both CAs everywhere, new certificates, and the new CA alone. Clients notice
+// nothing, and at the end the old CA is not trusted.
 func TestCertificatesRotateUnderLoad(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) {
-		// Connections are made anew all the time, so that each step is met by some.
+		// Connections are renewed all the time, so that some meet each step.
 		o.NodeConfig += "limits { connection_age = \"1s\" }\n"
 	})
 	gateway := w.addGateway("")
@@ -82,10 +82,10 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	step("certificates of the new CA", false, func() { renew(ca) })
 	w.issue(ca, tlsconf.RoleAdmin, "admin", "127.0.0.1")
 	w.issue(ca, tlsconf.RoleClient, "client", "127.0.0.1")
-	visitors.more(20) // with the client's new one
+	visitors.more(20) // with the client's new certificate
 	step("the new CA alone", true, func() { replaceFile(t, files.CA, newPEM) })
 
-	// All between nodes begins anew as well.
+	// Make the nodes reconnect to each other too.
 	leader := w.leader()
 	require.NoError(t, leader.Kill())
 	require.NoError(t, leader.Start())
@@ -101,7 +101,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	t.Logf("%d records, none failed, the slowest took %s", tr.Acked(), tr.LongestWait())
 }
 
-// copyOf keeps the files of a certificate as they are now.
+// copyOf copies the current files of a certificate.
 func (w *world) copyOf(name string) tlsconf.Files {
 	w.t.Helper()
 	dir, f := w.t.TempDir(), w.Cert(name)
@@ -145,12 +145,11 @@ func (w *world) everybody() (all []*harness.Process) {
 	return all
 }
 
-// visitors come to a gateway one after the other, each with a connection of its
-// own and the certificate that the client has by then.
+// visitors call a gateway one after the other, each with its own connection and the client's current certificate.
 type visitors struct {
 	w      *world
 	served atomic.Int64
-	wrong  chan error // the first error; capacity 1: nobody may ask
+	wrong  chan error // the first error; capacity 1, since it may never be read
 	stop   context.CancelFunc
 	done   chan struct{}
 }
@@ -175,7 +174,7 @@ func (w *world) visit(gateway *harness.Proxy) *visitors {
 	go func() { // joined by finish or the cleanup
 		defer close(v.done)
 		for ctx.Err() == nil {
-			// The client's files are replaced one by one, so what it loads may not fit.
+			// The client's files are replaced one by one, so the loaded files may not match.
 			var torn *tlsconf.FileError
 			if err := visit(); errors.As(err, &torn) {
 				continue
@@ -213,8 +212,7 @@ func (v *visitors) finish() {
 	require.Empty(v.w.t, v.wrong)
 }
 
-// refusal is what somebody is told who comes with that certificate and believes
-// everybody.
+// refusal returns the error for a client that connects with that certificate and trusts any server.
 func (w *world) refusal(addr string, f tlsconf.Files) error {
 	w.t.Helper()
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
@@ -229,7 +227,7 @@ func (w *world) refusal(addr string, f tlsconf.Files) error {
 	}
 	defer conn.Close()
 	require.NoError(w.t, conn.SetDeadline(time.Now().Add(patience)))
-	_, err = conn.Read(make([]byte, 1)) // in TLS 1.3 a client learns of it here
+	_, err = conn.Read(make([]byte, 1)) // in TLS 1.3 a client learns of the refusal here
 	return err
 }
 
@@ -240,7 +238,7 @@ func fileText(t *testing.T, path string) string {
 	return string(b)
 }
 
-// replaceFile puts a whole file in the place of another.
+// replaceFile replaces a file atomically.
 func replaceFile(t *testing.T, path, text string) {
 	t.Helper()
 	require.NoError(t, os.WriteFile(path+".new", []byte(text), 0o600))

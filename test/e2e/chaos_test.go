@@ -15,13 +15,12 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// TestChaos kills, pauses, restarts and deposes nodes at random under naive
-// clients of every kind, who must notice nothing: no error, and nothing they are
-// told contradicts the promises as package history checks them. A second proxy is
-// killed, too: clients with a session and request ids of their own move between the
-// two, and are promised the same.
+// TestChaos kills, pauses, restarts and deposes nodes at random under naive clients of every kind. The clients
+// must see no error, and package history must find no violation in their answers. A second proxy is killed,
+// too. Clients with their own session and request ids move between the two proxies, and have the same
+// guarantees.
 //
-// LOGD_CHAOS=5m makes it as long; LOGD_CHAOS_SEED repeats a run's order of events.
+// LOGD_CHAOS=5m sets the duration. LOGD_CHAOS_SEED repeats a run's order of events.
 func TestChaos(t *testing.T) {
 	w, storm := prepareChaos(t)
 	c := newCrowd(w)
@@ -55,9 +54,8 @@ func prepareChaos(t *testing.T) (*world, func(*crowd)) {
 	return w, func(c *crowd) { w.storm(rand.New(rand.NewPCG(seed, 1)), length, c.failed) }
 }
 
-// storm does one bad thing after another, and waits after each until all nodes
-// are well: what is promised is promised for the loss of one, and for a majority
-// that is away for less than produces are held.
+// storm causes one fault after another, and waits after each until all nodes are healthy. The guarantees cover
+// the loss of one node, and the loss of a majority for less time than the proxy holds produces.
 func (w *world) storm(rng *rand.Rand, length time.Duration, failed <-chan struct{}) {
 	t := w.t
 	names := []string{
@@ -126,7 +124,7 @@ func (w *world) storm(rng *rand.Rand, length time.Duration, failed <-chan struct
 	}
 }
 
-// stopped lets processes stand still for d.
+// stopped pauses processes for d.
 func (w *world) stopped(d time.Duration, ps ...*harness.Process) {
 	w.t.Helper()
 	for _, p := range ps {
@@ -138,8 +136,8 @@ func (w *world) stopped(d time.Duration, ps ...*harness.Process) {
 	}
 }
 
-// depose hands leadership to some other node. That it fails is no fault: the
-// leader may have lost it meanwhile.
+// depose hands leadership to some other node. The transfer may fail, since the leader may have lost leadership
+// meanwhile.
 func (w *world) depose(rng *rand.Rand) {
 	st := w.stats(w.leader())
 	target := st.GetPeers()[rng.IntN(len(st.GetPeers()))].GetId()

@@ -130,8 +130,8 @@ type scratch struct {
 	id              uint64                   // of the last topic
 }
 
-// live runs the nth life of the name. A write creates the first topic. All lives use the same
-// request ids, for other records.
+// live runs the nth life of the name. A write creates the first topic. All lives use the same request ids for
+// different records.
 func (s *scratch) live(n int) error {
 	const records = 10
 	c, topics := s.c, logv1.NewTopicsClient(s.recorded)

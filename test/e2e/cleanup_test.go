@@ -27,7 +27,7 @@ func hostOf(t *testing.T, addr string) string {
 	return host
 }
 
-// fiveWith is five nodes, and what their autopilot is told.
+// fiveWith starts five nodes with these autopilot settings.
 func fiveWith(t *testing.T, autopilot string) *world {
 	t.Helper()
 	return calm(t, func(opt *harness.Options) {
@@ -36,7 +36,7 @@ func fiveWith(t *testing.T, autopilot string) *world {
 	})
 }
 
-// health is what the leader's autopilot says of id, once ok takes it.
+// health waits until ok accepts the leader's autopilot report on id, and returns the report.
 func (w *world) health(what, id string, ok func(*nodev1.ServerHealth) bool) (found *nodev1.ServerHealth) {
 	w.t.Helper()
 	w.until(id+": "+what, func() error {
@@ -59,8 +59,8 @@ func (w *world) operator(args ...string) string {
 	return w.logd(append(args, "-address", w.leader().RPC, "-ca-cert", f.CA, "-cert", f.Cert, "-key", f.Key)...)
 }
 
-// killFollowers ends followers for good, the newest first, since those who come later are
-// told of the first three, and answers their ids.
+// killFollowers kills n followers for good, and returns their ids. It takes the newest first, because later
+// nodes join through the first three.
 func (w *world) killFollowers(n int) (ids []string) {
 	w.t.Helper()
 	leader := w.leader()
@@ -74,7 +74,7 @@ func (w *world) killFollowers(n int) (ids []string) {
 	return ids
 }
 
-// gone waits until nobody of ids is in the configuration, and the others of it are.
+// gone waits until the configuration is want without ids.
 func (w *world) gone(want []string, ids ...string) {
 	w.t.Helper()
 	want = slices.DeleteFunc(slices.Clone(want), func(id string) bool { return slices.Contains(ids, id) })
@@ -86,7 +86,7 @@ func (w *world) gone(want []string, ids ...string) {
 	})
 }
 
-// longDead waits until id has been dead for thrice the grace.
+// longDead waits until each of ids has been dead for three times the grace period.
 func (w *world) longDead(grace time.Duration, ids ...string) {
 	w.t.Helper()
 	for _, id := range ids {
@@ -94,8 +94,8 @@ func (w *world) longDead(grace time.Duration, ids ...string) {
 	}
 }
 
-// Nodes die for good. While nobody does their part they stay, however long; once
-// replacements vote they are removed, and those alone.
+// Nodes die for good. Without replacements they stay in the configuration indefinitely. Once replacements vote,
+// only the dead nodes are removed.
 func TestLongDeadServersAreReplaced(t *testing.T) {
 	t.Parallel()
 	long(t)
@@ -106,8 +106,8 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	before := w.peers()
 	require.Len(t, before, 5)
 
-	// One of five, and nobody in its place.
-	w.allHealthy(before) // the leader's gossip knows it, and so says that it fails
+	// One of five dies, without a replacement.
+	w.allHealthy(before) // so that the leader's gossip knows the node and reports its failure
 	one := w.killFollowers(1)[0]
 	w.longDead(grace, one)
 	require.Equal(t, before, w.peers())
@@ -115,8 +115,8 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	require.Contains(t, w.logd("members", "-admin", w.leader().Admin), "failed")
 	tr.more(50)
 
-	// A new leader knows nothing of how long that has been, and it has never seen
-	// five healthy: it does not remove either.
+	// A new leader does not know how long the node has been dead, and has never seen five healthy nodes. It
+	// does not remove the node either.
 	old := w.leader()
 	_, err := nodev1.NewNodeClient(w.dial("admin", old)).TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
 	require.NoError(t, err)
@@ -141,7 +141,7 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	require.NotContains(t, w.operator("operator", "raft", "list-peers"), one)
 	tr.more(50)
 
-	// Two of five at once: one in their place is not enough, two are.
+	// Two of five die at once. One replacement is not enough, but two are.
 	before = w.peers()
 	w.allHealthy(before)
 	two := w.killFollowers(2)
@@ -172,8 +172,8 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	tr.finish()
 }
 
-// A node dies for good, and the others restart: gossip does not know it then, and never
-// hears of it. It stays while nobody does its part, and goes once another votes.
+// A node dies for good and the others restart, so gossip never hears of it again. It stays in the configuration
+// until a replacement votes.
 func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 	t.Parallel()
 	long(t)
@@ -214,7 +214,7 @@ func (w *world) allHealthy(ids []string) {
 	}
 }
 
-// voters5 requires that everybody of before is still there, and the dead among them.
+// voters5 requires that all ids of before and dead are still in the configuration.
 func (w *world) voters5(before, dead []string) {
 	w.t.Helper()
 	now := w.peers()
@@ -229,7 +229,7 @@ func withAll(a, b []string) []string {
 	return slices.Compact(all)
 }
 
-// countLines is how many lines of text have all the words.
+// countLines returns how many lines of text have all the words.
 func countLines(text string, words ...string) (n int) {
 	for line := range strings.Lines(text) {
 		if !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) }) {
@@ -239,8 +239,7 @@ func countLines(text string, words ...string) (n int) {
 	return n
 }
 
-// A dead node comes back before its grace is over, when another does its part already:
-// it stays.
+// A dead node returns before its grace period ends, when it already has a replacement. It stays.
 func TestLongADeadServerComesBackInTime(t *testing.T) {
 	t.Parallel()
 	long(t)

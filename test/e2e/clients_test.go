@@ -29,10 +29,10 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// Clients that people have, none of which knows of us, at a proxy in front of three
-// nodes. What they wrote is then read with a stub of grpc-go.
+// These tests run common third-party clients against a proxy in front of three nodes. They then read the
+// written records with a grpc-go stub.
 
-// tool runs a program to its end, and answers what it wrote.
+// tool runs a program to its end, and returns its output.
 func (w *world) tool(name string, args ...string) (stdout, stderr string, err error) {
 	var out, errs bytes.Buffer
 	cmd := exec.CommandContext(w.ctx, name, args...)
@@ -51,7 +51,7 @@ func (w *world) values() map[uint64]string {
 	return all
 }
 
-// descriptors are files and what they import, each after what it imports.
+// descriptors returns the files and their imports, each after the files that it imports.
 func descriptors(files ...protoreflect.FileDescriptor) *descriptorpb.FileDescriptorSet {
 	set, done := new(descriptorpb.FileDescriptorSet), map[string]bool{}
 	var add func(protoreflect.FileDescriptor)
@@ -160,7 +160,7 @@ func TestSystemGrpcurl(t *testing.T) {
 	require.Contains(t, out, base64.StdEncoding.EncodeToString([]byte("stream 2")))
 	require.Contains(t, out, "logd-position: ")
 
-	// A tail that its deadline ends, after all there is.
+	// A tail reads all records and then ends at its deadline.
 	out, errs, err := w.tool(grpcurl, "-plaintext", "-max-time", "2", "-d", `{"offset":"1"}`, w.proxy.Addr, "log.v1.Log/ConsumeStream")
 	require.Error(t, err)
 	require.Contains(t, errs, "DeadlineExceeded")
@@ -173,8 +173,8 @@ func TestSystemGrpcurl(t *testing.T) {
 	require.Len(t, w.values(), 21)
 }
 
-// A generator of load, whose calls must all succeed and be in the log once each,
-// also when the leader is killed under it.
+// A load generator's calls must all succeed and be in the log once each, even when the leader is killed during
+// the run.
 func TestSystemGhz(t *testing.T) {
 	ghz := clientTool(t, "ghz")
 	w := start(t)

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Shells ask the program itself what could come next: bash does, by what the script
-// told it, as it would at a press of the tab key.
+// Shells ask the program itself for completions. The test has bash run the command that the script registered,
+// as the tab key would.
 func TestShellCompletion(t *testing.T) {
 	t.Parallel()
 	bash, err := exec.LookPath("bash")

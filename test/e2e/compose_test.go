@@ -34,9 +34,9 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// The containers of deploy/docker, as docs/ops/docker.md has them started, with a
-// naive client that makes load all the time. Networks are cut, containers killed, alone
-// and all at once, everything is restarted; and then each record is counted.
+// The test starts the containers of deploy/docker as docs/ops/docker.md describes, with a naive client that
+// makes constant load. It cuts networks, kills containers alone and all at once, and restarts everything. Then
+// it counts each record.
 func TestSystemCompose(t *testing.T) {
 	c := newCompose(t)
 	c.document("docker")
@@ -45,13 +45,13 @@ func TestSystemCompose(t *testing.T) {
 	c.healthy()
 	c.moves(300)
 
-	// The port that is published says how the gateway is, and no more: docs/ops/docker.md has it.
+	// The published port shows only the gateway's health and metrics, as docs/ops/docker.md says.
 	c.answers("/readyz", http.StatusOK)
 	c.answers("/metrics", http.StatusOK)
 	c.answers("/", http.StatusForbidden)
 	c.answers("/api/status", http.StatusForbidden)
 
-	// The gateway is there for others too: for who has a certificate.
+	// The gateway also serves other clients that have a certificate.
 	_, err := logv1.NewLogClient(c.gateway()).GetOffsets(c.ctx, &logv1.GetOffsetsRequest{})
 	require.NoError(t, err)
 
@@ -69,7 +69,7 @@ func TestSystemCompose(t *testing.T) {
 	c.docker("start", c.container(leader))
 	c.healthy()
 
-	// Now the client notices: it has to repeat what was under way.
+	// The client notices this kill, and has to repeat its calls in progress.
 	c.docker("kill", "--signal", "KILL", c.container("gateway"))
 	c.docker("start", c.container("gateway"))
 	c.moves(300)
@@ -87,7 +87,7 @@ func TestSystemCompose(t *testing.T) {
 	c.healthy()
 	c.moves(300)
 
-	// The client says what it counted, and fails if that is not what it did.
+	// The client prints its counts, and fails if they do not match what it wrote.
 	c.docker("stop", "--time", "45", c.container("demo"))
 	require.Equal(t, "exited 0", c.docker("inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", c.container("demo")), c.demo())
 	last := regexp.MustCompile(`^acked (\d+)  read (\d+)  .*  lost 0  twice 0  out of turn 0$`).FindStringSubmatch(c.demo())
@@ -97,7 +97,7 @@ func TestSystemCompose(t *testing.T) {
 	require.Equal(t, last[1], last[2])
 	t.Log(c.demo())
 
-	// So do we, on every node.
+	// The test counts too, on every node.
 	var want string
 	for _, node := range composeNodes {
 		got := c.operator("logd", "consume", "-address", node+":8400", "-offsets")
@@ -124,7 +124,7 @@ func countDemo(t *testing.T, lines string) (n int) {
 		offset, value, ok := strings.Cut(line, "\t")
 		require.True(t, ok, line)
 		require.Equal(t, strconv.Itoa(at), offset)
-		if value == "hello" { // the document's
+		if value == "hello" { // the record that the document produces
 			continue
 		}
 		i := strings.LastIndexByte(value, ' ')
@@ -138,7 +138,7 @@ func countDemo(t *testing.T, lines string) (n int) {
 
 var composeNodes = []string{"node1", "node2", "node3"}
 
-// image looks into the image: it is our programs and nothing else.
+// image checks that the image contains our programs and nothing else.
 func (c *compose) image() {
 	c.t.Helper()
 	var config struct {
@@ -161,7 +161,7 @@ func (c *compose) image() {
 	id := c.docker("create", c.project+":test")
 	defer c.docker("rm", id)
 	owners := make(map[string]int)
-	// What docker itself puts there for a container is empty.
+	// The files that docker adds to a container are empty.
 	c.untar([]string{"docker", "export", id}, func(h *tar.Header, content []byte) {
 		if h.Size > 0 || strings.HasPrefix(h.Name, "var/lib/logd") || strings.HasPrefix(h.Name, "etc/logd") {
 			owners[strings.TrimSuffix(h.Name, "/")] = h.Uid
@@ -198,8 +198,7 @@ func (c *compose) untar(argv []string, f func(h *tar.Header, content []byte)) {
 	}
 }
 
-// confinement is what containers may do, as the kernel has it where it can be asked,
-// and what they are told.
+// confinement checks the containers' privileges, as the kernel reports them where possible, and their settings.
 func (c *compose) confinement() {
 	c.t.Helper()
 	secrets := map[string][]string{
@@ -252,7 +251,7 @@ func (c *compose) confinement() {
 	require.Equal(c.t, "true", c.docker("network", "inspect", "--format", "{{.Internal}}", c.project+"_cluster"))
 }
 
-// demo is the last count that the demo's client wrote, "" before the first.
+// demo returns the last count that the demo's client wrote, or "" before the first.
 func (c *compose) demo() (count string) {
 	c.t.Helper()
 	for line := range strings.SplitSeq(c.docker("logs", "--tail", "50", c.container("demo")), "\n") {
@@ -285,7 +284,7 @@ func (c *compose) moves(n int) {
 	})
 }
 
-// healthy waits until docker finds every container so.
+// healthy waits until docker reports the gateway and all nodes as healthy.
 func (c *compose) healthy() {
 	c.t.Helper()
 	for _, service := range append([]string{"gateway"}, composeNodes...) {
@@ -326,8 +325,8 @@ func (c *compose) document(place string) {
 	}
 }
 
-// compose is a project of docker-compose with a name, images and a copy of
-// deploy/docker of its own, so that it meets no other.
+// compose is a docker-compose project with its own name, images and copy of deploy/docker, so that it does not
+// collide with another.
 type compose struct {
 	t       *testing.T
 	ctx     context.Context
@@ -335,7 +334,7 @@ type compose struct {
 	project string
 	env     []string
 	command []string          // docker-compose
-	ids     map[string]string // of the services' containers, as far as they were asked for
+	ids     map[string]string // container ids by service, cached when first looked up
 }
 
 func newCompose(t *testing.T) *compose {
@@ -354,9 +353,9 @@ func newCompose(t *testing.T) *compose {
 	root := t.TempDir()
 	dir := filepath.Join(root, "deploy", "docker")
 	require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join(repo, "deploy", "docker"))))
-	require.NoError(t, os.RemoveAll(filepath.Join(dir, "secrets"))) // of whoever works here
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "secrets"))) // a developer's own
 	require.NoError(t, os.Symlink(filepath.Join(checkout, "bin"), filepath.Join(root, "bin")))
-	// The images are made from the checkout, and from nothing that is elsewhere.
+	// The images are built only from the checkout, without the network.
 	make := filepath.Join(root, "make")
 	require.NoError(t, os.WriteFile(make, fmt.Appendf(nil, "#!/bin/sh\nshift 2\nexec make -C '%s' IMAGE_FLAGS=--network=none \"$@\"\n", checkout), 0o700))
 
@@ -378,9 +377,9 @@ func newCompose(t *testing.T) *compose {
 	return c
 }
 
-// remove takes away all that the project made, and fails when something is left.
+// remove removes everything that the project made, and fails if something is left.
 func (c *compose) remove() {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute) // the test's own has ended
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute) // the test's context has ended
 	defer cancel()
 	c.ctx = ctx
 	if c.t.Failed() {
@@ -402,7 +401,7 @@ func (c *compose) remove() {
 	}
 }
 
-// run answers what the command wrote to its output; it must succeed.
+// run runs a command that must succeed, and returns its standard output.
 func (c *compose) run(argv ...string) string {
 	c.t.Helper()
 	cmd := exec.CommandContext(c.ctx, argv[0], argv[1:]...)
@@ -435,8 +434,7 @@ func (c *compose) exec(service string, argv ...string) string {
 	return c.docker(append([]string{"exec", c.container(service)}, argv...)...)
 }
 
-// container is the id of a service's container, which stays as long as it is not made
-// anew.
+// container returns the id of a service's container. The id stays the same until the container is recreated.
 func (c *compose) container(service string) string {
 	c.t.Helper()
 	if id := c.ids[service]; id != "" {
@@ -449,7 +447,7 @@ func (c *compose) container(service string) string {
 	return id
 }
 
-// gateway is a connection as any program with a certificate makes one.
+// gateway connects to the gateway like any program with a certificate.
 func (c *compose) gateway() *grpc.ClientConn {
 	c.t.Helper()
 	file := func(name string) string { return filepath.Join(c.dir, "secrets", name) }
@@ -478,7 +476,7 @@ func (c *compose) answers(path string, want int) {
 	require.Equal(c.t, want, res.StatusCode, path)
 }
 
-// leader is the service that leads, as the gateway sees it; "" when none does.
+// leader returns the service that leads, as the gateway sees it, or "" if none does.
 func (c *compose) leader() string {
 	c.t.Helper()
 	var st struct {

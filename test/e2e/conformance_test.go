@@ -23,7 +23,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// seen is what a client sees of a situation: codes, reasons, what came.
+// seen is what a client sees in a situation: codes, reasons and results.
 type seen []string
 
 func (s *seen) add(format string, args ...any) { *s = append(*s, fmt.Sprintf(format, args...)) }
@@ -40,7 +40,7 @@ func (s *seen) end(err error) {
 	}
 }
 
-// nonsense is protobuf that writes none.
+// nonsense is a codec that writes invalid protobuf.
 type nonsense struct{}
 
 func (nonsense) Name() string { return "proto" }
@@ -51,8 +51,8 @@ func (nonsense) Unmarshal(b mem.BufferSlice, v any) error {
 	return encoding.GetCodecV2("proto").Unmarshal(b, v)
 }
 
-// What the proxy serves itself is to a client what the leader makes of it. Each
-// situation is played straight at the leader and through the proxy.
+// Calls that the proxy serves itself look the same to a client as at the leader. Each situation is played
+// straight at the leader and through the proxy.
 func TestServedIsAsDirect(t *testing.T) {
 	w := start(t)
 	ways := []struct {
@@ -172,7 +172,7 @@ func TestServedIsAsDirect(t *testing.T) {
 				_, err := c.Produce(ctx, record(strings.Repeat("x", 1<<20)))
 				s.end(err)
 				_, err = c.Produce(ctx, record(strings.Repeat("x", 2<<20)))
-				// A node reads more than the proxy does before it says no.
+				// A node reads more than the proxy does before it refuses.
 				if code := status.Code(err); code == codes.InvalidArgument || code == codes.ResourceExhausted {
 					s.add("refused")
 				}
@@ -182,7 +182,7 @@ func TestServedIsAsDirect(t *testing.T) {
 			name: "a message that is none", want: seen{"refused"},
 			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
 				_, err := c.Produce(ctx, record(""), grpc.ForceCodecV2(nonsense{}))
-				if code := status.Code(err); code == codes.InvalidArgument || code == codes.Internal { // by who parses it
+				if code := status.Code(err); code == codes.InvalidArgument || code == codes.Internal { // depends on which program parses it
 					s.add("refused")
 				}
 			},

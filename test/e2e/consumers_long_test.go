@@ -88,14 +88,15 @@ func TestLongEachInputHasOneOutput(t *testing.T) {
 	}
 }
 
-// A consumer that is killed a thousand times handles every record, in order, and none again that it has committed.
+// A consumer that is killed a thousand times handles every record in order, and never repeats one that it has
+// committed.
 func TestLongKilledConsumerMissesNothing(t *testing.T) {
 	long(t)
 	t.Parallel()
 	const topic, kills = "orders", 1000
 	o := startOffice(t)
 	programs := []*harness.Process{o.consumerProcess("print", o.Proxy[0], topic, ""), o.consumerProcess("print", o.Proxy[1], topic, "")}
-	var filled, handled, committed, repeats int // the first three are the offsets behind such records
+	var filled, handled, committed, repeats int // the first three are the offsets that follow such records
 	var lives []func() []string                 // the next few processes start while one consumes
 	for life := range kills {
 		for len(lives) < min(life+8, kills) {

@@ -25,7 +25,7 @@ import (
 const (
 	consumerName = "billing"
 	shortLease   = 200 * time.Millisecond
-	jobKeys      = 4 // records of fill have so many keys, in turn
+	jobKeys      = 4 // the number of keys that fill uses in turn
 )
 
 // office is a cluster with two proxies, and a client of the first, which no test kills.
@@ -86,7 +86,7 @@ func (o office) createQueue(topic, name string, byKey bool) {
 	require.NoError(o.t, err)
 }
 
-// lag returns an error unless the topic has so many consumers, and they have finished all its records.
+// lag returns an error unless the topic has the given number of consumers, and they have finished all its records.
 func (o office) lag(topic string, consumers int) error {
 	cursors, err := o.topics.ListCursors(o.ctx, &logv1.ListConsumersRequest{Topic: topic})
 	queues, err2 := o.topics.ListQueues(o.ctx, &logv1.ListConsumersRequest{Topic: topic})
@@ -224,7 +224,8 @@ func (o office) takeOver(topic string, kill func(owner *harness.Process) error) 
 	require.NoError(o.t, o.commit(topic, o.doneOf(standby, 2)))
 }
 
-// A new leader waits three seconds for the owner. A machine that stalls for so long gets a second try.
+// A new leader waits three seconds for the owner. The test tries a second time, in case the machine stalls that
+// long.
 func (o office) ownerOutlivesLeader() {
 	slow(o.t)
 	for _, topic := range []string{"first-try", "second-try"} {

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/test/history/plant"
 )
 
-// How many of whom there are in a crowd.
+// How many clients of each kind a crowd has.
 const (
 	crowdUnary   = 64
 	crowdStreams = 4
@@ -27,15 +27,15 @@ const (
 	crowdMovers  = 4 // when there is a second proxy
 )
 
-// crowd is naive clients of every kind, all of whose calls are recorded.
+// crowd is a set of naive clients of every kind, all of whose calls are recorded.
 type crowd struct {
 	w      *world
 	record *history.Recorder
 	topics []string // over which the clients are spread; the first is the unnamed log
-	quiet  []string // more topics to check, which only clients of the test's own write
+	quiet  []string // more topics to check, which only the test's own clients write
 	ctx    context.Context
 	cancel context.CancelFunc
-	ending context.Context // over when nothing new is to be begun, or ctx is
+	ending context.Context // ends when clients must begin no new calls, or with ctx
 	end    context.CancelFunc
 	wg     sync.WaitGroup
 
@@ -124,7 +124,7 @@ func (c *crowd) startNaive() {
 	}
 }
 
-// numbered is record i of producer p.
+// numbered returns record i of producer p.
 func numbered(p, i int) *logv1.ProduceRequest {
 	return &logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(uint64(p)<<32|uint64(i), nil)}}
 }
@@ -163,7 +163,7 @@ func (c *crowd) stream(p int, client logv1.LogClient) {
 		for i := 0; !c.stopped(); i++ {
 			sent.Add(1)
 			if s.Send(numbered(p, i)) != nil {
-				return // the receiver hears why
+				return // the receiver gets the error
 			}
 			rest(c.ctx, rand.N(10*time.Millisecond))
 		}
@@ -181,7 +181,7 @@ func (c *crowd) stream(p int, client logv1.LogClient) {
 	}
 }
 
-// reader reads at once what it has written, and asks where the log ends.
+// reader reads each record right after it has written it, and asks where the log ends.
 func (c *crowd) reader(p int, client logv1.LogClient) {
 	for i := 0; !c.stopped(); i++ {
 		offset, ok := c.produce(p, i, client)
@@ -200,8 +200,7 @@ func (c *crowd) reader(p int, client logv1.LogClient) {
 	}
 }
 
-// finish ends the crowd and holds what it was told against every node's log, also
-// when somebody was told of an error.
+// finish ends the crowd and checks its history against every node's log, even if a client got an error.
 func (c *crowd) finish() *history.History {
 	t, w := c.w.t, c.w
 	t.Helper()
@@ -250,15 +249,14 @@ func (c *crowd) finish() *history.History {
 	return h
 }
 
-// err joins what clients saw of errors.
+// err joins the errors that clients saw.
 func (c *crowd) err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return errors.Join(c.errs...)
 }
 
-// plantsAreFound requires that the checker would have found every kind of violation
-// in this very history.
+// plantsAreFound requires that the checker finds every kind of violation when it is planted in this history.
 func (c *crowd) plantsAreFound(h *history.History) {
 	t := c.w.t
 	t.Helper()

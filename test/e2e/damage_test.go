@@ -22,8 +22,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// startSmall is start with a log in many small segments, of which little is in
-// memory.
+// startSmall is start with many small segments and a small cache.
 func startSmall(t *testing.T) *world {
 	t.Helper()
 	w := prepare(t, nil, func(o *harness.Options) {
@@ -106,8 +105,8 @@ func write(t *testing.T, name string, at int64, b []byte) {
 	require.NoError(t, f.Close())
 }
 
-// Whatever happens to the files of one node while it is down, it comes back with
-// what the others have, and nobody who produces or consumes notices. (P6)
+// Whatever happens to the files of one node while it is down, it comes back with the same data as the others.
+// Producers and consumers do not notice. (P6)
 func TestADamagedFollowerIsRepaired(t *testing.T) {
 	t.Parallel()
 	damageFollowers(startSmall(t).load())
@@ -186,7 +185,7 @@ func damageFollowers(tr *traffic) {
 		tr.more(100)
 		require.NoError(t, n.Process.Start())
 		if damage.name == "two swapped segments" {
-			// Each says whose it is; they get their names back without a peer.
+			// Each segment identifies itself, so the files get their names back without a peer.
 			require.NoError(t, w.NodeReady(w.ctx, n))
 		} else {
 			w.repaired(n)
@@ -196,8 +195,7 @@ func damageFollowers(tr *traffic) {
 	tr.finish()
 }
 
-// A leader whose disk changes a byte under it hands leadership on, repairs, and
-// is never heard to say anything wrong.
+// A leader whose disk corrupts a byte hands leadership on and repairs the damage. It never serves wrong data.
 func TestADamagedLeaderHandsOnAndIsRepaired(t *testing.T) {
 	w := startSmall(t)
 	const marker = "a record that nobody may change"

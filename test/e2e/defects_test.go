@@ -26,8 +26,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// The defects of the prior art, by the number they have in docs/defects.md. What
-// can only be seen inside a package is tested there under the same kind of name.
+// These tests cover the defects of the prior art, by their number in docs/defects.md. Defects that are visible
+// only inside a package are tested there under the same kind of name.
 
 func produce(ctx context.Context, conn grpc.ClientConnInterface, value string) (uint64, error) {
 	resp, err := logv1.NewLogClient(conn).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(value)}})
@@ -51,8 +51,8 @@ func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
 
 	off, err := produce(w.ctx, w.naive(), string(harness.Value(1<<40, nil)))
 	require.NoError(t, err)
-	// Batches that the proxy had in flight at the kill may come between: it cannot
-	// know their outcome, and sends them until it does.
+	// Batches that the proxy had in flight at the kill may come first. The proxy does not know their outcome,
+	// and resends them until it does.
 	require.GreaterOrEqual(t, off, before.InLog, "the next offset after a crash")
 	recs, err := w.ReadNode(w.ctx, w.follower(), off+1)
 	require.NoError(t, err)
@@ -110,8 +110,8 @@ func TestDefect04IdleTailSpins(t *testing.T) {
 	for _, n := range w.Nodes {
 		open(w.dial("client", n))
 	}
-	// Sixty tails that spin would take all the time there is. Idle ones take
-	// next to none; the bound is generous, for race builds and busy machines.
+	// Sixty spinning tails would use all the CPU. Idle ones use almost none. The bound is generous, for race
+	// builds and busy machines.
 	const window = 3 * time.Second
 	before := w.cpu()
 	timer := time.NewTimer(window)
@@ -145,7 +145,7 @@ func TestDefect05ProxyBecomesVoter(t *testing.T) {
 	require.Equal(t, want, w.peers())
 }
 
-// peers is the Raft configuration of the leader.
+// peers returns the ids in the leader's Raft configuration.
 func (w *world) peers() (ids []string) {
 	w.t.Helper()
 	for _, p := range w.stats(w.leader()).GetPeers() {
@@ -155,8 +155,8 @@ func (w *world) peers() (ids []string) {
 	return ids
 }
 
-// Defect 6: a failed member lost its vote at once, and an event about the node
-// itself ended the loop that hears of the others.
+// Defect 6: a failed member lost its vote at once, and an event about the node itself ended the loop that
+// handles events about the others.
 func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 	w := start(t)
 	before := w.peers()
@@ -176,7 +176,7 @@ func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 	require.Equal(t, before, w.peers())
 }
 
-// gossip is what a node's admin server says of the members: id → state.
+// gossip returns the members' states by id, as a node's admin server reports them.
 func (w *world) gossip(n *harness.Node) (map[string]string, error) {
 	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, "http://"+n.Admin+"/api/status", nil)
 	if err != nil {
@@ -213,8 +213,7 @@ func TestDefect08ReadAfterWriteNeedsSleep(t *testing.T) {
 	}
 }
 
-// Defect 9: the port read a first byte with no deadline, and who sent none held
-// a goroutine for ever.
+// Defect 9: the port read a first byte with no deadline, so a silent client held a goroutine for ever.
 func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -265,8 +264,7 @@ func TestDefect09FlippedBitIsServed(t *testing.T) {
 	flipBit(t, f.DataDir, marker)
 	require.NoError(t, f.Process.Start())
 
-	// The node may refuse to start or refuse to serve; it may not answer with
-	// something else than what was written.
+	// The node may refuse to start or to serve. It must not answer with anything other than the written record.
 	client := logv1.NewLogClient(w.dial("client", f))
 	for range 50 {
 		resp, err := client.Consume(w.ctx, &logv1.ConsumeRequest{Offset: off})
@@ -365,8 +363,7 @@ func TestDefect10NotLeaderIsUntyped(t *testing.T) {
 	})
 }
 
-// namesTheLeader tells what is missing when err is not the word of one that does not lead,
-// with the name and address of the one that does.
+// namesTheLeader returns an error unless err is NOT_LEADER with the leader's id and address.
 func (w *world) namesTheLeader(err error, leader *harness.Node) error {
 	info, _ := apierr.From(err)
 	said := []string{string(info.Reason), info.Code.String(), info.Metadata["address"], info.Metadata["leader"]}

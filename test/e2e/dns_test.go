@@ -15,10 +15,9 @@ import (
 	"github.com/logd-io/logd/pkg/proxy"
 )
 
-// A proxy that knows nothing but a name waits for it, finds the cluster by one address of
-// it, serves on while the name is gone, and follows when all nodes are elsewhere at
-// once, of which only the name can tell. The proxy is part of this process, so that it
-// asks a DNS server of the test's.
+// A proxy that knows only a DNS name waits for the name, and finds the cluster through one of its addresses. It
+// keeps serving while the name is gone. It follows when all nodes move at once, which only the name reveals.
+// The proxy runs in this process, so that it uses the test's DNS server.
 func TestNodesAreFoundByName(t *testing.T) {
 	t.Parallel()
 	const name = "logd.test."

@@ -14,11 +14,11 @@ import (
 
 const repo = "../.."
 
-// docRuns are the documents that tests run, with the folder and name of the one that
-// does. Every other shell block of the documentation says `sh not run: <reason>`.
+// docRuns are the documents that tests run, each with the folder and name of its test. Every other shell block
+// of the documentation says `sh not run: <reason>`.
 var docRuns = map[string]struct {
 	folder, test string
-	places       []string // those it runs; nil: it sees to it that no others are there
+	places       []string // the places that the test runs; nil: the test itself checks that it knows all
 }{
 	"README.md":              {"test/e2e", "TestSystemReadmeCluster", nil}, // and TestSystemReadmeIsRun
 	"docs/clients.md":        {"test/e2e", "TestSystemHTTP", []string{"dev", "program"}},
@@ -31,18 +31,18 @@ var docRuns = map[string]struct {
 	"docs/ops/nomad.md":      {"test/deploy/nomad", "TestThePagesCommands", nil},
 }
 
-// typed is how a line begins that belongs into a shell.
+// typed matches the beginning of a shell command.
 var typed = regexp.MustCompile(`^(\$ )?((make|logd|logproxy|grpcurl|curl|echo|cat|docker|go|for|export|sudo|scp|ssh|systemctl|journalctl|kubectl|nomad) |bin/|\./)`)
 
 // docBlock is a fenced block, or a comment for the test: <!-- test: words -->.
 type docBlock struct {
 	chapter string // the heading of level two above it
-	line    int    // in the document, of what opens it
+	line    int    // of its opening line in the document
 	info    string // what follows the fence; "test" for a comment
 	body    []string
 }
 
-// shell tells where a shell block is run, and how; ok is false for other blocks.
+// shell returns where and how a shell block is run. ok is false for other blocks.
 func (b docBlock) shell() (place string, ok bool) {
 	lang, rest, _ := strings.Cut(b.info, " ")
 	switch lang {
@@ -52,14 +52,14 @@ func (b docBlock) shell() (place string, ok bool) {
 	return "", false
 }
 
-// commands are its lines, with those that go on joined.
+// commands returns the block's lines, with continuation lines joined.
 func (b docBlock) commands() []string {
 	return strings.Split(strings.ReplaceAll(strings.Join(b.body, "\n"), "\\\n", ""), "\n")
 }
 
 var forTest = regexp.MustCompile(`^<!-- test: (.+) -->$`)
 
-// docBlocks are the blocks of a document, in order.
+// docBlocks returns the blocks of a document, in order.
 func docBlocks(t *testing.T, doc string) (all []docBlock) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(repo, doc))
@@ -115,7 +115,7 @@ func TestDocumentedCommandsAreRun(t *testing.T) {
 		for _, b := range docBlocks(t, filepath.ToSlash(doc)) {
 			place, isShell := b.shell()
 			if !isShell {
-				if b.info == "python" { // whose loops begin as a shell's do
+				if b.info == "python" { // its loops begin like a shell's
 					continue
 				}
 				for _, line := range b.body {
@@ -141,7 +141,7 @@ func TestDocumentedCommandsAreRun(t *testing.T) {
 	require.Greater(t, checked, 10)
 }
 
-// Each message that the runbook explains is one that a program has.
+// Each message that the runbook explains exists in a program.
 func TestExplainedMessagesExist(t *testing.T) {
 	text := fileText(t, filepath.Join(repo, "docs/ops/cluster.md"))
 	_, table, ok := strings.Cut(text, "\n## What the log says\n")
@@ -162,7 +162,7 @@ func TestExplainedMessagesExist(t *testing.T) {
 	require.Greater(t, len(rows), 20)
 	for _, row := range rows {
 		for _, message := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(row[1], -1) {
-			require.True(t, strings.Contains(sources, message[1]), "no program says %q", message[1]) // of all sources it would show all
+			require.True(t, strings.Contains(sources, message[1]), "no program says %q", message[1]) // require.Contains would print all sources
 		}
 	}
 }

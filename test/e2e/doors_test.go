@@ -49,7 +49,7 @@ func TestReleasedDoors(t *testing.T) {
 		promises.Hold(t, "grpc", slices.Concat(methods(t, w.ctx, "logd", w.dial("admin", leader)), methods(t, w.ctx, "logproxy", w.naive())))
 	})
 	t.Run("JSON", func(t *testing.T) {
-		// Some of it is there once a node has heard of the others.
+		// Some keys appear only after a node has heard of the others.
 		released := promises.Released(t, "json")
 		seen := map[string]bool{}
 		ctx, cancel := context.WithTimeout(w.ctx, patience)
@@ -73,8 +73,7 @@ func TestReleasedDoors(t *testing.T) {
 
 var literal = regexp.MustCompile(`"(?:[A-Z]+ )?(/[a-z][a-z/]*)"`)
 
-// paths returns all that may be one of a route: those in the sources, and those of the last
-// release.
+// paths returns the candidates for routes: the paths in the sources, and those of the last release.
 func paths(t *testing.T, released []string) []string {
 	t.Helper()
 	found := map[string]bool{"/": true}
@@ -104,7 +103,7 @@ func routes(t *testing.T, ctx context.Context, program, address string, paths []
 			req, err := http.NewRequestWithContext(ctx, method, "http://"+address+path+"?seconds=1", nil)
 			require.NoError(t, err)
 			if method == http.MethodPost {
-				req.Header.Set("Origin", "http://another.example") // which is refused what it asks for
+				req.Header.Set("Origin", "http://another.example") // so that the server refuses the action
 			}
 			resp, err := http.DefaultClient.Do(req)
 			require.NoError(t, err)
@@ -148,8 +147,8 @@ func methods(t *testing.T, ctx context.Context, program string, conn grpc.Client
 	return lines
 }
 
-// answers runs the commands that change nothing, and returns the keys of their JSON; the
-// error is of those that failed, as some do while there is an election.
+// answers runs the commands that change nothing, and returns the keys of their JSON. The error lists the
+// commands that failed, as some do during an election.
 func (w *world) answers(leader *harness.Node) (lines []string, failed error) {
 	w.t.Helper()
 	cert := w.Cert("admin")
@@ -182,7 +181,7 @@ func (w *world) answers(leader *harness.Node) (lines []string, failed error) {
 	return lines, failed
 }
 
-// keys returns the path of each value in text, JSON or one a line, with its kind.
+// keys returns the path and kind of each value in text, which is JSON or JSON lines.
 func keys(t *testing.T, of string, text []byte) (lines []string) {
 	t.Helper()
 	var walk func(path string, v any)

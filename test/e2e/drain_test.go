@@ -18,9 +18,9 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// TestProxyDrains ends a proxy with SIGTERM under load. What was under way is
-// answered, streams end with a word that says why, and what clients were told is
-// true: no record they hear nothing of but those whose call met a closed door.
+// TestProxyDrains ends a proxy with SIGTERM under load. Calls in progress are answered, streams end with a
+// reason, and all answers are true. Every record in the log was acknowledged. Only calls that find the proxy
+// closed fail.
 func TestProxyDrains(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -101,8 +101,8 @@ func TestProxyDrains(t *testing.T) {
 	require.Equal(t, report.Acked, report.Records, "every record in the log was acknowledged before the proxy went")
 }
 
-// TestProxyDrainsWithoutALeader: a proxy that holds records nobody takes and is asked
-// by command to drain ends in time, and tells that they were not sent.
+// TestProxyDrainsWithoutALeader: a proxy holds records that no node takes, and a command asks it to drain. It
+// ends in time, and reports that the records were not sent.
 func TestProxyDrainsWithoutALeader(t *testing.T) {
 	w := start(t)
 	p, err := w.AddProxy("drain_timeout = \"500ms\"\n")

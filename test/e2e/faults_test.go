@@ -38,8 +38,8 @@ func TestFollowerKilled(t *testing.T) {
 	tr.finish()
 }
 
-// A proxy's death is seen by its clients: what was under way has an unknown
-// outcome. Nothing acknowledged is lost, nothing is there twice.
+// Clients notice a proxy's death: calls in progress have an unknown outcome. No acknowledged record is lost,
+// and none is duplicated.
 func TestProxyKilled(t *testing.T) {
 	w := start(t)
 	tr := w.load()
@@ -55,8 +55,7 @@ func TestProxyKilled(t *testing.T) {
 	require.GreaterOrEqual(t, v.InLog, tr.Acked())
 }
 
-// A leader that stands still for 10 s and then goes on must find that it is
-// none any more.
+// A leader that is paused for 10 s and then resumes must find that it has lost leadership.
 func TestLeaderPaused(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -97,9 +96,8 @@ func TestAllNodesKilledAtOnce(t *testing.T) {
 	require.NoError(t, w.Start())
 	tr.more(300)
 	require.NoError(t, w.Ready(w.ctx))
-	// The proxy holds produces for ten seconds; how long three nodes take to
-	// come back on a busy machine is not ours to promise, so an error is allowed
-	// here. Loss, duplicates and gaps are not.
+	// The proxy holds produces for ten seconds. Three nodes may take longer to come back on a busy machine, so
+	// an error is allowed here. Loss, duplicates and gaps are not.
 	tr.halt()
 	v := tr.check()
 	tr.tailReads(v.InLog)
@@ -151,8 +149,8 @@ func (w *world) voter(id string) {
 	})
 }
 
-// A wiped disk is another node under the old name: refused until the old id is
-// removed, then taken in under its new id.
+// A node with a wiped disk is a new node under the old name. It is refused until the old id is removed, and
+// then admitted under its new id.
 func TestWipedNodeRejoins(t *testing.T) {
 	t.Parallel()
 	w := start(t)

@@ -34,7 +34,7 @@ type disks struct {
 	sent  int
 }
 
-// fill lets somebody else take what a node's disk has left, but for so many bytes.
+// fill uses another file to take the free space of a node's disk, except for leave bytes.
 func (d *disks) fill(n *harness.Node, leave int64) {
 	d.t.Helper()
 	var st syscall.Statfs_t
@@ -52,7 +52,7 @@ func (d *disks) other(n *harness.Node) string { return filepath.Join(n.DataDir, 
 
 func (d *disks) free(n *harness.Node) { require.NoError(d.t, os.Remove(d.other(n))) }
 
-// low waits until a node says that its disk is low, or not any more.
+// low waits until a node's disk_low equals want.
 func (d *disks) low(n *harness.Node, want bool) {
 	d.t.Helper()
 	d.until(fmt.Sprintf("%s says disk_low is %v", n.Name, want), func() error {
@@ -78,7 +78,7 @@ func (d *disks) produce(conn grpc.ClientConnInterface, size int, opts ...grpc.Ca
 	return err
 }
 
-// goes waits until produces through conn go.
+// goes waits until produces through conn succeed.
 func (d *disks) goes(conn grpc.ClientConnInterface) {
 	d.t.Helper()
 	d.until("produces go", func() error { return d.produce(conn, 100) })
@@ -87,7 +87,7 @@ func (d *disks) goes(conn grpc.ClientConnInterface) {
 	}
 }
 
-// refused requires what a client is told while disks are low.
+// refused requires that err is the refusal that clients get while disks are low.
 func (d *disks) refused(err error, low ...*harness.Node) {
 	d.t.Helper()
 	require.Equal(d.t, codes.ResourceExhausted, status.Code(err), "%v", err)
@@ -99,8 +99,7 @@ func (d *disks) refused(err error, low ...*harness.Node) {
 	}
 }
 
-// check reads every node's log: all that was acknowledged, where it was said to
-// be, and all nodes equal.
+// check reads every node's log. It requires each acknowledged record at its offset, and all logs equal.
 func (d *disks) check() {
 	d.t.Helper()
 	next := d.stats(d.leader()).GetVisible()
@@ -121,10 +120,9 @@ func (d *disks) check() {
 	d.t.Logf("%d records, %d acknowledged, on every node", next, len(d.acked))
 }
 
-// Real processes on real, small disks: filled by somebody else and by produces,
-// on one node, on two, on all; the leader's, a follower's; killed and started
-// again on a disk without a byte left. Produces are refused in time, reads and
-// Raft go on, and all of it goes on by itself once there is room.
+// Real processes run on real, small disks. Other files and produces fill the disks of one node, two and all,
+// the leader's and a follower's. Nodes are killed and restarted on a completely full disk. Produces are refused
+// in time, reads and Raft continue, and everything resumes by itself once there is room.
 func TestSystemFullDisk(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
@@ -242,7 +240,7 @@ func TestSystemFullDisk(t *testing.T) {
 		require.NoError(t, n.Kill())
 	}
 	for _, n := range c.Nodes {
-		// Its spare segment was given back by the start: somebody takes that as well.
+		// The start frees the node's spare segment.
 		require.NoError(t, n.Start())
 	}
 	for _, n := range c.Nodes {

@@ -23,7 +23,7 @@ func (h *hosts) nft(i int, args ...string) {
 	require.NoError(h.t, err, "nft %q in host %d: %s", args, i, out)
 }
 
-// needNft skips a test where nftables are not.
+// needNft skips a test if nftables are not installed.
 func needNft(t *testing.T) {
 	t.Helper()
 	if _, err := exec.LookPath("nft"); err != nil {
@@ -31,7 +31,7 @@ func needNft(t *testing.T) {
 	}
 }
 
-// drop has host i lose what it gets and sends that matches; undrop ends that.
+// drop makes host i lose the incoming and outgoing packets that match. undrop ends that.
 func (h *hosts) drop(i int, matches ...string) {
 	h.nft(i, "add table inet lost")
 	for _, hook := range []string{"input", "output"} {
@@ -44,8 +44,8 @@ func (h *hosts) drop(i int, matches ...string) {
 
 func (h *hosts) undrop(i int) { h.nft(i, "delete table inet lost") }
 
-// failures waits until gossip, as every running node but n counts it, has so many
-// storage nodes failed. Hosts show who they are on loopback only.
+// failures waits until every running node except n counts want failed storage nodes in gossip. It uses the
+// count because hosts show the members' identities only on loopback.
 func (w *world) failures(n *harness.Node, want int) {
 	w.t.Helper()
 	line := fmt.Sprintf("\nlogd_gossip_members{role=\"storage\",state=\"failed\"} %d\n", want)
@@ -66,10 +66,9 @@ func (w *world) failures(n *harness.Node, want int) {
 	})
 }
 
-// Gossip with a node is blocked, again and again and for longer than the dead have
-// before they are removed, also for a leader that has restarted and never saw it there,
-// while RPC and Raft are open: it stays, with its vote, and
-// its part is done; nobody is elected, and clients see nothing.
+// Gossip with a node is blocked repeatedly, for longer than the grace period of dead servers, while RPC and
+// Raft stay open. That includes a leader that has restarted and never saw the node in gossip. The node stays,
+// keeps its vote and does its work. There is no election, and clients notice nothing.
 func TestSystemGossipBlocked(t *testing.T) {
 	needNft(t)
 	if !inOwnNetwork(t) {
@@ -77,7 +76,7 @@ func TestSystemGossipBlocked(t *testing.T) {
 	}
 	h := newHosts(t)
 	w := prepare(t, h, func(opt *harness.Options) {
-		opt.Nodes = 4 // so that the leader below, who never saw four healthy, could do with three
+		opt.Nodes = 4 // so that the leader below, which never saw four healthy, could do with three
 		opt.NodeConfig = "autopilot { dead_server_grace = \"1s\" }\n"
 	})
 	require.NoError(t, w.Start())
@@ -117,8 +116,7 @@ func TestSystemGossipBlocked(t *testing.T) {
 		require.Zero(t, s.GetDeadMs(), "it answers")
 		tr.more(100)
 	})
-	// A leader that restarted meanwhile does not even know it in gossip, and asks it where
-	// it was.
+	// A leader that restarted meanwhile does not know the node in gossip at all, and asks it at its last address.
 	ctx, cancel := w.within(patience)
 	defer cancel()
 	require.NoError(t, old.Stop(ctx))
@@ -148,8 +146,8 @@ func TestSystemGossipBlocked(t *testing.T) {
 	tr.finish()
 }
 
-// No UDP at all: the cluster begins, the proxy finds it, a node that dies is seen to and
-// comes back, and everybody says what is wrong with the network.
+// Without any UDP the cluster forms and the proxy finds it. The death of a node is noticed, and the node comes
+// back. Every process reports what is wrong with the network.
 func TestSystemUDPBlocked(t *testing.T) {
 	needNft(t)
 	if !inOwnNetwork(t) {

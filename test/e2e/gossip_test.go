@@ -16,11 +16,11 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// patient keeps the leader in office while the machine is busy. It is for tests that need
-// one leader: each election takes longer, the first one too.
+// patient keeps the leader in office while the machine is busy. It is for tests that need one leader. Each
+// election takes longer, including the first.
 func patient(opt *harness.Options) { opt.Heartbeat = 3 * time.Second }
 
-// calm is three nodes whose leader does not change because a machine is busy.
+// calm starts three nodes whose leader does not change when the machine is busy.
 func calm(t *testing.T, tweaks ...func(*harness.Options)) *world {
 	t.Helper()
 	tweaks = append(tweaks, patient)
@@ -30,9 +30,8 @@ func calm(t *testing.T, tweaks ...func(*harness.Options)) *world {
 	return w
 }
 
-// seen waits until gossip, as every other running node tells it, has id as state. Of one
-// that fails before a node has heard of it that node never hears: it is to be seen alive
-// first.
+// seen waits until gossip on every other running node shows id in state. A node never hears of a member that
+// fails before they have met, so tests must wait for "alive" first.
 func (w *world) seen(n *harness.Node, id, state string) {
 	w.t.Helper()
 	w.until(fmt.Sprintf("gossip says that %s is %s", id, state), func() error {
@@ -52,8 +51,7 @@ func (w *world) seen(n *harness.Node, id, state string) {
 	})
 }
 
-// steady requires that f moves nobody in Raft: not the leader, not the term, not the
-// configuration.
+// steady requires that f changes nothing in Raft: not the leader, the term or the configuration.
 func (w *world) steady(f func()) {
 	w.t.Helper()
 	w.underOneLeader(func(leader *harness.Node) error {
@@ -68,8 +66,8 @@ func (w *world) steady(f func()) {
 	})
 }
 
-// A node that stands still for so long that gossip takes it for failed, goes on, and
-// stands still again: nobody is removed, nobody is elected, and clients see nothing.
+// A node is repeatedly paused until gossip considers it failed, and then resumed. No node is removed, there is
+// no election, and clients notice nothing.
 func TestGossipFlaps(t *testing.T) {
 	slow(t)
 	w := calm(t)
@@ -92,8 +90,8 @@ func TestGossipFlaps(t *testing.T) {
 	tr.finish()
 }
 
-// A node and a proxy that can reach nobody of retry_join find the others in what they
-// remember of gossip, and still do when that is damaged.
+// A node and a proxy that can reach no address in retry_join find the others through their gossip snapshot,
+// even when it is damaged.
 func TestRejoinFromTheSnapshot(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -185,7 +183,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 	}
 }
 
-// A host that is too long for what gossip carries of a node is refused by name.
+// A host name that is too long for a node's gossip data is refused, and the error names the setting.
 func TestLongHostsAreRefused(t *testing.T) {
 	w := prepare(t, nil)
 	long := strings.Repeat("a.", 127)

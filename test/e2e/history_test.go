@@ -20,20 +20,19 @@ import (
 	"github.com/logd-io/logd/test/history/linear"
 )
 
-// app is the principal that proxies speak for which are to know each other's
-// request ids.
+// app is the principal of proxies that must recognise each other's request ids.
 const app = "app"
 
-// ofApp lets every proxy speak for it.
+// ofApp makes app the principal of every proxy.
 func ofApp(o *harness.Options) { o.ProxyConfig += "principal = \"" + app + "\"\n" }
 
-// recorded is a client's connection to p that is in no session of its own: all such
-// clients of a plaintext proxy are one.
+// recorded returns a recorded connection to p without its own session. All such clients of a plaintext proxy
+// share one session.
 func (w *world) recorded(r *history.Recorder, name string, p *harness.Proxy, principal string) *history.Conn {
 	return r.Conn(w.naiveTo(p), history.Who{Name: name, Session: p.Name, Principal: principal})
 }
 
-// naiveTo is a connection that knows only the address of p.
+// naiveTo returns a connection that knows only the address of p.
 func (w *world) naiveTo(p *harness.Proxy, opts ...grpc.DialOption) *grpc.ClientConn {
 	conn, err := harness.Naive(p.Addr, opts...)
 	require.NoError(w.t, err)
@@ -41,9 +40,9 @@ func (w *world) naiveTo(p *harness.Proxy, opts ...grpc.DialOption) *grpc.ClientC
 	return conn
 }
 
-// verify reads [from, next) of every node's log, and requires that what r has
-// recorded contradicts neither that nor itself, and that Porcupine thinks so, too. A
-// history that does not pass is kept, and one that does when LOGD_HISTORY says where.
+// verify reads [from, next) of every node's log. It requires that r's history agrees with the logs and with
+// itself, and that Porcupine accepts it too. It keeps a history that fails. If LOGD_HISTORY names a folder, it
+// also keeps one that passes.
 func (w *world) verify(r *history.Recorder, from, next uint64) (*history.History, *history.Report) {
 	w.t.Helper()
 	w.addLogs(r, "", from, next)

@@ -22,7 +22,7 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// ledger counts what clients were told, and keeps what none of them should be.
+// ledger counts the answers that clients got, and keeps the errors that no client should get.
 type ledger struct {
 	mu      sync.Mutex
 	reasons map[apierr.Reason]int
@@ -56,11 +56,10 @@ func (l *ledger) count(reason apierr.Reason) int {
 	return l.reasons[reason]
 }
 
-// TestHeldTooLong takes the majority away again and again for longer than proxies
-// hold. Clients then hear errors, and every one of them has to be true: what was
-// NOT_SENT is never in the log, what was acknowledged is there once, whatever else
-// at most once. A record that is repeated with its request id, through whichever
-// proxy, is there once.
+// TestHeldTooLong repeatedly takes the majority away for longer than proxies hold produces. Clients then get
+// errors, and each error must be true. A NOT_SENT record is never in the log, an acknowledged one is there
+// once, and any other at most once. A record that is repeated with its request id, through any proxy, is there
+// once.
 func TestHeldTooLong(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -114,7 +113,7 @@ func TestHeldTooLong(t *testing.T) {
 		})
 	}
 	for p := 100; p < 108; p++ {
-		begin(p, func(n uint64) { // until it is in, by whichever way
+		begin(p, func(n uint64) { // retry through any proxy until it is appended
 			for try := 0; w.ctx.Err() == nil; try++ {
 				call, cancel := context.WithTimeout(w.ctx, 20*time.Millisecond+rand.N(900*time.Millisecond))
 				call = metadata.AppendToOutgoingContext(call, "logd-request-id", fmt.Sprint(n))
@@ -168,8 +167,8 @@ func TestHeldTooLong(t *testing.T) {
 	require.NotZero(t, l.reasons[acknowledged])
 	require.NotZero(t, l.reasons[apierr.ReasonNotSent], "nothing was held for too long")
 
-	// What is frozen in a proxy may still be on its way: the logs must be the same
-	// at a position that comes after everything of these clients.
+	// Batches that are frozen in a proxy may still be on their way. Compare the logs at a position after all
+	// records of these clients.
 	var next uint64
 	for i := range proxies {
 		n := uint64(1<<60) + uint64(i)
@@ -177,7 +176,7 @@ func TestHeldTooLong(t *testing.T) {
 			resp, err := clients[i].Produce(w.ctx, record(n))
 			l.note(err)
 			next = max(next, resp.GetOffset()+1)
-			n += uint64(len(proxies)) // another one, since what has become of this may not be known
+			n += uint64(len(proxies)) // use another record, since the outcome of this one may be unknown
 			return err
 		})
 	}
@@ -187,8 +186,8 @@ func TestHeldTooLong(t *testing.T) {
 	require.NotZero(t, report.Unknown)
 }
 
-// produceStream sends until the stream fails or soon is over. What comes behind the
-// record that failed is not in the log either; the checker looks for it.
+// produceStream sends until the stream fails or soon ends. Records after the one that failed must not be in the
+// log either, which the checker verifies.
 func produceStream(ctx, soon context.Context, client logv1.LogClient, l *ledger, first uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -21,13 +21,13 @@ func (w *world) remove(id string) {
 	w.until(id+" is removed", func() error {
 		_, err := nodev1.NewNodeClient(w.dial("admin", w.leader())).RemovePeer(w.ctx, &nodev1.RemovePeerRequest{Id: id})
 		if err != nil && !slices.Contains(w.peers(), id) {
-			return nil // it was, and the answer was lost with its leader
+			return nil // it was removed, and the answer was lost with the leader
 		}
 		return err
 	})
 }
 
-// A node with the data of another cluster is kept out, and says whose it has.
+// A node with the data of another cluster is kept out, and says which cluster the data belongs to.
 func TestDataOfAnotherCluster(t *testing.T) {
 	w := start(t)
 	first := w.formed(w.Nodes...)
@@ -68,7 +68,7 @@ func TestDataOfAnotherCluster(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Names in retry_join that nobody knows hold up nothing.
+// Names in retry_join that do not resolve delay nothing.
 func TestNamesThatDoNotResolve(t *testing.T) {
 	w := without(t, 3)
 	for _, n := range w.Nodes {
@@ -78,9 +78,8 @@ func TestNamesThatDoNotResolve(t *testing.T) {
 	w.formed(w.Nodes...)
 }
 
-// An id that an operator removed does not come back: neither that of a node that
-// was down when it was removed, nor that of one that saw it. Both say so, and with
-// nothing left of it come back as new ones.
+// An id that an operator removed cannot return, whether its node was down during the removal or saw it. Both
+// nodes say so. With their data wiped, they return as new nodes.
 func TestLongARemovedIDStaysOut(t *testing.T) {
 	t.Parallel()
 	long(t)
@@ -93,7 +92,7 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 	w.boot(n)
 	w.tells(n, "not part of the cluster any more", old+" was removed from the cluster", "remove its data_dir")
 	require.Len(t, w.stats(w.leader()).GetPeers(), 2)
-	// Repeated by hand, to any node.
+	// The join is also refused when sent by hand to any node.
 	for _, through := range w.Nodes {
 		if through == n {
 			continue
@@ -107,7 +106,7 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 	w.boot(n)
 	require.Equal(t, uuid, w.formed(w.Nodes...))
 
-	// This one sees it: it ends, and when it is started again it knows.
+	// This node sees its removal. It exits, and still knows after a restart.
 	n = w.follower()
 	old = w.stats(n).GetNodeId()
 	w.remove(old)
@@ -130,8 +129,8 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 	require.Equal(t, uuid, w.formed(w.Nodes...))
 }
 
-// A follower that is asked to take a node in names who leads, and changes nothing. The
-// node finds its way to the leader while leadership goes from one to another.
+// A follower that is asked to admit a node names the leader, and changes nothing. The node finds the leader
+// while leadership moves.
 func TestJoinThroughFollowers(t *testing.T) {
 	slow(t)
 	t.Parallel()

@@ -24,14 +24,14 @@ type ringKey struct {
 	Members int    `json:"members"`
 }
 
-// TestGossipKeyRotatesUnderLoad changes the gossip key of a cluster and its proxy
-// with the programs, restarts a node and the proxy on the way, and a node at the
-// end. Clients notice nothing, and nobody is ever taken for failed who runs.
+// TestGossipKeyRotatesUnderLoad changes the gossip key of a cluster and its proxy with the programs. It
+// restarts a node and the proxy on the way, and a node at the end. Clients notice nothing, and no running
+// member is ever considered failed.
 func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	slow(t)
 	t.Parallel()
 	w := calm(t)
-	// The proxy that is restarted is another one than the load goes through.
+	// The load does not go through the proxy that is restarted.
 	second, err := w.AddProxy("")
 	require.NoError(t, err)
 	oldFile, newFile := filepath.Join(t.TempDir(), "old.key"), filepath.Join(t.TempDir(), "new.key")
@@ -78,7 +78,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	restart(second.Process)
 	everybody(map[string]int{oldID: 5, newID: 4}, map[string]int{oldID: 5}, 5)
 	require.Contains(t, w.keyringRefused("use", newID), "only 4 of 5 members have key "+newID)
-	// Told both, it is fine.
+	// With both keys configured, it is fine.
 	replaceFile(t, keyFile, oldText+newText)
 	restart(second.Process)
 	restart(w.follower().Process) // it remembers
@@ -149,7 +149,7 @@ func (w *world) keyring(args ...string) (keys []ringKey) {
 	return keys
 }
 
-// keyringRefused runs logd keyring, which must fail, and answers what it says.
+// keyringRefused runs logd keyring, which must fail, and returns its standard error.
 func (w *world) keyringRefused(args ...string) string {
 	w.t.Helper()
 	cmd := w.keyringCommand(args)
@@ -162,7 +162,7 @@ func (w *world) keyringRefused(args ...string) string {
 	return errs.String()
 }
 
-// undisturbed requires that nobody takes anybody for failed while f runs.
+// undisturbed requires that no member considers another failed while f runs.
 func (w *world) undisturbed(f func()) {
 	w.t.Helper()
 	failures := func() (n int) {

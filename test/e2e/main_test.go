@@ -29,7 +29,7 @@ import (
 var bin string
 
 func TestMain(m *testing.M) {
-	if filepath.Base(os.Args[0]) == "curl" { // a runbook's machine that has none
+	if filepath.Base(os.Args[0]) == "curl" { // stand in for curl in a runbook if this machine has none
 		os.Exit(curl(os.Args[1:]))
 	}
 	code, err := run(m)
@@ -40,7 +40,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// curl writes what is at the last of args, as the real one does with -s or -sf.
+// curl writes the content of the URL in the last argument, as the real curl does with -s or -sf.
 func curl(args []string) int {
 	url := args[len(args)-1]
 	if !strings.Contains(url, "://") {
@@ -77,8 +77,8 @@ func run(m *testing.M) (code int, err error) {
 	return m.Run(), nil
 }
 
-// long begins a test that takes a minute, which the race detector makes several: make
-// test-long runs those whose names begin with TestLong, without it.
+// long marks a test that takes a minute, or several with the race detector. make test-long runs the tests whose
+// names begin with TestLong, without the detector.
 func long(t *testing.T) {
 	t.Helper()
 	if testutil.Race || testing.Short() {
@@ -86,7 +86,7 @@ func long(t *testing.T) {
 	}
 }
 
-// slow begins a test that make test has no time for: make test-race runs it.
+// slow marks a test that make test has no time for. make test-race runs it.
 func slow(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
@@ -94,8 +94,8 @@ func slow(t *testing.T) {
 	}
 }
 
-// patience is how long anything may take before a test gives up. No test
-// asserts a time; this only ends what hangs.
+// patience is how long anything may take before a test gives up. No test asserts a time, so this only ends a
+// wait that hangs.
 const patience = 90 * time.Second
 
 // world is a running cluster with one proxy.
@@ -125,7 +125,7 @@ func prepareFor(t *testing.T, hosts harness.Hosts, limit time.Duration, tweaks .
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), limit, errors.New("the test took too long"))
 	t.Cleanup(cancel)
-	// With the default a busy machine is trouble enough.
+	// With the default heartbeat, a busy machine is enough to cause elections.
 	opt := harness.Options{Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second, Hosts: hosts}
 	for _, tweak := range tweaks {
 		tweak(&opt)
@@ -175,7 +175,7 @@ func requireNoRace(t *testing.T, p *harness.Process) {
 	require.NoError(t, lines.Err())
 }
 
-// naive is a connection that knows only the proxy's address.
+// naive returns a connection that knows only the proxy's address.
 func (w *world) naive() *grpc.ClientConn {
 	conn, err := harness.Naive(w.proxy.Addr)
 	require.NoError(w.t, err)
@@ -183,7 +183,7 @@ func (w *world) naive() *grpc.ClientConn {
 	return conn
 }
 
-// dial is a connection straight to a node.
+// dial returns a direct connection to a node.
 func (w *world) dial(cert string, n *harness.Node) *grpc.ClientConn {
 	conn, err := w.Dial(cert, n)
 	require.NoError(w.t, err)
@@ -200,9 +200,8 @@ func (w *world) leader() *harness.Node {
 	return n
 }
 
-// underOneLeader has f say something of a cluster in which one node leads. When it is
-// wrong, and an election has come between, for which a busy machine is enough, it says it
-// again, once: what is tried brings the second one.
+// underOneLeader runs f, a check that assumes a stable leader. If f fails and there was an election meanwhile,
+// which a busy machine can cause, it runs f once more. A second failure is blamed on the code under test.
 func (w *world) underOneLeader(f func(leader *harness.Node) error) {
 	w.t.Helper()
 	leader := w.leader()
@@ -238,8 +237,7 @@ func (w *world) until(what string, ok func() error) {
 	require.NoError(w.t, harness.Until(ctx, ok))
 }
 
-// logs waits until p's log has a line that matches pattern. Others may see what a process does
-// before its log tells of it.
+// logs waits until p's log has a line that matches pattern. A process's actions may be visible before it logs them.
 func (w *world) logs(p *harness.Process, pattern string) {
 	w.t.Helper()
 	line := regexp.MustCompile(pattern)
@@ -282,9 +280,9 @@ func (w *world) loadOf(p *harness.Proxy, topics ...string) *traffic {
 	return tr
 }
 
-// logEnd is where the log ends for a linearizable read: what was acknowledged before is
-// below it. A node that has just been elected, or one that does not know yet that another
-// was, may show less. cert is of somebody who may consume.
+// logEnd returns the log's next offset by a linearizable read, so all earlier acknowledged records are below
+// it. A node that has just been elected, or one that has not yet heard of its successor, may show less. cert
+// must name a client that may consume.
 func (w *world) logEnd(cert string) uint64 {
 	w.t.Helper()
 	return w.topicEnd(cert, "")
@@ -329,7 +327,7 @@ func (w *world) askAny(ctx context.Context, cert string, call func(context.Conte
 	})
 }
 
-// stats of a node, waiting for it to answer.
+// stats returns a node's stats, and waits for it to answer.
 func (w *world) stats(n *harness.Node) (st *nodev1.StatsResponse) {
 	w.t.Helper()
 	w.until("stats of "+n.Name, func() (err error) {

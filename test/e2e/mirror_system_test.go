@@ -37,8 +37,8 @@ func twoClusters(t *testing.T, nodes int, limit time.Duration) (a, b *world, sou
 	return a, b, source
 }
 
-// Producers write atomic batches while the mirror and the leaders are killed, and on through the promotion.
-// LOGD_TEST_MIRROR_KILLS=1000 is the full test.
+// Producers write atomic batches while the mirror and the leaders are killed, and continue through the
+// promotion. LOGD_TEST_MIRROR_KILLS=1000 is the full test.
 func TestSystemMirrorSurvivesKills(t *testing.T) {
 	kills, err := strconv.Atoi(cmp.Or(os.Getenv("LOGD_TEST_MIRROR_KILLS"), "36"))
 	require.NoError(t, err)
@@ -117,7 +117,7 @@ func TestSystemMirrorSurvivesKills(t *testing.T) {
 	t.Logf("%d records of %d topics are equal after %d kills of the mirror and %d of leaders", total, len(topics), kills, (kills+period-10)/period)
 }
 
-// requireCopy returns the records of a topic, which every node of b has as a has them.
+// requireCopy requires that every node of b has the same records of a topic as a, and returns them.
 func requireCopy(t *testing.T, a, b *world, topic *logv1.Topic) []*logv1.Record {
 	t.Helper()
 	require.Equal(t, topic.GetNext(), b.topicEnd("admin", topic.GetName()))

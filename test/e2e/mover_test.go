@@ -22,19 +22,19 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// mover is a client with a session of its own that moves between proxies, taking its
-// position along, and goes on with the other proxy when one is not there.
+// mover is a client with its own session that moves between proxies and takes its position along. It switches
+// to the other proxy when one is down.
 type mover struct {
 	c       *crowd
 	name    string
-	conns   []grpc.ClientConnInterface // one a proxy
+	conns   []grpc.ClientConnInterface // one per proxy
 	streams []grpc.ClientConnInterface // the same, for follow
-	at      int                        // the proxy it is with
+	at      int                        // index of its current proxy
 	topic   string                     // of the current step
 	steps   []func(p int) error
 
 	cluster  string
-	position uint64            // the highest it was told
+	position uint64            // the highest that it has received
 	next     map[string]uint64 // by topic: the session has seen the offsets below it
 	requests int
 }
@@ -45,7 +45,7 @@ func (c *crowd) newMover(i int, proxies ...*harness.Proxy) *mover {
 	m.steps = []func(p int) error{m.write, m.reread, m.beyond, m.ends, m.follow}
 	for _, p := range proxies {
 		who := history.Who{Name: m.name + " at " + p.Name, Session: m.name, Principal: app}
-		// It is to meet a proxy that has just started.
+		// Reconnect quickly, so that the client meets a proxy that has just started.
 		quick := grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, MaxDelay: 50 * time.Millisecond},
 			MinConnectTimeout: 5 * time.Second,
@@ -53,7 +53,7 @@ func (c *crowd) newMover(i int, proxies ...*harness.Proxy) *mover {
 		conn := c.w.naiveTo(p, grpc.WithConnectParams(quick))
 		m.conns = append(m.conns, c.record.Conn(conn, who))
 		if len(c.topics) > 1 {
-			who.Session = "" // a stream tells offsets, which give no position to take along
+			who.Session = "" // a stream returns offsets, which give no position to take along
 		}
 		m.streams = append(m.streams, c.record.Conn(conn, who))
 	}
@@ -93,8 +93,8 @@ func (m *mover) move() {
 	m.c.moves.Add(1)
 }
 
-// do calls until a proxy answers: one that was killed or is not ready yet is left for
-// the other. What the log itself answers is passed on.
+// do repeats call until a proxy answers. It switches to the other proxy if one was killed or is not ready yet.
+// It returns the errors of the log itself.
 func (m *mover) do(call func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error) error {
 	for {
 		var md metadata.MD
@@ -144,8 +144,8 @@ func (m *mover) numbered(p int) *logv1.ProduceRequest {
 	return numbered(p, m.requests)
 }
 
-// once appends records with call under one request id, however often that takes, and now and then
-// once more than it needs.
+// once appends records with call under one request id, with as many tries as needed. Sometimes it repeats the
+// call after it has succeeded.
 func (m *mover) once(records uint64, call func(context.Context, logv1.LogClient, grpc.CallOption) error) error {
 	id := fmt.Sprint(m.name, " ", m.requests)
 	withID := func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
@@ -174,7 +174,7 @@ func (m *mover) reread(int) error {
 	})
 }
 
-// beyond reads where the log ends as far as the session knows, or a little further.
+// beyond reads at the end of the log as the session knows it, or a little further.
 func (m *mover) beyond(int) error {
 	req := &logv1.ConsumeRequest{Offset: m.seen() + rand.Uint64N(10), Linearizable: rand.IntN(3) == 0}
 	return unless(apierr.ReasonOutOfRange, m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
@@ -200,7 +200,7 @@ func (m *mover) follow(int) error {
 			client := logv1.NewLogClient(harness.InTopic(m.streams[m.at], m.topic))
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			defer context.AfterFunc(m.c.ending, cancel)() // nobody may write any more
+			defer context.AfterFunc(m.c.ending, cancel)() // the producers may have stopped
 			s, err := client.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: from})
 			if err != nil {
 				return err

@@ -20,24 +20,23 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// movingTail is a stream that is to notice nothing: what it has read, and why it ended.
+// movingTail is a stream that must not notice its moves. It records what it has read, and why it ended.
 type movingTail struct {
 	next atomic.Uint64 // the offset after the last one it has read
 	sum  atomic.Uint64 // of all values up to there
-	err  chan error    // room for the one
+	err  chan error    // capacity 1
 }
 
 var crcTable = crc64.MakeTable(crc64.ECMA)
 
 func sum(s uint64, value []byte) uint64 { return crc64.Update(s, crcTable, value) }
 
-// TestStreamsMove has streams move from node to node, because nodes are killed,
-// stopped and drained, because leaders change, and, in a long run, because connections
-// have reached their age. Some of the streams share one fetch, the others have their own. None
-// sees an error, a gap or a duplicate, and all have read the same as is in the log.
+// TestStreamsMove makes streams move from node to node: nodes are killed, stopped and drained, leaders change,
+// and in a long run connections reach their age limit. Some of the streams share one fetch, and the others have
+// their own. No stream sees an error, a gap or a duplicate, and all read exactly what the log has.
 //
-// LOGD_MOVES=1000 goes on until there have been so many moves; without it the test
-// lasts 20 seconds. LOGD_MOVES_SEED repeats a run's order of events.
+// LOGD_MOVES=1000 runs until there have been that many moves. Without it the test lasts 20 seconds.
+// LOGD_MOVES_SEED repeats a run's order of events.
 func TestStreamsMove(t *testing.T) {
 	slow(t)
 	const sharing, alone = 10, 30
@@ -143,8 +142,8 @@ func TestStreamsMove(t *testing.T) {
 		case "leader changed":
 			w.depose(rng)
 		case "aged":
-			// A node lets the streams of a connection past its age be for a minute, so
-			// only a long run has the time, once.
+			// A node keeps the streams of a connection past its age for a minute, so only a long run waits for
+			// that, once.
 			if moves > 0 && events[kind] == 0 {
 				w.until("a connection has reached its age", func() error {
 					if moved() == before {

@@ -24,8 +24,7 @@ type names struct {
 	at   map[string]string
 }
 
-// newNames puts a hosts file of the test's own in the place of the machine's, where
-// this process and those it starts see it.
+// newNames replaces the machine's hosts file with the test's own, for this process and its children.
 func newNames(t *testing.T) *names {
 	t.Helper()
 	n := &names{t: t, file: filepath.Join(t.TempDir(), "hosts"), at: map[string]string{}}
@@ -34,7 +33,7 @@ func newNames(t *testing.T) *names {
 	return n
 }
 
-// set gives a name an address; none takes it from it.
+// set gives a name an address. An empty addr removes the name.
 func (n *names) set(name, addr string) {
 	n.at[name] = addr
 	n.write()
@@ -53,7 +52,7 @@ func (n *names) write() {
 	require.NoError(n.t, os.WriteFile(n.file, []byte(b.String()), 0o600))
 }
 
-// named are hosts that know each other by name.
+// named prepares a cluster on hosts that know each other by name.
 func named(t *testing.T) (*world, *hosts, *names) {
 	t.Helper()
 	h := newHosts(t)
@@ -96,8 +95,8 @@ func (w *world) readdress(h *hosts, dns *names, n *harness.Node, i int) {
 	dns.set(n.Name+".test", h.Address(i))
 }
 
-// Nodes are known by name, and what the names mean changes: of a follower and of the
-// leader under load, and then of all of them at once. Nobody's configuration does.
+// Nodes are known by name, and the names move to other addresses: those of a follower and of the leader under
+// load, and then all at once. No configuration changes.
 func TestSystemNamesMove(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
@@ -138,7 +137,7 @@ func TestSystemNamesMove(t *testing.T) {
 		w.failures(n, 0)
 	}
 	w.servesAlone()
-	// Started anew the proxy knows nothing but the names.
+	// After a restart the proxy knows only the names.
 	require.NoError(t, w.proxy.Kill())
 	require.NoError(t, w.proxy.Start())
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
@@ -146,7 +145,7 @@ func TestSystemNamesMove(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// servers is what a client is told.
+// servers returns a node's answer to GetServers.
 func (w *world) servers(n *harness.Node) []*logv1.Server {
 	w.t.Helper()
 	resp, err := logv1.NewLogClient(w.dial("client", n)).GetServers(w.ctx, &logv1.GetServersRequest{})
@@ -185,7 +184,7 @@ func TestSystemNamesComeLate(t *testing.T) {
 	_, err := produce(w.ctx, w.naive(), "they came")
 	require.NoError(t, err)
 
-	// One that waits ends when it is told to.
+	// A node that is waiting still stops when it is told to.
 	w.kill(late)
 	dns.set(late.Name+".test", "")
 	w.boot(late)

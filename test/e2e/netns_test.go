@@ -15,9 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// inOwnNetwork runs the calling test in a process with a network and mounts of
-// its own, so that nothing it does to the network is seen outside, and all of it
-// is gone when the process is. It reports whether this is that process.
+// inOwnNetwork runs the calling test in a process with its own network and mounts. Its changes to the network
+// are invisible outside, and vanish with the process. It reports whether this is that process.
 func inOwnNetwork(t *testing.T) bool {
 	t.Helper()
 	const mark = "LOGD_TEST_OWN_NETWORK"

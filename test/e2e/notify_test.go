@@ -16,9 +16,9 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// What a service manager hears: a node has started when it listens, though its
-// cluster may be days away; a sidecar, when a program that is started after it finds
-// the log; both say what they wait for, when they have reloaded, and that they stop.
+// The test checks the messages to a service manager. A node is started once it listens, even if its cluster is
+// days away. A sidecar is started once a program that starts after it can use the log. Both report what they
+// wait for, when they have reloaded, and that they are stopping.
 func TestServiceManager(t *testing.T) {
 	w := prepare(t, nil)
 	node, sidecar := w.Nodes[0], w.proxy
@@ -72,7 +72,7 @@ func newNotifySocket(t *testing.T) *notifySocket {
 	return &notifySocket{t: t, path: path, conn: conn}
 }
 
-// next is the next message, a string a line.
+// next returns the next message, one string per line.
 func (s *notifySocket) next() []string {
 	s.t.Helper()
 	require.NoError(s.t, s.conn.SetReadDeadline(time.Now().Add(patience)))
@@ -82,8 +82,8 @@ func (s *notifySocket) next() []string {
 	return strings.Split(string(buf[:n]), "\n")
 }
 
-// until reads on until each of the lines has come, or one that begins like it. It
-// returns the message that had the last of them.
+// until reads messages until each of lines has arrived, as a whole line or as a prefix. It returns the message
+// that had the last of them.
 func (s *notifySocket) until(lines ...string) []string {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeoutCause(s.t.Context(), patience, fmt.Errorf("not all of %q", lines))

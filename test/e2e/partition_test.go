@@ -22,7 +22,7 @@ func startOnHosts(t *testing.T) (*world, *hosts) {
 	return w, h
 }
 
-// number is the host of a node.
+// number returns the host number of a node.
 func (w *world) number(n *harness.Node) int { return slices.Index(w.Nodes, n) + 1 }
 
 // leaderOtherThan waits until another node than old leads.
@@ -57,8 +57,7 @@ func (w *world) follows(n *harness.Node) {
 	})
 }
 
-// A leader cut off from everybody: the others go on, and it comes back as a
-// follower with the same log.
+// A leader is cut off from all other hosts. The others continue, and it comes back as a follower with the same log.
 func TestSystemLeaderIsolated(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
@@ -78,8 +77,7 @@ func TestSystemLeaderIsolated(t *testing.T) {
 	tr.finish()
 }
 
-// The leader cannot reach one follower, which can reach it: nobody is lost, and
-// there is one leader at the end.
+// The leader cannot reach one follower, which can reach it. Nothing is lost, and there is one leader at the end.
 func TestSystemOneWayCut(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
@@ -109,8 +107,8 @@ func TestSystemOneWayCut(t *testing.T) {
 	tr.finish()
 }
 
-// Both followers cut off: nothing can be acknowledged, the proxy holds, and when
-// they are back every held produce is answered.
+// Both followers are cut off. Nothing can be acknowledged, so the proxy holds the produces. When the followers
+// are back, every held produce is answered.
 func TestSystemMajorityLost(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return

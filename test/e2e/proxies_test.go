@@ -20,8 +20,7 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// deafConn is a client's connection on which, from some moment on, nothing comes
-// back: what its proxy answers is lost.
+// deafConn is a client's connection that loses all answers of its proxy from some moment on.
 type deafConn struct {
 	net.Conn
 	deaf   *atomic.Bool
@@ -43,7 +42,7 @@ func (c *deafConn) Close() error {
 	return c.Conn.Close()
 }
 
-// hardOfHearing is a naive client whose connection goes deaf when the test says.
+// hardOfHearing returns a naive connection, and a flag that makes it lose all answers.
 func (w *world) hardOfHearing(addr string) (*grpc.ClientConn, *atomic.Bool) {
 	deaf := new(atomic.Bool)
 	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -59,7 +58,7 @@ func (w *world) hardOfHearing(addr string) (*grpc.ClientConn, *atomic.Bool) {
 	return conn, deaf
 }
 
-// Clients of several proxies of one principal, and of one more of another.
+// Clients use several proxies with one principal, and one more proxy with another.
 func TestSeveralProxies(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -88,9 +87,8 @@ func TestSeveralProxies(t *testing.T) {
 		return resp.GetOffset()
 	}
 
-	// P3: the proxy is killed after the append was committed, and its client has not
-	// heard. The client repeats itself through another proxy, and the record is in the
-	// log once.
+	// P3: the proxy is killed after the append was committed, before its client got the answer. The client
+	// retries through another proxy, and the record is in the log once.
 	for round := range 4 {
 		conn, deaf := w.hardOfHearing(proxies[0].Addr)
 		lost := logv1.NewLogClient(r.Conn(conn, history.Who{Name: fmt.Sprint("unlucky ", round), Session: proxies[0].Name, Principal: "app"}))
@@ -125,8 +123,8 @@ func TestSeveralProxies(t *testing.T) {
 		require.Equal(t, at, put(clients[0], id, value), "and the proxy that was killed knows it, too")
 	}
 
-	// A linearizable read through one proxy sees what was acknowledged through another,
-	// wherever it goes, without a session or position in common.
+	// A linearizable read through one proxy sees records that were acknowledged through another, at any node,
+	// without a common session or position.
 	for i := range 60 {
 		off := put(clients[i%2], "", "x")
 		resp, err := clients[2].Consume(w.ctx, &logv1.ConsumeRequest{Offset: off, Linearizable: true})

@@ -36,9 +36,9 @@ func twins(t *testing.T) (w *world, proxies [2]*harness.Proxy, clients [2]logv1.
 	return w, proxies, clients
 }
 
-// P3: proxies are killed under load, again and again. Clients that name their
-// requests repeat what they have heard nothing of, through whichever proxy, until they
-// have: each record is in the log once, where its client was told, and in its order.
+// P3: proxies are killed under load, again and again. Clients with request ids retry unanswered requests
+// through any proxy until they get an answer. Each record is in the log once, at its acknowledged offset, and
+// in its client's order.
 func TestProxiesKilledUnderLoad(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -110,8 +110,8 @@ func TestProxiesKilledUnderLoad(t *testing.T) {
 	t.Logf("%d records of %d producers, %d calls repeated", total, producers, repeated.Load())
 }
 
-// Where P3 ends: a client that names no request, and repeats one whose answer died with
-// its proxy, has it in the log twice. README says so.
+// The limit of P3: if a client without request ids repeats a request whose answer died with its proxy, the
+// record is in the log twice. README says so.
 func TestWithoutARequestIDAtLeastOnce(t *testing.T) {
 	readme, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)

@@ -24,10 +24,10 @@ import (
 // beside `make dev`, `sh node` on a node's machine, and so on. The tests below
 // run them all there as they are written.
 
-// shell is how a command begins.
+// shell matches the beginning of a command.
 var shell = regexp.MustCompile(`^((make|logd|logproxy|grpcurl|curl|echo|cat|docker|go|for|export) |bin/|\./)`)
 
-// blocks are README.md's commands by marker, one string a command.
+// blocks returns README.md's commands by marker, one string per command.
 func blocks(t *testing.T) map[string][]string {
 	t.Helper()
 	found := make(map[string][]string)
@@ -44,7 +44,7 @@ func blocks(t *testing.T) map[string][]string {
 	return found
 }
 
-// lasts tells whether a command runs until it is told to end.
+// lasts reports whether a command runs until it is told to end.
 func lasts(line string) bool {
 	return strings.Contains(line, " agent ") || strings.Contains(line, " -follow")
 }
@@ -53,13 +53,13 @@ func lasts(line string) bool {
 type machine struct {
 	t      *testing.T
 	ctx    context.Context
-	prefix []string // what puts a command there
+	prefix []string // the arguments that run a command on this machine
 	dir    string
 	path   string // PATH, with our programs
 }
 
-// run runs commands one after the other, each of which must succeed, and
-// answers what they wrote. Those that last go on until the end of the test.
+// run runs commands one after the other, each of which must succeed, and returns their output. Long-running
+// commands continue until the end of the test.
 func (m *machine) run(lines ...string) string {
 	m.t.Helper()
 	var out bytes.Buffer
@@ -90,7 +90,7 @@ func (m *machine) command(script string) *exec.Cmd {
 	return exec.CommandContext(m.ctx, argv[0], argv[1:]...)
 }
 
-// start runs a command that lasts. Asked to end, it must do so with exit code 0.
+// start starts a long-running command. When asked to end, it must exit with code 0.
 func (m *machine) start(line string) *harness.Process {
 	m.t.Helper()
 	argv := m.argv("exec " + line)
@@ -98,7 +98,7 @@ func (m *machine) start(line string) *harness.Process {
 	require.NoError(m.t, p.Start())
 	m.t.Cleanup(func() {
 		if p.Running() {
-			ctx, cancel := context.WithTimeout(context.Background(), patience) // the test's own has ended
+			ctx, cancel := context.WithTimeout(context.Background(), patience) // the test's context has ended
 			defer cancel()
 			require.NoError(m.t, p.Stop(ctx))
 		}
@@ -116,8 +116,7 @@ func (m *machine) until(what string, ok func() error) {
 	require.NoError(m.t, harness.Until(ctx, ok))
 }
 
-// newMachine is this machine, in a folder of its own that has what a checkout
-// has after make build, and with the programs in the path.
+// newMachine returns this machine, with the programs in the path. Its folder looks like a checkout after make build.
 func newMachine(t *testing.T) *machine {
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), patience*3, errors.New("the test took too long"))
@@ -140,7 +139,7 @@ func TestSystemReadmeIsRun(t *testing.T) {
 	}
 	require.Len(t, found, len(known))
 
-	// The others are what CI runs, or run dev as the next test does.
+	// CI runs these make targets, except dev, which the next test covers.
 	makefile, err := os.ReadFile(filepath.Join(repo, "Makefile"))
 	require.NoError(t, err)
 	ci, err := os.ReadFile(filepath.Join(repo, ".ci", "run"))
@@ -183,7 +182,7 @@ func TestSystemReadmeDev(t *testing.T) {
 	}
 	require.Equal(t, "hello\nhello\n", m.run("bin/logd consume -n 2"))
 
-	// What the text shows in passing.
+	// Commands that the text shows inline.
 	text, err := os.ReadFile(filepath.Join(repo, "README.md"))
 	require.NoError(t, err)
 	inline := func(line string) *exec.Cmd {
@@ -198,8 +197,8 @@ func TestSystemReadmeDev(t *testing.T) {
 	require.Equal(t, 3, bytes.Count(out, []byte("on examples/hcl/broken.hcl line ")), "%s", out)
 }
 
-// A cluster by the book: three nodes and a sidecar, each on a host of its own with
-// the files that logd init has written for it. What comes after is docs/ops/cluster.md.
+// The test sets up a cluster as README.md describes: three nodes and a sidecar, each on its own host with the
+// files that logd init has written for it. Later steps are in docs/ops/cluster.md.
 func TestSystemReadmeCluster(t *testing.T) {
 	clientTool(t, "grpcurl")
 	if !inOwnNetwork(t) {
@@ -240,8 +239,8 @@ func TestSystemReadmeCluster(t *testing.T) {
 	require.Equal(t, 3, strings.Count(seen, "leader"), "members, list-peers and autopilot name one each:\n%s", seen)
 }
 
-// privateEtc makes /etc a copy that only this process and its children see. What
-// lies in netns/<host> of it, a host sees in /etc.
+// privateEtc replaces /etc with a copy that only this process and its children see. A host sees the files of
+// its netns/<host> folder in /etc.
 func privateEtc(t *testing.T, h *hosts) string {
 	t.Helper()
 	const copied, etc = "/run/etc", "/etc"
@@ -260,7 +259,7 @@ func privateEtc(t *testing.T, h *hosts) string {
 	return etc
 }
 
-// host is a machine of its own with folders /etc/<program> and /var/lib/logd.
+// host returns a machine with its own folders /etc/<program> and /var/lib/logd.
 func (m *machine) host(h *hosts, i int, program string) *machine {
 	m.t.Helper()
 	state := fmt.Sprintf("/var/lib/h%d", i)

@@ -24,8 +24,8 @@ func (w *world) logd(args ...string) string {
 	return string(out)
 }
 
-// Two of three nodes are gone for good. The third goes on with everything it has,
-// as another cluster, which new nodes join and old ones cannot talk to.
+// Two of three nodes are gone for good. The third continues with all its data as a new cluster, which new nodes
+// can join and old ones cannot talk to.
 func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -77,9 +77,8 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A backup that was taken under load has everything acknowledged before it, is to the bit
-// what a node that was stopped has on its disk, and the beginning of a new cluster,
-// offsets and all.
+// A backup taken under load has every record that was acknowledged before it. It matches the disk of a stopped
+// node bit for bit, and can begin a new cluster with the same offsets.
 func TestBackupAndRestore(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -122,7 +121,7 @@ func TestBackupAndRestore(t *testing.T) {
 	require.Equal(t, next, off)
 }
 
-// exported are the batches of a whole export.
+// exported returns the batches of a whole export.
 func exported(t *testing.T, file string) (all []export.Batch) {
 	t.Helper()
 	f, err := os.Open(file)
@@ -142,7 +141,7 @@ func exported(t *testing.T, file string) (all []export.Batch) {
 	}
 }
 
-// voters says whether the leader's configuration has that many.
+// voters returns an error unless the leader's configuration has want voters.
 func (w *world) voters(want int) error {
 	n := 0
 	for _, p := range w.stats(w.leader()).GetPeers() {

@@ -30,8 +30,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// Whoever has no business at a node is refused with a clear error, and nobody else
-// notices. Each case tries a node's RPC port while the cluster is under load.
+// An unauthorized caller is refused with a clear error, and other clients do not notice. Each case tries a
+// node's RPC port while the cluster is under load.
 func TestStrangersAreRefused(t *testing.T) {
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig = "limits {\n  handshake_timeout = \"1s\"\n}\n" })
 	require.NoError(t, w.Start())
@@ -69,7 +69,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			require.NoError(t, err)
 			defer conn.Close()
 			_, err = produce(w.ctx, conn, "x")
-			// What the alert says may be lost: with TLS 1.3 the client writes before it comes.
+			// The alert's text may be lost, because with TLS 1.3 the client writes before the alert arrives.
 			require.Equal(t, codes.Unavailable, status.Code(err), "%v", err)
 		})
 	}
@@ -86,7 +86,7 @@ func TestStrangersAreRefused(t *testing.T) {
 	tr.finish()
 }
 
-// refusedByRole has good certificates that are for something else.
+// refusedByRole tries valid certificates with the wrong role.
 func refusedByRole(w *world, n *harness.Node) {
 	t := w.t
 	denied := func(err error, says string) {
@@ -117,7 +117,7 @@ func refusedByRole(w *world, n *harness.Node) {
 	_, err = proxy.RemovePeer(as, &nodev1.RemovePeerRequest{Id: "node1.00000001"})
 	denied(err, "role proxy")
 
-	// A join that is repeated changes nothing, and nobody joins as another.
+	// A repeated join changes nothing, and no node can join as another.
 	leader := w.leader()
 	id := w.stats(n).GetNodeId()
 	node := nodev1.NewNodeClient(w.dial(n.Name, leader))
@@ -131,8 +131,7 @@ func refusedByRole(w *world, n *harness.Node) {
 	require.Len(t, w.stats(leader).GetPeers(), len(before))
 }
 
-// refusedByGossip starts a node with another gossip key: it finds nobody and says so,
-// and nobody finds it.
+// refusedByGossip starts a node with another gossip key. It finds no members and says so, and they do not find it.
 func refusedByGossip(w *world) {
 	t := w.t
 	n, err := w.AddNode(0)

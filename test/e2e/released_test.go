@@ -24,15 +24,15 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// Each release leaves an archive there: a node's data directory, and in stored the records
-// that the release read from it.
+// Each release leaves an archive in releasedData. It has a node's data directory and, in the file stored, the
+// records that the release read from it.
 const (
 	releasedData = "../promises/released/data"
 	stored       = "records"
 )
 
-// What users stored with a release opens whole: every record is as it was, batches that
-// come again are known, the log goes on and takes topics, and a node that joins gets all of it.
+// Data that a release has stored opens completely. Every record is unchanged, repeated batches are recognised,
+// the log accepts new records and topics, and a node that joins gets all of it.
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
 	if release := os.Getenv("LOGD_TEST_RELEASE"); release != "" {
@@ -46,7 +46,7 @@ func TestReleasedData(t *testing.T) {
 			w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
 			n := w.Nodes[0]
 			want := unpack(t, archive, n.DataDir)
-			// It has addresses of processes that were; the others are known from the log.
+			// The snapshot has addresses of processes that are gone. The other nodes are known from the log.
 			require.NoError(t, os.Remove(filepath.Join(n.DataDir, "gossip.snapshot")))
 			require.NoError(t, w.Start())
 			require.NoError(t, w.Ready(w.ctx))
@@ -98,7 +98,7 @@ func (w *world) has(n *harness.Node, want []*logv1.Record) {
 	require.NoError(w.t, err)
 	require.Len(w.t, got, len(want))
 	for i, r := range want {
-		if r.GetTimestamp() == 0 { // the leader's clock said it
+		if r.GetTimestamp() == 0 { // the leader's clock set it
 			r.Timestamp = got[i].GetTimestamp()
 		}
 		require.True(w.t, proto.Equal(r, got[i]), "%s: want %v, got %v", n.Name, r, got[i])
@@ -136,9 +136,9 @@ func produceOld(t *testing.T, w *world, value string) (offset uint64) {
 	return resp.GetOffset()
 }
 
-// storeForReleases makes an archive with today's programs. It has everything that a data
-// directory can hold: a start that was moved, several segments, a checkpoint, changed
-// configurations, producers, request ids, and records of every shape.
+// storeForReleases makes an archive with the current programs. It has everything that a data directory can
+// hold: a start that was moved, several segments, a checkpoint, changed configurations, producers, request ids,
+// and records of every shape.
 func storeForReleases(t *testing.T, archive string) {
 	w := prepare(t, nil, func(o *harness.Options) {
 		o.Nodes = 1

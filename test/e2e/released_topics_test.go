@@ -16,7 +16,7 @@ import (
 // storedTopics were written before and after a checkpoint, so one is restored and the other is replayed.
 var storedTopics = []string{"early", "late"}
 
-// The topics, cursors and queues that a release has stored open whole.
+// The topics, cursors and queues that a release has stored open completely.
 func TestReleasedTopics(t *testing.T) {
 	t.Parallel()
 	if release := os.Getenv("LOGD_TEST_RELEASE"); release != "" {

@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// TestReload changes the configuration of running processes: what they can take they
-// take on SIGHUP, all of it, and a mistake changes nothing.
+// TestReload changes the configuration of running processes. On SIGHUP they apply all reloadable changes
+// together, and a mistake changes nothing.
 func TestReload(t *testing.T) {
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig += "log { segment_size = \"1MiB\" }\n" })
@@ -35,7 +35,7 @@ func TestReload(t *testing.T) {
 	}
 	hangup := func(p *harness.Process, says string) {
 		t.Helper()
-		before := len(fileText(t, p.Log)) // of the end alone, what was said before may go as well
+		before := len(fileText(t, p.Log)) // a byte count, since earlier lines may drop out of a tail
 		require.NoError(t, p.Signal(syscall.SIGHUP))
 		w.until(p.Name+" says "+says, func() error {
 			if said := fileText(t, p.Log)[before:]; !strings.Contains(said, says) {
@@ -63,7 +63,7 @@ func TestReload(t *testing.T) {
 	require.Eventually(t, func() bool { return lowest() > 0 }, patience, 50*time.Millisecond, "what is kept has changed")
 	require.Eventually(t, func() bool { return strings.Contains(n.Tail(1000), "[DEBUG]") }, patience, 50*time.Millisecond)
 
-	// Certificates that do not load keep the rest from being taken.
+	// If certificates fail to load, the other changes are not applied either.
 	key := w.Cert(n.Name).Key
 	require.NoError(t, os.Chmod(key, 0o644))
 	replaceFile(t, n.Config, strings.Replace(fileText(t, n.Config), `"debug"`, `"trace"`, 1))
@@ -71,8 +71,8 @@ func TestReload(t *testing.T) {
 	require.NoError(t, os.Chmod(key, 0o600))
 	hangup(n.Process, "reloaded: took=")
 
-	// A rate that is set, met, and taken away again: at all nodes, which count what the
-	// proxy asks for its clients, and at the proxy.
+	// A rate limit is set, reached and removed again. That is done at all nodes, which count the proxy's
+	// requests for its clients, and at the proxy.
 	const limits = "limits { request_rate = 10 }\n"
 	rate := func(set bool, p *harness.Process, file string) {
 		t.Helper()

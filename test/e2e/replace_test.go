@@ -51,8 +51,8 @@ func (w *world) retire(n *harness.Node) {
 	require.NoError(w.t, n.Stop(ctx))
 }
 
-// Every node is replaced by another, one after the other, the proxy's own contacts among
-// them, and naive clients see nothing of it.
+// Every node is replaced in turn, including those that the proxy is configured to contact. Naive clients notice
+// nothing.
 func TestEveryNodeIsReplaced(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -85,8 +85,7 @@ func TestEveryNodeIsReplaced(t *testing.T) {
 	})
 }
 
-// Three nodes become five, and then three again without two of the first, the leader
-// among them.
+// Three nodes become five, and then three again. Two of the original nodes leave, one of them the leader.
 func TestThreeFiveThree(t *testing.T) {
 	slow(t)
 	t.Parallel()

@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// A machine comes back on a copy of its disk, after every process has ended and while the
-// node that missed the newest records is up again first. All that was acknowledged is there.
+// A machine comes back with an old copy of its disk after every process has ended. The node that missed the
+// newest records is up again first. Every acknowledged record is still there.
 func TestAMachineIsRestoredFromACopy(t *testing.T) {
 	t.Parallel()
 	w := start(t)

@@ -17,11 +17,11 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// used is what the files below dir take.
+// used returns the total size of the files below dir.
 func used(dir string) (bytes int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
-			return nil // files go while we look
+			return nil // files may vanish during the walk
 		}
 		if info, err := d.Info(); err == nil && !d.IsDir() {
 			bytes += info.Size()
@@ -31,9 +31,9 @@ func used(dir string) (bytes int64) {
 	return bytes
 }
 
-// Records flow while old ones go: the nodes' disks stay as full as they were told
-// to be, whoever keeps up notices nothing, whoever comes too late is told where
-// the log begins, and a node that lost its disk comes back from what is left.
+// New records flow while retention removes old ones. The nodes' disks stay at the configured size. A reader
+// that keeps up notices nothing, and a late one is told where the log begins. A node that lost its disk comes
+// back with the remaining records.
 func TestRetentionBySize(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -43,7 +43,7 @@ func TestRetentionBySize(t *testing.T) {
 		count   = 500
 		bytes   = 32 << 10
 		each    = 25 * time.Millisecond
-		rate    = int64(bytes * (time.Second / each)) // a second's, at most
+		rate    = int64(bytes * (time.Second / each)) // bytes per second, at most
 	)
 	w := prepare(t, nil)
 	for _, n := range w.Nodes {
@@ -73,8 +73,8 @@ func TestRetentionBySize(t *testing.T) {
 	value := make([]byte, bytes)
 	for i := range uint64(count) {
 		<-tick.C
-		// The consumer keeps up, on a machine that is busy as well: it is never more
-		// than half of what is kept behind.
+		// Make the consumer keep up, even on a busy machine. It is never behind by more than half of the
+		// retained size.
 		w.until("the consumer has kept up", func() error {
 			if at := seen.Load(); len(tailed) == 0 && i > at+size/bytes/2 {
 				return fmt.Errorf("it is at %d of %d", at, i)
@@ -89,9 +89,9 @@ func TestRetentionBySize(t *testing.T) {
 	require.NoError(t, <-tailed, "a consumer that keeps up")
 	require.EqualValues(t, count, seen.Load())
 
-	// While records flow: what is kept, what came since the leader looked, what
-	// waits to be removed, and the parts of segments that cannot go. The offset
-	// index, checkpoints and the rest are small.
+	// While records flow, a disk holds the retained records, those written since the leader's last check, those
+	// that wait to be removed, and the parts of segments that cannot go. The offset index, checkpoints and the
+	// rest are small.
 	limit := size + 2*rate + (16*segment + 2*rate) + 4*segment + size/2
 	t.Logf("%d MiB written; the fullest disk held %d KiB, at most %d KiB are allowed", count*bytes>>20, most>>10, limit>>10)
 	require.Less(t, most, limit)
@@ -144,8 +144,8 @@ func TestRetentionBySize(t *testing.T) {
 	require.EqualValues(t, count, resp.GetOffset())
 }
 
-// readRetained reads up to next, from an offset on or from wherever retention has
-// brought the beginning of the log in the meantime.
+// readRetained reads up to next. It begins at from, or at the log's lowest offset if retention has moved that
+// further.
 func (w *world) readRetained(conn *grpc.ClientConn, from, next uint64) (first uint64, recs []*logv1.Record) {
 	w.t.Helper()
 	for {

@@ -8,9 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A copy of a node's data directory is started beside it, and no UDP comes through. The
-// copy is told by the others, over RPC, that they know the node elsewhere, and exits;
-// the node goes on.
+// A copy of a node's data directory is started beside the node, and UDP is blocked. The others tell the copy
+// over RPC that they know the node at another address. The copy exits, and the node continues.
 func TestSystemTwoProcessesWithoutUDP(t *testing.T) {
 	needNft(t)
 	if !inOwnNetwork(t) {

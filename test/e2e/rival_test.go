@@ -13,8 +13,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// Of two processes with one node id the copy says why it cannot stay and exits, and the
-// node goes on.
+// Of two processes with one node id, the copy says why it cannot stay and exits. The node continues.
 func TestTwoProcessesWithOneID(t *testing.T) {
 	t.Parallel()
 	twoProcesses(calm(t), bin)
@@ -73,7 +72,7 @@ func twoProcesses(w *world, copied string) {
 			start(f.Process)
 		}},
 	}
-	if copied != bin { // a program of before looks for no other process
+	if copied != bin { // an old program does not look for another process
 		orders = orders[:1]
 	}
 	w.steady(func() {
@@ -94,8 +93,8 @@ func twoProcesses(w *world, copied string) {
 
 const twinHost = 210
 
-// twin copies the data directory of f, which must not run, and returns the process that
-// the programs in programs make of it at another address.
+// twin copies the data directory of f, which must not be running. It returns a process that runs logd from the
+// folder programs on the copy, at another address.
 func (w *world) twin(f *harness.Node, programs string) *harness.Process {
 	t := w.t
 	t.Helper()
@@ -121,7 +120,7 @@ func (w *world) twin(f *harness.Node, programs string) *harness.Process {
 	return second
 }
 
-// gaveWay requires that second ends and says that it was one process too many for id.
+// gaveWay requires that second exits and reports a name conflict for id.
 func (w *world) gaveWay(second *harness.Process, id, when string) {
 	w.t.Helper()
 	ctx, cancel := w.within(patience)
@@ -132,5 +131,5 @@ func (w *world) gaveWay(second *harness.Process, id, when string) {
 	require.Contains(w.t, second.Tail(20), "name conflict", when)
 	require.Contains(w.t, second.Tail(20), id, when)
 	requireNoRace(w.t, second)
-	require.NoError(w.t, os.Remove(second.Log)) // the next life has its own
+	require.NoError(w.t, os.Remove(second.Log)) // the next run gets a new log
 }

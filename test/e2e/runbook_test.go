@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// happen is what nobody types.
+// happen causes an event that is not a typed command.
 func (s *site) happen(what string) {
 	s.t.Helper()
 	verb, place, _ := strings.Cut(what, " ")
@@ -28,10 +28,10 @@ func (s *site) happen(what string) {
 		s.kill(place)
 		require.NoError(s.t, os.RemoveAll(filepath.Join(s.dir, place)))
 		s.machine(place)
-	case "readdress": // the name leads elsewhere from now on
+	case "readdress": // the name gets another address
 		s.at[place] += 50
 		s.names()
-	case "fill": // its disk, by asking for more space than there is, but not twice as much
+	case "fill": // its disk, by a reserve of 1.5 times the free space
 		var fs syscall.Statfs_t
 		require.NoError(s.t, syscall.Statfs(s.dir, &fs))
 		s.env[place] = append(s.env[place], fmt.Sprintf("LOGD_LOG_RESERVE=%dMiB", fs.Bavail*uint64(fs.Bsize)*3/2>>20))
@@ -41,7 +41,7 @@ func (s *site) happen(what string) {
 		s.env[place] = slices.DeleteFunc(s.env[place], func(v string) bool { return strings.HasPrefix(v, "LOGD_LOG_RESERVE=") })
 		require.NoError(s.t, s.unit(place, "restart", "logd"))
 		s.ready(place)
-	case "damage": // a bit in the middle of what is written
+	case "damage": // a bit in the middle of the written data
 		names, err := filepath.Glob(filepath.Join(data, "raft", "log", "*.seg"))
 		require.NoError(s.t, err)
 		require.NotEmpty(s.t, names)
@@ -54,7 +54,7 @@ func (s *site) happen(what string) {
 		id := s.id(place)
 		mark := fmt.Sprintf(`{"node":%q,"index":7,"own":1,"majority":2,"votes":2,"voters":3}`+"\n", id)
 		require.NoError(s.t, os.WriteFile(filepath.Join(data, "raft", "diverged"), []byte(mark), 0o600))
-		s.ledWithout(id) // it hands on before it ends
+		s.ledWithout(id) // it hands leadership on before it ends
 	default:
 		s.t.Fatalf("%s: nobody knows how to %s", s.doc, what)
 	}
@@ -71,7 +71,7 @@ func (s *site) ready(place string) {
 	})
 }
 
-// shows says which line of a block `text` is not in what was written, in its turn.
+// shows returns an error unless got has all lines of a `text` block, in order.
 func shows(want []string, got string) error {
 	rest := got
 	for _, line := range want {
@@ -88,12 +88,12 @@ func shows(want []string, got string) error {
 	return nil
 }
 
-// play runs a chapter of the document; "" is what stands before the first.
+// play runs a chapter of the document. "" means the text before the first chapter.
 func (s *site) play(chapter string) {
 	s.t.Helper()
 	blocks := slices.DeleteFunc(docBlocks(s.t, s.doc), func(b docBlock) bool { return b.chapter != chapter })
 	require.NotEmpty(s.t, blocks, "%s: there is no chapter %q with commands", s.doc, chapter)
-	shown := "" // by the last commands
+	shown := "" // the output of the last commands
 	for i, b := range blocks {
 		if b.info == "test" {
 			s.happen(b.body[0])

@@ -14,12 +14,11 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// I13: sessions while followers lag, which is when one could be shown less than it was
-// told. Followers are stopped in turns; then one is stopped, records are acknowledged
-// without it, and the leader is killed: until there is another, the follower that lags
-// is one of the two that answer. Just before that a proxy is killed as well, which forgets
-// all sessions. Half of the clients have one proxy only, the others go to and fro between
-// two; all take their position along.
+// I13: sessions hold while followers lag, which is when a session could be shown less than it has already seen.
+// Followers are stopped in turns. Then one is stopped, records are acknowledged without it, and the leader is
+// killed. Until there is a new leader, the lagging follower is one of the two nodes that answer. Just before
+// that a proxy is killed too, so it forgets all sessions. Half of the clients use only one proxy, and the
+// others alternate between two. All take their position along.
 func TestSessionsOnFollowersThatLag(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -37,7 +36,7 @@ func TestSessionsOnFollowersThatLag(t *testing.T) {
 		}
 		m := c.newMover(i, proxies...)
 		if i < clients {
-			// Where the log ends is what a follower that lags could be wrong about.
+			// A lagging follower could be wrong about where the log ends.
 			m.steps = append(m.steps, m.ends, m.ends, m.reread)
 		} else {
 			m.steps = []func(int) error{m.write}
@@ -61,10 +60,10 @@ func TestSessionsOnFollowersThatLag(t *testing.T) {
 	t.Logf("followers were behind by %v records; %v reads were refused for it, and %v asked the leader first", l.by, l.refused, l.asked)
 }
 
-// lags is what was seen of lagging followers.
+// lags records the observations of lagging followers.
 type lags struct {
 	c              *crowd
-	by             []uint64 // records acknowledged that a follower in use had not
+	by             []uint64 // acknowledged records that a follower in use lacked
 	refused, asked float64  // reads, by the proxies' metrics
 }
 
@@ -92,11 +91,11 @@ func (l *lags) behind(f *harness.Node, p *harness.Proxy) {
 		}
 		return nil
 	})
-	// What is acknowledged was below this in the log, whoever has heard of it.
+	// The log has at least this many records, whether or not a node knows of them.
 	acked := l.c.appended.Load()
 	require.NoError(t, leader.Kill())
 	require.NoError(t, f.Signal(syscall.SIGCONT))
-	// A read for nobody in particular.
+	// A read without a session.
 	_, err := logv1.NewLogClient(w.dial("client", f)).Consume(w.ctx, &logv1.ConsumeRequest{Offset: acked - 1})
 	if info, _ := apierr.From(err); info.Reason == apierr.ReasonBehind {
 		visible, _ := info.Uint(apierr.KeyVisible)
@@ -106,7 +105,7 @@ func (l *lags) behind(f *harness.Node, p *harness.Proxy) {
 	require.NoError(t, w.Ready(w.ctx))
 }
 
-// followers are the nodes that do not lead now.
+// followers returns the nodes that do not lead at the moment.
 func (w *world) followers() (fs []*harness.Node) {
 	w.t.Helper()
 	leader := w.leader()

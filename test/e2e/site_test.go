@@ -25,10 +25,9 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// site runs a runbook from its first line to its last, on machines that are folders
-// and loopback addresses, so that it needs no root. A block `sh node1 node2` is run
-// on those machines, one after the other; the operator's has no address. What the
-// document says is run as it is written, but for these:
+// site runs a runbook from its first line to its last. Its machines are folders and loopback addresses, so it
+// needs no root. A block `sh node1 node2` runs on those machines, one after the other. The operator's machine
+// has no address. Commands run as written, with these exceptions:
 //
 //   - /etc/logd, /etc/logproxy and /var/lib/logd are below the machine's folder, in
 //     commands and in the configuration files that scp brings;
@@ -37,10 +36,10 @@ import (
 //     deploy/systemd, which systemd itself would not do for a test;
 //   - node2.1a2b3c4d is the id of node2 as it is then.
 //
-// After the places may follow `until`: the block is repeated until the next one, which
-// is `text`, shows; or `fails`: it must. A block `text` is what the one before it
-// shows: each of its lines, in that order, … being whatever there is. A comment
-// <!-- test: … --> has something happen that nobody types.
+// The places may be followed by `until` or `fails`. With `until`, the block is repeated until its output
+// matches the `text` block after it. With `fails`, it must fail. A `text` block is the expected output of the
+// block before it: each of its lines, in that order, where … matches anything. A comment <!-- test: … -->
+// causes an event that is not a typed command.
 type site struct {
 	t        *testing.T
 	ctx      context.Context
@@ -52,7 +51,7 @@ type site struct {
 	env      map[string][]string
 	services map[string]*harness.Process // by machine
 	keep     sync.Map                    // of services: the func that ends their supervision
-	heard    map[string]chan struct{}    // by machine; room for one: the service has said READY=1
+	heard    map[string]chan struct{}    // by machine; capacity 1: the service has said READY=1
 	exports  map[string]string           // by machine
 }
 
@@ -89,7 +88,7 @@ func newSite(t *testing.T, doc string, limit time.Duration) *site {
 	return s
 }
 
-// machine makes an empty one.
+// machine makes an empty machine.
 func (s *site) machine(name string) {
 	s.t.Helper()
 	for _, dir := range []string{"etc/logd", "etc/logproxy", "var/lib/logd"} {
@@ -154,7 +153,7 @@ var (
 	unitRests  = regexp.MustCompile(`(?m)^RestartSec=([0-9]+)$`)
 )
 
-// here is a command as this machine runs what is written for one of the document's.
+// here rewrites a command for one of the document's machines so that it runs on this machine.
 func (s *site) here(place, line string) string {
 	line = hostPort.ReplaceAllStringFunc(line, func(m string) string {
 		parts := hostPort.FindStringSubmatch(m)
@@ -170,7 +169,7 @@ func (s *site) here(place, line string) string {
 	})
 }
 
-// id is the one that the cluster knows a node of that name by.
+// id returns the cluster's id for the node with that name.
 func (s *site) id(name string) (id string) {
 	s.t.Helper()
 	s.until("the id of "+name, func() error {
@@ -190,13 +189,13 @@ func (s *site) id(name string) (id string) {
 	return id
 }
 
-// listedPeer is a node as list-peers tells of it.
+// listedPeer is a node in the output of list-peers.
 type listedPeer struct {
 	ID     string `json:"id"`
 	Leader bool   `json:"leader"`
 }
 
-// peers are the nodes as one says that is asked; none, if it does not answer.
+// peers returns the nodes that the asked node lists, or nil if it does not answer.
 func (s *site) peers(asked string) (peers []listedPeer) {
 	s.t.Helper()
 	out, err := s.shell("operator", "logd operator raft list-peers -format json -timeout 5s -address "+s.address(asked)+":8400")
@@ -229,13 +228,13 @@ func (s *site) until(what string, ok func() error) {
 	require.NoError(s.t, harness.Until(ctx, ok))
 }
 
-// shell runs a line as the machine's own shell, and answers all that it wrote.
+// shell runs a line in the machine's own shell, and returns all its output.
 func (s *site) shell(place, line string) (string, error) {
 	script := fmt.Sprintf("export PATH=%s:%s:$PATH\n%s%s", s.shims, bin, s.exports[place], line)
-	ctx, cancel := context.WithTimeout(s.ctx, 2*patience) // a line may wait for much
+	ctx, cancel := context.WithTimeout(s.ctx, 2*patience) // a line may wait a long time
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", script)
-	cmd.WaitDelay = time.Second // of what the shell has started
+	cmd.WaitDelay = time.Second // for the shell's children
 	cmd.Dir = filepath.Join(s.dir, place)
 	cmd.Env = append(os.Environ(), s.env[place]...)
 	if s.at[place] > 0 && s.at[place] <= 100 {
@@ -298,7 +297,7 @@ func (s *site) unit(place, order, name string) error {
 	pause, err := time.ParseDuration(unitRests.FindStringSubmatch(text)[1] + "s")
 	require.NoError(s.t, err)
 	select {
-	case <-s.heard[place]: // of a life before
+	case <-s.heard[place]: // left over from an earlier run
 	default:
 	}
 	if err := p.Start(); err != nil {
@@ -322,7 +321,7 @@ func (s *site) unit(place, order, name string) error {
 
 func (s *site) notifySocket(place string) string { return filepath.Join(s.shims, place+".sock") }
 
-// listen hears what the service on a machine tells its manager.
+// listen receives the messages that the service on a machine sends to its manager.
 func (s *site) listen(place string) {
 	s.t.Helper()
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: s.notifySocket(place), Net: "unixgram"})
@@ -348,7 +347,7 @@ func (s *site) listen(place string) {
 	s.t.Cleanup(func() { _ = conn.Close(); <-ended })
 }
 
-// supervise starts a service again that has failed, until somebody stops it.
+// supervise restarts a service that has failed, until the service is stopped.
 func (s *site) supervise(place string, p *harness.Process, pause time.Duration) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	ended := make(chan struct{})
@@ -374,7 +373,7 @@ func (s *site) unsupervise(place string) {
 	}
 }
 
-// kill is the end of a process that nobody asked to end.
+// kill ends a process without warning.
 func (s *site) kill(place string) {
 	s.t.Helper()
 	s.unsupervise(place)

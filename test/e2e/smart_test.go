@@ -32,8 +32,8 @@ import (
 	"github.com/logd-io/logd/test/smart"
 )
 
-// strangerTLS is what a program has that knows nothing of us: a CA, a certificate, and
-// the library's own check of host names.
+// strangerTLS returns the credentials of a program that knows nothing of logd: a CA, a certificate, and the
+// library's own check of host names.
 func (w *world) strangerTLS() credentials.TransportCredentials {
 	w.t.Helper()
 	f := w.Cert("client")
@@ -54,11 +54,10 @@ func (w *world) smart(address string, opt smart.Options) *grpc.ClientConn {
 	return conn
 }
 
-// smartLog is what was acknowledged to a client that balances by itself: value by
-// offset.
+// smartLog has the values that were acknowledged to a client that balances by itself, by offset.
 type smartLog map[uint64]string
 
-// add produces one record more, and tells which node took it.
+// add produces one more record, and returns the node that took it.
 func (l smartLog) add(ctx context.Context, conn *grpc.ClientConn) (node string, err error) {
 	var from peer.Peer
 	value := fmt.Sprint("record ", len(l))
@@ -87,9 +86,8 @@ func (w *world) addAt(leader *harness.Node, conn *grpc.ClientConn, l smartLog) e
 	return nil
 }
 
-// consumeEach reads all of l, a call each, and tells who answered how many. A follower
-// may be a moment behind what the leader has acknowledged, and says so; that is
-// asked again.
+// consumeEach reads all of l, one call per record, and returns how many calls each node answered. A follower
+// may report that it is a moment behind the leader. That call is repeated.
 func (w *world) consumeEach(conn *grpc.ClientConn, l smartLog) map[string]int {
 	w.t.Helper()
 	by := map[string]int{}
@@ -113,10 +111,9 @@ func (w *world) consumeEach(conn *grpc.ClientConn, l smartLog) map[string]int {
 	return by
 }
 
-// (a) Directly at the nodes: produces go to the leader, consumes to the followers
-// alike. When the leader is killed the client sees the calls fail that were under
-// way, at most, and by itself goes on with the next leader: the broken connection
-// makes it ask again, for as long as it stays broken.
+// (a) Directly at the nodes: produces go to the leader, and consumes evenly to the followers. When the leader
+// is killed, at most the calls in progress fail, and the client continues with the next leader by itself. The
+// broken connection makes it ask for the servers again, for as long as it stays broken.
 func TestSmartClientAtTheNodes(t *testing.T) {
 	w := start(t)
 	var conn *grpc.ClientConn
@@ -128,7 +125,7 @@ func TestSmartClientAtTheNodes(t *testing.T) {
 			return err
 		}
 		w.until("the followers have them all, and the client is connected to both", func() error {
-			// What one that is behind leaves to the other would be no balance.
+			// A follower that is behind would leave its reads to the other and skew the balance.
 			for _, node := range w.Nodes {
 				if _, err := w.ReadNode(w.ctx, node, slices.Max(slices.Collect(maps.Keys(log)))+1); err != nil {
 					return err
@@ -172,10 +169,9 @@ func TestSmartClientAtTheNodes(t *testing.T) {
 	w.consumeEach(conn, log)
 }
 
-// (a) When leadership moves and no connection breaks, the node that led lets its clients
-// connect anew. That makes the book's client ask again, and produces go on within seconds,
-// as they do when the leader is killed. One that asks on a refusal, and one that goes by
-// health, go on as well.
+// (a) When leadership moves and no connection breaks, the former leader makes its clients reconnect. The book's
+// client then asks for the servers again, and produces resume within seconds, as they do when the leader is
+// killed. A client that asks after a refusal, and one that goes by health, continue as well.
 func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
 	w := start(t)
 	creds := w.strangerTLS()
@@ -223,7 +219,7 @@ func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
 	goOn("after a kill")
 }
 
-// handsOn has leader hand leadership on, and tells what is wrong with what it says of it.
+// handsOn makes leader hand leadership on, and returns an error if its answer is wrong.
 func (w *world) handsOn(leader *harness.Node) error {
 	w.t.Helper()
 	admin := nodev1.NewNodeClient(w.dial("admin", leader))
@@ -232,7 +228,7 @@ func (w *world) handsOn(leader *harness.Node) error {
 	w.until("leadership is handed on", func() error {
 		resp, failed = admin.TransferLeadership(w.ctx, &nodev1.TransferLeadershipRequest{})
 		if failed != nil && w.leader() == leader {
-			return failed // Raft gives up on one that does not stand for election in time
+			return failed // Raft gives up on a target that does not stand for election in time
 		}
 		return nil
 	})
@@ -246,8 +242,8 @@ func (w *world) handsOn(leader *harness.Node) error {
 	return nil
 }
 
-// (b) Behind a proxy, which names itself as the leader of one: no follower is behind,
-// and a dead leader is a pause and no error.
+// (b) Behind a proxy, which lists itself as the only server and leader: no follower is behind, and a dead
+// leader causes a pause but no error.
 func TestSmartClientBehindAProxy(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -312,7 +308,7 @@ func TestSmartClientBehindAProxy(t *testing.T) {
 	}
 }
 
-// shortDir is a folder whose path leaves room for a socket's name.
+// shortDir returns a folder whose path leaves room for a socket's name.
 func shortDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "smart")
@@ -321,8 +317,8 @@ func shortDir(t *testing.T) string {
 	return dir
 }
 
-// (c) A proxy that names the nodes is asked who they are, and is never in the way of a
-// record. It knows the next leader before the client asks, whoever has died.
+// (c) The client asks a proxy for the nodes, and no record goes through the proxy. The proxy knows the next
+// leader before the client asks, whichever node has died.
 func TestSmartClientToldOfTheNodesByAProxy(t *testing.T) {
 	w := prepare(t, nil)
 	directory, err := w.AddProxy(`get_servers = "cluster"`)

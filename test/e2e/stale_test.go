@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A leader that its followers have lost, and the proxy has not: what it is sent
-// until it knows is not acknowledged by it, its word on the end of the log is not
-// taken, and clients see a pause and nothing else.
+// The followers lose their leader, but the proxy can still reach it. The old leader acknowledges nothing that
+// it gets before it notices, and its answers about the end of the log are not trusted. Clients see only a
+// pause.
 func TestSystemLeaderLostByFollowersOnly(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return

@@ -42,8 +42,7 @@ func series(t *testing.T, ctx context.Context, admin string) (n int) {
 	return n
 }
 
-// manyMethods is how many methods nobody has heard of are called; the
-// environment may ask for more.
+// manyMethods returns how many invented methods to call. The environment may ask for more.
 func manyMethods(t *testing.T) int {
 	n, err := strconv.Atoi(os.Getenv("LOGD_TEST_METHODS"))
 	if err != nil {
@@ -53,7 +52,7 @@ func manyMethods(t *testing.T) int {
 	return n
 }
 
-// What callers make up ends in no metric: labels are bounded.
+// Names that callers invent appear in no metric, so labels are bounded.
 func TestInventedMethodsMakeNoSeries(t *testing.T) {
 	w := start(t)
 	n := manyMethods(t)
@@ -93,8 +92,8 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Metadata is where a caller says things about itself. What is too much, not
-// its to say, or of another cluster is refused by name.
+// A caller describes itself in metadata. Metadata that is too large, that the caller may not set, or that
+// belongs to another cluster is refused, and the error names it.
 func TestMetadataOfStrangers(t *testing.T) {
 	w := start(t)
 	leader := w.leader()
@@ -113,8 +112,8 @@ func TestMetadataOfStrangers(t *testing.T) {
 
 	}
 
-	// A node alone has no sessions. A proxy takes a position only of its cluster,
-	// and one that the log never had spoils nothing for the others of its session.
+	// A node alone has no sessions. A proxy accepts only positions of its own cluster. A position that the log
+	// never had does not affect the other clients of the session.
 	proxy, cluster := ways["proxy"], w.stats(leader).GetClusterId()
 	for _, bad := range []string{
 		"x", ":", "1", "not-a-uuid:1", cluster + ":-1", cluster + ":99999999999999999999999",
@@ -142,7 +141,7 @@ func TestMetadataOfStrangers(t *testing.T) {
 	}
 	require.Equal(t, codes.PermissionDenied, status.Code(read(w.dial("proxy1", leader))), "a proxy says for whom")
 
-	// Nobody joins or promises under a name that is not its own, a proxy never.
+	// No caller can join or promise under another's name, and a proxy cannot do so at all.
 	for _, cert := range []string{"client", "admin", "proxy1", w.follower().Name} {
 		node := nodev1.NewNodeClient(w.dial(cert, leader))
 		_, err := node.Join(w.ctx, &nodev1.JoinRequest{Id: "node9.00000009", RpcAddr: "127.0.0.1:1"})
@@ -154,7 +153,7 @@ func TestMetadataOfStrangers(t *testing.T) {
 			require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", cert, err)
 		}
 	}
-	// A Join that is replayed, of a node that is in, changes nothing.
+	// A replayed Join of a current member changes nothing.
 	f := w.follower()
 	before := w.stats(leader).GetPeers()
 	_, err = nodev1.NewNodeClient(w.dial(f.Name, leader)).Join(w.ctx, &nodev1.JoinRequest{Id: w.stats(f).GetNodeId(), RpcAddr: "203.0.113.1:1"})

@@ -21,7 +21,7 @@ import (
 	"github.com/logd-io/logd/test/history"
 )
 
-// gauge is a value on a process's /metrics.
+// gauge returns a value from a process's /metrics.
 func (w *world) gauge(admin, name string) float64 {
 	w.t.Helper()
 	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, "http://"+admin+"/metrics", nil)
@@ -41,10 +41,9 @@ func (w *world) gauge(admin, name string) float64 {
 	return 0
 }
 
-// TestManyStreams opens hundreds of idle tails, and readers that never read, takes
-// the leader away from them, and has clients leave in every phase of a call. The
-// proxy's memory stays bounded, every tail goes on, and when all have gone nothing
-// of them is left in the proxy or in a node.
+// TestManyStreams opens hundreds of idle tails, and readers that never read. It takes the leader away from
+// them, and has clients leave in every phase of a call. The proxy's memory stays bounded, and every tail
+// continues. When all clients have left, nothing of them remains in the proxy or in a node.
 func TestManyStreams(t *testing.T) {
 	slow(t)
 	w := start(t)
@@ -163,8 +162,8 @@ func TestManyStreams(t *testing.T) {
 		return nil
 	})
 	one()
-	// What is frozen in the proxy may still be on its way when its client has left: its
-	// log ends for us with a record that comes after.
+	// Batches that are frozen in the proxy may still be on their way after their client has left. A later
+	// record marks the end of the log to check.
 	resp, err := logv1.NewLogClient(quiet).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("last")}})
 	require.NoError(t, err)
 	w.verify(r, bigs, resp.GetOffset()+1)

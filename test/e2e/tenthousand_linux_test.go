@@ -23,7 +23,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// figures logs what the proxy takes.
+// figures logs and returns the proxy's use of resources.
 func (w *world) figures(when string) (goroutines, files, resident float64) {
 	w.t.Helper()
 	goroutines, files = w.gauge(w.proxy.Admin, "go_goroutines"), w.gauge(w.proxy.Admin, "process_open_fds")
@@ -44,7 +44,7 @@ func idle(ctx context.Context, addr string) (net.Conn, error) {
 	return c, greet(c)
 }
 
-// greet says hello, and has the server's; else it closes the connection.
+// greet sends the client's preface and reads the server's. It closes the connection on an error.
 func greet(c net.Conn) error {
 	hello := append([]byte(http2.ClientPreface), 0, 0, 0, byte(http2.FrameSettings), 0, 0, 0, 0, 0)
 	_, err := c.Write(hello)
@@ -57,7 +57,7 @@ func greet(c net.Conn) error {
 	return err
 }
 
-// answer reads a frame, and acknowledges what asks for it.
+// answer reads a frame, and acknowledges it if it asks for that.
 func answer(c net.Conn) error {
 	var head [9]byte
 	if _, err := io.ReadFull(c, head[:]); err != nil {
@@ -79,10 +79,9 @@ func answer(c net.Conn) error {
 	return err
 }
 
-// Ten thousand connections that do nothing, twice a thousand that say nothing, ten
-// thousand streams, and a client that wants ten thousand on one connection: those
-// who work see nothing of it, the leader may be killed, and when they have gone
-// nothing of them is left.
+// The proxy gets ten thousand idle connections, twice a thousand silent ones, ten thousand streams, and a
+// client that wants ten thousand streams on one connection. Working clients notice nothing, even if the leader
+// is killed. When the others have left, nothing of them remains.
 func TestSystemTenThousand(t *testing.T) {
 	const many = 10_000
 	w := prepare(t, nil, func(o *harness.Options) {
@@ -152,7 +151,7 @@ func TestSystemTenThousand(t *testing.T) {
 	answering.Wait()
 	tr.halt()
 
-	// Ten thousand tails, through ten connections; then a leader less.
+	// Open ten thousand tails through ten connections, then kill the leader.
 	next := w.logEnd("client")
 	reached := make(chan error, many)
 	var conns []*grpc.ClientConn
@@ -226,9 +225,9 @@ func TestSystemTenThousand(t *testing.T) {
 	require.Zero(t, tr.Failed())
 }
 
-// Ten thousand connections of clients that do nothing, ten thousand that say nothing, and
-// ten thousand that begin a handshake and do not end it, at the leader itself: it keeps as
-// many as it has room for, others get in, and the cluster goes on as if nothing was.
+// The leader itself gets ten thousand idle connections of clients, ten thousand silent ones, and ten thousand
+// that never finish their handshake. It keeps as many as it has room for, other callers still get in, and the
+// cluster is not affected.
 func TestSystemTenThousandAtANode(t *testing.T) {
 	const many = 10_000
 	w := start(t)
@@ -246,7 +245,7 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 	before, _ := figures("at the start")
 
 	require.NoError(t, w.AddCert(tlsconf.RoleClient, "other"))
-	var confs []*tls.Config // one client has half of the room
+	var confs []*tls.Config // one client may use only half of the room
 	for _, name := range []string{"client", "other"} {
 		conf, err := w.TLS(name, n, tlsconf.ALPNgRPC)
 		require.NoError(t, err)
@@ -292,7 +291,7 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 		require.Less(t, resident, float64(len(held)*96<<10+300<<20), "96 KiB a connection")
 	}
 	tr.more(500)
-	// Operators and proxies have places of their own.
+	// Operators and proxies have reserved connections.
 	require.Equal(t, term, w.stats(n).GetTerm())
 
 	for what, say := range map[string][]byte{

@@ -11,12 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// toolsMark hands the tools to the process with a network of its own, in which
-// they could not be fetched.
+// toolsMark passes the tools to the process with its own network, which could not fetch them.
 const toolsMark = "LOGD_TEST_TOOLS"
 
-// clientTool is the path of a client that tools/test pins: where make test-system
-// has built it, or else built here.
+// clientTool returns the path of a client that tools/test pins. It builds the client unless make test-system
+// has done so.
 func clientTool(t *testing.T, name string) string {
 	t.Helper()
 	dir := os.Getenv(toolsMark)

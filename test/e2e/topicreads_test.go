@@ -203,7 +203,7 @@ func TestLongIdleTailsOfManyTopics(t *testing.T) {
 		if len(tails)%500 == 0 {
 			through = logv1.NewTopicsClient(w.naive())
 		}
-		w.until("the topics are created", func() error { // by an administrator, whom no share limits
+		w.until("the topics are created", func() error { // by an administrator, who is not limited to a share
 			_, err := admin.ProduceBatch(metadata.AppendToOutgoingContext(w.ctx, "logd-request-id", some[0]), batchToEach(value, some))
 			if err != nil {
 				admin = logv1.NewTopicsClient(w.dial("admin", w.leader()))

@@ -49,7 +49,7 @@ func TestWriteOrdersThenReadAudit(t *testing.T) {
 	require.Zero(t, w.logEnd("client"), "records in the unnamed log")
 }
 
-// create creates those of the topics that have a name.
+// create creates the topics, and skips the empty name.
 func (w *world) create(topics ...string) {
 	w.t.Helper()
 	for _, topic := range topics {

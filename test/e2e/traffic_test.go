@@ -11,17 +11,17 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// traffic is naive producers and a naive tail that run while a test breaks things.
+// traffic is a set of naive producers and a naive tail that run while a test breaks things.
 type traffic struct {
 	*harness.Load
-	awaited atomic.Uint64 // acknowledgements, by the last call of more
+	awaited atomic.Uint64 // the acknowledgements that the last call of more waited for
 	w       *world
 	ended   chan struct{} // closed when the producers have stopped
 	tailed  chan error    // one value: why the tail ended
 	seen    atomic.Uint64 // the offset after the last one the tail has read
 }
 
-// more waits until n more records than now have been acknowledged.
+// more waits until n more records have been acknowledged.
 func (tr *traffic) more(n uint64) {
 	tr.w.t.Helper()
 	want := tr.Acked() + n
@@ -34,7 +34,7 @@ func (tr *traffic) more(n uint64) {
 	})
 }
 
-// pace leaves the CPU to other tests while this one waits for something else than records. The producers keep
+// pace leaves the CPU to other tests while this one waits for something other than records. The producers keep
 // their full speed for a while after more, since a fault usually follows.
 func (tr *traffic) pace() {
 	if tr.Acked() > tr.awaited.Load()+500 {
@@ -43,8 +43,8 @@ func (tr *traffic) pace() {
 	}
 }
 
-// finish stops the producers and requires that nothing went wrong for anybody:
-// no error, nothing lost, nothing twice, no gap, and all nodes equal.
+// finish stops the producers and requires that nothing went wrong: no error, no lost or duplicated record, no
+// gap, and all nodes equal.
 func (tr *traffic) finish() {
 	tr.w.t.Helper()
 	tr.halt()

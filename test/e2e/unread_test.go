@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// No program reads what the nodes and the proxy write. The cluster forms, takes records,
-// and takes them again when its leader is gone.
+// No program reads the output of the nodes and the proxy. The cluster still forms and accepts records, also
+// after its leader is gone.
 func TestUnreadLogsHoldNothingUp(t *testing.T) {
 	t.Parallel()
 	w := prepare(t, nil)
@@ -27,7 +27,7 @@ func TestUnreadLogsHoldNothingUp(t *testing.T) {
 	}
 	require.NoError(t, w.Start())
 	for i, p := range all {
-		p.Log = logs[i] // a test that fails shows its end
+		p.Log = logs[i] // a failed test shows the end of this file
 	}
 	require.NoError(t, w.Ready(w.ctx))
 	conn := w.naive()

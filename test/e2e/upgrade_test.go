@@ -11,9 +11,9 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// A loaded cluster goes from the programs in LOGD_OLD_BIN to these, a node at a time,
-// through a proxy of before and through one of now: no client sees an error, and all
-// nodes have the same. And back again, since an upgrade may have to be undone.
+// A cluster under load is upgraded from the programs in LOGD_OLD_BIN to the current ones, a node at a time. The
+// load goes through an old proxy, and through a current one. No client sees an error, and all nodes have the
+// same records. The test also downgrades, since an upgrade may have to be undone.
 func TestUpgrade(t *testing.T) {
 	old := oldPrograms(t)
 	for name, proxies := range map[string]string{"through a proxy of before": old, "through a proxy of now": bin} {
@@ -36,7 +36,7 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// The copy of a data directory ends also where it or the cluster is of before.
+// The process on a copied data directory also exits when it or the cluster runs the old programs.
 func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
 	old := oldPrograms(t)
 	t.Run("the copy is of before", func(t *testing.T) { twoProcesses(calm(t), old) })
@@ -52,7 +52,7 @@ func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
 	})
 }
 
-// oldPrograms is the folder with the programs of before.
+// oldPrograms returns the folder with the old programs.
 func oldPrograms(t *testing.T) string {
 	t.Helper()
 	old := os.Getenv("LOGD_OLD_BIN")

@@ -41,8 +41,8 @@ func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
 	return w, current, bound
 }
 
-// While any node is old, the cluster refuses everything that needs topics, by whichever way it
-// comes. None of it reaches the unnamed log, and the way back stays open.
+// While any node is old, the cluster refuses every call that needs topics, on every way in. None of them
+// reaches the unnamed log, and a downgrade stays possible.
 func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
 	w, current, bound := startBeforeTopics(t)
 	tr := w.loadOf(current, "")
@@ -61,7 +61,7 @@ func TestUpgradeRefusesTopicsWhileANodeIsOld(t *testing.T) {
 				require.Error(t, err, what)
 			}
 			for what, err := range answers {
-				onlyOld := leader == old && !strings.HasSuffix(what, "new proxy") // no program on the way knows better
+				onlyOld := leader == old && !strings.HasSuffix(what, "new proxy") // no program on the way knows topics
 				if onlyOld && status.Code(err) == codes.Unimplemented || strings.Contains(err.Error(), old.Name) && strings.Contains(err.Error(), "upgrade") {
 					continue
 				}

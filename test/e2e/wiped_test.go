@@ -17,8 +17,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// A node that promised, and lost all it had before the cluster began: it never
-// begins. The others say so, and how to go on.
+// A node that promised loses all its data before the cluster has formed, so the cluster never forms. The others
+// say so, and how to proceed.
 func TestWipedBeforeTheyBegan(t *testing.T) {
 	w := without(t, 3)
 	uuid := w.prime(w.Nodes[:2]...)
@@ -35,8 +35,8 @@ func TestWipedBeforeTheyBegan(t *testing.T) {
 	require.NotEqual(t, uuid, w.formed(w.Nodes...))
 }
 
-// A node that lost all it had is a new one under its old name. It gets in when an
-// operator has removed the old id, and says so until then.
+// A node that lost all its data is a new node under its old name. It can join once an operator has removed the
+// old id, and says so until then.
 func TestWipedAfterTheyBegan(t *testing.T) {
 	w := start(t)
 	uuid := w.formed(w.Nodes...)
@@ -62,8 +62,7 @@ func TestWipedAfterTheyBegan(t *testing.T) {
 	require.Equal(t, "before", string(got[0].GetValue()))
 }
 
-// All but one lost all they had. They begin nothing beside the one that has not,
-// whether it is up or down.
+// All nodes but one lose all their data. They form no new cluster beside the survivor, whether it is up or down.
 func TestTheMajorityIsWiped(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -93,7 +92,7 @@ func TestTheMajorityIsWiped(t *testing.T) {
 	require.Equal(t, uuid, st.GetClusterId())
 	require.NotEqual(t, "leader", st.GetState())
 
-	// Only an operator goes on with one.
+	// Only an operator can make the cluster continue with one node.
 	w.kill(w.Nodes...)
 	w.logd("recover", "-yes", survivor.DataDir)
 	require.NoError(t, w.proxy.Kill())
@@ -101,9 +100,8 @@ func TestTheMajorityIsWiped(t *testing.T) {
 	require.NotEqual(t, uuid, w.formed(w.Nodes...))
 }
 
-// A node that began alone and has grown to three loses its disk. Started again, with the
-// bootstrap_expect of the first day, it begins no second cluster beside the others: not
-// while they are down, and not when they are there.
+// A node that formed a cluster alone, which has since grown to three, loses its disk. Restarted with its
+// original bootstrap_expect, it forms no second cluster, whether the others are down or up.
 func TestTheFirstOneIsWiped(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -135,10 +133,10 @@ func TestTheFirstOneIsWiped(t *testing.T) {
 	require.Equal(t, uuid, w.formed(w.Nodes...))
 }
 
-// Every node has lost all it had, and they begin anew while a proxy remembers who they
-// were. What its clients sent, and send, does not go to the new cluster, and what that
-// has does not come out for the log they knew: they are told to wait, and operators
-// why. A restart lets the proxy serve it, and that is told, too.
+// Every node loses all its data, and they form a new cluster while a proxy remembers the old one. The proxy
+// neither sends its clients' records to the new cluster, nor serves that cluster's records as the old log.
+// Clients are told to wait, and operators are told why. After a restart the proxy serves the new cluster, and
+// reports that too.
 func TestAllAreWipedAndAProxyRemembers(t *testing.T) {
 	w := without(t, 3)
 	w.proxy = w.remembering()
@@ -151,8 +149,8 @@ func TestAllAreWipedAndAProxyRemembers(t *testing.T) {
 		require.NoError(t, err)
 	}
 
-	// It sleeps while they are replaced, and wakes to connections that are gone and to
-	// nodes of the same names at the same addresses, one of which leads.
+	// The proxy is paused while the nodes are replaced. It wakes to broken connections, and to nodes with the
+	// same names and addresses, one of which leads.
 	require.NoError(t, w.proxy.Signal(syscall.SIGSTOP))
 	w.kill(w.Nodes...)
 	w.wipe(w.Nodes...)
@@ -203,7 +201,7 @@ func TestAllAreWipedAndAProxyRemembers(t *testing.T) {
 	require.Equal(t, "of the second", string(got[0].GetValue()))
 	require.EqualValues(t, 1, w.stats(leader).GetVisible(), "nothing else was appended")
 
-	// An operator lets it go on.
+	// An operator restarts the proxy.
 	require.NoError(t, w.proxy.Kill())
 	require.NoError(t, w.proxy.Start())
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
@@ -214,7 +212,7 @@ func TestAllAreWipedAndAProxyRemembers(t *testing.T) {
 	require.Equal(t, "of the second", string(resp.GetRecord().GetValue()))
 }
 
-// remembering is a proxy that has a data_dir.
+// remembering adds a proxy that has a data_dir.
 func (w *world) remembering() *harness.Proxy {
 	w.t.Helper()
 	p, err := w.AddProxy(fmt.Sprintf("data_dir = %q\n", filepath.Join(w.t.TempDir(), "proxy")))

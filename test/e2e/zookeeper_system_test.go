@@ -86,7 +86,7 @@ func prepareZoo(t *testing.T, tls bool) *zoo {
 	return z
 }
 
-// session is a connection of the test's own.
+// session opens the test's own connection to ZooKeeper.
 func (z *zoo) session(cfg zk.Config) *zk.Conn {
 	z.t.Helper()
 	var c *zk.Conn
@@ -99,7 +99,7 @@ func (z *zoo) session(cfg zk.Config) *zk.Conn {
 
 var memberName = regexp.MustCompile(`^member_\d{10}$`)
 
-// members are the addresses that are registered, by name of the znode.
+// members returns the registered addresses, by name of the znode.
 func (z *zoo) members() (map[string]string, error) {
 	c, err := zk.Dial(z.ctx, z.place)
 	if err != nil {
@@ -133,7 +133,7 @@ func (z *zoo) members() (map[string]string, error) {
 	return found, nil
 }
 
-// registered waits until exactly these nodes are, each once.
+// registered waits until exactly these nodes are registered, each once.
 func (z *zoo) registered(nodes ...*harness.Node) {
 	z.t.Helper()
 	z.until(fmt.Sprintf("%d nodes are registered", len(nodes)), func() error {
@@ -157,7 +157,7 @@ func (z *zoo) registered(nodes ...*harness.Node) {
 	})
 }
 
-// others are the nodes but n.
+// others returns all nodes except n.
 func (z *zoo) others(n *harness.Node) (others []*harness.Node) {
 	for _, o := range z.Nodes {
 		if o != n {
@@ -173,9 +173,8 @@ func (z *zoo) serves(what string) {
 	require.NoError(z.t, err, what)
 }
 
-// Nodes come and go in ZooKeeper as they do: killed, stopped, paused until their
-// session has expired; and whatever becomes of ZooKeeper, the cluster and the proxy
-// serve.
+// The registrations in ZooKeeper follow the nodes as they are killed, stopped, or paused until their session
+// expires. The cluster and the proxy serve whatever happens to ZooKeeper.
 func TestSystemZooKeeper(t *testing.T) {
 	z := prepareZoo(t, false)
 	require.NoError(t, z.Start()) // all of them before there is a ZooKeeper
@@ -193,7 +192,7 @@ func TestSystemZooKeeper(t *testing.T) {
 		require.Equal(t, 1.0, z.metric(n, "logd_registered"))
 	}
 
-	// Who is not the nodes' user reads, and removes nothing.
+	// A user other than the nodes' can read, but cannot remove anything.
 	stranger := z.session(zk.Config{Servers: z.place.Servers, Path: zooPath})
 	found, err := z.members()
 	require.NoError(t, err)
@@ -210,7 +209,7 @@ func TestSystemZooKeeper(t *testing.T) {
 
 	victim = z.leader()
 	require.NoError(t, victim.Stop(z.ctx))
-	found, err = z.members() // no timeout: it has taken leave
+	found, err = z.members() // no wait: the node has deregistered itself
 	require.NoError(t, err)
 	require.NotContains(t, values(found), victim.RPC)
 	z.serves("with one stopped")
@@ -223,7 +222,7 @@ func TestSystemZooKeeper(t *testing.T) {
 	require.NoError(t, victim.Signal(syscall.SIGCONT))
 	z.registered(z.Nodes...)
 
-	// An operator removes a member of a node that is there.
+	// An operator removes the member of a running node.
 	mine := z.session(z.place)
 	for name := range found {
 		require.NoError(t, mine.Remove(z.ctx, zooPath+"/"+name))
@@ -231,7 +230,7 @@ func TestSystemZooKeeper(t *testing.T) {
 	require.NoError(t, mine.Close())
 	z.registered(z.Nodes...)
 
-	// Killed, and it comes back with what it had on its disk.
+	// ZooKeeper is killed, and comes back with the data on its disk.
 	for range 2 {
 		require.NoError(t, z.server.Kill())
 		z.serves("without a ZooKeeper")
@@ -256,7 +255,7 @@ func values(m map[string]string) (all []string) {
 	return all
 }
 
-// Over mutual TLS, and nobody without a certificate.
+// Registration works over mutual TLS, and ZooKeeper refuses a client without a certificate.
 func TestSystemZooKeeperTLS(t *testing.T) {
 	z := prepareZoo(t, true)
 	require.NoError(t, z.server.Start())
