@@ -40,9 +40,6 @@ const (
 	// maxMessageBytes is more than the largest batch, so that a batch somewhat
 	// over its limit gets an answer that says so.
 	maxMessageBytes = 4 << 20
-	// readBufferBytes is what every connection has, idle or not. TLS hands over up to 16 KiB
-	// at a time anyhow.
-	readBufferBytes = 8 << 10
 	// With fixed windows gRPC does not measure the bandwidth, which costs a ping for each lone call.
 	streamWindowBytes = 1 << 20
 	connWindowBytes   = 4 << 20

@@ -135,7 +135,7 @@ func New(cfg Config) (*Server, error) {
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.MaxRecvMsgSize(maxMessageBytes),
-		grpc.ReadBufferSize(readBufferBytes),
+		grpc.ReadBufferSize(0), // TLS buffers each record already, and an idle connection would keep a second buffer
 		grpc.StaticStreamWindowSize(streamWindowBytes),
 		grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.NumStreamWorkers(streamWorkers),

@@ -77,6 +77,7 @@ func open(id, addr string, creds credentials.TransportCredentials, extra []grpc.
 			grpc.MaxCallSendMsgSize(math.MaxInt32),
 		),
 		grpc.WithMaxHeaderListSize(maxHeaderBytes),
+		grpc.WithReadBufferSize(0), // TLS buffers each record already
 		grpc.WithInitialWindowSize(streamWindowBytes),
 		grpc.WithInitialConnWindowSize(connWindowBytes),
 		grpc.WithIdleTimeout(0),         // a node without calls is still watched for its state
