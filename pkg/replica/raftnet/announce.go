@@ -11,8 +11,8 @@ const (
 	// process has no shorter timer.
 	announceAfter = time.Millisecond
 	// announceCrowd is that time for a commit of crowdRecords or more. Their producers take longer to
-	// come back, and wait longer for each answer.
-	announceCrowd = 3 * time.Millisecond
+	// come back, and a shorter wait would slow them down without bringing the records to readers sooner.
+	announceCrowd = 6 * time.Millisecond
 	crowdRecords  = 8
 	// announceLate is that time for a commit that no reader on a follower waits for.
 	announceLate = 10 * time.Millisecond
