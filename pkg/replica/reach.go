@@ -14,8 +14,10 @@ import (
 )
 
 const (
-	// tryPeriod is how often a follower tries to connect to its leader.
-	tryPeriod = 2 * time.Second
+	// tryPeriod is how often a follower tries to connect to its leader, and retryPeriod how often after a
+	// failure. Each try costs a TLS handshake, which delays the records of that moment.
+	tryPeriod   = 5 * time.Second
+	retryPeriod = time.Second
 	// tries is how many attempts in a row must fail before the follower tells the leader.
 	tries = 2
 	// leavePause is how long a node waits, after it handed leadership on because others could not connect
@@ -68,15 +70,8 @@ func (e *engine) tryLeader() {
 	if e.r.cfg.Dial == nil {
 		return
 	}
-	tick := time.NewTicker(tryPeriod)
-	defer tick.Stop()
 	leader, failed := "", 0
-	for {
-		select {
-		case <-tick.C:
-		case <-e.trans.Context().Done():
-			return
-		}
+	for pause := retryPeriod; wait.Until(pause, e.trans.Context().Done()); {
 		if now := e.r.View().LeaderID; now != leader {
 			leader, failed = now, 0
 		}
@@ -92,6 +87,9 @@ func (e *engine) tryLeader() {
 						"node", e.r.cfg.ID, "leader", leader, "err", err)
 				}
 			}
+		}
+		if pause = tryPeriod; failed > 0 {
+			pause = retryPeriod
 		}
 		if !slices.Equal(unreached, e.reach.unreached()) {
 			e.reach.tell(func(r *raftnet.Remarks) { r.Unreached = unreached })
