@@ -218,7 +218,7 @@ func open(cfg Config, tune func(*Gossip)) (_ *Gossip, err error) {
 }
 
 // serfConfig returns Serf's LAN profile with faster gossip and probes. All members learn of a
-// change in tens of milliseconds, and of a failure in about a second.
+// change in about a tenth of a second, and of a failure in about a second.
 func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger, adv hostPort, port int) *serf.Config {
 	c := serf.DefaultConfig()
 	c.NodeName = cfg.ID
@@ -244,7 +244,7 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 		// failed probe nor a missing confirmation makes it wait longer.
 		ml.SuspicionMult, ml.SuspicionMaxTimeoutMult, ml.AwarenessMaxMultiplier = 3, 1, 1
 	} else {
-		ml.GossipInterval = 50 * time.Millisecond
+		ml.GossipInterval = 100 * time.Millisecond // each tick wakes an idle node
 		ml.ProbeInterval = 200 * time.Millisecond
 		ml.ProbeTimeout = 100 * time.Millisecond
 	}
@@ -256,7 +256,7 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 	ml.Label = cfg.Label
 	ml.Keyring = g.ring
 	c.KeyringFile = cfg.KeyringPath
-	c.QueryTimeoutMult = 40 // 2 s among up to nine members
+	c.QueryTimeoutMult = 20 // 2 s among up to nine members
 	c.MemberlistConfig = ml
 	return c
 }
