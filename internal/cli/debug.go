@@ -165,18 +165,32 @@ func (d *debugging) gather(ctx context.Context) {
 		profile := fmt.Sprint("/debug/pprof/profile?seconds=", max(1, int(d.length/time.Second)))
 		d.save("cpu.pprof", func(w io.Writer) error { return d.a.copy(ctx, w, profile, d.length+d.a.client.Timeout) })
 	})
-	tick := time.NewTicker(d.every)
-	defer tick.Stop()
-	for began := time.Now(); watch.Err() == nil; {
-		ask(fmt.Sprintf("metrics-%v.prom", time.Since(began).Truncate(d.every)), "/metrics")
-		select {
-		case <-tick.C:
-		case <-watch.Done():
-		}
-	}
+	sample(ctx, d.length, d.every, func(at time.Duration) { ask(fmt.Sprintf("metrics-%v.prom", at), "/metrics") })
+	<-watch.Done()
 	wg.Wait()
 	ask("goroutines.txt", "/debug/pprof/goroutine?debug=2")
 	ask("heap.pprof", "/debug/pprof/heap")
+}
+
+// sample calls take at each multiple of every that is below length, until ctx ends. If it is late, it skips
+// to the newest multiple that is due. It never skips the first or the last, since rates need two samples.
+func sample(ctx context.Context, length, every time.Duration, take func(at time.Duration)) {
+	began, last := time.Now(), (length - 1).Truncate(every)
+	timer := time.NewTimer(every)
+	defer timer.Stop()
+	for at := time.Duration(0); ; at = min(time.Since(began).Truncate(every), last) {
+		if take(at); at == last {
+			return
+		}
+		timer.Reset(at + every - time.Since(began))
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
+			return
+		}
+	}
 }
 
 // maxDebugFile is the largest size of a file in the archive.
