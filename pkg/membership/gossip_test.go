@@ -232,7 +232,7 @@ func TestInCompanyTheRememberedAreAskedToo(t *testing.T) {
 }
 
 func TestRunJoinsWhoComesLater(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
+	lis, err := net.Listen("tcp", anyPort())
 	require.NoError(t, err)
 	later := lis.Addr().String()
 	require.NoError(t, lis.Close())

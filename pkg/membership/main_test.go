@@ -2,6 +2,7 @@ package membership_test
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"path/filepath"
 	"testing"
@@ -20,8 +21,11 @@ const bound = time.Minute
 
 var key = []byte("0123456789abcdef0123456789abcdef")
 
+// anyPort returns a free port on an address of its own, so that a member can bind that port again later.
+func anyPort() string { return testutil.Loopback(rand.Text()) + ":0" }
+
 func config(id string, role membership.Role) membership.Config {
-	return membership.Config{ID: id, Role: role, BindAddr: "127.0.0.1:0", Label: "test", Key: key}
+	return membership.Config{ID: id, Role: role, BindAddr: anyPort(), Label: "test", Key: key}
 }
 
 // running is a Gossip whose Run goes on until stop.

@@ -23,12 +23,12 @@ func TestJoiningByName(t *testing.T) {
 	defer func() { require.NoError(t, names.Close()) }()
 
 	cfg := config("n1", membership.RoleStorage)
-	cfg.Tags.RPCAddr = "rpc1.test.:8400"
+	cfg.BindAddr, cfg.Tags.RPCAddr = "127.0.0.1:0", "rpc1.test.:8400"
 	n1 := start(t, cfg)
 	_, port, err := net.SplitHostPort(n1.Addr())
 	require.NoError(t, err)
 	cfg = config("n2", membership.RoleStorage)
-	cfg.Names, cfg.AdvertiseAddr = names, "n2.test.:0"
+	cfg.BindAddr, cfg.Names, cfg.AdvertiseAddr = "127.0.0.1:0", names, "n2.test.:0"
 	cfg.RetryJoin = []string{"missing.test.:" + port, "n1.test.:" + port}
 	n2 := start(t, cfg)
 	sees(t, n1, "n1:alive", "n2:alive")

@@ -109,7 +109,7 @@ func (f *fake) start() {
 	f.t.Helper()
 	addr := f.addr
 	if addr == "" {
-		addr = "127.0.0.1:0"
+		addr = testutil.Loopback(f.t.Name()+f.id) + ":0" // no other socket takes the port while the node is down
 	}
 	lis, err := net.Listen("tcp", addr)
 	require.NoError(f.t, err)

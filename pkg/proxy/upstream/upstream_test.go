@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
@@ -283,7 +284,7 @@ func TestCloseEndsEverything(t *testing.T) {
 // A node that comes back on its address after a while is reached again soon,
 // however long it was away: the pauses between attempts are bounded.
 func TestARestartedNodeIsReachedAgain(t *testing.T) {
-	_, addr, stop := serve(t, "127.0.0.1:0", "before")
+	_, addr, stop := serve(t, testutil.Loopback(t.Name())+":0", "before")
 	p := pool(t, upstream.Config{})
 	n, err := p.Ensure("n.0000000a", addr)
 	require.NoError(t, err)
