@@ -347,7 +347,7 @@ func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 func TestACandidacyIsDelayedOnlySoLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := filled(t, 100, small)
-		n, l := s.followers()[0], s.leader()
+		n, other, l := s.followers()[0], s.followers()[1], s.leader()
 		for range 3 { // the node finds damage repeatedly
 			e, err := n.r.Log().Entry(20)
 			require.NoError(t, err)
@@ -356,11 +356,12 @@ func TestACandidacyIsDelayedOnlySoLong(t *testing.T) {
 			require.Error(t, err)
 			n.healed()
 		}
-		_ = s.followers()[1].stop()
+		_ = other.stop()
+		s.produce([16]byte{0xca}, 0, "missing on the other follower, which therefore cannot lead")
 		_ = l.stop()
-		l.start() // its log is not ahead of the damaged node's
+		other.start()
 		begin := time.Now()
-		s.leader()
+		require.Equal(t, n.id, s.leader().id)
 		require.Less(t, time.Since(begin), 10*time.Second)
 		s.close()
 	})

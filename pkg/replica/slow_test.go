@@ -120,10 +120,7 @@ func TestAFollowersDiskFails(t *testing.T) {
 				})
 				c.produce([16]byte{1}, 0, "record 0")
 				l := c.leader()
-				n := c.up()[slices.IndexFunc(c.up(), func(x *node) bool { return x != l })]
-				for n == l { // up returns the nodes in any order
-					n = c.up()[0]
-				}
+				n := slices.DeleteFunc(c.up(), func(x *node) bool { return x == l })[0]
 				term := l.r.View().Term
 				switches[n.id].Set(true)
 				for i := 1; i < 150; i++ {
