@@ -25,6 +25,8 @@ type contender struct {
 	// read reads n records in order, the first one being the from-th that was
 	// ever written. nil: it cannot.
 	read func(ctx context.Context, from uint64, n int) error
+	// follow passes the records from the from-th on to got as they come, until ctx ends. nil: it cannot.
+	follow func(ctx context.Context, from uint64, got func(value []byte)) error
 	// queue creates a queue for so many workers, which begins at the from-th record. nil: it cannot.
 	queue func(ctx context.Context, from uint64, workers int) (queue, error)
 }

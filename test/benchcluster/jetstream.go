@@ -197,24 +197,20 @@ func (s *setup) jetStreamAt(ctx context.Context, url string, servers []*harness.
 			return sent, nil
 		},
 		read: func(ctx context.Context, from uint64, n int) error { return readOrdered(ctx, clients[0], from, n) },
+		follow: func(ctx context.Context, from uint64, got func([]byte)) error {
+			return consumeOrdered(ctx, clients[0], from, func(msg jetstream.Msg) { got(msg.Data()) }, nil)
+		},
 		queue: func(ctx context.Context, from uint64, workers int) (queue, error) {
 			return newPullQueue(ctx, clients, from, workers)
 		},
 	}, nil
 }
 
-// readOrdered reads n messages with an ordered consumer, which repairs gaps by
-// itself.
+// readOrdered reads n messages.
 func readOrdered(ctx context.Context, js jetstream.JetStream, from uint64, n int) error {
-	consumer, err := js.OrderedConsumer(ctx, subject, jetstream.OrderedConsumerConfig{
-		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from + 1, // the first one is number 1
-	})
-	if err != nil {
-		return err
-	}
 	got := 0
 	done := make(chan error, 1) // what the last message says
-	reading, err := consumer.Consume(func(msg jetstream.Msg) {
+	return consumeOrdered(ctx, js, from, func(msg jetstream.Msg) {
 		if got++; got != n {
 			return
 		}
@@ -223,7 +219,19 @@ func readOrdered(ctx context.Context, js jetstream.JetStream, from uint64, n int
 			err = fmt.Errorf("message %d after %d messages from %d on", meta.Sequence.Stream, n, from+1)
 		}
 		done <- err
-	}, jetstream.PullMaxMessages(pulled))
+	}, done)
+}
+
+// consumeOrdered passes messages to handle until done has a result or ctx ends. It uses an ordered
+// consumer, which repairs gaps by itself.
+func consumeOrdered(ctx context.Context, js jetstream.JetStream, from uint64, handle jetstream.MessageHandler, done <-chan error) error {
+	consumer, err := js.OrderedConsumer(ctx, subject, jetstream.OrderedConsumerConfig{
+		DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: from + 1, // the first one is number 1
+	})
+	if err != nil {
+		return err
+	}
+	reading, err := consumer.Consume(handle, jetstream.PullMaxMessages(pulled))
 	if err != nil {
 		return err
 	}

@@ -75,5 +75,8 @@ func (s *setup) logdBy(name string, servers []*harness.Process, conns int, dialW
 			next := from + uint64(n)
 			return harness.Tail(ctx, reader, from, func(rec *logv1.Record) bool { return rec.GetOffset()+1 < next })
 		},
+		follow: func(ctx context.Context, from uint64, got func([]byte)) error {
+			return harness.Tail(ctx, reader, from, func(rec *logv1.Record) bool { got(rec.GetValue()); return true })
+		},
 	}, nil
 }

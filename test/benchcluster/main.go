@@ -45,6 +45,7 @@ func main() {
 			{Name: "unary", Run: s.beside(b.unary, jetStream, etcd)},
 			{Name: "produce-stream", Run: s.beside(b.produceStream, jetStream)},
 			{Name: "consume-stream", Run: s.beside(b.consumeStream, jetStream)},
+			{Name: "tail", Run: s.beside(b.tail, jetStream)},
 			{Name: "queue-rate", Run: s.beside(b.queueRate, jetStream)},
 			{Name: "queue-delay", Run: s.beside(b.queueDelay, jetStream)},
 			{Name: "waiting", Run: s.waiting, Extra: true},

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
@@ -14,10 +13,9 @@ import (
 )
 
 const (
-	jobSize     = 100                  // bytes of a record
-	backlogRate = 128_000              // records that wait for each second of a measurement
-	maxOpen     = 4096                 // records that a queue hands out at a time
-	jobPause    = 5 * time.Millisecond // between two records while delays are measured
+	jobSize     = 100     // bytes of a record
+	backlogRate = 128_000 // records that wait for each second of a measurement
+	maxOpen     = 4096    // records that a queue hands out at a time
 )
 
 var workerCounts = []int{1, 8, 64}
@@ -131,12 +129,12 @@ func (b *bench) queueDelay(ctx context.Context) error {
 	return nil
 }
 
-// crew is workers that wait for single records. Each record begins with the time of its produce.
+// crew is workers that wait for single records. They report a record's delay once its acknowledgement
+// is confirmed.
 type crew struct {
-	queue    queue
-	workers  int
-	begun    time.Time          // those times count from here
-	finished chan time.Duration // the delay of each record whose acknowledgement is confirmed
+	stopwatch
+	queue   queue
+	workers int
 }
 
 // withCrew runs measure once all workers wait on an empty queue. The error of a worker ends its ctx.
@@ -146,7 +144,7 @@ func (c *contender) withCrew(ctx context.Context, workers int, measure func(cont
 		defer wg.Wait()
 		ctx, end := context.WithCancelCause(ctx)
 		defer end(nil)
-		w := &crew{queue: q, workers: workers, begun: time.Now(), finished: make(chan time.Duration, 1)}
+		w := &crew{stopwatch: newStopwatch(), queue: q, workers: workers}
 		for i := range workers {
 			wg.Go(func() { end(w.work(ctx, i)) })
 			time.Sleep(time.Until(w.begun.Add(time.Duration(i) * receiveWait / receivers))) // spreads the ends of their waits
@@ -174,38 +172,14 @@ func (w *crew) gather(ctx context.Context) error {
 // work is one worker. It returns its first error.
 func (w *crew) work(ctx context.Context, worker int) error {
 	var delay time.Duration
-	got := func(value []byte) { delay = time.Since(w.begun) - time.Duration(binary.LittleEndian.Uint64(value)) }
+	got := func(value []byte) { delay = w.delayOf(value) }
 	for {
 		n, err := w.queue.work(ctx, worker, 1, got, func() bool { return false })
 		if err != nil {
 			return err
 		}
 		if n > 0 {
-			select {
-			case w.finished <- delay:
-			case <-ctx.Done():
-			}
+			w.report(ctx, delay)
 		}
 	}
-}
-
-// delays produces records for d, and returns their delays. Each is finished before the next is produced,
-// so that a contender with a lower rate is not charged for a backlog too.
-func (w *crew) delays(ctx context.Context, c *contender, d time.Duration) (benchkit.Load, error) {
-	var took []time.Duration
-	job, begun := benchkit.NewRecord(0, jobSize), time.Now()
-	for time.Since(begun) < d {
-		time.Sleep(jobPause)
-		binary.LittleEndian.PutUint64(job, uint64(time.Since(w.begun)))
-		if err := c.write(ctx, 0, job); err != nil {
-			return benchkit.Load{}, errors.Join(err, context.Cause(ctx))
-		}
-		select {
-		case delay := <-w.finished:
-			took = append(took, delay)
-		case <-ctx.Done():
-			return benchkit.Load{}, context.Cause(ctx)
-		}
-	}
-	return benchkit.Timed(took, time.Since(begun))
 }
