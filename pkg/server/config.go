@@ -38,7 +38,7 @@ const (
 	// maxHeaderBytes bounds the header list of a request.
 	maxHeaderBytes = 16 << 10
 	// maxMessageBytes is more than the largest batch, so that a batch somewhat
-	// over its limit gets an answer that says so.
+	// over its limit gets an error that names the cause.
 	maxMessageBytes = 4 << 20
 	// With fixed windows gRPC does not measure the bandwidth, which costs a ping for each lone call.
 	streamWindowBytes = 1 << 20
@@ -47,19 +47,19 @@ const (
 	streamWorkers = 128
 )
 
-// Replica is what the services need of the replicated log.
+// Replica is the part of the replicated log that the services use.
 type Replica interface {
-	// Submit takes a batch in call order and does not wait for Raft.
+	// Submit queues batches in the order of the calls. It does not wait for Raft.
 	Submit(b replica.Batch) (Pending, error)
-	// OffsetOf is where the record with a request key is, if it is known.
+	// OffsetOf returns the offset of the record with a request key, if the key is known.
 	OffsetOf(key [16]byte) (offset record.Offset, known bool)
 	WaitPosition(ctx context.Context, position record.Position, bound time.Duration) error
-	// CompareHash answers a peer with the certificate's name, whose state at an
-	// announced entry has that fingerprint.
+	// CompareHash returns this node's fingerprint of the state at an announced entry. name is the
+	// certificate name of the asking peer, and digest is that peer's fingerprint.
 	CompareHash(name string, index, digest uint64) (known bool, own uint64, err error)
-	// ReadIndex gives, on the leader, the position a linearizable read has to see.
+	// ReadIndex returns the position that a linearizable read has to see. It needs the leader.
 	ReadIndex(ctx context.Context) (record.Position, error)
-	// Topics is the log by topic and offset, also before topics are enabled.
+	// Topics returns the catalog, which reads the log by topic and offset, even before topics are enabled.
 	Topics() *catalog.Catalog
 	TopicLimits() replica.TopicLimits
 	// EnableTopics returns at once if topics are enabled. Otherwise it needs the leader, as the three
@@ -71,20 +71,20 @@ type Replica interface {
 	// Consumers serves cursors and queues on the leader.
 	Consumers() *dispatch.Dispatcher
 	View() replica.View
-	// Changes is closed at the next change of View.
+	// Changes returns a channel that is closed at the next change of View.
 	Changes() <-chan struct{}
 	Stats() replica.Stats
-	// Peers is the configuration, newer than that of View.
+	// Peers returns the configuration, which may be newer than the one in View.
 	Peers() []replica.Peer
 	AddNonvoter(ctx context.Context, id string) error
 	RemovePeer(ctx context.Context, id string) error
 	Transfer(ctx context.Context, target string) error
-	// PassTransfer has the leader do so, on a follower, and gives the next leader.
+	// PassTransfer, called on a follower, asks the leader to transfer leadership. It returns the next leader.
 	PassTransfer(ctx context.Context, target string) (leader string, err error)
-	// Entries and NewestCheckpoint are what this node has on disk, for a peer to repair
-	// its own with. They need no Raft.
+	// Entries and NewestCheckpoint return data from this node's disk, with which a peer repairs its own.
+	// They need no Raft.
 	Entries(first, last uint64, maxBytes int) (repair.Extract, error)
-	// NewestCheckpoint gives the newest at or below max; Index 0: there is none.
+	// NewestCheckpoint returns the newest checkpoint at or below max. Its Index is 0 if there is none.
 	NewestCheckpoint(max uint64) (repair.Checkpoint, error)
 }
 
@@ -94,26 +94,25 @@ type Pending interface {
 	Result() (replica.Result, error)
 }
 
-// Log is the records of all topics by position, the half-open range [Lowest, Visible).
+// Log holds the records of all topics by position, in the half-open range [Lowest, Visible).
 type Log interface {
 	Visible() uint64
 	Lowest() uint64
 	// Wait blocks until off is readable.
 	Wait(ctx context.Context, off uint64) error
-	// ReadInto gives whole batches, the first of which holds off. What it reads from
-	// the disk lies in memory that room gives.
+	// ReadInto returns whole batches, starting with the one that contains off. It calls room to get the
+	// memory for data that it reads from the disk.
 	ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]commitlog.RecordBatch, error)
 }
 
-// Promises is the node's one promise about its cluster (package bootstrap).
+// Promises keeps the node's one promise about its cluster (package bootstrap).
 type Promises interface {
-	// Grant returns when the promise is on disk. An identical one is granted
-	// again; another is refused.
+	// Grant returns when the promise is on disk. It grants an identical promise again, and
+	// refuses a different one.
 	Grant(ctx context.Context, clusterID, initiator string, servers []string) error
 }
 
-// Keyring changes the gossip keys of all members, and asks for them. It may block
-// for some seconds.
+// Keyring lists and changes the gossip keys of all members. Its methods may block for some seconds.
 type Keyring interface {
 	ListKeys() (*nodev1.Keyring, error)
 	InstallKey(key []byte) (*nodev1.Keyring, error)
@@ -125,8 +124,8 @@ type Keyring interface {
 type Config struct {
 	NodeID  string
 	Version string
-	Process string // random, another one each time the node is started
-	// Hold returns how firmly the process holds NodeID. Nil: that is not told.
+	Process string // random; differs at each start of the node
+	// Hold returns how firmly the process holds NodeID. Nil: Stats omits it.
 	Hold func() *nodev1.Hold
 
 	Replica  Replica
@@ -139,16 +138,15 @@ type Config struct {
 	// are none.
 	Declared func(topic string) (age time.Duration, ok bool)
 
-	// Addresses is host:port of a node's RPC listener, "" when unknown.
+	// Addresses returns the host:port of a node's RPC listener, or "" if it is unknown.
 	Addresses func(id string) string
 	// ReadIndex asks the node with that id for its ReadIndex. Nil: followers
 	// refuse linearizable reads.
 	ReadIndex func(ctx context.Context, leader string) (ReadPoint, error)
-	// Autopilot is what this node thinks of the servers while it leads; it answers nil
-	// when it does not. Nil: nothing is told.
+	// Autopilot returns this node's assessment of the servers while it leads, and nil otherwise.
+	// Nil: Stats omits it.
 	Autopilot func() *nodev1.Autopilot
-	// Answers asks another node whether it is there. nil: no node is asked before a
-	// removal.
+	// Answers returns nil if another node answers a call. Nil: no node is asked before a removal.
 	Answers func(ctx context.Context, id string) error
 	// Readers counts the calls that read. Nil: they are not counted.
 	Readers *Readers
@@ -157,21 +155,21 @@ type Config struct {
 	RaftConn func(conn net.Conn, name string)
 
 	MaxRecordBytes       int
-	MaxConcurrentStreams uint32         // a connection
+	MaxConcurrentStreams uint32         // per connection
 	HandshakeTimeout     time.Duration  // TLS and HTTP/2 preface, each
 	ConnectionAge        time.Duration  // ± 10 % jitter
 	SendTimeout          time.Duration  // how long one message may wait for its receiver
 	Rates                throttle.Rates // of each principal; nodes and admins have none
 	OffsetsInterval      time.Duration  // between views on WatchCluster when only offsets move
 	// Connections bounds the connections of clients and proxies, half of Kept for
-	// each. Zero: by the file descriptors this process may have.
+	// each. Zero: derived from the process's limit on file descriptors.
 	Connections netlimit.Budget
 
-	// Clock stamps records, and nothing else goes by it; nil: the system's. It may
-	// jump, and it may differ between nodes.
+	// Clock stamps records. Lags are measured against it, and Stats reports it. It may jump, and it may
+	// differ between nodes. Nil: the system's clock.
 	Clock func() time.Time
 
-	// Tracing has calls and batches traced; nil: none are.
+	// Tracing traces calls and batches. Nil: nothing is traced.
 	Tracing    *telemetry.Tracing
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: no metrics

@@ -18,7 +18,7 @@ import (
 
 // door is the transport credentials of the RPC port. It does the TLS handshake
 // inside gRPC's goroutine for the connection, under gRPC's connection timeout,
-// and tells gRPC from Raft by the protocol the handshake agreed on.
+// and passes the connection to gRPC or Raft, depending on the negotiated protocol.
 type door struct {
 	tls     *tls.Config
 	timeout time.Duration
@@ -26,11 +26,11 @@ type door struct {
 
 	conns *connections
 	turns *netlimit.Turns // of the handshakes
-	// client makes a client's connection what gRPC gets.
+	// client wraps a client's connection before gRPC gets it.
 	client func(net.Conn) net.Conn
 
-	// failed is told of every handshake that failed, and refused of every connection that
-	// was turned away after one.
+	// failed is called for each failed handshake. refused is called for each connection that is rejected
+	// after its handshake.
 	failed, refused func(remote net.Addr, err error)
 
 	mu      sync.Mutex
@@ -40,7 +40,7 @@ type door struct {
 
 var _ credentials.TransportCredentials = (*door)(nil)
 
-// peerInfo is what the handshake learned about the other side.
+// peerInfo describes the other side of a connection, as the handshake identified it.
 type peerInfo struct {
 	credentials.TLSInfo
 	identity tlsconf.Identity
@@ -82,8 +82,8 @@ func (d *door) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 			d.refused(raw.RemoteAddr(), err)
 			return nil, nil, err
 		}
-		// gRPC resets the deadline of what it accepted after this returns. The
-		// connection is Raft's by then, and so are its deadlines.
+		// After this returns, gRPC resets the deadline of the connection that it accepted. By then Raft
+		// owns the connection and its deadlines.
 		if held != nil {
 			held.released.Store(true)
 		}
@@ -133,7 +133,7 @@ func (d *door) end(c net.Conn) {
 	delete(d.shaking, c)
 }
 
-// shut ends the handshakes under way, which gRPC would wait for.
+// shut refuses new handshakes and ends those in progress, because gRPC would wait for them.
 func (d *door) shut() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -157,8 +157,7 @@ func (d *door) OverrideServerName(string) error {
 	return errors.New("credentials of a server have no server name")
 }
 
-// holdListener accepts connections whose deadlines can be taken out of gRPC's
-// hands.
+// holdListener wraps each accepted connection in a heldConn.
 type holdListener struct{ net.Listener }
 
 func (l holdListener) Accept() (net.Conn, error) {
@@ -169,7 +168,7 @@ func (l holdListener) Accept() (net.Conn, error) {
 	return &heldConn{Conn: c}, nil
 }
 
-// heldConn is a connection as gRPC knows it until the handshake is done.
+// heldConn is the connection that gRPC holds during the handshake. Once released, it ignores SetDeadline.
 type heldConn struct {
 	net.Conn
 	released atomic.Bool // set before the connection goes to Raft

@@ -50,28 +50,28 @@ type Server struct {
 	grpc    *grpc.Server
 	health  *health.Server
 
-	draining chan struct{} // closed by SetDraining: views and health say so
-	stopping chan struct{} // closed by Drain: nothing new is taken, streams end
+	draining chan struct{} // closed by SetDraining; views and health then report draining
+	stopping chan struct{} // closed by Drain and Close; new calls are refused and streams end
 
 	drainOnce, stopOnce sync.Once
 
-	// helpers are goroutines of streams that may outlive their handler by the
-	// moment it takes a blocked gRPC call to notice. Close waits for them.
+	// helpers counts goroutines of streams. They may outlive their handler briefly, until a blocked gRPC
+	// call returns. Close waits for them.
 	helpers sync.WaitGroup
 
-	joins sync.Mutex // held over a Join: look at the configuration, then change it
+	joins sync.Mutex // held while a Join reads and then changes the configuration
 
-	clients  clients  // their connections
-	growth   growth   // of the log, for callers of WatchCluster
-	requests requests // records under way that came with a request id
+	clients  clients  // the connections of clients
+	growth   growth   // signals the log's growth to callers of WatchCluster
+	requests requests // records in flight that came with a request id
 
 	extracts chan struct{}     // capacity maxExtracts: a token for each peer being served entries
-	failures netlimit.Failures // of handshakes
-	strayed  atomic.Int64      // when it was last logged that a call was for another cluster, in ns; 0: never
+	failures netlimit.Failures // logs failed handshakes
+	strayed  atomic.Int64      // when a call for another cluster was last logged, in ns; 0: never
 	reader   *reader
 }
 
-// New makes a server that serves nothing yet.
+// New returns a server. It answers no calls until Serve.
 func New(cfg Config) (*Server, error) {
 	cfg.fill()
 	switch {
@@ -175,11 +175,11 @@ func (s *Server) Serve(lis net.Listener) error {
 	return err
 }
 
-// healthLeader is a service that health says the leader alone serves. A gRPC client that
-// checks it sends what only the leader does to the leader.
+// healthLeader is a health service name that only the leader reports as SERVING. A gRPC client checks it
+// to route leader-only calls to the leader.
 const healthLeader = "leader"
 
-// followReadiness keeps health in step with the replica.
+// followReadiness updates the health status whenever the replica's view changes.
 func (s *Server) followReadiness(done <-chan struct{}) {
 	for {
 		changed := s.replica.Changes()
@@ -209,7 +209,7 @@ func (s *Server) setHealth(state healthv1.HealthCheckResponse_ServingStatus) {
 	}
 }
 
-// view is the replica's, which this server makes draining.
+// view returns the replica's view, with Draining set if this server is draining.
 func (s *Server) view() replica.View {
 	v := s.replica.View()
 	select {
@@ -220,8 +220,8 @@ func (s *Server) view() replica.View {
 	return v
 }
 
-// SetDraining says, by health and on WatchCluster, that this node is about to
-// stop. Requests are still answered.
+// SetDraining announces, through health and WatchCluster, that this node is about to stop. The server
+// still answers requests.
 func (s *Server) SetDraining() {
 	s.drainOnce.Do(func() {
 		close(s.draining)
@@ -229,9 +229,9 @@ func (s *Server) SetDraining() {
 	})
 }
 
-// Drain ends the server gently: connections and calls that are new are refused
-// with DRAINING, calls under way finish, streams are ended after what they have
-// begun. What is left when ctx ends is cut off.
+// Drain stops the server gracefully. It refuses new connections, and answers new calls with DRAINING.
+// Running calls finish, and streams end after the work that they have begun. When ctx ends, Drain cuts off
+// the remaining calls.
 func (s *Server) Drain(ctx context.Context) error {
 	s.SetDraining()
 	s.stopOnce.Do(func() { close(s.stopping) })
@@ -254,7 +254,7 @@ func (s *Server) Drain(ctx context.Context) error {
 	return err
 }
 
-// Close cuts everything off. It waits until no handler runs.
+// Close cuts off all connections and calls. It waits until no handler runs.
 func (s *Server) Close() error {
 	s.SetDraining()
 	s.stopOnce.Do(func() { close(s.stopping) })
@@ -265,10 +265,10 @@ func (s *Server) Close() error {
 	return nil
 }
 
-// SetRates changes what each principal may do, from now on.
+// SetRates changes the rate limits of each principal.
 func (s *Server) SetRates(r throttle.Rates) { s.rates.Set(r) }
 
-// address is where the node with that id answers, "" when unknown.
+// address returns the RPC address of the node with that id, or "" if it is unknown.
 func (s *Server) address(id string) string {
 	if id == "" {
 		return ""
@@ -276,7 +276,7 @@ func (s *Server) address(id string) string {
 	return s.cfg.Addresses(id)
 }
 
-// leaderOnly is nil on a leader that has applied an entry of its own term.
+// leaderOnly returns NotLeader unless this node leads and has applied an entry of its own term.
 func (s *Server) leaderOnly() error {
 	v := s.replica.View()
 	if v.IsLeader {
@@ -284,7 +284,7 @@ func (s *Server) leaderOnly() error {
 	}
 	leader := v.LeaderID
 	if leader == s.cfg.NodeID {
-		leader = "" // elected, but not ready to speak for the log
+		leader = "" // elected, but not yet ready to serve as leader
 	}
 	return apierr.NotLeader{Leader: leader, Address: s.address(leader), Term: v.Term}
 }
