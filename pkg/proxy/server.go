@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
-	_ "google.golang.org/grpc/encoding/gzip" // of clients that compress; they get it back
+	_ "google.golang.org/grpc/encoding/gzip" // for clients that compress; their answers are compressed too
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/peer"
@@ -25,35 +25,35 @@ import (
 
 // The listener's limits that need no setting.
 const (
-	maxMessageBytes = 1<<20 + 64<<10   // the largest record, with what goes around it
+	maxMessageBytes = 1<<20 + 64<<10   // the largest record plus the rest of its message
 	maxHeaderBytes  = 16 << 10         // of one call
-	pingTime        = 30 * time.Second // a silent client is asked whether it is there
+	pingTime        = 30 * time.Second // a client that is silent for this long gets a ping
 	pingTimeout     = 10 * time.Second
-	minPingInterval = 5 * time.Second // clients that ask more often are sent away
+	minPingInterval = 5 * time.Second // clients that ping more often are disconnected
 
-	// Fixed windows: what a client may have sent of one call before anybody reads it
-	// does not grow with the bandwidth seen.
+	// The windows are fixed, so the data that a client may send on one call before the proxy reads it
+	// does not grow with the measured bandwidth.
 	streamWindowBytes = 256 << 10
 	connWindowBytes   = 1 << 20
-	readBufferBytes   = 8 << 10 // which every connection has, idle or not
-	// streamWorkers are goroutines that take one call after another, so that their
-	// stacks have grown already. Calls beyond get goroutines of their own.
+	readBufferBytes   = 8 << 10 // per connection, even an idle one
+	// streamWorkers goroutines take one call after another, so their stacks need not grow each time.
+	// Further calls get goroutines of their own.
 	streamWorkers = 64
 
-	lookEvery = 500 * time.Millisecond // who has not read for that long does not read
+	lookEvery = 500 * time.Millisecond // a stream whose send blocks for this long counts as unread
 )
 
-// bounds are what clients can make the proxy hold.
+// bounds limits the resources that clients can make the proxy hold.
 type bounds struct {
-	conns  *netlimit.Gate   // connections that are known
-	fresh  *netlimit.Newest // those that are not yet
+	conns  *netlimit.Gate   // connections that have finished their handshake
+	fresh  *netlimit.Newest // connections that have not finished it yet
 	turns  *netlimit.Turns  // of their handshakes; nil without TLS
 	calls  *admission
 	unread *unread
 }
 
-// newBounds makes what cfg says. With TLS, where clients differ, none of them gets
-// more than half of anything.
+// newBounds returns the bounds that cfg sets. With TLS the proxy can tell clients apart, and no client gets
+// more than half of the connections or calls.
 func newBounds(cfg *config.Proxy, who func(context.Context) (string, error), rates *throttle.Throttle, m *metrics, reg prometheus.Registerer) (*bounds, error) {
 	budget := netlimit.Clients(netlimit.Files())
 	if most := cfg.Limits.MaxConnections; most != 0 {
@@ -81,7 +81,7 @@ func newBounds(cfg *config.Proxy, who func(context.Context) (string, error), rat
 	return b, m.watch(reg, b)
 }
 
-// run looks after what is not decided call by call, until ctx ends.
+// run periodically checks the memory and the unread streams, until ctx ends.
 func (b *bounds) run(ctx context.Context) error {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
@@ -96,8 +96,8 @@ func (b *bounds) run(ctx context.Context) error {
 	}
 }
 
-// newServer returns the clients' gRPC server, in front of what p has by now. If tls is nil, the
-// server speaks plaintext.
+// newServer returns the gRPC server for clients, with the services that p has at this point. If tls is nil,
+// the server speaks plaintext.
 func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *grpc.Server {
 	limits, b := p.cfg.Limits, p.bounds
 	var failures netlimit.Failures
@@ -114,7 +114,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 	}
 	if tls != nil {
 		door.Who = func(info credentials.AuthInfo) string {
-			name, _ := nameOf(info) // a call without one is refused
+			name, _ := nameOf(info) // a call without a name is refused
 			return name
 		}
 	}
@@ -132,7 +132,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingTime, Timeout: pingTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
-		grpc.WaitForHandlers(true), // Stop must not return while a handler uses what closes next
+		grpc.WaitForHandlers(true), // Stop must not return while a handler uses parts that are closed next
 		grpc.ChainUnaryInterceptor(unary...),
 		grpc.ChainStreamInterceptor(stream...),
 		grpc.UnknownServiceHandler(pass.handler()),
@@ -142,7 +142,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 	return s
 }
 
-// interceptors returns what every call passes, over gRPC and HTTP alike, the outermost first.
+// interceptors returns the interceptors of every call, over gRPC and HTTP alike, the outermost first.
 func (p *Proxy) interceptors(m *metrics) ([]grpc.UnaryServerInterceptor, []grpc.StreamServerInterceptor) {
 	b := p.bounds
 	return []grpc.UnaryServerInterceptor{m.unary, b.calls.unary, p.ends.unary},
@@ -155,8 +155,8 @@ func (p *Proxy) register(s grpc.ServiceRegistrar) {
 	healthv1.RegisterHealthServer(s, p.health)
 }
 
-// caller answers who a call's client is. Without TLS it is always sidecar, the
-// workload the listener is there for.
+// caller returns a function that names the caller of a call. Without TLS the name is always sidecar, the
+// workload that the listener serves.
 func caller(tls *tlsconf.Source, sidecar string) func(context.Context) (string, error) {
 	if tls == nil {
 		return func(context.Context) (string, error) { return sidecar, nil }

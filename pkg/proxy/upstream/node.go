@@ -16,13 +16,13 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// How a lost connection is noticed and made again. A failover ends when the
-// proxy reaches the new leader, so waiting here is downtime.
+// These settings determine how soon the proxy notices a lost connection and reconnects. A failover ends
+// when the proxy reaches the new leader, so waiting here is downtime.
 const (
 	backoffBase = 50 * time.Millisecond
 	backoffMax  = time.Second
-	// connectTimeout is what one attempt gets, handshake included. A packet lost
-	// on the way is sent again by the kernel after a second.
+	// connectTimeout limits one attempt, handshake included. The kernel resends a lost packet after a
+	// second.
 	connectTimeout = 3 * time.Second
 	// keepaliveTime is the shortest that grpc allows a client.
 	keepaliveTime = 10 * time.Second
@@ -31,12 +31,12 @@ const (
 	keepaliveTimeout = 2 * time.Second
 
 	// maxMessageBytes is far above a node's batch limit, so that the node's limit
-	// is the one that speaks.
+	// applies first.
 	maxMessageBytes = 16 << 20
 	maxHeaderBytes  = 16 << 10
 
-	// Fixed windows: what one stream may have on the way, so what a slow consumer
-	// makes the proxy hold, does not grow with the bandwidth seen.
+	// The windows are fixed, so the data in flight on one stream does not grow with the measured bandwidth.
+	// A slow consumer makes the proxy hold that data.
 	streamWindowBytes = 1 << 20
 	connWindowBytes   = 4 << 20
 )
@@ -51,7 +51,7 @@ type Node struct {
 	idle     chan struct{} // capacity 1: inFlight has come down to 0 since it was last drained
 }
 
-// Name is the certificate name in a node id: what comes before the last dot.
+// Name returns the certificate name in a node id, which is the part before the last dot.
 func Name(id string) string {
 	if i := strings.LastIndexByte(id, '.'); i >= 0 {
 		return id[:i]
@@ -59,7 +59,7 @@ func Name(id string) string {
 	return id
 }
 
-// open makes the Node of id at addr and lets it connect. It does not wait.
+// open returns the Node of id at addr and starts connecting. It does not wait.
 func open(id, addr string, creds credentials.TransportCredentials, extra []grpc.DialOption) (*Node, error) {
 	opts := append([]grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
@@ -81,7 +81,7 @@ func open(id, addr string, creds credentials.TransportCredentials, extra []grpc.
 		grpc.WithInitialWindowSize(streamWindowBytes),
 		grpc.WithInitialConnWindowSize(connWindowBytes),
 		grpc.WithIdleTimeout(0),         // a node without calls is still watched for its state
-		grpc.WithDisableRetry(),         // the data path retries, by reason; nothing below it may
+		grpc.WithDisableRetry(),         // only the data path retries, depending on the error's reason
 		grpc.WithDisableServiceConfig(), // the node set comes from discovery, never from DNS
 		grpc.WithNoProxy(),
 		grpc.WithUserAgent("logproxy"),
@@ -95,31 +95,31 @@ func open(id, addr string, creds credentials.TransportCredentials, extra []grpc.
 	return &Node{id: id, addr: addr, conn: &conns{ClientConn: conn, dial: dial}, idle: make(chan struct{}, 1)}, nil
 }
 
-// ID is the node id; empty for an address whose node is not known yet.
+// ID returns the node id. It is empty for an address whose node is not known yet.
 func (n *Node) ID() string { return n.id }
 
-// Addr is host:port of the node's RPC listener.
+// Addr returns the host:port of the node's RPC listener.
 func (n *Node) Addr() string { return n.addr }
 
-// Conn is the connection, shared by all callers. There are more behind it for many
-// FetchStreams.
+// Conn returns the connection that all callers share. It opens further connections when there are many
+// streams.
 func (n *Node) Conn() grpc.ClientConnInterface { return n.conn }
 
-// InFlight is the number of calls counted in by Acquire and not yet out.
+// InFlight returns the number of calls that are acquired and not yet released.
 func (n *Node) InFlight() int64 { return n.inFlight.Load() }
 
-// Answered takes note that the node has answered a call, if only to refuse it. A call
-// that its caller gave up is none.
+// Answered records that the node has answered a call, even with a refusal. A call that its caller
+// gave up does not count.
 func (n *Node) Answered() { n.answers.Add(1) }
 
-// Answers is how often Answered was called.
+// Answers returns how often Answered was called.
 func (n *Node) Answers() int64 { return n.answers.Load() }
 
-// Calls is how often Acquire was called.
+// Calls returns how often Acquire was called.
 func (n *Node) Calls() int64 { return n.calls.Load() }
 
-// Acquire counts a call in. A Node that has left the Pool is closed when its
-// calls are out, so a stream counts too.
+// Acquire counts a call as in flight until release is called. A Node that has left the Pool is closed once
+// no call is in flight, so streams must be counted too.
 func (n *Node) Acquire() (release func()) {
 	n.calls.Add(1)
 	n.inFlight.Add(1)
@@ -136,12 +136,12 @@ func (n *Node) Acquire() (release func()) {
 	}
 }
 
-// State is the connection's state. Once in TransientFailure it stays there,
-// attempts notwithstanding, until it is Ready again.
+// State returns the connection's state. TransientFailure lasts until the connection is Ready again, even
+// during attempts to connect.
 func (n *Node) State() connectivity.State { return n.conn.GetState() }
 
-// WaitForStateChange blocks until the state is not last (true) or ctx ends
-// (false). An idle connection, one the node has let go of, is made again.
+// WaitForStateChange blocks until the state differs from last, and returns true. It returns false if ctx
+// ends first. If last is Idle, which means that the node has closed the connection, it reconnects.
 func (n *Node) WaitForStateChange(ctx context.Context, last connectivity.State) bool {
 	if last == connectivity.Idle {
 		n.conn.Connect()
