@@ -9,20 +9,20 @@ import (
 )
 
 // Each of our servers uses little memory but allocates much. With Go's default, it would collect a few MiB of
-// garbage dozens of times a second, which takes an eighth of its CPU time. While it allocates
-// much, PaceGC lets gcSlack bytes of garbage accumulate, or as much as is live if that is more,
-// as by default. A short pause between two bursts does not end that.
+// garbage dozens of times a second, which takes an eighth of its CPU time. While a server
+// is busy, PaceGC lets gcSlack bytes of garbage accumulate. If the live heap is larger than that, Go's default
+// applies. The slack lasts through a short pause between two bursts.
 const (
 	gcSlack  = 16 << 20
 	gcMost   = 400     // percent
-	gcBusy   = 1 << 20 // allocating more than this in gcEvery counts as much
+	gcBusy   = 1 << 20 // a server that allocates this many bytes in gcEvery is busy
 	gcEvery  = time.Second
-	gcLinger = 10 // so many times gcEvery without much allocation end the slack
+	gcLinger = 10 // the slack ends after this many periods of gcEvery that are not busy
 	gcAsEver = 100
 )
 
 // PaceGC adjusts the garbage collection until the caller calls the returned function. If GOGC is
-// set, it leaves that to the operator.
+// set, PaceGC does nothing.
 func PaceGC() (stop func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
@@ -59,10 +59,10 @@ func heap() (allocated, live uint64) {
 	return sample[0].Value.Uint64(), sample[1].Value.Uint64()
 }
 
-// gcPace is what PaceGC remembers from one look at the heap to the next.
+// gcPace is the state that PaceGC keeps between two samples of the heap.
 type gcPace struct {
-	allocated uint64 // at the last look; 0: there was none, and the program's start is no load
-	linger    int    // for so many looks the slack stays
+	allocated uint64 // at the last sample; 0: none yet, so the program's start does not count as load
+	linger    int    // the number of samples for which the slack remains
 }
 
 // percent returns the value for GOGC, given the results of heap. It is rounded, since each change

@@ -123,7 +123,7 @@ func (a *Agent) compare(ctx context.Context, id string, index, digest uint64) (k
 	return known, theirs, err
 }
 
-// announce converts the interval of announcements for the replica, for which -1 turns them off.
+// announce converts the configured interval of announcements for the replica: 0 (off) becomes -1.
 func announce(configured time.Duration) time.Duration {
 	if configured == 0 {
 		return -1

@@ -34,17 +34,17 @@ type Config struct {
 	KeyringPath   string   // file with the keys that gossip changed. It takes precedence over Key; empty: none
 	RetryJoin     []string // Run joins each of them until it has answered once
 	SnapshotPath  string   // file that keeps the members for the next start; empty: none
-	Tags          Tags     // the first ones; see SetTags
+	Tags          Tags     // the initial tags; see SetTags
 
 	// Names looks host names up, and gossip tells it the addresses of nodes. Close it after
 	// gossip. If it is nil, memberlist looks names up, and a silent name server delays it.
 	Names *dial.Names
 
 	// Ask finds out which process is at another address that other members know for this id, and
-	// which of the two processes goes on. It must return within seconds, or when ctx ends. If it
+	// which of the two processes keeps running. It must return within seconds, or when ctx ends. If it
 	// is nil, gossip assumes that no process is there.
 	Ask func(ctx context.Context, c Claim) Answer
-	// Gone returns whether the storage node with this id will never come back, so that a change
+	// Gone reports whether the storage node with this id will never come back, so that a change
 	// of keys need not wait for it. It must not block. If it is nil, every node may come back.
 	Gone func(id string) bool
 
@@ -55,8 +55,8 @@ type Config struct {
 // ErrClosed is returned by calls after Close.
 var ErrClosed = errors.New("gossip: closed")
 
-// ConflictError reports that this process ended because another process has the same id and goes
-// on.
+// ConflictError reports that this process ended because another process has the same id and keeps
+// running.
 type ConflictError struct {
 	ID   string
 	Addr string // where the other process answers
@@ -422,8 +422,8 @@ func (g *Gossip) pump() {
 
 // refresh publishes the members that Serf knows, if they changed.
 func (g *Gossip) refresh() {
-	// Read this before the members: what these addresses knew when they answered is then among
-	// them.
+	// Read this before the members, so that the members include all that these addresses knew when they
+	// answered.
 	g.mu.Lock()
 	silent := slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.answered[addr] })
 	g.mu.Unlock()
@@ -444,14 +444,14 @@ func (g *Gossip) refresh() {
 	close(old.changed)
 }
 
-// isAliveAt returns whether a live member has that gossip address.
+// isAliveAt reports whether a live member has that gossip address.
 func (g *Gossip) isAliveAt(addr string) bool {
 	return slices.ContainsFunc(g.serf.Members(), func(m serf.Member) bool {
 		return m.Status == serf.StatusAlive && net.JoinHostPort(m.Addr.String(), strconv.Itoa(int(m.Port))) == addr
 	})
 }
 
-// hasLiveOthers returns whether another member is alive.
+// hasLiveOthers reports whether another member is alive.
 func (g *Gossip) hasLiveOthers() bool {
 	return slices.ContainsFunc(g.serf.Members(), func(m serf.Member) bool {
 		return m.Name != g.id && m.Status == serf.StatusAlive
