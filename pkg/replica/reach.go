@@ -37,7 +37,7 @@ type reach struct {
 	said raftnet.Remarks // guarded by mu
 }
 
-// remarks returns what this node tells its leader, as the answers carry it.
+// remarks returns this node's remarks for its leader, encoded as the answers carry them.
 func (e *engine) remarks() []byte {
 	if has := e.r.cfg.HasReaders == nil || e.r.cfg.HasReaders(); has != e.reach.hasReaders.Swap(has) {
 		e.reach.tell(func(r *raftnet.Remarks) { r.HasReaders = e.reach.hasReaders.Load() })
@@ -48,7 +48,7 @@ func (e *engine) remarks() []byte {
 	return nil
 }
 
-// tell changes what the answers say from now on.
+// tell changes the remarks that later answers carry.
 func (s *reach) tell(change func(*raftnet.Remarks)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,8 +119,8 @@ func (e *engine) tryOthers(leader string) (unreached []string) {
 	return unreached
 }
 
-// leaveUnreached hands leadership on when a majority cannot connect to this node, and
-// another one would do better.
+// leaveUnreached hands leadership on when a majority cannot connect to this node and another voter is
+// better connected.
 func (e *engine) leaveUnreached() {
 	now := time.Now()
 	if now.UnixNano() < e.r.stays.Load() {

@@ -16,7 +16,7 @@ const (
 	crowdRecords  = 8
 	// announceLate is that time for a commit that no reader on a follower waits for.
 	announceLate = 10 * time.Millisecond
-	// After eagerAfter commits in a row have waited in vain, the next eagerFor do not wait.
+	// After eagerAfter commits in a row have waited and no entries came, the next eagerFor do not wait.
 	eagerAfter = 2
 	eagerFor   = 16
 	// readersFor is how long a follower's remark on its readers stays valid, in multiples of Options.Fresh.
@@ -29,12 +29,13 @@ const (
 type pace struct {
 	timer  *time.Timer
 	wait   time.Duration // for the newest commit
-	armed  time.Duration // the wait with which the timer runs; 0: it does not
-	missed int           // commits in a row that waited in vain
+	armed  time.Duration // the wait that the timer was set to; 0: it is not running
+	missed int           // commits in a row during whose wait no entries came
 	eager  int           // commits that will not wait
 }
 
-// committed sets the wait for a new commit, of which readers await that many records or changes.
+// committed sets the wait for a new commit. awaited is the number of its records and changes that readers
+// wait for.
 func (c *pace) committed(awaited int) {
 	switch {
 	case awaited == 0:
@@ -122,7 +123,7 @@ func (p *pusher) announceSoon() {
 	}
 }
 
-// announce tells the commit index to followers that do not know it and are not being sent
+// announce sends the commit index to followers that do not know it and are not being sent
 // entries. Entries that come meanwhile do not wait for the answer. The caller holds mu.
 func (p *pusher) announce() {
 	for _, f := range p.followers {
@@ -141,7 +142,7 @@ func (p *pusher) tell(f *follower, req *raft.AppendEntriesRequest) {
 	defer p.mu.Unlock()
 	f.asks = false
 	switch {
-	case err != nil: // told again when a heartbeat reaches the follower
+	case err != nil: // sent again when a heartbeat reaches the follower
 	case !resp.Success || resp.Term != req.Term:
 		f.end = 0
 	default:
