@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// defaultHeartbeat is the node's default; the goal counts in heartbeats.
+// defaultHeartbeat is the node's default heartbeat timeout. The goals are multiples of it.
 const defaultHeartbeat = 300 * time.Millisecond
 
 // failover kills the leader again and again, and measures from the kill to the

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	quietFor   = 10 * time.Second // how long what does nothing is measured
-	settlesFor = 5 * time.Second  // after a start, or many
+	quietFor   = 10 * time.Second // how long idle processes are measured
+	settlesFor = 5 * time.Second  // the wait after starting one or many processes
 
 	nodeIdleTarget    = 1.0 // % of a CPU
 	proxyIdleTarget   = 0.3
@@ -28,13 +28,13 @@ const (
 	watchMemoryTarget = 40
 )
 
-// usage is what processes use.
+// usage is the CPU and memory that a process uses.
 type usage struct {
 	cpu    float64 // % of a CPU
-	memory float64 // MiB, beside the program file
+	memory float64 // MiB, without the program file
 }
 
-// use measures processes that are left alone, each by itself.
+// use returns the usage of each idle process over quietFor.
 func use(ctx context.Context, processes []*harness.Process) ([]usage, error) {
 	before := make([]time.Duration, len(processes))
 	for i, p := range processes {
@@ -102,8 +102,8 @@ func (b *bench) idle(ctx context.Context, w *world) error {
 	return nil
 }
 
-// sidecars measures what a node spends on proxies that only watch it. Their connections with TLS,
-// and their members of gossip, are all in this process.
+// sidecars measures what a node spends on proxies that only watch it. This process holds all their TLS
+// connections and gossip members.
 func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 	if err := wait(ctx, settlesFor); err != nil {
 		return err
@@ -117,13 +117,13 @@ func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 	if err != nil {
 		return err
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // so many members leave little of the CPU
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // this many members leave little CPU time for the collector
 	ctx, cancel := context.WithCancelCause(ctx)
 	watching, watched := errgroup.WithContext(ctx)
 	var members []*membership.Gossip
 	defer func() {
 		cancel(errors.New("measured"))
-		_ = watching.Wait() // they end with errors, since they were ended
+		_ = watching.Wait() // the watchers return errors, since they were cancelled
 		var closing errgroup.Group
 		for _, m := range members {
 			closing.Go(m.Close)

@@ -1,8 +1,7 @@
 // Command bench measures a cluster of real processes on this machine: how long
 // produces stand still when a leader is killed, when all nodes are restarted or
-// replaced one after the other, and as the cluster grows and shrinks; and, when asked, how fast a
-// follower catches up and how much memory a node takes. What a proxy costs is
-// benchproxy's affair.
+// replaced one after the other, and as the cluster grows and shrinks. On request, it also measures how fast
+// a follower catches up and how much memory a node takes. benchproxy measures the cost of a proxy.
 //
 // Every goal ends in a line "GOAL <name> <figure> <target> ok|MISS".
 package main
@@ -59,7 +58,7 @@ type world struct {
 	leader *harness.Node
 }
 
-// with makes f run against a fresh cluster.
+// with returns a function that runs f against a fresh cluster.
 func (b *bench) with(f func(context.Context, *world) error) func(context.Context) error {
 	return func(ctx context.Context) (err error) {
 		dir, err := os.MkdirTemp("", "logd-bench-")

@@ -25,9 +25,9 @@ const (
 type acks struct {
 	mu      sync.Mutex
 	n       int           // guarded by mu
-	last    time.Time     // of the newest; guarded by mu
-	longest time.Duration // between two since the last step began; guarded by mu
-	err     error         // the first of a producer; guarded by mu
+	last    time.Time     // the time of the newest acknowledgement; guarded by mu
+	longest time.Duration // the longest gap between two in the current step; guarded by mu
+	err     error         // the first error of each producer, joined; guarded by mu
 }
 
 func (a *acks) note(err error) {
@@ -43,7 +43,7 @@ func (a *acks) note(err error) {
 	a.last = now
 }
 
-// produce has producers write one record at a time each until ctx ends.
+// produce runs producers until ctx ends. Each writes one record at a time.
 func (a *acks) produce(ctx context.Context, conn grpc.ClientConnInterface) {
 	var wg sync.WaitGroup
 	for range moveProducers {
@@ -79,14 +79,14 @@ func (a *acks) more(ctx context.Context, n int) error {
 	})
 }
 
-// step is one thing that is done to a cluster under load.
+// step is one operation on a cluster under load.
 type step struct {
 	name string
 	do   func(context.Context) error
 }
 
-// moves measures, for each step that plan makes, how long nothing at all was
-// acknowledged, on a new cluster a round.
+// moves returns a figure that measures the longest time without an acknowledgement in each step of plan.
+// Each round uses a new cluster.
 func (b *bench) moves(name string, plan func(*world) []step) func(context.Context) error {
 	return func(ctx context.Context) error {
 		worst := 0.0
@@ -147,7 +147,7 @@ func (w *world) restart(n *harness.Node) step {
 	}}
 }
 
-// rolling restarts every node.
+// rolling returns steps that restart every node.
 func rolling(w *world) (steps []step) {
 	for _, n := range w.Nodes {
 		steps = append(steps, w.restart(n))
@@ -155,7 +155,7 @@ func rolling(w *world) (steps []step) {
 	return steps
 }
 
-// replaced replaces every node by a new one.
+// replaced returns steps that replace every node by a new one.
 func replaced(w *world) (steps []step) {
 	for _, n := range w.Nodes {
 		steps = append(steps, step{"a node joins", w.join}, step{"retreat of " + n.Name, func(ctx context.Context) error { return w.retire(ctx, n) }})
@@ -163,7 +163,7 @@ func replaced(w *world) (steps []step) {
 	return steps
 }
 
-// grown makes three nodes five, and three again without the leader and another.
+// grown returns steps that grow the cluster from three nodes to five, then remove the leader and a follower.
 func grown(w *world) []step {
 	leader := func(ctx context.Context) error {
 		n, err := w.Leader(ctx)
@@ -221,8 +221,8 @@ func (w *world) join(ctx context.Context) error {
 	})
 }
 
-// retire takes a node out as an operator does: leadership goes elsewhere, its id leaves
-// the configuration, and it stops.
+// retire removes a node as an operator does. It transfers leadership if the node leads, removes the node's id
+// from the configuration, and stops the node.
 func (w *world) retire(ctx context.Context, n *harness.Node) error {
 	own, err := w.Stats(ctx, n)
 	if err != nil {

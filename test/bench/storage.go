@@ -25,7 +25,7 @@ const (
 )
 
 // catchup stops a follower, writes 1 GiB, and measures how fast the follower gets
-// it once it is back, beside the disk's sequential write speed.
+// it once it is back, compared with the disk's sequential write speed.
 func (b *bench) catchup(ctx context.Context, w *world) error {
 	var follower *harness.Node
 	for _, n := range w.Nodes {
@@ -92,8 +92,7 @@ func fill(ctx context.Context, conn grpc.ClientConnInterface, n, size int) error
 	return nil
 }
 
-// diskSpeed writes a preallocated file, synced every MiB, and tells the bytes a
-// second.
+// diskSpeed writes a preallocated file with a sync after each MiB, and returns the bytes per second.
 func diskSpeed(dir string) (speed float64, err error) {
 	const total, step = 512 << 20, 1 << 20
 	name := filepath.Join(dir, "disk-speed")
@@ -118,8 +117,8 @@ func diskSpeed(dir string) (speed float64, err error) {
 	return total / time.Since(begun).Seconds(), nil
 }
 
-// memory measures the most memory that a node with the default cache of 64 MiB
-// has had resident, after load of every kind.
+// memory measures the peak resident memory of a node with the default cache of 64 MiB, after load of
+// every kind.
 func (b *bench) memory(ctx context.Context, w *world) error {
 	conn, err := harness.Naive(w.proxy.Addr)
 	if err != nil {

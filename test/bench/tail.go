@@ -16,8 +16,8 @@ const (
 	tailTarget  = 1.0 // ms after the producer's own answer
 )
 
-// tail measures when a reader at the end of the log has a record, from the moment that its
-// producer sent it, both through the proxy and one record at a time.
+// tail measures the time from sending a record until a reader at the end of the log has it. Producer and
+// reader both use the proxy, and the producer sends one record at a time.
 func (b *bench) tail(ctx context.Context, w *world) error {
 	conn, err := harness.Naive(w.proxy.Addr)
 	if err != nil {
