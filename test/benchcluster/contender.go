@@ -10,24 +10,23 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// contender is one way to a replicated log.
+// contender is a replicated log together with one way of accessing it.
 type contender struct {
 	name    string
-	servers []*harness.Process // whose CPU time its records cost
-	// written is how many records were ever written.
+	servers []*harness.Process // the processes whose CPU time is measured
+	// written returns how many records were ever written.
 	written func(context.Context) (uint64, error)
-	// write writes a record, for a client that waits for its answer. Clients
-	// with different numbers write at once.
+	// write writes a record and waits for the answer. Clients with different numbers write concurrently.
 	write func(ctx context.Context, client int, record []byte) error
-	// stream writes records of size bytes as long as more says so, with at most
-	// 1,024 unanswered, and tells how many were acknowledged. nil: it cannot.
+	// stream writes records of size bytes while more returns true, with at most 1,024 unanswered. It returns
+	// how many were acknowledged. nil: not supported.
 	stream func(ctx context.Context, size int, more func(sent int) bool) (acked int, err error)
-	// read reads n records in order, the first one being the from-th that was
-	// ever written. nil: it cannot.
+	// read reads n records in order, starting at offset from. nil: not supported.
 	read func(ctx context.Context, from uint64, n int) error
-	// follow passes the records from the from-th on to got as they come, until ctx ends. nil: it cannot.
+	// follow calls got for each record as it arrives, starting at offset from, until ctx ends.
+	// nil: not supported.
 	follow func(ctx context.Context, from uint64, got func(value []byte)) error
-	// queue creates a queue for so many workers, which begins at the from-th record. nil: it cannot.
+	// queue creates a queue for that number of workers, starting at offset from. nil: not supported.
 	queue func(ctx context.Context, from uint64, workers int) (queue, error)
 }
 
@@ -48,8 +47,8 @@ func (c *contender) cpu() ([]time.Duration, error) {
 	return used, err
 }
 
-// counted runs f, which tells how many records were acknowledged, and makes sure
-// that so many were written.
+// counted runs f, which returns how many records were acknowledged. It returns an error unless exactly
+// that many were written.
 func (c *contender) counted(ctx context.Context, f func() (benchkit.Load, error)) (benchkit.Load, error) {
 	before, err := c.written(ctx)
 	if err != nil {
@@ -66,7 +65,7 @@ func (c *contender) counted(ctx context.Context, f func() (benchkit.Load, error)
 	return load, err
 }
 
-// compare measures those of the contenders that can.
+// compare measures the contenders for which can returns true.
 func (b *bench) compare(ctx context.Context, title string, can func(*contender) bool, measure func(context.Context, *contender, time.Duration) (benchkit.Load, error)) (benchkit.Results, error) {
 	var cs []benchkit.Contender
 	for _, c := range b.contenders {
@@ -87,7 +86,7 @@ func (b *bench) compare(ctx context.Context, title string, can func(*contender) 
 // fill writes n records of size bytes to each cluster that takes streams.
 func (b *bench) fill(ctx context.Context, size, n int) error {
 	for _, c := range b.contenders {
-		if c.stream == nil || c.name == direct { // two ways lead to logd's cluster
+		if c.stream == nil || c.name == direct { // direct and proxied share one cluster
 			continue
 		}
 		if _, err := c.stream(ctx, size, func(sent int) bool { return sent < n }); err != nil {

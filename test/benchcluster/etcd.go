@@ -19,9 +19,8 @@ import (
 
 const etcdHost = 211 // the first of three
 
-// etcd starts three members and connects to the one that leads. A record is a
-// key of its own, as one who keeps a log in etcd would do it. It cannot be
-// streamed to, and is not meant to be read like a log.
+// etcd starts three members and connects to the one that leads. Each record gets its own key, as is
+// usual for a log in etcd. etcd has no streaming writes, and is not meant to be read like a log.
 func (s *setup) etcd(ctx context.Context) (*contender, error) {
 	url := func(i int, port string) string {
 		return "http://" + net.JoinHostPort(s.cluster.Host(etcdHost+i), port)
@@ -81,7 +80,7 @@ func (s *setup) etcd(ctx context.Context) (*contender, error) {
 func (s *setup) etcdClient(endpoint string) (*clientv3.Client, error) {
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{endpoint}, DialTimeout: 5 * time.Second,
-		Logger: zap.NewNop(), // it tells of every try while the members start
+		Logger: zap.NewNop(), // the client would log every retry while the members start
 	})
 	if err == nil {
 		s.closers = append(s.closers, c.Close)
@@ -89,7 +88,7 @@ func (s *setup) etcdClient(endpoint string) (*clientv3.Client, error) {
 	return c, err
 }
 
-// etcdLeader waits until a member leads and tells its URL.
+// etcdLeader waits until a member leads and returns its URL.
 func (s *setup) etcdLeader(ctx context.Context, n int, url func(int) string) (leader string, err error) {
 	clients := make([]*clientv3.Client, n)
 	for i := range clients {

@@ -82,11 +82,11 @@ func (b *bench) produceStream(ctx context.Context) error {
 	return nil
 }
 
-// readRate is roughly how many records a second a consumer reads; with it the
-// logs are long enough for a measurement.
+// readRate is roughly how many records a consumer reads per second, by record size. It is used to make the
+// logs long enough for a measurement.
 var readRate = map[int]int{100: 400_000, 1024: 200_000}
 
-// readGoal is the least rate of reading, by JetStream's.
+// readGoal is the minimum read rate, as a multiple of JetStream's.
 var readGoal = map[int]float64{100: 1.7, 1024: 1.6}
 
 // consumeStream measures one client that reads in order, over and over.

@@ -122,7 +122,7 @@ func (s *setup) createStream(ctx context.Context, urls []string) (jetstream.Stre
 	return stream, err
 }
 
-// syncsAlways makes sure that the server took that setting.
+// syncsAlways returns an error unless the server reports that it syncs every write.
 func syncsAlways(ctx context.Context, host string) error {
 	text, err := harness.Get(ctx, "http://"+net.JoinHostPort(host, "8222")+"/varz")
 	if err != nil {
@@ -146,7 +146,7 @@ func syncsAlways(ctx context.Context, host string) error {
 
 // jetStreamAt connects clients to the server that leads the stream.
 func (s *setup) jetStreamAt(ctx context.Context, url string, servers []*harness.Process) (*contender, error) {
-	var failed atomic.Int64 // of what was published without waiting
+	var failed atomic.Int64 // asynchronous publishes that failed
 	clients := make([]jetstream.JetStream, s.conns)
 	for i := range clients {
 		nc, err := nats.Connect(url, nats.IgnoreDiscoveredServers())
@@ -209,7 +209,7 @@ func (s *setup) jetStreamAt(ctx context.Context, url string, servers []*harness.
 // readOrdered reads n messages.
 func readOrdered(ctx context.Context, js jetstream.JetStream, from uint64, n int) error {
 	got := 0
-	done := make(chan error, 1) // what the last message says
+	done := make(chan error, 1) // the result of checking the last message
 	return consumeOrdered(ctx, js, from, func(msg jetstream.Msg) {
 		if got++; got != n {
 			return

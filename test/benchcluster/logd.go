@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// logd gives the two ways to logd: straight to its nodes with mutual TLS, writes
-// to the leader and reads from a follower, and naively through a proxy.
+// logd returns logd's two contenders. One is a naive client of a proxy. The other connects straight to the
+// nodes with mutual TLS, writes to the leader and reads from a follower.
 func (s *setup) logd(proxy *harness.Proxy, leader *harness.Node) ([]*contender, error) {
 	var servers []*harness.Process
 	var follower *harness.Node
@@ -29,7 +29,7 @@ func (s *setup) logd(proxy *harness.Proxy, leader *harness.Node) ([]*contender, 
 		return nil, err
 	}
 	p, err := s.logdBy(proxied, append(servers[:len(servers):len(servers)], proxy.Process), s.conns, naive, naive)
-	// The proxy's followers are not asked how far the log goes: the leader is.
+	// Ask the leader for the next offset, not the followers that the proxy reads from.
 	p.written = d.written
 	return []*contender{p, d}, err
 }

@@ -54,7 +54,8 @@ func (q logdQueue) work(ctx context.Context, worker, batch int, got func([]byte)
 // unaryAcks keeps workers from using AckStream.
 var unaryAcks = flag.Bool("unary-acks", false, "workers call Ack, also where they have a backlog")
 
-// acker sends the acknowledgements of one worker: on a stream from the first one that asks for further records.
+// acker sends the acknowledgements of one worker. It switches to a stream at the first acknowledgement that
+// asks for further records.
 type acker struct {
 	client logv1.TopicsClient
 	stream logv1.Topics_AckStreamClient
@@ -69,7 +70,7 @@ func (a *acker) ack(ctx context.Context, req *logv1.AckRequest) (_ *logv1.AckRes
 			return nil, err
 		}
 	}
-	_ = a.stream.Send(req) // Recv tells the reason
+	_ = a.stream.Send(req) // Recv returns the error
 	return a.stream.Recv()
 }
 

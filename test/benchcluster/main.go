@@ -1,12 +1,12 @@
 // Command benchcluster measures logd beside other replicated logs: NATS
 // JetStream with three replicas that sync always, and etcd. Each is three real
-// processes on this machine that keep what they acknowledge over a power loss,
-// and all of them stand ready while each has its turn.
+// processes on this machine whose acknowledged records survive a power loss.
+// The contenders are measured in turn, while the others keep running.
 //
-// It is a module of its own, so that the peers are no dependencies of logd.
-// Theirs is the easier part: they and their clients speak plaintext, where
-// logd's nodes have mutual TLS, and their clients know who leads and connect
-// there, where logd's in front of the proxy are naive.
+// It is a module of its own, so that logd does not depend on the peers.
+// The peers have the easier task. They and their clients speak plaintext, while
+// logd's nodes use mutual TLS. Their clients connect straight to the leader,
+// while the clients of logd's proxy are naive.
 //
 // After each window the records that were acknowledged are counted; one error
 // fails the run. Every goal ends in a line "GOAL <name> <figure> <target>
@@ -27,7 +27,7 @@ import (
 )
 
 // heartbeat is longer than by default, so that a machine that is busy does not
-// change the leader in the middle. It costs nothing that is measured.
+// change the leader in the middle. It does not affect the measurements.
 const heartbeat = time.Second
 
 func main() {
@@ -83,7 +83,7 @@ func (s *setup) around(ctx context.Context, figures func(context.Context) error)
 	return figures(ctx)
 }
 
-// beside returns a figure that first starts those of the peers that do not run yet.
+// beside returns a figure that first starts the named peers, unless they are running already.
 func (s *setup) beside(figure func(context.Context) error, peers ...string) func(context.Context) error {
 	start := map[string]func(context.Context) (*contender, error){jetStream: s.jetStream, etcd: s.etcd}
 	return func(ctx context.Context) error {
@@ -103,7 +103,7 @@ func (s *setup) beside(figure func(context.Context) error, peers ...string) func
 	}
 }
 
-// setup is what the contenders are started with.
+// setup holds the state needed to start the contenders.
 type setup struct {
 	*bench
 	dir     string

@@ -14,10 +14,10 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// pullQueue is a durable pull consumer with three replicas on disk. It takes the shortest ways that
-// JetStream has. One server leads the stream and the consumer, and has all clients. A worker keeps its
-// inbox, where the library's Fetch subscribes anew. It sends all acknowledgements of a batch, and its next
-// pull, before it waits for their confirmations.
+// pullQueue is a durable pull consumer with three replicas on disk. It uses JetStream's fastest paths. One
+// server leads the stream and the consumer, and has all clients. A worker keeps its inbox, whereas the
+// library's Fetch subscribes anew. The worker sends all acknowledgements of a batch, and its next pull,
+// before it waits for their confirmations.
 type pullQueue struct {
 	clients  []jetstream.JetStream
 	name     string
@@ -48,7 +48,8 @@ func newPullQueue(ctx context.Context, clients []jetstream.JetStream, from uint6
 
 func (q *pullQueue) conn(worker int) *nats.Conn { return q.clients[worker%len(q.clients)].Conn() }
 
-// leadHere returns nil if the clients' server leads the consumer. Otherwise it asks for that.
+// leadHere returns nil if the clients' server leads the consumer. Otherwise it requests a transfer to
+// that server and returns an error.
 func (q *pullQueue) leadHere(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

@@ -14,7 +14,7 @@ import (
 
 const (
 	jobSize     = 100     // bytes of a record
-	backlogRate = 128_000 // records that wait for each second of a measurement
+	backlogRate = 128_000 // records in the backlog per second of a measurement
 	maxOpen     = 4096    // records that a queue hands out at a time
 )
 
@@ -22,9 +22,9 @@ var workerCounts = []int{1, 8, 64}
 
 // queue shares the records of a contender's log among workers.
 type queue interface {
-	// work waits for up to batch records, passes each to got, and acknowledges them. It goes on with the next
-	// batch, if more says so, once the cluster has confirmed that. It returns the number of confirmed records.
-	// Workers with different numbers work at once.
+	// work waits for up to batch records, passes each to got, and acknowledges them. If more returns true, it
+	// goes on with the next batch once the cluster has confirmed the acknowledgements. It returns the number
+	// of confirmed records. Workers with different numbers work concurrently.
 	work(ctx context.Context, worker, batch int, got func(value []byte), more func() bool) (int, error)
 	// state returns how many records are not finished, and how many workers wait.
 	state(ctx context.Context) (open uint64, waiting int, err error)

@@ -17,7 +17,7 @@ const (
 	receiversAConn = 500
 )
 
-// waiting measures what receivers cost that wait through one proxy with default limits. Run it alone: other
+// waiting measures the cost of receivers that wait through one proxy with default limits. Run it alone: other
 // figures leave memory behind, and this one kills the leader.
 func (s *setup) waiting(ctx context.Context) error {
 	naive := func() (*grpc.ClientConn, error) { return harness.Naive(s.proxy.Addr) }
