@@ -9,7 +9,7 @@ import (
 	"golang.org/x/exp/apidiff"
 )
 
-// compare returns what an importer of the packages of before cannot do with today's.
+// compare returns the changes from before to today that break importers.
 func compare(before, today map[string]*types.Package) (broken []string) {
 	for _, path := range slices.Sorted(maps.Keys(before)) {
 		if today[path] == nil {
@@ -25,8 +25,8 @@ func compare(before, today map[string]*types.Package) (broken []string) {
 	return broken
 }
 
-// grown reports a method that came to an interface of generated gRPC code: a service that
-// gets an RPC makes its client's interface longer. Only generated code implements those.
+// grown reports whether message is about a method added to an interface of generated gRPC code. Each new RPC
+// of a service adds such a method. Only generated code implements those interfaces.
 func grown(p *types.Package, message string) bool {
 	object, ok := strings.CutSuffix(message, ": added")
 	name, _, method := strings.Cut(object, ".")

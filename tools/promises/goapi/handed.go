@@ -13,9 +13,9 @@ type handed struct {
 	seen   map[types.Type]bool
 }
 
-// handedOut returns what the exported names of packages lead to in their own module. All
-// of a promised package is in it; of any other, the types that a promised one names in a
-// signature, a field, a variable or a constant, and the types that those lead to.
+// handedOut returns the names in module that importers can reach from packages. The result has all exported
+// names of the promised packages. From other packages, it has the types that a promised package names in a
+// signature, a field, a variable or a constant, and the types that are reachable from those.
 func handedOut(module string, packages []*types.Package) map[*types.Package]map[string]bool {
 	h := &handed{module: module, types: map[*types.Package]map[string]bool{}, seen: map[types.Type]bool{}}
 	for _, p := range packages {
@@ -40,7 +40,7 @@ func (h *handed) ours(o types.Object) bool {
 	return o.Pkg() != nil && strings.HasPrefix(o.Pkg().Path()+"/", h.module+"/")
 }
 
-// constants adds those of a type: its values by name.
+// constants adds the exported constants of type t.
 func (h *handed) constants(t *types.Named) {
 	scope := t.Obj().Pkg().Scope()
 	for _, name := range scope.Names() {
@@ -50,8 +50,8 @@ func (h *handed) constants(t *types.Named) {
 	}
 }
 
-// shown reports a field that importers can use: they cannot name the types of packages in
-// folders "internal".
+// shown reports whether importers can use a field. They cannot name the types of packages in "internal"
+// folders.
 func shown(f *types.Var) bool {
 	if f.Embedded() {
 		return true

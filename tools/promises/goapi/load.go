@@ -36,14 +36,14 @@ func load(patterns []string) (map[string]*types.Package, string, error) {
 	return found, module, err
 }
 
-// write makes the baseline of the packages that patterns match: a txtar archive with one
-// stub a package.
+// write writes the baseline of the packages that patterns match to file. It is a txtar archive with one
+// stub per package.
 func write(file string, patterns []string) error {
 	promised, module, err := load(patterns)
 	if err != nil {
 		return err
 	}
-	// What is not loaded by name is there only as far as others refer to it.
+	// A package that is not loaded by name contains only the declarations that other packages refer to.
 	out := handedOut(module, slices.Collect(maps.Values(promised)))
 	whole, _, err := load(paths(out))
 	if err != nil {
@@ -70,8 +70,8 @@ func paths[V any](packages map[*types.Package]V) (all []string) {
 	return all
 }
 
-// baseline type-checks the stubs of a release. What they import of other modules is
-// today's.
+// baseline type-checks the stubs of a release. Their imports from other modules resolve to the
+// current versions.
 type baseline struct {
 	fset   *token.FileSet
 	files  map[string]*ast.File
@@ -91,7 +91,7 @@ func read(file string) (map[string]*types.Package, error) {
 	return packages, nil
 }
 
-// declared returns the packages that the stubs in archive are.
+// declared type-checks the stubs in archive and returns their packages.
 func declared(archive *txtar.Archive) (map[string]*types.Package, error) {
 	b := &baseline{fset: token.NewFileSet(), files: map[string]*ast.File{}, done: map[string]*types.Package{}}
 	imported := map[string]bool{}
@@ -120,7 +120,7 @@ func declared(archive *txtar.Archive) (map[string]*types.Package, error) {
 	return b.done, nil
 }
 
-// Import is [types.Importer].
+// Import implements [types.Importer].
 func (b *baseline) Import(path string) (*types.Package, error) {
 	if p := b.done[path]; p != nil {
 		return p, nil

@@ -1,11 +1,10 @@
-// Command goapi holds the Go packages that importers are promised to those of the last
-// release.
+// Command goapi checks that the Go packages promised to importers are compatible with the last release.
 //
 //	goapi check <baseline>
 //	goapi write <baseline> <package>...
 //
-// The packages are those of the module in the working directory. What another package of
-// that module declares counts too, as far as a promised one hands it out.
+// The packages are those of the module in the working directory. Declarations in other packages of that
+// module count too, if a promised package exposes them.
 package main
 
 import (
@@ -25,7 +24,7 @@ func main() {
 	case len(args) > 2 && args[0] == "write":
 		err = write(args[1], args[2:])
 		if err == nil {
-			err = check(os.Stdout, args[1]) // what does not read back as it was holds nothing
+			err = check(os.Stdout, args[1]) // a baseline is useless unless it matches its own source
 		}
 	default:
 		fmt.Fprintln(os.Stderr, "usage: goapi check <baseline>\n       goapi write <baseline> <package>...")
@@ -37,7 +36,7 @@ func main() {
 	}
 }
 
-// check compares today's packages with those of the baseline, and writes what broke.
+// check compares today's packages with those of the baseline, and writes the breaking changes to out.
 func check(out io.Writer, file string) error {
 	before, err := read(file)
 	if err != nil {

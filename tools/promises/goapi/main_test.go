@@ -46,7 +46,7 @@ func TestWhatBreaksImporters(t *testing.T) {
 		{"Address string", "", "m/pkg/client: Client.Address: removed"},
 		{"Most = 5", "Most = 6", "m/pkg/client: Most: value changed"},
 		{"LogClient interface{ Produce(int) }", "LogClient interface{ }", "m/pkg/api/v1: LogClient.Produce: removed"},
-		{"Get()", "Get(); Put()", "m/pkg/api/v1: UserClient.Put: added"}, // no service's
+		{"Get()", "Get(); Put()", "m/pkg/api/v1: UserClient.Put: added"}, // not the client of a service
 		{"package client", "package client\ntype More struct{}", ""},
 		{"Address string", "Address string; Port int", ""},
 		{"LogClient interface{ Produce(int) }", "LogClient interface{ Produce(int); Consume(int) }", ""},
@@ -68,8 +68,8 @@ func TestWhatBreaksImporters(t *testing.T) {
 	}
 }
 
-// What a stub says is what it was made of, and another package counts as far as a promised
-// one hands it out.
+// A stub declares the same API as its source. Another package is included only as far as a promised one
+// exposes it.
 func TestStubs(t *testing.T) {
 	text := `
 -- m/pkg/a --

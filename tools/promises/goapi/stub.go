@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// stub writes the Go source of a package that declares what importers see of names, and
-// nothing of how it works: functions without a body, structs without their hidden fields.
+// stub writes Go source that declares a package's names as importers see them. Functions have no body, and
+// structs lack their hidden fields.
 type stub struct {
 	pkg     *types.Package
 	imports map[string]string // local name by path
@@ -35,7 +35,7 @@ func stubOf(pkg *types.Package, names map[string]bool) ([]byte, error) {
 	return format.Source(out.Bytes())
 }
 
-// qualify names a package as the stub imports it.
+// qualify returns the name under which the stub imports p.
 func (s *stub) qualify(p *types.Package) string {
 	if p == s.pkg {
 		return ""
@@ -109,13 +109,13 @@ func (s *stub) function(receiver string, f *types.Func) {
 	fmt.Fprintf(&s.body, "func %s%s", receiver, f.Name())
 	types.WriteSignature(&s.body, f.Signature(), s.qualify)
 	if f.Signature().TypeParams().Len() > 0 {
-		s.body.WriteString(" {}") // the language wants one here
+		s.body.WriteString(" {}") // a generic function must have a body
 	}
 	s.body.WriteByte('\n')
 }
 
-// visible returns a struct with one hidden field for all that it has, which can be
-// compared if all of them can; any other type as it is.
+// visible replaces all hidden fields of a struct by a single one, which is comparable if all of them are.
+// It returns any other type unchanged.
 func visible(t types.Type) types.Type {
 	st, ok := t.(*types.Struct)
 	if !ok {

@@ -24,7 +24,7 @@ import (
 // for the source of its own files only, which are public as they are.
 var allowed = []string{"Apache-2.0", "BSD-2-Clause", "BSD-3-Clause", "ISC", "MIT", "MPL-2.0", "Unicode-DFS-2016"}
 
-// enough is how much of a file, in percent, has to be a licence that is known.
+// enough is the percentage of a file that must match known licences.
 const enough = 75
 
 func main() {
@@ -61,8 +61,8 @@ func run(out io.Writer, dir string, packages []string) error {
 	return errors.Join(errs...)
 }
 
-// modules answers the folders of the modules that packages need, by path, but for the one
-// they are in and Go's own library.
+// modules returns the folders of the modules that packages need, by module path. It omits the main module
+// and Go's standard library.
 func modules(dir string, packages []string) (map[string]string, error) {
 	cmd := exec.Command("go", append([]string{"list", "-deps", "-json=Module"}, packages...)...)
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
@@ -89,7 +89,7 @@ func modules(dir string, packages []string) (map[string]string, error) {
 	}
 }
 
-// licenses answers the SPDX identifiers of the licences in a module's root.
+// licenses returns the SPDX identifiers of the licences in a module's root.
 func licenses(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
