@@ -31,7 +31,7 @@ type Config struct {
 	// scheme. Without a user, everybody may change the znodes that are made.
 	User, Password, PasswordFile string
 
-	SessionTimeout time.Duration // the server may choose another
+	SessionTimeout time.Duration // 0: DefaultSessionTimeout; the server may choose another
 
 	// CAFile, CertFile and KeyFile are PEM files. They are read at each connection. The key and
 	// the file of the password are refused if anybody but their owner may write them, or if

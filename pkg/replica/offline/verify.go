@@ -71,7 +71,7 @@ type audit struct {
 	indexErr error
 }
 
-// index returns the records of the offset index.
+// index yields the records of the offset index.
 func (a *audit) index(yield func(commitlog.OffsetRecord) bool) {
 	a.indexErr = a.o.Store.Log.OffsetRecords(func(r *commitlog.OffsetRecord) error {
 		if !yield(*r) {
