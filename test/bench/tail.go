@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -25,8 +26,8 @@ func (b *bench) tail(ctx context.Context, w *world) error {
 	}
 	defer conn.Close()
 	client := logv1.NewLogClient(conn)
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
 	records, err := client.ConsumeStream(ctx, &logv1.ConsumeRequest{})
 	if err != nil {
 		return err
@@ -54,11 +55,18 @@ func (b *bench) tail(ctx context.Context, w *world) error {
 		go func() {
 			_, err := client.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("probe")}})
 			took = time.Since(sent)
+			if err != nil {
+				fail(err) // the record may never arrive
+			}
 			answered <- err
 		}()
-		a := <-arrivals
-		if a.err != nil {
-			return a.err
+		var a arrival
+		select {
+		case a = <-arrivals:
+		case <-ctx.Done():
+		}
+		if err := cmp.Or(context.Cause(ctx), a.err); err != nil {
+			return err
 		}
 		if err := <-answered; err != nil {
 			return err

@@ -29,9 +29,12 @@ func (s *setup) logd(proxy *harness.Proxy, leader *harness.Node) ([]*contender, 
 		return nil, err
 	}
 	p, err := s.logdBy(proxied, append(servers[:len(servers):len(servers)], proxy.Process), s.conns, naive, naive)
+	if err != nil {
+		return nil, err
+	}
 	// Ask the leader for the next offset, not the followers that the proxy reads from.
 	p.written = d.written
-	return []*contender{p, d}, err
+	return []*contender{p, d}, nil
 }
 
 func (s *setup) logdBy(name string, servers []*harness.Process, conns int, dialWriter, dialReader func() (*grpc.ClientConn, error)) (*contender, error) {
