@@ -178,6 +178,9 @@ func (c *Cluster) gossip(i int) string {
 	return net.JoinHostPort(c.Host(i), fmt.Sprint(gossipPort))
 }
 
+// defaultHold is the hold_timeout of a proxy that sets none.
+const defaultHold = 10 * time.Second
+
 // AddProxy adds a proxy without starting it. extra is appended to its configuration.
 func (c *Cluster) AddProxy(extra string) (*Proxy, error) {
 	i := len(c.Proxy) + 1
@@ -220,6 +223,9 @@ upstream {
 %s
 %s`, name, clusterName, p.Addr, net.JoinHostPort(host, fmt.Sprint(proxyGossipPort)),
 		c.gossip(1), c.gossip(2), c.gossip(3), c.key, p.Admin, cert.CA, cert.Cert, cert.Key, c.opt.ProxyConfig, extra)
+	if hold := 10 * c.opt.Heartbeat; hold > defaultHold && !strings.Contains(text, "produce {") {
+		text += fmt.Sprintf("\nproduce { hold_timeout = %q }\n", hold) // a failover takes up to five heartbeat timeouts
+	}
 	if err := os.WriteFile(p.Config, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
