@@ -61,7 +61,7 @@ func (r *Replica) startEngine() (err error) {
 		done:     make(chan struct{}),
 		stop:     make(chan struct{}),
 	}
-	e.reads = newReads(e.readRound, r.older)
+	e.reads = newReads(e.readRound, !r.rules.fresh)
 	e.enabling = rounds.New(e.enable)
 	e.voters.requests = make(chan passedOn, 1)
 	e.detector = e.newDetector()

@@ -77,9 +77,9 @@ func (r *Replica) Without(off ...Switch) {
 		case NoLast:
 			r.reserve.LastBytes = 0
 		case OlderAnswers:
-			r.older = true
+			r.rules.fresh = false
 		case Trusting:
-			r.trusting = true
+			r.rules.clocks = false
 		case NoPreface:
 			r.rules.net.Preface = false
 		case KeepTail:

@@ -37,11 +37,8 @@ type Replica struct {
 	topics    *catalog.Catalog
 	consumers *dispatch.Dispatcher
 	lock      io.Closer     // of the data directory
-	rules     rules         // allRules, except in tests
 	reserve   *reserve.Disk // of disk space
-	older     bool          // test switch, see raftnet.Answers
-	trusting  bool          // test switch: retention by age never doubts a clock
-	probe     *probe        // of tests; nil in production
+	switches                // tests change them; production has all rules and no probe
 
 	// life serialises starting and stopping Raft. It guards the fields after it.
 	life    sync.Mutex
@@ -95,7 +92,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	}
 	defaults(&cfg)
 	r := &Replica{
-		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer), rules: allRules,
+		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer), switches: switches{rules: allRules},
 		closing: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan struct{}), hung: make(chan struct{}),
 		installs: make(chan raftstore.Installed), again: make(chan struct{}, 1), stopped: make(chan struct{}, 1), viewed: make(chan struct{}),
 	}

@@ -195,7 +195,7 @@ func (h *simHost) start() {
 		w.opt.rules(&r.rules)
 	}
 	r.consumers.Plant(w.opt.dispatch)
-	r.trusting = true // no node reports its clock here
+	r.rules.clocks = false // no node reports its clock here
 	n.r, r.probe = r, h.probe(n)
 	n.behind = w.o.committed()
 	n.alive.Store(true)
