@@ -173,7 +173,7 @@ func (d *debugging) gather(ctx context.Context) {
 }
 
 // sample calls take at each multiple of every that is below length, until ctx ends. If it is late, it skips
-// to the newest multiple that is due. It never skips the first or the last, since rates need two samples.
+// to the newest multiple that is due. It never skips the first or the last.
 func sample(ctx context.Context, length, every time.Duration, take func(at time.Duration)) {
 	began, last := time.Now(), (length - 1).Truncate(every)
 	timer := time.NewTimer(every)

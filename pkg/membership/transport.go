@@ -51,7 +51,7 @@ type transport struct {
 	ended bool                  // guarded by mu; once it is true, open stays empty
 }
 
-var _ memberlist.Transport = (*transport)(nil)
+var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 // listen binds TCP and UDP on the same port. For port 0, the kernel picks a port that is free for
 // TCP but may be taken for UDP, so listen tries up to ten times.
@@ -184,6 +184,14 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	c := &dialled{Conn: conn, t: t}
 	t.open[c] = struct{}{}
 	return c, nil
+}
+
+func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+	return t.WriteTo(b, a.Addr)
+}
+
+func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	return t.DialTimeout(a.Addr, timeout)
 }
 
 // end makes all dials and connections fail, now and later.
