@@ -95,7 +95,10 @@ type growth struct {
 
 // next returns a channel that is closed when the log has grown.
 func (g *growth) next(s *Server) <-chan struct{} {
-	g.once.Do(func() { s.helpers.Go(func() { g.follow(s) }) })
+	g.once.Do(func() {
+		told := s.log.Visible() // read here, or follow would miss the records that come before it runs
+		s.helpers.Go(func() { g.follow(s, told) })
+	})
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.signal == nil {
@@ -105,7 +108,7 @@ func (g *growth) next(s *Server) <-chan struct{} {
 }
 
 // follow runs until the server stops.
-func (g *growth) follow(s *Server) {
+func (g *growth) follow(s *Server, told uint64) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	s.helpers.Go(func() {
@@ -117,7 +120,7 @@ func (g *growth) follow(s *Server) {
 	})
 	pause := time.NewTimer(s.cfg.OffsetsInterval)
 	defer pause.Stop()
-	for told := s.log.Visible(); s.log.Wait(ctx, told) == nil; {
+	for s.log.Wait(ctx, told) == nil {
 		told = s.log.Visible()
 		g.mu.Lock()
 		if g.signal != nil {
