@@ -15,6 +15,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -231,16 +232,14 @@ func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
 		s := filled(t, 50, small)
 		old := s.leader()
 		s.partition(old)
-		var pending []*replica.Pending
-		for i := range 4 {
-			p, err := old.r.Submit(replica.Batch{Count: 1, Records: framed(fmt.Sprintf("nobody else has %d", i)), Timestamp: 1})
-			if err == nil {
-				pending = append(pending, p)
-			}
-			time.Sleep(5 * time.Millisecond)
+		// Only full entries are proposed while another one is in flight.
+		last := old.r.Log().Last() + 3
+		for i := range 3 {
+			msg := fmt.Sprintf("nobody else has %d", i) + strings.Repeat(".", entry.FullBytes)
+			_, err := old.r.Submit(replica.Batch{Count: 1, Records: framed(msg), Timestamp: 1})
+			require.NoError(t, err)
 		}
-		require.NotEmpty(t, pending)
-		last := old.r.Log().Last()
+		s.eventually(func() bool { return old.r.Log().Last() == last }, "the old leader stores its tail")
 		data, err := old.r.Log().Entry(last - 1)
 		require.NoError(t, err)
 		_ = old.stop()
@@ -248,16 +247,11 @@ func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
 		for range 30 {
 			s.put([16]byte{2})
 		}
-		f := s.followers()[0]
-		// One of the others is not enough.
-		s.heal()
-		s.mu.Lock()
-		s.cut[[2]string{old.id, f.id}] = true
-		s.cut[[2]string{old.id, s.leaderOf(f).id}] = true
-		s.mu.Unlock()
+		// While it cannot ask the others, it keeps the tail and does not run Raft.
 		old.start()
 		time.Sleep(10 * time.Second)
 		require.Equal(t, replica.StateIdle, old.r.View().State)
+		require.Equal(t, last, old.r.Log().Last())
 		s.heal()
 		old.healed()
 		s.put([16]byte{2})
@@ -269,9 +263,6 @@ func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
 		s.close()
 	})
 }
-
-// leaderOf returns the leader in n's view.
-func (s *sim) leaderOf(n *node) *node { return s.nodes[n.r.View().LeaderID] }
 
 // A node that lost its term and vote stays idle until the others have reported their terms. It then continues
 // in a term above them all.

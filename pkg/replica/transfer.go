@@ -144,9 +144,9 @@ func (e *engine) fit(target string, since time.Time) (heir string, why error) {
 		v := e.voters.of(p.ID)
 		switch {
 		case !v.last.After(since):
-		case v.end < last:
+		case v.log.end() < last:
 			if heir == "" {
-				why = fmt.Errorf("%s is behind by %d entries", p.ID, last-v.end)
+				why = fmt.Errorf("%s is behind by %d entries", p.ID, last-v.log.end())
 			}
 		case heir == "" || low && !v.low:
 			heir, low, why = p.ID, v.low, nil

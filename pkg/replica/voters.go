@@ -28,7 +28,7 @@ type voters struct {
 
 type voter struct {
 	low       bool
-	end       uint64    // the last entry of this leader that it is known to have
+	log       peerLog
 	last      time.Time // when it last answered
 	unreached []string  // voters that it cannot connect to, by its last answer
 	request   uint64    // number of the last transfer it asked for
@@ -53,8 +53,9 @@ func (v *voters) heard(id string, req *raft.AppendEntriesRequest, resp *raft.App
 		v.m = make(map[string]voter)
 	}
 	was := v.m[id]
-	now := voter{low: low, end: endOf(was.end, req, resp, err), last: time.Now(), unreached: was.unreached, request: was.request}
+	now := voter{low: low, log: was.log, last: time.Now(), unreached: was.unreached, request: was.request}
 	if err == nil {
+		now.log = was.log.after(req, resp)
 		said := raftnet.ReadRemarks(resp.Addr)
 		now.unreached = said.Unreached
 		if t := said.Transfer; t != nil && t.Number != was.request {
@@ -80,19 +81,35 @@ func (v *voters) heard(id string, req *raft.AppendEntriesRequest, resp *raft.App
 	v.anyLow.Store(any)
 }
 
-// endOf returns the last entry of this leader that a peer is known to have after its answer. before is the
-// previous such entry. The answer to a heartbeat gives only the length of the peer's log, not which leader
-// wrote it.
-func endOf(before uint64, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) uint64 {
-	switch {
-	case err != nil:
-		return before
-	case !resp.Success:
-		return 0
-	case raftnet.IsHeartbeat(req):
-		return min(before, resp.LastLog)
+// peerLog is how much of this leader's log a peer has. Entries, announcements of commits and heartbeats
+// travel on different connections, so the leader can get their answers in any order.
+type peerLog struct {
+	term     uint64
+	accepted uint64 // the highest entry that the peer has accepted in term
+	length   uint64 // of the peer's log; below accepted if the peer lost entries, or its answer came late
+}
+
+// end returns the last entry of this leader that the peer is known to have.
+func (p peerLog) end() uint64 { return min(p.accepted, p.length) }
+
+// after returns p as changed by the peer's answer to req. The answer to a heartbeat gives only the length
+// of the peer's log, not which leader wrote it. If that answer is late, the next one corrects it.
+func (p peerLog) after(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) peerLog {
+	if req.Term < p.term {
+		return p
 	}
-	return req.PrevLogEntry + uint64(len(req.Entries))
+	if req.Term > p.term || !resp.Success {
+		p = peerLog{term: req.Term}
+	}
+	switch {
+	case !resp.Success:
+	case raftnet.IsHeartbeat(req):
+		p.length = resp.LastLog
+	default:
+		has := req.PrevLogEntry + uint64(len(req.Entries))
+		p.accepted, p.length = max(p.accepted, has), max(p.length, has)
+	}
+	return p
 }
 
 // of returns what is known of a peer.

@@ -11,27 +11,44 @@ import (
 )
 
 func TestHowFarAPeerIsKnownToBe(t *testing.T) {
-	heartbeat := &raft.AppendEntriesRequest{Term: 2}
-	entries := &raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 7, Entries: make([]*raft.Log, 3)}
-	yes := func(last uint64) *raft.AppendEntriesResponse {
-		return &raft.AppendEntriesResponse{Success: true, LastLog: last}
+	type answer struct {
+		req  raft.AppendEntriesRequest
+		resp raft.AppendEntriesResponse
+		err  error
 	}
+	accepts := func(term, prev uint64, entries int) answer {
+		return answer{
+			req:  raft.AppendEntriesRequest{Term: term, PrevLogEntry: prev, Entries: make([]*raft.Log, entries)},
+			resp: raft.AppendEntriesResponse{Success: true, LastLog: prev},
+		}
+	}
+	beat := func(term, length uint64) answer {
+		return answer{req: raft.AppendEntriesRequest{Term: term}, resp: raft.AppendEntriesResponse{Success: true, LastLog: length}}
+	}
+	ten := accepts(2, 7, 3)
+	rejects := answer{req: ten.req, resp: raft.AppendEntriesResponse{LastLog: 12}}
+	fails := answer{req: accepts(2, 10, 1).req, resp: ten.resp, err: errors.New("connection reset")}
 	for name, tc := range map[string]struct {
-		before uint64
-		req    *raft.AppendEntriesRequest
-		resp   *raft.AppendEntriesResponse
-		err    error
-		want   uint64
+		answers []answer
+		want    uint64
 	}{
-		"it has taken entries":                       {5, entries, yes(7), nil, 10},
-		"it has less than was thought":               {12, entries, yes(7), nil, 10},
-		"a heartbeat tells of nobody's entries":      {0, heartbeat, yes(99), nil, 0},
-		"or of fewer than there were":                {10, heartbeat, yes(4), nil, 4},
-		"or of more, which may not be ours":          {10, heartbeat, yes(12), nil, 10},
-		"its log is another":                         {10, entries, &raft.AppendEntriesResponse{LastLog: 12}, nil, 0},
-		"it has no room, which changes nothing here": {10, entries, yes(0), errors.New("refused"), 10},
+		"it accepts entries":                             {[]answer{accepts(2, 4, 1), ten}, 10},
+		"a heartbeat shows entries of an unknown leader": {[]answer{beat(2, 99)}, 0},
+		"a heartbeat shows more than it accepted":        {[]answer{ten, beat(2, 12)}, 10},
+		"a heartbeat shows that it lost entries":         {[]answer{ten, beat(2, 4)}, 4},
+		"it gets a part of the lost entries again":       {[]answer{ten, beat(2, 4), rejects, accepts(2, 4, 2)}, 6},
+		"the next heartbeat corrects a late one":         {[]answer{ten, beat(2, 7), beat(2, 10)}, 10},
+		"the answer to an announcement comes late":       {[]answer{ten, accepts(2, 7, 0)}, 10},
+		"it rejects entries":                             {[]answer{ten, rejects, beat(2, 12)}, 0},
+		"a request fails":                                {[]answer{ten, fails}, 10},
+		"a new term begins":                              {[]answer{ten, beat(4, 10)}, 0},
+		"an answer of an earlier term comes late":        {[]answer{accepts(4, 5, 1), ten}, 6},
 	} {
-		require.Equal(t, tc.want, endOf(tc.before, tc.req, tc.resp, tc.err), name)
+		var v voters
+		for _, a := range tc.answers {
+			v.heard("n1.00000001", &a.req, &a.resp, a.err)
+		}
+		require.Equal(t, tc.want, v.of("n1.00000001").log.end(), name)
 	}
 }
 
