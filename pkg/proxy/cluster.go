@@ -47,10 +47,10 @@ func (p *Proxy) noteCluster(ctx context.Context) error {
 	}
 	if before != "" {
 		p.former.Store(&before)
-		p.log.Warn("this is another cluster than before the restart: it has other records, and offsets and positions of the former mean nothing in it",
+		p.log.Warn("this is another cluster than before the restart: it has other records, so offsets and positions from the former cluster are not valid in it",
 			"cluster", t.ClusterID, "former", before)
 		p.events.Addf("another_cluster", events.Warning, "",
-			"this is another cluster than before the restart: then it was %s", before)
+			"this is another cluster than before the restart: the former cluster was %s", before)
 	}
 	// Write after the warning, so that a proxy that is killed in between warns again.
 	path := filepath.Join(p.cfg.DataDir, clusterFile)
@@ -59,7 +59,7 @@ func (p *Proxy) noteCluster(ctx context.Context) error {
 		err = os.Rename(path+".tmp", path)
 	}
 	if err != nil {
-		p.log.Warn("the cluster is not kept for the next start", "err", err)
+		p.log.Warn("the proxy cannot save the cluster id for its next start", "err", err)
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func (p *Proxy) drainServer(deaf <-chan struct{}) {
 	p.log.Info("draining", "drain_delay", p.cfg.DrainDelay, "drain_timeout", p.cfg.DrainTimeout)
 	p.health.Shutdown()
 	if p.cfg.DrainDelay > 0 {
-		p.events.Addf("drain", events.Warning, "", "the proxy drains: new calls are taken for %v, for those who do not know yet", p.cfg.DrainDelay)
+		p.events.Addf("drain", events.Warning, "", "the proxy drains: it accepts new calls for another %v, so that clients have time to notice", p.cfg.DrainDelay)
 		t := time.NewTimer(p.cfg.DrainDelay)
 		select {
 		case <-t.C:
@@ -42,7 +42,7 @@ func (p *Proxy) drainServer(deaf <-chan struct{}) {
 		}
 		t.Stop()
 	}
-	p.events.Addf("drain", events.Warning, "", "the proxy drains: new calls are refused, consume streams end, produces and single calls have %v", p.cfg.DrainTimeout)
+	p.events.Addf("drain", events.Warning, "", "the proxy drains: it refuses new calls, ends consume streams, and gives produces and single calls %v to finish", p.cfg.DrainTimeout)
 	p.ends.endWatchers(errDraining)
 
 	done := make(chan struct{})

@@ -162,20 +162,20 @@ func (o *observer) tell(d tallies) {
 		one      string // the text for a count of one
 		more     string // the format for a higher count
 	}{
-		{"refused", events.Warning, d.RefusedCalls, 1, "a call was refused for a limit of calls or of memory", "%.0f calls were refused for a limit of calls or of memory"},
+		{"refused", events.Warning, d.RefusedCalls, 1, "a call was refused because the proxy reached its limit of calls or of memory", "%.0f calls were refused because the proxy reached its limit of calls or of memory"},
 		{"throttled", events.Warning, d.Throttled, 1, "a client was slowed down or refused, as it was past its rate", "clients were slowed down or refused %.0f times, as they were past their rates"},
-		{"refused_connections", events.Warning, d.RefusedConns, 1, "a connection was closed for a limit", "%.0f connections were closed for a limit"},
+		{"refused_connections", events.Warning, d.RefusedConns, 1, "a connection was closed because the proxy reached a limit", "%.0f connections were closed because the proxy reached a limit"},
 		{"unread", events.Warning, d.UnreadEnded, 1, "a stream was ended because its client did not read", "%.0f streams were ended because their clients did not read"},
-		{"refused_produces", events.Warning, d.Refused, 1, "a produce was refused: as many are held as may be", "%.0f produces were refused: as many are held as may be"},
+		{"refused_produces", events.Warning, d.Refused, 1, "a produce was refused because the proxy holds too many", "%.0f produces were refused because the proxy holds too many"},
 		{"expired", events.Error, d.Expired, 1, "a produce ran out of time before a leader took or acknowledged it", "%.0f produces ran out of time before a leader took or acknowledged them"},
-		{"silent_leader", events.Warning, d.AckTimeouts, 1, "an append stream was given up, as the leader did not acknowledge", "%.0f append streams were given up, as the leader did not acknowledge"},
+		{"silent_leader", events.Warning, d.AckTimeouts, 1, "an append stream was closed because the leader did not acknowledge", "%.0f append streams were closed because the leader did not acknowledge"},
 		{"retries", events.Info, d.Retries, 1, "an append stream was opened again after a failure", "append streams were opened again after failures, %.0f times"},
-		{"resent", events.Info, d.Resent, 1, "a batch was sent again, with the sequences it had", "%.0f batches were sent again, with the sequences they had"},
-		{"read_retries", events.Info, d.ReadRetries, waitsShown, "", "%.0f reads were tried on a further node"},
-		{"session_waits", events.Info, d.SessionWaits, waitsShown, "", "%.0f reads met a node that was behind what their session had seen"},
+		{"resent", events.Info, d.Resent, 1, "a batch was sent again, with the same sequence numbers", "%.0f batches were sent again, with the same sequence numbers"},
+		{"read_retries", events.Info, d.ReadRetries, waitsShown, "", "%.0f reads were retried on another node"},
+		{"session_waits", events.Info, d.SessionWaits, waitsShown, "", "%.0f reads reached a node that was behind their session's position"},
 		{"resumes", events.Info, d.Resumes, 1, "a stream to a consumer was continued elsewhere", "%.0f streams to consumers were continued elsewhere"},
 		{"stalls", events.Warning, d.Stalls, 1, "a stream to a consumer was moved, as its node fell silent", "%.0f streams to consumers were moved, as their node fell silent"},
-		{"slow", events.Info, d.Slow, waitsShown, "", "%.0f streams to consumers fell behind those they shared a fetch with"},
+		{"slow", events.Info, d.Slow, waitsShown, "", "%.0f streams to consumers fell behind the other streams of a shared fetch"},
 	} {
 		if e.count < e.from {
 			continue

@@ -18,7 +18,7 @@ func (p *Proxy) newPage() (*adminpage.Page, error) {
 	p.topics.ShowConsumers(p.consumersForPage)
 	conf := adminpage.Config{
 		View: p.view, Status: func() any { return p.Status() }, Events: p.events, Logger: p.log.Named("page"),
-		NoTail: "Records are not shown: whoever may see this page need not be allowed to consume. The setting tail of the block admin shows them.",
+		NoTail: "Records are not shown: a viewer of this page may lack the right to consume. The setting tail of the block admin shows them.",
 	}
 	if p.cfg.ShowsTail() {
 		conf.Tail = &adminpage.Tail{
@@ -204,17 +204,17 @@ func (p *Proxy) loadTable(st Status, seen *observed) adminpage.Table {
 	add("Records appended to the log", "", rate(seen.records), count(float64(p.newest())), "")
 	add("Calls of clients", count(float64(p.bounds.calls.gate.Open())), rate(seen.calls), "", "")
 	add("Connections of clients", count(float64(p.bounds.conns.Open())), "", "", "")
-	add("Produces held for want of a leader's progress", count(float64(st.Held)), rate(now.Held), count(total.Held), "")
+	add("Produces held while no leader made progress", count(float64(st.Held)), rate(now.Held), count(total.Held), "")
 	counted("Batches sent again", now.Resent, total.Resent, "")
 	counted("Append streams opened again", now.Retries, total.Retries, "")
-	counted("Reads tried on a further node", now.ReadRetries, total.ReadRetries, "")
+	counted("Reads retried on another node", now.ReadRetries, total.ReadRetries, "")
 	counted("Reads for which a node was behind their session", now.SessionWaits, total.SessionWaits, "")
 	counted("Consume streams continued elsewhere", now.Resumes, total.Resumes, "")
 	counted("Produces refused, as too many are held", now.Refused, total.Refused, adminpage.Warn)
 	counted("Produces that ran out of time", now.Expired, total.Expired, adminpage.Bad)
-	counted("Calls refused for a limit", now.RefusedCalls, total.RefusedCalls, adminpage.Warn)
+	counted("Calls refused at a limit", now.RefusedCalls, total.RefusedCalls, adminpage.Warn)
 	counted("Calls and messages past a client's rate", now.Throttled, total.Throttled, adminpage.Warn)
-	counted("Connections closed for a limit", now.RefusedConns, total.RefusedConns, adminpage.Warn)
+	counted("Connections closed at a limit", now.RefusedConns, total.RefusedConns, adminpage.Warn)
 	counted("Streams ended, as they were not read", now.UnreadEnded, total.UnreadEnded, adminpage.Warn)
 	return t
 }

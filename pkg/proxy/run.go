@@ -100,7 +100,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	errs = append(errs, p.pool.Close())
 	if p.gossip != nil && !p.aborted() {
 		if err := p.gossip.Leave(); err != nil {
-			p.log.Warn("gossip could not be told that we leave", "err", err)
+			p.log.Warn("the proxy could not announce by gossip that it leaves", "err", err)
 		}
 	}
 	gossip.stop()

@@ -161,7 +161,7 @@ func (p *Proxy) canRead() Can {
 func (p *Proxy) canReadLeaderless(t *route.Table) Can {
 	seen, known := p.forward.Sessions.Seen()
 	if !known {
-		return Can{Why: "no leader can be reached, and only a leader knows whether the other nodes have all that clients have seen; consume streams go to " + names(t.Followers)}
+		return Can{Why: "no leader can be reached, and only a leader knows whether the other nodes have every record that clients have seen; consume streams go to " + names(t.Followers)}
 	}
 	var whole []route.Upstream
 	var end uint64
@@ -198,7 +198,7 @@ func (p *Proxy) strayed() string {
 		}
 		return ""
 	}
-	return fmt.Sprintf(" (nodes that answer are of cluster %s, and this proxy serves %s, and no other until it is restarted)", st.OtherID, st.ClusterID)
+	return fmt.Sprintf(" (nodes that answer are of cluster %s, and this proxy serves %s until it is restarted)", st.OtherID, st.ClusterID)
 }
 
 // NotReady returns the reasons why the proxy can serve nothing now, or none if it is ready. Without a leader,

@@ -66,10 +66,10 @@ func (p *fetch) run(ctx context.Context) error {
 		case errors.Is(err, errStalled):
 			svc.metrics.stalls.Inc()
 		case errors.Is(err, errResettle):
-			log.Debug("consume streams spread again", "from", up.ID(), "to", r.chosen.ID(), "offset", p.at)
+			log.Debug("the proxy spreads consume streams over the followers again", "from", up.ID(), "to", r.chosen.ID(), "offset", p.at)
 			continue
 		}
-		log.Debug("consume streams move on", "topic", name, "node", up.ID(), "offset", p.at, "err", err)
+		log.Debug("the proxy moves consume streams to another node", "topic", name, "node", up.ID(), "offset", p.at, "err", err)
 		switch r.judge(up, isLeader, err) {
 		case tellClient:
 			return r.refusal(up, err)
@@ -185,7 +185,7 @@ func (p *fetch) take(ctx context.Context, b record.Batch, first bool) error {
 		p.carried = c.shown // delivered, so it exists
 	}
 	if len(rest) != 0 {
-		return fmt.Errorf("%w: %d bytes behind the last record", apierr.ResumeFailed{Offset: uint64(p.at)}, len(rest))
+		return fmt.Errorf("%w: %d bytes follow the last record", apierr.ResumeFailed{Offset: uint64(p.at)}, len(rest))
 	}
 	return nil
 }

@@ -219,7 +219,7 @@ func (r *reader) failed(err, last error) error {
 	case t.Leader == nil && r.linear:
 		return apierr.NotRead{Why: "no leader can be reached, and a linearizable read needs one"}
 	case t.Leader == nil && r.leaderOnly:
-		return apierr.NotRead{Why: "no leader can be reached, and only a leader knows whether other nodes have all that this client has seen"}
+		return apierr.NotRead{Why: "no leader can be reached, and only a leader knows whether other nodes have every record that this client has seen"}
 	}
 	return apierr.NotRead{Why: "no node answered in time"}
 }

@@ -184,7 +184,7 @@ func (c *Control) receive(ctx context.Context, i int, src discovery.Source) {
 			c.post(ctx, func(l *loop) { l.sets[i] = set })
 		case err := <-ended:
 			if ctx.Err() == nil {
-				c.log.Error("a source of nodes has ended; its last set stays", "source", i, "err", err)
+				c.log.Error("a discovery source has stopped; the proxy keeps the nodes that it last reported", "source", i, "err", err)
 			}
 			return
 		}

@@ -40,7 +40,7 @@ func (l *loop) tell(before, now *Status) {
 		}
 	}
 	for id, n := range old {
-		log.Addf("gone", events.Warning, id, "gone from the cluster, or from where nodes are found; it was at %s", n.Addr)
+		log.Addf("gone", events.Warning, id, "is no longer in the cluster or in discovery; its address was %s", n.Addr)
 	}
 	switch {
 	case leads == led && before.Term == now.Term:
@@ -73,8 +73,8 @@ func (l *loop) tellOf(was, n *NodeStatus) {
 		log.Addf("reachable", events.Info, n.ID, "can be reached again")
 	}
 	change(was.Draining, n.Draining, "draining", events.Info, "drains: it gets no new requests", "drains no more")
-	change(was.Ejected, n.Ejected, "ejected", events.Warning, "ejected: requests failed on it, and it rests: "+n.Failure, "has rested: it is on trial")
-	change(was.CutOff, n.CutOff, "cut_off", events.Warning, "cut off: it knows no leader though there is one, and is not read from", "is not cut off any more")
+	change(was.Ejected, n.Ejected, "ejected", events.Warning, "ejected: the proxy suspends it because requests failed on it: "+n.Failure, "is no longer ejected: the proxy tries it again")
+	change(was.CutOff, n.CutOff, "cut_off", events.Warning, "cut off: it does not know the current leader, so the proxy does not read from it", "is not cut off any more")
 	behind := func(n *NodeStatus) bool { return l.c.cfg.MaxLag > 0 && n.Watched && n.Lag > l.c.cfg.MaxLag }
 	change(behind(was), behind(n), "behind", events.Warning, "is too far behind to be read from", "has caught up")
 	if n.Problem != "" && n.Problem != was.Problem {

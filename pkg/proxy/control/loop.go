@@ -161,7 +161,7 @@ func (l *loop) viewed(k *link, v *nodev1.ClusterView) {
 		if why := l.alien(v.NodeId, v); why != "" {
 			l.c.metrics.aliens.Inc()
 			if s.alien != why {
-				l.log.Error("an address leads to a node that does not belong here", "addr", s.node.Addr(), "node", v.NodeId, "err", why)
+				l.log.Error("the node at a discovered address reports an unexpected identity; the proxy ignores it", "addr", s.node.Addr(), "node", v.NodeId, "err", why)
 			}
 			s.id, s.alien = "", why
 			return
@@ -191,7 +191,7 @@ func (l *loop) lastWords(m *member, s *seed, v *nodev1.ClusterView) {
 // of such nodes.
 func (l *loop) rewind(m *member, v *nodev1.ClusterView) {
 	if v.LeaderId != "" && v.Term < m.term {
-		l.log.Error("the nodes are back in an earlier term: they run on older copies of their disks, and what was written since is lost",
+		l.log.Error("the nodes are back in an earlier term: they run on older copies of their disks, and records written after those copies are lost",
 			"node", m.id, "term", v.Term, "before", m.term)
 		l.c.cfg.Events.Addf("rewound", events.Error, m.id, "is back in term %d from %d: it runs on an older copy of its disk", v.Term, m.term)
 		l.lead, l.peers, l.hinted = leadership{}, peers{}, discovery.Node{}
@@ -270,7 +270,7 @@ func (l *loop) failed(id string, err error) {
 	if m.fail(time.Now(), m.node.Answers(), l.c.cfg.EjectBase) {
 		l.c.metrics.ejections.Inc()
 		m.failure = err.Error()
-		l.log.Warn("requests fail on a node; it rests", "node", id, "failures", m.inARow, "until", m.restsUntil, "err", err)
+		l.log.Warn("requests fail on a node; the proxy ejects it for a while", "node", id, "failures", m.inARow, "until", m.restsUntil, "err", err)
 	}
 }
 
@@ -379,7 +379,7 @@ func (l *loop) settleSeeds() {
 		if s.link == nil {
 			n, err := l.c.cfg.Pool.Dial(addr)
 			if err != nil {
-				l.log.Error("an address cannot be used", "addr", addr, "err", err)
+				l.log.Error("the proxy cannot use a discovered address", "addr", addr, "err", err)
 				continue
 			}
 			s.link = l.open(n)
@@ -409,7 +409,7 @@ func (l *loop) settleMembers(now time.Time) {
 		}
 		n, err := l.c.cfg.Pool.Ensure(id, addr)
 		if err != nil {
-			l.log.Error("a node cannot be used", "node", id, "addr", addr, "err", err)
+			l.log.Error("the proxy cannot use a node", "node", id, "addr", addr, "err", err)
 			continue
 		}
 		if m == nil {

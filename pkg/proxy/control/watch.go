@@ -12,7 +12,7 @@ import (
 )
 
 // errStalled ends a watch that has been silent for too long.
-var errStalled = errors.New("no view within the allowed time")
+var errStalled = errors.New("the node sent no cluster view in time")
 
 const (
 	watchRetryBase = 50 * time.Millisecond

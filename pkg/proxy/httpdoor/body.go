@@ -58,7 +58,7 @@ func (b *budget) give(caller string, n int) {
 // client only announces takes nothing from others.
 type counted struct{ *exchange }
 
-var errBodies = apierr.Overloaded{RetryAfter: time.Second, Why: "the bodies of HTTP requests take all their memory"}
+var errBodies = apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy has reached its memory limit for the bodies of HTTP requests"}
 
 func (c counted) Read(b []byte) (int, error) {
 	n, err := c.r.Body.Read(b)

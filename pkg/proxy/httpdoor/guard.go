@@ -149,7 +149,7 @@ func (x *exchange) findGrant() (*tokens.Grant, error) {
 	isBearer := strings.EqualFold(scheme, "Bearer")
 	switch cfg := &x.door.cfg; {
 	case !cfg.TLS && isBearer:
-		return nil, apierr.Unauthenticated{Why: "a token counts only on a listener with TLS: leave it out here"}
+		return nil, apierr.Unauthenticated{Why: "the proxy accepts tokens only on a listener with TLS: leave it out here"}
 	case !cfg.TLS, x.conn.Caller != "":
 		return nil, nil
 	case !isBearer || cfg.Tokens == nil:

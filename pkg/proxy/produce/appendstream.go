@@ -172,7 +172,7 @@ func (s *appendStream) recv(cs grpc.ClientStream) error {
 			return err
 		}
 		if err := s.a.acknowledge(&r, s.up.ID()); err != nil {
-			s.a.svc.relay.Logger.Error("append stream broken off", "node", s.up.ID(), "err", err,
+			s.a.svc.relay.Logger.Error("the append stream to the leader failed", "node", s.up.ID(), "err", err,
 				"first_sequence", r.GetFirstSequence(), "count", r.GetCount())
 			return err
 		}

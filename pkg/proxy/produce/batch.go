@@ -121,7 +121,7 @@ func (b *batch) unbuild() {
 func mustCut(records []byte) (rec, rest []byte) {
 	rec, rest, err := record.Cut(records)
 	if err != nil {
-		panic("produce: a batch of our own making is malformed")
+		panic("produce: the proxy built a malformed batch")
 	}
 	return rec, rest
 }

@@ -225,7 +225,7 @@ func TestAClientHoldsItsShare(t *testing.T) {
 				_, err := client.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request(v), grpc.Trailer(&trailer))
 				forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
 				require.Equal(t, codes.ResourceExhausted, status.Code(err))
-				require.ErrorContains(t, err, "this client holds")
+				require.ErrorContains(t, err, "this client has reached its share")
 				require.Equal(t, []string{"250"}, trailer["grpc-retry-pushback-ms"])
 			}
 			first, second, third := p.NewClient(), p.NewClient(), p.NewClient()
@@ -242,7 +242,7 @@ func TestAClientHoldsItsShare(t *testing.T) {
 			awaitHeld(t, p, 12)
 			_, err = third.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request(v))
 			forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
-			require.ErrorContains(t, err, "the proxy holds")
+			require.ErrorContains(t, err, "the proxy has reached its limit")
 			c.Lead("a")
 			for range 40 {
 				_, err := s.Recv()

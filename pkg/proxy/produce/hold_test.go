@@ -134,7 +134,7 @@ func TestHoldIsBounded(t *testing.T) {
 			_, err := p.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request(v), grpc.Trailer(&trailer))
 			forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
 			require.Equal(t, codes.ResourceExhausted, status.Code(err))
-			require.ErrorContains(t, err, "the proxy holds as much as it may")
+			require.ErrorContains(t, err, "the proxy has reached its limit of held produces")
 			require.Equal(t, []string{"250"}, trailer["grpc-retry-pushback-ms"])
 			// Cancellation releases the bounds, with no leader to help.
 			cancel()

@@ -7,8 +7,8 @@ import (
 
 // Why there is no room for a record.
 var (
-	errFull  = errors.New("the proxy holds as much as it may")
-	errShare = errors.New("this client holds as much as is left for all the others")
+	errFull  = errors.New("the proxy has reached its limit of held produces")
+	errShare = errors.New("this client has reached its share of the proxy's held produces")
 )
 
 // isNoRoom returns whether err means that a bound is reached.

@@ -10,7 +10,7 @@ import (
 )
 
 // errProtocol means that a node acknowledged a batch that it did not get.
-var errProtocol = errors.New("the acknowledgement fits no batch that was sent")
+var errProtocol = errors.New("the leader's acknowledgement matches no batch that the proxy sent")
 
 // acknowledge gives the oldest batch in flight its outcome, as node by has answered it.
 func (a *appender) acknowledge(r *nodev1.AppendResponse, by string) error {

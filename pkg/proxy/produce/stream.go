@@ -35,7 +35,7 @@ func (svc *Service) stream(ss grpc.ServerStream, parse parser) error {
 		return err
 	}
 	if len(metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID)) > 0 {
-		return apierr.Invalid{Field: record.MetadataRequestID, Why: "a request id is for one record, so for Produce"}
+		return apierr.Invalid{Field: record.MetadataRequestID, Why: "a request id names one record: use it with Produce, not with a stream"}
 	}
 	s, _, err := svc.sessions.Of(ctx, principal)
 	if err != nil {

@@ -21,11 +21,11 @@ func (s *Store) Sent(ctx context.Context) (position record.Position, sent bool, 
 	}
 	cluster, position, ok := parse(v)
 	if !ok {
-		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: "<cluster uuid>:<position> is wanted"}
+		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: "write it as <cluster uuid>:<position>"}
 	}
 	if ours := s.cluster(); ours != "" && cluster != ours {
 		return 0, false, apierr.Invalid{Field: record.MetadataPosition, Why: fmt.Sprintf(
-			"it is a position in cluster %.40q, and this proxy serves cluster %s; without it the session begins anew", cluster, ours)}
+			"it is a position in cluster %.40q, and this proxy serves cluster %s; leave the position out to begin a new session", cluster, ours)}
 	}
 	return position, true, nil
 }

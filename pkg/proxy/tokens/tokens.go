@@ -107,7 +107,7 @@ func (f *File) Run(ctx context.Context, log hclog.Logger) error {
 			reported = ""
 		} else if err.Error() != reported {
 			reported = err.Error()
-			log.Error("tokens kept as they were", "err", err)
+			log.Error("the proxy cannot reload the token file; it keeps the previous tokens", "err", err)
 		}
 	}
 }
