@@ -24,7 +24,7 @@ func TestDrain(t *testing.T) {
 	<-asked
 	got := logproxy(t, "drain", "-timeout", "200ms", "-admin", addr)
 	require.Equal(t, 1, got.code)
-	require.Contains(t, got.stderr, "it still drains after 200ms")
+	require.Contains(t, got.stderr, "the proxy still drains after 200ms")
 	<-asked
 
 	go func() { <-asked; stop() }() // the command waits for the process to end

@@ -69,7 +69,7 @@ func watch(ctx context.Context, env cli.Env, a *cli.Admin, asJSON bool) error {
 			shown = true
 			var st proxy.Status
 			if err := json.Unmarshal(data, &st); err != nil {
-				return fmt.Errorf("a status of the proxy: %w", err)
+				return fmt.Errorf("decode the proxy's status: %w", err)
 			}
 			if err := show(env, st); err != nil {
 				return err
@@ -79,7 +79,7 @@ func watch(ctx context.Context, env cli.Env, a *cli.Admin, asJSON bool) error {
 		case "event":
 			var e proxy.Event
 			if err := json.Unmarshal(data, &e); err != nil {
-				return fmt.Errorf("an event of the proxy: %w", err)
+				return fmt.Errorf("decode an event of the proxy: %w", err)
 			}
 			_, err := fmt.Fprintln(env.Stdout, line(e))
 			return err
