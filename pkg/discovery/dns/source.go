@@ -86,9 +86,9 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 			return context.Cause(ctx)
 		}
 		next := s.cfg.Interval - s.cfg.Interval/10 + rand.N(s.cfg.Interval/5)
-		state := "the nodes are found by their name"
+		state := "DNS returned the addresses of the nodes"
 		if err != nil {
-			state = "the name of the nodes is not found; the known nodes stay in use"
+			state = "the DNS lookup of the nodes failed; the known nodes stay in use"
 			s.cfg.Failed()
 			// At first, retry sooner than the interval. Later, the pause may exceed a short
 			// interval.
@@ -97,7 +97,7 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 		} else {
 			backoff = backoffMin
 			if len(set) > nodesMost {
-				state = "the name has more addresses than are used"
+				state = "the name has too many addresses; the proxy uses only some"
 				err = fmt.Errorf("%d addresses, of which %d are used", len(set), nodesMost)
 				set = set[:nodesMost]
 			}

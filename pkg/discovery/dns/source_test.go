@@ -164,7 +164,7 @@ func TestTheLastGoodSetStays(t *testing.T) {
 				n.set(err)
 				require.Nil(t, next())
 				synctest.Wait()
-				require.Equal(t, 1, strings.Count(log.String(), "is not found"), "%s", &log)
+				require.Equal(t, 1, strings.Count(log.String(), "lookup of the nodes failed"), "%s", &log)
 				require.Greater(t, failures, 100, "asked again each half a minute and not only at the interval")
 				require.Less(t, failures, 300)
 				n.set(nil, "10.0.0.3")
@@ -172,7 +172,7 @@ func TestTheLastGoodSetStays(t *testing.T) {
 				require.Equal(t, nodes("10.0.0.3:8400"), next())
 				require.LessOrEqual(t, time.Since(began), 30*time.Second)
 				synctest.Wait()
-				require.Equal(t, 2, strings.Count(log.String(), "are found"), "%s", &log)
+				require.Equal(t, 2, strings.Count(log.String(), "DNS returned"), "%s", &log)
 			})
 		})
 	}
