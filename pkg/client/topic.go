@@ -96,7 +96,7 @@ func (t *Topic) OffsetAt(ctx context.Context, at time.Time) (uint64, error) {
 		return 0, err
 	}
 	if res.AtTime == nil {
-		return 0, errors.New("the server does not tell offsets by time")
+		return 0, errors.New("the server cannot look up offsets by time")
 	}
 	return res.GetAtTime(), nil
 }
