@@ -87,7 +87,7 @@ type PositionUnknown struct {
 
 func (e PositionUnknown) Error() string {
 	if e.Seen > 0 {
-		return fmt.Sprintf("the log ends at %d, and clients of this proxy have seen it up to %d: it was put back to an older copy; restart the proxy to go on with that", e.Visible, e.Seen)
+		return fmt.Sprintf("the log ends at %d, and clients of this proxy have seen it up to %d: the cluster was put back to an older copy; restart the proxy to serve that copy", e.Visible, e.Seen)
 	}
 	return fmt.Sprintf("the asked position does not exist; the log ends at %d", e.Visible)
 }
@@ -138,7 +138,7 @@ func (e NotRead) GRPCStatus() *status.Status {
 type OtherCluster struct{ Served, Found string }
 
 func (e OtherCluster) Error() string {
-	return fmt.Sprintf("this proxy serves cluster %s, but the nodes it finds belong to cluster %s; restart the proxy if it is to serve that one", e.Served, e.Found)
+	return fmt.Sprintf("this proxy serves cluster %s, but the nodes it finds belong to cluster %s; restart the proxy to serve that cluster", e.Served, e.Found)
 }
 
 // GRPCStatus is the value on the wire.
