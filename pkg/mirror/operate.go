@@ -13,7 +13,7 @@ import (
 )
 
 // ErrIncomplete refuses a promotion that may lose records.
-var ErrIncomplete = errors.New("the target is not promoted, since it may lack what the source has acknowledged")
+var ErrIncomplete = errors.New("the target is not promoted, since it may lack records that the source has acknowledged")
 
 // look compares the clusters and changes nothing. peer chooses among the target's sources if the source does not
 // answer. In that case look returns the target's half with the error.
