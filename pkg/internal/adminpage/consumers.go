@@ -82,7 +82,7 @@ func consumersTable(r rows) Table {
 	return Table{
 		ID: "consumers", Caption: "Cursors and queues", Rows: r.rows, Empty: r.empty,
 		Note: fmt.Sprintf("The %d with the oldest unfinished records; logd cursor list and logd queue list show all. "+
-			"Retention took the skipped records unfinished. A follower knows neither records in flight nor waiting workers.", ConsumersShown),
+			"Retention removed the skipped records before they were finished. A follower knows neither records in flight nor waiting workers.", ConsumersShown),
 		Columns: []Column{
 			{Name: "Name"}, {Name: "Topic"}, {Name: "Kind"}, {Name: "Lag in records", Numeric: true}, {Name: "Lag in time", Numeric: true},
 			{Name: "In flight", Numeric: true}, {Name: "Waiting", Numeric: true}, {Name: "Dead letters", Numeric: true}, {Name: "Skipped", Numeric: true},
