@@ -5,8 +5,8 @@
 // node, and outlive that node.
 //
 // Invariant: the offsets that a stream delivers are consecutive, whichever nodes the records
-// come from, and no read shows a client an older log than its session has seen. DESIGN.md has
-// the rest.
+// come from, and no read shows a client an older log than its session has seen. ../DESIGN.md numbers
+// all invariants, and DESIGN.md explains the design.
 //
 // The package forward makes one Service and registers it with the clients' gRPC server.
 package consume

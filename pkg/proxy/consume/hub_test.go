@@ -98,7 +98,7 @@ func until(t *testing.T, p *forwardtest.Proxy, metric string, want float64) {
 }
 
 // Any number of tails at one place cost the cluster one fetch. When the last tail has left,
-// there is none. (DESIGN.md R3)
+// there is none. (../DESIGN.md X30)
 func TestTailsShareOneFetch(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
@@ -210,7 +210,7 @@ func TestTailsMeet(t *testing.T) {
 
 // A tail that does not read falls behind, delays no other tail and holds little memory. When it
 // reads again it gets every record, by a fetch of its own, and shares one again at the end.
-// (DESIGN.md R3, R5)
+// (../DESIGN.md X30, X32)
 func TestSlowTailGoesOnAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
@@ -277,7 +277,7 @@ func TestDeafTailsAskForNothing(t *testing.T) {
 }
 
 // If the node of a shared fetch fails, the fetch goes on at another node, once for all tails. A
-// node that does not continue at the cursor ends all of them with an error. (DESIGN.md R1)
+// node that does not continue at the cursor ends all of them with an error. (../DESIGN.md X27)
 func TestSharedFetchResumes(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
@@ -468,8 +468,8 @@ func TestDeliveredRecordsAreGone(t *testing.T) {
 }
 
 // Streams come, go, and read slowly and fast while nodes fail, with hardly any room for shared
-// records. Each gets exactly its records, and no fetch or memory is left in the end. (DESIGN.md
-// R1, R3)
+// records. Each gets exactly its records, and no fetch or memory is left in the end. (../DESIGN.md
+// X27, X30)
 func TestTailsComeAndGo(t *testing.T) {
 	ids := []string{"a", "b", "c"}
 	c := forwardtest.NewCluster(t, ids...)

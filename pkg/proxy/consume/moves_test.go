@@ -28,7 +28,7 @@ func byWho(cfg *forward.Config) {
 
 // Streams that share a fetch and streams that do not move a thousand times, for every reason
 // there is. There is no gap, no duplicate and no error, and no move takes longer than the stall
-// timeout and a retry. (DESIGN.md R1; P8) In virtual time.
+// timeout and a retry. (../DESIGN.md X27; P8) In virtual time.
 func TestThousandMoves(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

@@ -12,7 +12,7 @@ import (
 )
 
 // Tails that left a follower return when it is back, whether it was silent for a second or out
-// of the table. They also spread over a new follower. (DESIGN.md R4)
+// of the table. They also spread over a new follower. (../DESIGN.md X31)
 func TestTailsSpreadAgain(t *testing.T) {
 	const tails = 60
 	synctest.Test(t, func(t *testing.T) {

@@ -40,7 +40,7 @@ func TestConsumeStream(t *testing.T) {
 	})
 }
 
-// A stream outlives its nodes, at each point of a batch. (DESIGN.md R1; P8)
+// A stream outlives its nodes, at each point of a batch. (../DESIGN.md X27; P8)
 func TestConsumeStreamResumes(t *testing.T) {
 	for name, hurt := range map[string]func(n *forwardtest.Node){
 		"the node dies":         func(n *forwardtest.Node) { n.Kill() },

@@ -181,7 +181,7 @@ func TestReadsOfWrongTopicsAreRefused(t *testing.T) {
 	})
 }
 
-// The name returns while the node of the old streams hangs. (DESIGN.md R7)
+// The name returns while the node of the old streams hangs. (../DESIGN.md X27)
 func TestStreamStaysWithItsTopic(t *testing.T) {
 	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
 		w.CreateTopic("orders")

@@ -16,7 +16,7 @@ import (
 
 // The waiting records of a stream do not expire while a batch with earlier ones is being built.
 // Otherwise the client would hear that the earlier ones were not sent either, and then they
-// would be appended. (DESIGN.md F12)
+// would be appended. (../DESIGN.md X21)
 func TestNothingExpiresBehindABatchInTheMaking(t *testing.T) {
 	a := undriven(t, Config{})
 	a.svc.relay.HoldTimeout = time.Nanosecond
@@ -54,7 +54,7 @@ func TestNothingExpiresBehindABatchInTheMaking(t *testing.T) {
 }
 
 // A leader that was idle for long is not late with a batch that is still being built. Otherwise
-// its stream would end and be opened again for nothing. (DESIGN.md F13)
+// its stream would end and be opened again for nothing. (../DESIGN.md X22)
 func TestNobodyIsLateWithABatchInTheMaking(t *testing.T) {
 	a := undriven(t, Config{})
 	a.lastAck = a.svc.now() - 2*int64(a.svc.cfg.AckTimeout)
@@ -79,7 +79,7 @@ type named struct {
 func (n named) ID() string { return n.id }
 
 // If no batch is in flight, the goroutine that queues a record sends it. A call that waits
-// alone then does not wait for the sender to wake up. (DESIGN.md F7)
+// alone then does not wait for the sender to wake up. (../DESIGN.md X16)
 func TestALoneCallIsSentByItsOwn(t *testing.T) {
 	a := undriven(t, Config{})
 	ctx, cancel := context.WithCancelCause(t.Context())

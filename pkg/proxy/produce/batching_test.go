@@ -15,7 +15,7 @@ import (
 
 // Two batches in flight keep a leader busy. The records behind them are sent together when one
 // has its outcome. They are sent sooner if they make a batch that is worth it and the window
-// has room. A record with a request id travels alone, beside them. (DESIGN.md F7)
+// has room. A record with a request id travels alone, beside them. (../DESIGN.md X16)
 func TestSmallBatchesAreTwoAtATime(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")

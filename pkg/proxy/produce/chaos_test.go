@@ -53,7 +53,7 @@ func requireOnce(t *testing.T, c *forwardtest.Cluster, a *acks) {
 
 // 1,000 producers, half unary and half streams, work through 20 changes of leader of every
 // kind. No client sees an error, every record is in the log once, and each client's records are
-// in its order. (DESIGN.md F1–F4; P3, P7)
+// in its order. (../DESIGN.md X10–X13; P3, P7)
 func TestManyProducersThroughLeaderChanges(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

@@ -8,7 +8,7 @@
 //
 // Invariant: a record that a client was told is appended is in the log once, at the offset
 // told. A record of unknown outcome is never sent again under another sequence number.
-// DESIGN.md has the rest, numbered.
+// ../DESIGN.md numbers all invariants, and DESIGN.md explains the design.
 //
 // The package forward makes one Service and registers it with the clients' gRPC server.
 package produce

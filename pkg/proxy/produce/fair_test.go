@@ -70,7 +70,7 @@ func awaitHeld(t *testing.T, p *forwardtest.Proxy, n int) {
 }
 
 // However much others have queued, a light client's record is in the next batch. If the window
-// has room, it is sent at once, and heavy clients leave three places. (DESIGN.md F8)
+// has room, it is sent at once, and heavy clients leave three places. (../DESIGN.md X17)
 func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
@@ -128,7 +128,7 @@ func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
 }
 
 // Every client gets the same number of bytes in each batch for as long as it has waiting
-// records, whatever their size and number. (DESIGN.md F8)
+// records, whatever their size and number. (../DESIGN.md X17)
 func TestABatchIsSharedEvenly(t *testing.T) {
 	const batch, each = 32 << 10, 240 << 10
 	c := forwardtest.NewCluster(t, "a")
@@ -199,7 +199,7 @@ func TestAFloodOfRequestIDs(t *testing.T) {
 }
 
 // A client may hold as much as is free, so no client can take the room of all others.
-// (DESIGN.md F10)
+// (../DESIGN.md X19)
 func TestAClientHoldsItsShare(t *testing.T) {
 	for name, tc := range map[string]struct {
 		edit func(*forward.Config)
@@ -256,7 +256,7 @@ func TestAClientHoldsItsShare(t *testing.T) {
 }
 
 // Streams can be made to wait, so they leave half of the bounds to unary calls, which cannot.
-// (DESIGN.md F10)
+// (../DESIGN.md X19)
 func TestStreamsLeaveRoomForCalls(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { patient(cfg); cfg.Produce.HoldRecords = 24 })
@@ -289,7 +289,7 @@ func TestStreamsLeaveRoomForCalls(t *testing.T) {
 
 // Beside a light client batches are small, since its next record waits for all that are in
 // flight. A client that is alone again, or beside clients that hold as much, gets large ones.
-// (DESIGN.md F8)
+// (../DESIGN.md X17)
 func TestBatchesAreSmallBesideLightClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")

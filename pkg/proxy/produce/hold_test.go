@@ -105,7 +105,7 @@ func TestHoldEnds(t *testing.T) {
 }
 
 // The records of all clients together are bounded, and a client that finds no room is told when
-// to come again. A client that leaves frees its places at once. (DESIGN.md F9, F11)
+// to come again. A client that leaves frees its places at once. (../DESIGN.md X18, X20)
 func TestHoldIsBounded(t *testing.T) {
 	for name, tc := range map[string]struct {
 		edit func(*forward.Config)

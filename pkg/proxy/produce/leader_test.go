@@ -19,7 +19,7 @@ import (
 )
 
 // A leader that dies at any point of a batch's life costs a pause, but no record and no
-// duplicate. (DESIGN.md F1, F2)
+// duplicate. (../DESIGN.md X10, X11)
 func TestLeaderDeath(t *testing.T) {
 	for name, tc := range map[string]func(c *forwardtest.Cluster, n *forwardtest.Node){
 		"before the batch is sent": func(c *forwardtest.Cluster, n *forwardtest.Node) { n.Kill(); c.Elect("b") },

@@ -38,8 +38,8 @@ func requireOrder(t *testing.T, c *forwardtest.Cluster) int {
 
 // The leader dies under 1,000 clients, half unary and half streams that send as fast as they
 // can, and there is none for five seconds. No client sees an error, the held records stay
-// within the bounds, and each client's records are in the log once and in its order. (DESIGN.md
-// F1, F4, F9; P3, P7)
+// within the bounds, and each client's records are in the log once and in its order. (../DESIGN.md
+// X10, X13, X18; P3, P7)
 func TestLeaderlessUnderAThousandClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const (

@@ -21,7 +21,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// If no batch is in flight, a record is sent at once: no virtual time passes. (DESIGN.md F7)
+// If no batch is in flight, a record is sent at once: no virtual time passes. (../DESIGN.md X16)
 func TestNothingWaitsForCompany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
@@ -37,8 +37,8 @@ func TestNothingWaitsForCompany(t *testing.T) {
 	})
 }
 
-// A produce waits exactly as long as it should, and then gets the right error. (DESIGN.md F9,
-// F12)
+// A produce waits exactly as long as it should, and then gets the right error. (../DESIGN.md X18,
+// X21)
 func TestHoldTimes(t *testing.T) {
 	const step = 5 * time.Millisecond // between two looks
 	for name, tc := range map[string]struct {
@@ -98,7 +98,7 @@ func TestHoldTimes(t *testing.T) {
 
 // A retry of an append stream costs a token that all principals share, and waits a second
 // without one. So a leader that refuses a thousand principals is not asked a thousand times as
-// often. No principal is left out. (DESIGN.md F13)
+// often. No principal is left out. (../DESIGN.md X22)
 func TestAppendStreamsAreBudgeted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const principals = 200
@@ -146,7 +146,7 @@ func TestAppendStreamsAreBudgeted(t *testing.T) {
 
 // When a stream's client leaves, its waiting records are released at once. The records that
 // were sent are sent again, with the same bytes, until their outcome is known. Later records
-// have other numbers. (DESIGN.md F2, F11)
+// have other numbers. (../DESIGN.md X11, X20)
 func TestAStreamThatLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
@@ -183,7 +183,7 @@ func TestAStreamThatLeaves(t *testing.T) {
 }
 
 // A stream waits for room as long as a produce is held. Then its client is told that there was
-// none, and when to come again. (DESIGN.md F12)
+// none, and when to come again. (../DESIGN.md X21)
 func TestAStreamThatFindsNoRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")

@@ -25,8 +25,8 @@ import (
 
 // TestProduceSim runs clients of every kind and leaders that fail in every way, in virtual time
 // and from many seeds. What a client was told is true, each record is in the log at most once,
-// and a client's records are in its order. PRODUCE_SEED repeats one seed. (DESIGN.md F1–F5,
-// F12)
+// and a client's records are in its order. PRODUCE_SEED repeats one seed. (../DESIGN.md X10–X14,
+// X21)
 func TestProduceSim(t *testing.T) {
 	sum := fromSeeds(t, simulate)
 	for _, what := range []string{"acknowledged", string(apierr.ReasonNotSent), string(apierr.ReasonOutcomeUnknown), string(apierr.ReasonRequestIDReused), "resent", "duplicates"} {

@@ -71,7 +71,7 @@ func newAddr() addr { return addr{&net.TCPAddr{}} }
 func (a *appender) client(from net.Addr) *client { return a.clients[from] }
 
 // Beside a heavy client, light clients have places in the window for themselves. They take
-// turns there, whichever came first and with however much. (DESIGN.md F8)
+// turns there, whichever came first and with however much. (../DESIGN.md X17)
 func TestLightClientsTakeTurns(t *testing.T) {
 	a := undriven(t, Config{BatchBytes: 4 << 10})
 	heavy, many, one := newAddr(), newAddr(), newAddr()
@@ -94,7 +94,7 @@ func TestLightClientsTakeTurns(t *testing.T) {
 	require.GreaterOrEqual(t, got[a.client(many)], 2)
 }
 
-// If no client holds much, none is light, and two batches in flight are enough. (DESIGN.md F7)
+// If no client holds much, none is light, and two batches in flight are enough. (../DESIGN.md X16)
 func TestNobodyIsLightBesideLittle(t *testing.T) {
 	a := undriven(t, Config{BatchBytes: 0})
 	heavy, light := newAddr(), newAddr()
@@ -189,7 +189,7 @@ func TestPeak(t *testing.T) {
 }
 
 // Clients that each wait for an answer make batches of half of them, and not one of the first
-// that comes back. A few clients do not wait for each other. (DESIGN.md F7)
+// that comes back. A few clients do not wait for each other. (../DESIGN.md X16)
 func TestACrowdGathers(t *testing.T) {
 	a := undriven(t, Config{BatchBytes: 0})
 	from := newAddr()

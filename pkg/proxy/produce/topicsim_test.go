@@ -23,7 +23,7 @@ import (
 )
 
 // TestTopicsSim is TestProduceSim over five topics, with conditions, batches, repeated request ids
-// and a right that comes and goes. (DESIGN.md F1–F5, F12, F14–F16)
+// and a right that comes and goes. (../DESIGN.md X10–X14, X21, X23–X25)
 func TestTopicsSim(t *testing.T) {
 	sum := fromSeeds(t, func(t *testing.T, seed uint64, sum map[string]int) {
 		if err := simulateTopics(t, seed, sum, false); err != nil {
