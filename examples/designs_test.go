@@ -21,14 +21,14 @@ var designs = []struct {
 }{
 	{"pkg/commitlog/DESIGN.md", []string{"pkg/commitlog", "test/crash"}, true},
 	{"pkg/replica/DESIGN.md", []string{"pkg/replica", "pkg/replica/*", "pkg/raftstore"}, true},
-	{"pkg/proxy/DESIGN.md", []string{"pkg/proxy"}, false},
-	{"pkg/proxy/produce/DESIGN.md", []string{"pkg/proxy/produce"}, false},
-	{"pkg/proxy/consume/DESIGN.md", []string{"pkg/proxy/consume"}, false},
+	{"pkg/proxy/DESIGN.md", []string{"pkg/proxy", "pkg/proxy/*"}, false},
+	{"pkg/proxy/produce/DESIGN.md", nil, false},
+	{"pkg/proxy/consume/DESIGN.md", nil, false},
 }
 
 var (
-	invariant  = regexp.MustCompile(`(?m)^- \*\*([FIR][0-9]+)\b`)
-	citation   = regexp.MustCompile(`\b[FIR][0-9]+\b`)
+	invariant  = regexp.MustCompile(`(?m)^- \*\*([FIRX][0-9]{1,2})\b`)
+	citation   = regexp.MustCompile(`\b[FIRX][0-9]{1,2}\b`)
 	testName   = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z][A-Za-z0-9_]*`)
 	commentary = regexp.MustCompile(`//.*`)
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// I13: sessions hold while followers lag, which is when a session could be shown less than it has already seen.
+// X28: sessions hold while followers lag, which is when a session could be shown less than it has already seen.
 // Followers are stopped in turns. Then one is stopped, records are acknowledged without it, and the leader is
 // killed. Until there is a new leader, the lagging follower is one of the two nodes that answer. Just before
 // that a proxy is killed too, so it forgets all sessions. Half of the clients use only one proxy, and the
