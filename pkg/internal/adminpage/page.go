@@ -113,8 +113,8 @@ func noListing(next http.Handler) http.Handler {
 	})
 }
 
-// shown is the data for the template.
-type shown struct {
+// templateData is the data for the template.
+type templateData struct {
 	*View
 	Main   []Table        // the first table of the View
 	More   []Table        // the other tables, further down
@@ -125,7 +125,7 @@ type shown struct {
 }
 
 func (p *Page) page(w http.ResponseWriter, _ *http.Request) {
-	s := shown{View: p.cfg.View(), Tail: p.cfg.Tail != nil, NoTail: p.cfg.NoTail}
+	s := templateData{View: p.cfg.View(), Tail: p.cfg.Tail != nil, NoTail: p.cfg.NoTail}
 	first := min(1, len(s.Tables))
 	s.Main, s.More = s.Tables[:first], s.Tables[first:]
 	for _, e := range p.cfg.Events.Last(eventsShown) {

@@ -40,8 +40,8 @@ type Record struct {
 	Headers int // the number of headers
 }
 
-// tailed is a Record as the stream contains it.
-type tailed struct {
+// tailRecord is a Record as the stream contains it.
+type tailRecord struct {
 	Offset  uint64    `json:"offset"`
 	Time    time.Time `json:"time"`
 	Key     *content  `json:"key,omitempty"`
@@ -190,7 +190,7 @@ func (t *tailer) next(ctx context.Context) (b []byte, err error) {
 			t.rests = time.Now().Add(tailRest)
 			return message(b, "trouble", 0, map[string]string{"text": rerr.Error()})
 		default:
-			shown := tailed{Offset: rec.Offset, Time: rec.Time, Value: contentOf(rec.Value), Headers: rec.Headers}
+			shown := tailRecord{Offset: rec.Offset, Time: rec.Time, Value: contentOf(rec.Value), Headers: rec.Headers}
 			if len(rec.Key) > 0 {
 				key := contentOf(rec.Key)
 				shown.Key = &key

@@ -25,7 +25,7 @@ var may = deptest.May{
 	{Package: "config", Imports: []string{"pkg/record"}},
 
 	{Package: "pkg/api/..."},
-	{Package: "pkg/apierr", Imports: []string{"pkg/api/..."}},
+	{Package: "pkg/apierr", Imports: []string{"pkg/api/...", "pkg/record"}},
 	{Package: "pkg/client/...", Imports: []string{"pkg/client/...", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record"}},
 
 	{Package: "pkg/record"},
@@ -86,7 +86,7 @@ var may = deptest.May{
 	{Package: "pkg/balance/...", Imports: []string{"pkg/balance"}},
 	{Package: "pkg/proxy/route", Imports: []string{"pkg/balance", "pkg/discovery"}},
 	{Package: "pkg/proxy/upstream", Imports: []string{"pkg/proxy/route", "pkg/discovery"}},
-	{Package: "pkg/proxy/control", Imports: []string{"pkg/proxy/route", "pkg/proxy/upstream", "pkg/discovery", "pkg/balance", "pkg/apierr", "pkg/api/..."}},
+	{Package: "pkg/proxy/control", Imports: []string{"pkg/proxy/route", "pkg/proxy/upstream", "pkg/discovery", "pkg/balance", "pkg/apierr", "pkg/api/...", "pkg/record"}},
 	{Package: "pkg/proxy/relay", Imports: []string{"pkg/proxy/route", "pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/session", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/produce", Imports: []string{"pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},

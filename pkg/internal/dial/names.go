@@ -60,15 +60,15 @@ type Names struct {
 
 // host is what is known about a name. It is guarded by the mu of Names.
 type host struct {
-	used   uint64       // value of Names.uses at the last use
-	answer []netip.Addr // the result of the newest successful lookup; never changed in place
-	hint   netip.Addr   // see Names.Hint; the zero value: none
-	newer  bool         // hint came after answer
-	now    *pending     // the current lookup; may be nil
+	used   uint64         // value of Names.uses at the last use
+	answer []netip.Addr   // the result of the newest successful lookup; never changed in place
+	hint   netip.Addr     // see Names.Hint; the zero value: none
+	newer  bool           // hint came after answer
+	now    *pendingLookup // the current lookup; may be nil
 }
 
-// pending is a lookup in progress. Its results are written before done is closed.
-type pending struct {
+// pendingLookup is a lookup in progress. Its results are written before done is closed.
+type pendingLookup struct {
 	began  time.Time
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -152,7 +152,7 @@ func unanswered(ctx context.Context, name string) error {
 
 // look starts a lookup of a name, unless there is one in progress. It also returns the remembered
 // addresses, the most likely first.
-func (n *Names) look(name string) (_ *pending, known []netip.Addr) {
+func (n *Names) look(name string) (_ *pendingLookup, known []netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h := n.host(name)
@@ -207,9 +207,9 @@ func (n *Names) forget() {
 }
 
 // begin starts a lookup of name for h. The caller holds mu.
-func (n *Names) begin(name string, h *host) *pending {
+func (n *Names) begin(name string, h *host) *pendingLookup {
 	ctx, cancel := context.WithTimeoutCause(n.ctx, lookupIn, fmt.Errorf("no answer in %s", lookupIn))
-	l := &pending{began: time.Now(), cancel: cancel, done: make(chan struct{})}
+	l := &pendingLookup{began: time.Now(), cancel: cancel, done: make(chan struct{})}
 	if n.closed {
 		cancel()
 		l.err = ErrClosed

@@ -29,16 +29,16 @@ func Certificate(path string, t config.TLS, want Holder) (*tlsconf.Source, confi
 	add := func(setting, format string, args ...any) {
 		found = append(found, config.Finding{Path: setting, Err: fmt.Errorf(format, args...)})
 	}
-	who := source.Identity()
-	if want.Role != "" && who.Role != want.Role {
+	identity := source.Identity()
+	if want.Role != "" && identity.Role != want.Role {
 		add(path+".cert_file", "%s is the certificate of %s, with role %s; role %s is needed here (logd tls cert create -role %s)",
-			t.CertFile, who.Name, who.Role, want.Role, want.Role)
+			t.CertFile, identity.Name, identity.Role, want.Role, want.Role)
 	}
-	if want.Name != "" && who.Name != want.Name {
-		add("name", "%q, but %s is the certificate of %q", want.Name, t.CertFile, who.Name)
+	if want.Name != "" && identity.Name != want.Name {
+		add("name", "%q, but %s is the certificate of %q", want.Name, t.CertFile, identity.Name)
 	}
-	if want.Cluster != "" && who.Cluster != want.Cluster {
-		add("cluster", "%q, but %s is a certificate of cluster %q", want.Cluster, t.CertFile, who.Cluster)
+	if want.Cluster != "" && identity.Cluster != want.Cluster {
+		add("cluster", "%q, but %s is a certificate of cluster %q", want.Cluster, t.CertFile, identity.Cluster)
 	}
 	if len(found) > 0 {
 		return nil, found

@@ -94,16 +94,16 @@ type Door struct {
 // Credentials returns the credentials for a gRPC server behind a Listener. They use inner for the
 // handshake, and then keep the connection if the gate of the door admits it.
 func Credentials(inner credentials.TransportCredentials, door Door) credentials.TransportCredentials {
-	return &gated{inner, door}
+	return &gatedCredentials{inner, door}
 }
 
-type gated struct {
+type gatedCredentials struct {
 	credentials.TransportCredentials
 	door Door
 }
 
 // ServerHandshake does the handshake. If it returns an error, gRPC closes the connection.
-func (g *gated) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (g *gatedCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := g.handshake(raw)
 	if err != nil {
 		if g.door.Failed != nil {
@@ -112,11 +112,11 @@ func (g *gated) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, e
 		return nil, nil, err
 	}
 	if c, ok := raw.(*Conn); ok {
-		var who string
+		var client string
 		if g.door.Who != nil {
-			who = g.door.Who(info)
+			client = g.door.Who(info)
 		}
-		if err := c.KeepFor(g.door.Gate, who); err != nil {
+		if err := c.KeepFor(g.door.Gate, client); err != nil {
 			var full *FullError
 			if errors.As(err, &full) && g.door.Refused != nil {
 				g.door.Refused(full)
@@ -127,7 +127,7 @@ func (g *gated) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, e
 	return conn, Held{AuthInfo: info, Conn: raw}, nil
 }
 
-func (g *gated) handshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (g *gatedCredentials) handshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if g.door.Turns == nil {
 		return g.TransportCredentials.ServerHandshake(raw)
 	}
@@ -142,8 +142,8 @@ type Held struct {
 	Conn                 net.Conn // to close it ends every call on it
 }
 
-func (g *gated) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (g *gatedCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("these credentials are only for servers")
 }
 
-func (g *gated) Clone() credentials.TransportCredentials { return g }
+func (g *gatedCredentials) Clone() credentials.TransportCredentials { return g }

@@ -26,10 +26,10 @@ func NewNewest(most int, closed func()) *Newest {
 // Conn is a connection of a Newest.
 type Conn struct {
 	net.Conn
-	of    *Newest
-	place *list.Element // its element of of.age; nil after it left; guarded by of.mu
-	gate  *Gate         // the gate that counts it; nil before Keep and after Close; guarded by of.mu
-	who   string        // its client; guarded by of.mu
+	of     *Newest
+	place  *list.Element // its element of of.age; nil after it left; guarded by of.mu
+	gate   *Gate         // the gate that counts it; nil before Keep and after Close; guarded by of.mu
+	client string        // its client; guarded by of.mu
 
 	strikes int       // strikes at the time counted; guarded by of.mu
 	counted time.Time // guarded by of.mu
@@ -70,18 +70,18 @@ func (n *Newest) Len() int {
 // already, or a *FullError. The caller then closes it.
 func (c *Conn) Keep(g *Gate) error { return c.KeepFor(g, "") }
 
-// KeepFor is Keep for a connection of the client who.
-func (c *Conn) KeepFor(g *Gate, who string) error {
+// KeepFor is Keep for a connection of the given client.
+func (c *Conn) KeepFor(g *Gate, client string) error {
 	c.of.mu.Lock()
 	defer c.of.mu.Unlock()
 	if c.place == nil {
 		return net.ErrClosed
 	}
 	if g != nil {
-		if err := g.Enter(who); err != nil {
+		if err := g.Enter(client); err != nil {
 			return err
 		}
-		c.gate, c.who = g, who
+		c.gate, c.client = g, client
 	}
 	c.of.age.Remove(c.place)
 	c.place = nil
@@ -112,7 +112,7 @@ func (c *Conn) Close() error {
 		c.place = nil
 	}
 	if c.gate != nil {
-		c.gate.Leave(c.who)
+		c.gate.Leave(c.client)
 		c.gate = nil
 	}
 	c.of.mu.Unlock()

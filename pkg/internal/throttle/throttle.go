@@ -345,14 +345,14 @@ func (t *Throttle) sweep(now time.Time) bool {
 	t.swept = now
 	before := len(t.accounts)
 	for name, a := range t.accounts {
-		if now.Sub(a.used) >= idleAfter && full(a.produce, now) && full(a.consume, now) && full(a.requests, now) {
+		if now.Sub(a.used) >= idleAfter && isFull(a.produce, now) && isFull(a.consume, now) && isFull(a.requests, now) {
 			delete(t.accounts, name)
 		}
 	}
 	return len(t.accounts) < before
 }
 
-func full(l *rate.Limiter, now time.Time) bool {
+func isFull(l *rate.Limiter, now time.Time) bool {
 	return l == nil || l.TokensAt(now) >= float64(l.Burst())
 }
 
