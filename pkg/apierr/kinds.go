@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/protoadapt"
 	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // NotLeader refuses a call that only the leader serves. It names the leader that the node knows. Leader and
@@ -168,14 +170,11 @@ type RequestIDReused struct {
 	UnderWay bool   // the other record is not in the log yet and may never be; Offset is 0
 }
 
-// requestID is the metadata key of a request id.
-const requestID = "logd-request-id"
-
 func (e RequestIDReused) Error() string {
 	if e.UnderWay {
-		return requestID + ": another record with this id is under way; an id is for one record"
+		return record.MetadataRequestID + ": another record with this id is under way; an id is for one record"
 	}
-	return fmt.Sprintf("%s: the record at offset %d has this id, with another value, key or headers; an id is for one record", requestID, e.Offset)
+	return fmt.Sprintf("%s: the record at offset %d has this id, with another value, key or headers; an id is for one record", record.MetadataRequestID, e.Offset)
 }
 
 // GRPCStatus is the value on the wire.
@@ -192,7 +191,7 @@ func (e RequestIDReused) AsInvalid() error {
 }
 
 func (e RequestIDReused) metadata() map[string]string {
-	md := map[string]string{KeyField: requestID}
+	md := map[string]string{KeyField: record.MetadataRequestID}
 	if !e.UnderWay {
 		md[KeyOffset] = num(e.Offset)
 	}
