@@ -8,8 +8,8 @@ type Leader struct{}
 func (Leader) Name() string { return NameLeader }
 
 // Build implements Policy.
-func (Leader) Build([]Candidate) Picker { return nobody{} }
+func (Leader) Build([]Candidate) Picker { return emptyPicker{} }
 
-type nobody struct{}
+type emptyPicker struct{}
 
-func (nobody) Pick(string, func(string) bool) (int, bool) { return 0, false }
+func (emptyPicker) Pick(string, func(string) bool) (int, bool) { return 0, false }
