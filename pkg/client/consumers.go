@@ -26,13 +26,13 @@ func (c *Client) Queues(ctx context.Context, topic string) ([]*logv1.Queue, erro
 	})
 }
 
-// listed is a cursor or a queue in a list.
-type listed interface {
+// listItem is a cursor or a queue in a list.
+type listItem interface {
 	GetTopic() string
 	GetName() string
 }
 
-func allPages[T listed](topic string, list func(*logv1.ListConsumersRequest) (_ []T, more bool, _ error)) (all []T, _ error) {
+func allPages[T listItem](topic string, list func(*logv1.ListConsumersRequest) (_ []T, more bool, _ error)) (all []T, _ error) {
 	var last T
 	for ; ; last = all[len(all)-1] {
 		page, more, err := list(&logv1.ListConsumersRequest{Topic: topic, AfterTopic: last.GetTopic(), AfterName: last.GetName()})

@@ -10,6 +10,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 // Cursor is a bookmark in a topic, which the cluster keeps for a program that handles one record after
@@ -37,7 +38,7 @@ func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*lo
 // repeats the call after transient errors until ctx ends. After a rewind or a takeover it fails with
 // CURSOR_MOVED.
 func (c *Cursor) Commit(ctx context.Context, done string) error {
-	_, err := repeat(ctx, isTransient, func(ctx context.Context) (*logv1.CommitResponse, error) {
+	_, err := repeat(ctx, canRepeatCall, func(ctx context.Context) (*logv1.CommitResponse, error) {
 		return c.client.topics.Commit(ctx, &logv1.CommitRequest{Topic: c.topic, Cursor: c.name, Done: done})
 	})
 	return err
@@ -84,7 +85,7 @@ func waitsAfter(done string) func(error) bool {
 	if done == "" {
 		return isWorthWaiting
 	}
-	return isTransient
+	return canRepeatCall
 }
 
 // deliver calls fn if res has a record. If it has none, skipped carries its count of skipped records
@@ -117,7 +118,7 @@ func isMoved(err error) bool { return apierr.ReasonOf(err) == apierr.ReasonCurso
 
 // checkExists fails if the cursor was deleted. A loop that went on would create it, and repeat the whole topic.
 func (c *Cursor) checkExists(ctx context.Context) error {
-	_, err := repeat(ctx, isTransient, c.Describe)
+	_, err := repeat(ctx, canRepeatCall, c.Describe)
 	return cmp.Or(ctx.Err(), err)
 }
 
@@ -153,7 +154,7 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 		case own != nil, !waitsAfter(done)(err):
 			return cmp.Or(own, ctx.Err(), err)
 		}
-		if info, _ := apierr.From(err); !rest(ctx, max(pause, info.RetryAfter())) {
+		if info, _ := apierr.From(err); wait.Sleep(ctx, max(pause, info.RetryAfter())) != nil {
 			return ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -21,18 +22,6 @@ const (
 	pauseLeast = 100 * time.Millisecond
 	pauseMost  = time.Second
 )
-
-// rest waits for d. It returns false if ctx ends first.
-func rest(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // RefusedByTLS reports whether a call failed because one side rejects the other's certificate, or does
 // not speak TLS. Another attempt would fail the same way.
@@ -46,8 +35,8 @@ func isBroken(err error) bool {
 	return errors.Is(err, io.ErrUnexpectedEOF) || apierr.Unreached(err) && !RefusedByTLS(err)
 }
 
-// passes reports whether err is transient, so that a reader may try again.
-func passes(err error) bool {
+// isTransient reports whether err may go away on retry.
+func isTransient(err error) bool {
 	switch apierr.ReasonOf(err) {
 	case apierr.ReasonDraining, apierr.ReasonNotRead, apierr.ReasonBehind, apierr.ReasonNotLeader, apierr.ReasonOverloaded:
 		return true
@@ -90,9 +79,9 @@ func (t *Topic) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) 
 			return own
 		case errors.As(info.Err(), &invalid) && invalid.Field == record.MetadataPosition:
 			return fmt.Errorf("the log that was followed is not there any more: %s", invalid.Why)
-		case !passes(err):
+		case !isTransient(err):
 			return err
-		case !rest(ctx, max(pause, info.RetryAfter())):
+		case wait.Sleep(ctx, max(pause, info.RetryAfter())) != nil:
 			return ctx.Err()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -90,7 +91,7 @@ func once[T any](ctx context.Context, requestID string, produce func(context.Con
 		if info.Reason == apierr.ReasonOutcomeUnknown || !apierr.Answered(err) && !RefusedByTLS(err) {
 			unknown = err
 		}
-		if !repeatable(err) || !rest(ctx, max(pause, info.RetryAfter())) {
+		if !canRepeatProduce(err) || wait.Sleep(ctx, max(pause, info.RetryAfter())) != nil {
 			return res, cmp.Or(unknown, err)
 		}
 	}
@@ -110,8 +111,8 @@ func isInputGone(info apierr.Info) bool {
 	return info.Reason == apierr.ReasonAlreadyDone || info.Reason == apierr.ReasonCursorMoved || info.Reason == apierr.ReasonQueueNotFound
 }
 
-// repeatable returns whether a produce with a request id may succeed if it is sent again.
-func repeatable(err error) bool {
+// canRepeatProduce returns whether a produce with a request id may succeed if it is sent again.
+func canRepeatProduce(err error) bool {
 	switch apierr.ReasonOf(err) {
 	case apierr.ReasonOutcomeUnknown, apierr.ReasonNotSent, apierr.ReasonOverloaded, apierr.ReasonDraining, apierr.ReasonNotLeader:
 		return true

@@ -50,7 +50,7 @@ func (q *Queue) Ack(ctx context.Context, receipts ...string) ([]logv1.AckResult,
 // AckAndReceive is Ack, and leases further records in the same call. It never waits for them, whatever opt.Wait
 // is: after an answer without any, call Receive. With a backlog, a worker thus makes one call for each batch.
 func (q *Queue) AckAndReceive(ctx context.Context, opt ReceiveOptions, receipts ...string) (*logv1.AckResponse, error) {
-	return q.send(ctx, isTransient, &logv1.AckRequest{
+	return q.send(ctx, canRepeatCall, &logv1.AckRequest{
 		Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts, NextRecords: max(opt.Max, 1), Worker: cmp.Or(opt.Worker, rand.Text()),
 	})
 }
@@ -75,7 +75,7 @@ func (q *Queue) Extend(ctx context.Context, receipts ...string) ([]logv1.AckResu
 const maxReason = 1024
 
 func (q *Queue) ack(ctx context.Context, req *logv1.AckRequest) ([]logv1.AckResult, error) {
-	res, err := q.send(ctx, isTransient, req)
+	res, err := q.send(ctx, canRepeatCall, req)
 	return res.GetResults(), err
 }
 

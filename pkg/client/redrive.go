@@ -20,17 +20,17 @@ import (
 // The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so each letter goes back exactly
 // once, even if calls are interrupted or overlap. Redrive repeats after transient errors until ctx ends.
 func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error) {
-	if _, err := repeat(ctx, isTransient, q.Describe); err != nil {
+	if _, err := repeat(ctx, canRepeatCall, q.Describe); err != nil {
 		return 0, err
 	}
 	dead := q.client.Topic(q.topic + record.DeadSuffix)
-	letters, err := repeat(ctx, isTransient, dead.Describe)
+	letters, err := repeat(ctx, canRepeatCall, dead.Describe)
 	if err != nil || letters.GetLowest() == letters.GetNext() {
 		return 0, err
 	}
 	cursor, done := dead.Cursor(redriveCursor(q.name)), ""
 	for limit == 0 || sent < limit {
-		res, err := repeat(ctx, isTransient, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return cursor.Next(ctx, done, 0) })
+		res, err := repeat(ctx, canRepeatCall, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return cursor.Next(ctx, done, 0) })
 		if err != nil {
 			return sent, err
 		}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 const (
@@ -18,15 +19,15 @@ const (
 	lastCallTime = 15 * time.Second
 )
 
-// isTransient reports whether a call about a cursor or a queue may succeed if it is repeated.
-func isTransient(err error) bool {
+// canRepeatCall reports whether a call about a cursor or a queue may succeed if it is repeated.
+func canRepeatCall(err error) bool {
 	isLate := status.Code(err) == status.FromContextError(context.DeadlineExceeded).Code()
-	return isLate || passes(err) || repeatable(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
+	return isLate || isTransient(err) || canRepeatProduce(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
 }
 
-// isWorthWaiting is isTransient for loops, which also wait for their topic to be created.
+// isWorthWaiting is canRepeatCall for loops, which also wait for their topic to be created.
 func isWorthWaiting(err error) bool {
-	return isTransient(err) || apierr.ReasonOf(err) == apierr.ReasonTopicNotFound
+	return canRepeatCall(err) || apierr.ReasonOf(err) == apierr.ReasonTopicNotFound
 }
 
 // repeat returns the last result of call, which it repeats while again accepts the error and ctx lasts.
@@ -36,7 +37,7 @@ func repeat[T any](ctx context.Context, again func(error) bool, call func(contex
 		res, err := call(attempt)
 		cancel()
 		info, _ := apierr.From(err)
-		if err == nil || !again(err) || !rest(ctx, max(pause, info.RetryAfter())) {
+		if err == nil || !again(err) || wait.Sleep(ctx, max(pause, info.RetryAfter())) != nil {
 			return res, err
 		}
 	}
@@ -46,7 +47,7 @@ func repeat[T any](ctx context.Context, again func(error) bool, call func(contex
 func outlast(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
-		rest(longer, d)
+		_ = wait.Sleep(longer, d) // fails only if longer is cancelled already
 		cancel()
 	})
 	return longer, func() {

@@ -13,6 +13,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -166,7 +167,7 @@ func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]
 	}
 	ctx, cancel := outlast(ctx, lastCallTime)
 	defer cancel()
-	if _, err := p.queue.send(ctx, p.reporting(isTransient), req); err != nil {
+	if _, err := p.queue.send(ctx, p.reporting(canRepeatCall), req); err != nil {
 		return nil, fmt.Errorf("acknowledging offset %d: %w", j.offset, err)
 	}
 	return nil, nil
@@ -205,7 +206,7 @@ func (p *pool) run(ctx context.Context, j *job, d *logv1.Delivery) error {
 // keepLease extends the lease of j until ctx ends, the record is finished or the lease is lost.
 func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
 	// The upper bound tells a new leader of the lease soon, and covers a queue whose lease is shortened.
-	for rest(ctx, min(max(j.lease/3, 20*time.Millisecond), 10*time.Second)) {
+	for wait.Sleep(ctx, min(max(j.lease/3, 20*time.Millisecond), 10*time.Second)) == nil {
 		receipt := p.receipt(j)
 		switch results, err := p.queue.Extend(ctx, receipt); {
 		case ctx.Err() != nil:
