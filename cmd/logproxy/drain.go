@@ -42,8 +42,8 @@ drain -timeout 0`,
 	}
 }
 
-// drained is the result of the command. State is draining or stopped.
-type drained struct {
+// drainResult is the result of the command. State is draining or stopped.
+type drainResult struct {
 	State string `json:"state"`
 }
 
@@ -52,7 +52,7 @@ func drain(ctx context.Context, env cli.Env, a *cli.Admin, timeout time.Duration
 		return err
 	}
 	if timeout == 0 {
-		return format.Answer(env.Stdout, drained{"draining"}, "The proxy drains.\n")
+		return format.Answer(env.Stdout, drainResult{"draining"}, "The proxy drains.\n")
 	}
 	began := time.Now()
 	p := cli.ShowProgress(env, func() string {
@@ -65,5 +65,5 @@ func drain(ctx context.Context, env cli.Env, a *cli.Admin, timeout time.Duration
 	if err != nil {
 		return err
 	}
-	return format.Answer(env.Stdout, drained{"stopped"}, "The proxy has stopped.\n")
+	return format.Answer(env.Stdout, drainResult{"stopped"}, "The proxy has stopped.\n")
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/proxy"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -241,8 +242,8 @@ func TestStatus(t *testing.T) {
 	st := proxy.Status{
 		ID: "p1", Version: "1.2.3", Ready: true, ClusterID: "c", Term: 7, LeaderID: "n1.00000001", Addrs: proxy.Addrs{Listener: "127.0.0.1:8410"},
 		Nodes: []proxy.NodeStatus{
-			{ID: "n1.00000001", Address: "10.0.0.1:8400", Connection: "READY", Leader: true, Ready: true, Watched: true, Visible: at(9), Lag: at(0), InFlight: 2},
-			{ID: "n2.00000002", Address: "10.0.0.2:8400", Connection: "READY", Readable: true, Ready: true, Watched: true, Visible: at(8), Lag: at(1)},
+			{ID: "n1.00000001", Address: "10.0.0.1:8400", Connection: "READY", Leader: true, Ready: true, Watched: true, Next: new(record.Offset(9)), Lag: at(0), InFlight: 2},
+			{ID: "n2.00000002", Address: "10.0.0.2:8400", Connection: "READY", Readable: true, Ready: true, Watched: true, Next: new(record.Offset(8)), Lag: at(1)},
 			{ID: "n3.00000003", Connection: "TRANSIENT_FAILURE", Problem: "another cluster"},
 			{ID: "n4.00000004", Address: "10.0.0.4:8400", Connection: "TRANSIENT_FAILURE", Ejected: true},
 		},

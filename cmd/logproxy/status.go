@@ -140,32 +140,22 @@ func show(env cli.Env, st proxy.Status) error {
 	}
 	fmt.Fprintln(env.Stdout)
 	end := "NEXT OFFSET"
-	if slices.ContainsFunc(st.Nodes, func(n proxy.NodeStatus) bool { return n.Visible == nil && n.Position != nil }) {
+	if slices.ContainsFunc(st.Nodes, func(n proxy.NodeStatus) bool { return n.Next == nil && n.Position != nil }) {
 		end = "POSITION" // the cluster has topics
 	}
 	rows := cli.NewRows("NODE", "ADDRESS", "ROLE", "CONNECTION", end, "LAG", "IN FLIGHT", "STATE")
 	for _, n := range st.Nodes {
-		rows.Add(n.ID, n.Address, role(n), n.Connection, known(cmp.Or(n.Visible, n.Position)), known(n.Lag), n.InFlight, state(n))
+		rows.Add(n.ID, n.Address, n.Role(), n.Connection, cmp.Or(known(n.Next), known(n.Position)), known(n.Lag), n.InFlight, state(n))
 	}
 	return rows.Write(env.Stdout)
 }
 
 // known returns the cell for a number that may be unknown.
-func known(n *uint64) any {
+func known[T ~uint64](n *T) any {
 	if n == nil {
 		return nil
 	}
-	return *n
-}
-
-func role(n proxy.NodeStatus) string {
-	switch {
-	case n.Leader:
-		return "leader"
-	case n.Readable:
-		return "follower"
-	}
-	return "unused"
+	return uint64(*n)
 }
 
 func state(n proxy.NodeStatus) string {

@@ -25,15 +25,15 @@ const pushback = 250 * time.Millisecond
 // admission bounds the open calls, in total and per client, and refuses new ones while memory is short.
 // Health and reflection calls are exempt: the proxy must always report its state, and they hold nothing.
 type admission struct {
-	gate   *netlimit.Gate
-	waits  *netlimit.Gate // in place of gate for calls that wait for records, so that they leave room for produces and Ack
-	memory *memory        // nil: not watched
-	who    func(context.Context) (string, error)
-	m      *metrics
-	rates  *throttle.Throttle // of each client; nil: none
+	gate        *netlimit.Gate
+	waits       *netlimit.Gate // in place of gate for calls that wait for records, so that they leave room for produces and Ack
+	memory      *memory        // nil: not watched
+	principalOf func(context.Context) (string, error)
+	m           *metrics
+	rates       *throttle.Throttle // of each client; nil: none
 }
 
-func exempt(method string) bool { return strings.HasPrefix(method, "/grpc.") }
+func isExempt(method string) bool { return strings.HasPrefix(method, "/grpc.") }
 
 // early refuses a call while memory is short or the limit of open calls is reached. It runs before any of the
 // call is read, and before the other interceptors. A tap handle would run earlier still. But gRPC does not
@@ -41,9 +41,9 @@ func exempt(method string) bool { return strings.HasPrefix(method, "/grpc.") }
 // operateHeaders).
 func (a *admission) early(method string) error {
 	switch {
-	case exempt(method):
+	case isExempt(method):
 		return nil
-	case a.memory.short():
+	case a.memory.isOverLimit():
 		a.m.refusedCalls.WithLabelValues("memory").Inc()
 	case a.gate.Open() >= a.gate.Most():
 		a.m.refusedCalls.WithLabelValues("all").Inc()
@@ -61,14 +61,14 @@ func (a *admission) earlyStream(srv any, ss grpc.ServerStream, info *grpc.Stream
 	return handler(srv, ss)
 }
 
-// guarded registers services so that their unary methods call early before they read the request. An
+// guardedRegistrar registers services so that their unary methods call early before they read the request. An
 // interceptor would run only after the read.
-type guarded struct {
+type guardedRegistrar struct {
 	grpc.ServiceRegistrar
 	calls *admission
 }
 
-func (g guarded) RegisterService(desc *grpc.ServiceDesc, impl any) {
+func (g guardedRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	d := *desc
 	d.Methods = slices.Clone(d.Methods)
 	for i, m := range d.Methods {
@@ -85,7 +85,7 @@ func (g guarded) RegisterService(desc *grpc.ServiceDesc, impl any) {
 
 // enter counts a call in gate until leave.
 func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (leave func(), err error) {
-	client, err := a.who(ctx)
+	client, err := a.principalOf(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (leave func(
 }
 
 func (a *admission) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if exempt(info.FullMethod) {
+	if isExempt(info.FullMethod) {
 		return handler(ctx, req)
 	}
 	gate := a.gate
@@ -127,7 +127,7 @@ func (a *admission) unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 }
 
 func (a *admission) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if exempt(info.FullMethod) {
+	if isExempt(info.FullMethod) {
 		return handler(srv, ss)
 	}
 	leave, err := a.enter(ss.Context(), a.gate)
@@ -154,7 +154,7 @@ func newMemory(limit uint64) *memory {
 	return &memory{limit: limit}
 }
 
-func (m *memory) short() bool { return m != nil && m.over.Load() }
+func (m *memory) isOverLimit() bool { return m != nil && m.over.Load() }
 
 // look updates over. If the heap exceeds the limit, it collects garbage and measures again, since the excess
 // may be only garbage.

@@ -92,15 +92,15 @@ func (p *Proxy) flush(done <-chan struct{}) {
 	}
 }
 
-// underway counts the calls that a drain waits for.
-type underway struct {
+// openCalls counts the calls that a drain waits for.
+type openCalls struct {
 	calls atomic.Int64
 	none  chan struct{} // capacity 1: signals that calls has dropped to 0
 }
 
-func (u *underway) enter() { u.calls.Add(1) }
+func (u *openCalls) enter() { u.calls.Add(1) }
 
-func (u *underway) leave() {
+func (u *openCalls) leave() {
 	if u.calls.Add(-1) == 0 {
 		select {
 		case u.none <- struct{}{}:
@@ -110,7 +110,7 @@ func (u *underway) leave() {
 }
 
 // wait blocks until no call is open. It returns false if ctx ends or abort is closed first.
-func (u *underway) wait(ctx context.Context, abort <-chan struct{}) bool {
+func (u *openCalls) wait(ctx context.Context, abort <-chan struct{}) bool {
 	for u.calls.Load() > 0 {
 		select {
 		case <-u.none:
@@ -126,13 +126,13 @@ func (u *underway) wait(ctx context.Context, abort <-chan struct{}) bool {
 // endings ends the open streams in a drain. Health and reflection streams would stay for ever, so they end at
 // once. Passed-through calls end when the drain stops waiting. Package forward ends its own streams.
 type endings struct {
-	open                   underway        // excludes the streams that end at once
+	open                   openCalls       // excludes the streams that end at once
 	watchers, passed       context.Context //nolint:containedctx // events, not anybody's request
 	endWatchers, endPassed context.CancelCauseFunc
 }
 
 func newEndings() *endings {
-	e := &endings{open: underway{none: make(chan struct{}, 1)}}
+	e := &endings{open: openCalls{none: make(chan struct{}, 1)}}
 	e.watchers, e.endWatchers = context.WithCancelCause(context.Background())
 	e.passed, e.endPassed = context.WithCancelCause(context.Background())
 	return e
@@ -158,7 +158,7 @@ func (e *endings) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 		case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName:
 			return handler(srv, ss)
 		case logv1.Topics_AckStream_FullMethodName:
-			return handler(srv, repeatable{ss, &e.open})
+			return handler(srv, repeatableStream{ss, &e.open})
 		}
 	}
 	ctx, cancel := context.WithCancelCause(ss.Context())
@@ -178,13 +178,13 @@ type ending struct {
 
 func (e ending) Context() context.Context { return e.ctx }
 
-// repeatable is a stream whose requests the client may repeat, so a drain does not wait until it reads the answers.
-type repeatable struct {
+// repeatableStream is a stream whose requests the client may repeat, so a drain does not wait until it reads the answers.
+type repeatableStream struct {
 	grpc.ServerStream
-	open *underway
+	open *openCalls
 }
 
-func (r repeatable) SendMsg(m any) error {
+func (r repeatableStream) SendMsg(m any) error {
 	r.open.leave()
 	defer r.open.enter()
 	return r.ServerStream.SendMsg(m)

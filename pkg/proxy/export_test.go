@@ -13,7 +13,9 @@ import (
 )
 
 // Accepted wraps lis as Run does.
-func Accepted(lis net.Listener) net.Listener { return accepted{lis, netlimit.NewNewest(8, nil), nil} }
+func Accepted(lis net.Listener) net.Listener {
+	return acceptListener{lis, netlimit.NewNewest(8, nil), nil}
+}
 
 // UpstreamSeries counts one call for each of n nodes, with one node in the table at a time. It returns the
 // number of series after each call.

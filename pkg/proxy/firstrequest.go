@@ -72,7 +72,7 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 			return nil, false, err
 		}
 	}
-	return &again{conn, said.Bytes()}, isGRPC, nil
+	return &replayConn{conn, said.Bytes()}, isGRPC, nil
 }
 
 func isGRPCType(f hpack.HeaderField) bool {

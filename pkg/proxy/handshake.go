@@ -25,7 +25,7 @@ const useHTTPS = "HTTP/1.0 400 Bad Request\r\nContent-Type: application/json\r\n
 	`{"code":"invalid_argument","reason":"INVALID","message":"this listener has TLS: use https://"}` + "\n"
 
 // greeting is the handshake that finds out which protocol a client speaks. It succeeds for gRPC,
-// and returns a *speaksHTTP for the HTTP door.
+// and returns an *httpHandoff for the HTTP door.
 type greeting struct {
 	credentials.TransportCredentials
 	tls     *tls.Config // nil: plaintext
@@ -48,13 +48,13 @@ func (p *Proxy) newGreeting(source *tlsconf.Source) greeting {
 	return g
 }
 
-// speaksHTTP takes a connection out of gRPC's handshake.
-type speaksHTTP struct {
+// httpHandoff takes a connection out of gRPC's handshake.
+type httpHandoff struct {
 	conn   net.Conn
 	caller string // empty without a certificate
 }
 
-func (*speaksHTTP) Error() string { return "the client speaks HTTP, not gRPC" }
+func (*httpHandoff) Error() string { return "the client speaks HTTP, not gRPC" }
 
 // ServerHandshake runs under the deadline that gRPC has set.
 func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -84,12 +84,12 @@ func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	}
 	id, _ := tlsconf.Peer(info.State) // empty without a certificate
 	if id.Name == "" || info.State.NegotiatedProtocol != tlsconf.ALPNgRPC {
-		return nil, nil, &speaksHTTP{secure, id.Name}
+		return nil, nil, &httpHandoff{secure, id.Name}
 	}
 	// Browsers and curl offer both protocols, and so do load balancers that carry gRPC.
 	conn, isGRPC, err := firstRequest(secure, g.streams)
 	if err == nil && !isGRPC {
-		return nil, nil, &speaksHTTP{conn, id.Name}
+		return nil, nil, &httpHandoff{conn, id.Name}
 	}
 	return conn, info, err
 }
@@ -107,9 +107,9 @@ func (g greeting) expectPreface(conn net.Conn) (net.Conn, error) {
 	}
 	switch {
 	case string(said) == preface:
-		return &again{conn, said}, nil
+		return &replayConn{conn, said}, nil
 	case g.http && beginsMethod(said):
-		return nil, &speaksHTTP{conn: &again{conn, said}}
+		return nil, &httpHandoff{conn: &replayConn{conn, said}}
 	}
 	return nil, fmt.Errorf("this is not HTTP/2: %q", said)
 }
@@ -117,13 +117,13 @@ func (g greeting) expectPreface(conn net.Conn) (net.Conn, error) {
 // beginsMethod returns whether the first bytes of a connection can be those of an HTTP method.
 func beginsMethod(said []byte) bool { return 'A' <= said[0] && said[0] <= 'Z' }
 
-// again is a connection whose first bytes are read twice.
-type again struct {
+// replayConn is a connection whose first bytes are read twice.
+type replayConn struct {
 	net.Conn
 	said []byte // bytes still to replay; only the reader uses it
 }
 
-func (a *again) Read(b []byte) (int, error) {
+func (a *replayConn) Read(b []byte) (int, error) {
 	if len(a.said) == 0 {
 		return a.Conn.Read(b)
 	}
@@ -137,7 +137,7 @@ func (a *again) Read(b []byte) (int, error) {
 // fork is the outermost handshake of the gRPC server. It passes HTTP connections to the function take.
 type fork struct {
 	credentials.TransportCredentials
-	take func(*netlimit.Conn, *speaksHTTP)
+	take func(*netlimit.Conn, *httpHandoff)
 	// stopping ends the handshakes, which gRPC's stop would wait for. Browsers open connections in advance
 	// and send nothing on them.
 	stopping context.Context //nolint:containedctx // an event, not a request
@@ -147,7 +147,7 @@ func (f fork) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, err
 	c := raw.(*arrival)
 	defer context.AfterFunc(f.stopping, func() { _ = c.Close() })() // the handshake gets the error
 	conn, info, err := f.TransportCredentials.ServerHandshake(c.Conn)
-	if client, ok := errors.AsType[*speaksHTTP](err); ok {
+	if client, ok := errors.AsType[*httpHandoff](err); ok {
 		c.dispatched = true
 		f.take(c.Conn, client)
 		return nil, nil, credentials.ErrConnDispatched
@@ -155,11 +155,11 @@ func (f fork) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, err
 	return conn, info, err
 }
 
-// forking is the listener of a server whose handshake is a fork.
-type forking struct{ accepted }
+// forkListener is the listener of a server whose handshake is a fork.
+type forkListener struct{ acceptListener }
 
-func (l forking) Accept() (net.Conn, error) {
-	c, err := l.accepted.Accept()
+func (l forkListener) Accept() (net.Conn, error) {
+	c, err := l.acceptListener.Accept()
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ func (p *Proxy) isOwnHost(tls *tlsconf.Source, name string) bool {
 
 // takeHTTP gives a connection to the door. It counts as unknown until a request has passed the guards, so
 // that unidentified peers cannot use up the clients' connections.
-func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *speaksHTTP) {
+func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *httpHandoff) {
 	if tcp, ok := raw.Conn.(*net.TCPConn); ok {
 		// A busy HTTP/1 client can only pause a stream by not reading. The door bounds each write.
 		_ = setUserTimeout(tcp, 0)

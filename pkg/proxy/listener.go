@@ -42,9 +42,9 @@ func listen(l config.Listener) (net.Listener, error) {
 	return lis, nil
 }
 
-// accepted is a listener that keeps its connections in fresh until they are identified. When fresh is full,
+// acceptListener is a listener that keeps its connections in fresh until they are identified. When fresh is full,
 // its oldest connection is closed.
-type accepted struct {
+type acceptListener struct {
 	net.Listener
 	fresh *netlimit.Newest
 	turns *netlimit.Turns // of the handshakes; nil without TLS
@@ -53,7 +53,7 @@ type accepted struct {
 // Accept returns a *netlimit.Conn. A peer that does not accept sent data within pingTimeout loses the
 // connection. gRPC would set this timeout itself if it could see that the connection is TCP. Without it, a
 // peer that keeps sending and never reads is never pinged.
-func (a accepted) Accept() (net.Conn, error) {
+func (a acceptListener) Accept() (net.Conn, error) {
 	if a.turns != nil {
 		a.turns.Accept()
 	}

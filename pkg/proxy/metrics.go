@@ -23,14 +23,14 @@ import (
 // metrics counts the calls of clients. Labels are bounded: methods that are not the proxy's own are "other",
 // there are 17 codes, and there are at most mostUpstreams upstreams.
 type metrics struct {
-	calls   *prometheus.CounterVec   // by method, code and upstream
-	seconds *prometheus.HistogramVec // likewise; unary calls only
-	open    *prometheus.GaugeVec     // by method; streams only
-	methods map[string]string        // full name to label; never changed
-	grpc    *telemetry.Calls
-	series  callSeries
-	access  *telemetry.AccessLog
-	who     func(context.Context) (string, error)
+	calls       *prometheus.CounterVec   // by method, code and upstream
+	seconds     *prometheus.HistogramVec // likewise; unary calls only
+	open        *prometheus.GaugeVec     // by method; streams only
+	methods     map[string]string        // full name to label; never changed
+	grpc        *telemetry.Calls
+	series      callSeries
+	access      *telemetry.AccessLog
+	principalOf func(context.Context) (string, error)
 
 	pastRate     *prometheus.CounterVec // by method and upstream
 	refusedCalls *prometheus.CounterVec // by why: all, client, memory
@@ -48,9 +48,9 @@ func services() []grpc.ServiceDesc {
 	}
 }
 
-func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, who func(context.Context) (string, error), holder *route.Holder) (*metrics, error) {
+func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principalOf func(context.Context) (string, error), holder *route.Holder) (*metrics, error) {
 	m := &metrics{
-		access: access, who: who,
+		access: access, principalOf: principalOf,
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "logproxy", Name: "requests_total", Help: "Finished client calls, by the node that served them, or \"none\".",
 		}, []string{"method", "code", "upstream"}),
@@ -192,6 +192,6 @@ func (m *metrics) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 }
 
 func (m *metrics) note(ctx context.Context, method string, code codes.Code, took time.Duration, by string) {
-	who, _ := m.who(ctx) // empty if the call was refused for lack of an identity
-	m.access.Note(telemetry.Call{Method: method, Code: code, Took: took, Principal: who, Upstream: by})
+	principal, _ := m.principalOf(ctx) // empty if the call was refused for lack of an identity
+	m.access.Note(telemetry.Call{Method: method, Code: code, Took: took, Principal: principal, Upstream: by})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/route"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 const (
@@ -32,18 +33,18 @@ type observer struct {
 	events   *events.Log
 	forward  *forward.Forwarder
 	holder   *route.Holder
-	newest   func() uint64 // the highest position that a node has reported
+	newest   func() record.Position // the highest position that a node has reported
 	metrics  *metrics
 	throttle *throttle.Throttle // nil: there are no rates
 
-	rates   atomic.Pointer[observed]
+	rates   atomic.Pointer[observation]
 	samples []sample // the newest last, at most rateOver+1; only run uses it
 	holding bool     // the current hold has been reported; only run uses it
 	before  tallies  // only run uses it
 }
 
-// observed holds the rates of the last seconds, and the totals.
-type observed struct {
+// observation holds the rates of the last seconds, and the totals.
+type observation struct {
 	calls, errors, records float64 // per second
 	nodes                  map[string]nodeRates
 	total                  tallies
@@ -59,7 +60,7 @@ type nodeRates struct {
 // sample holds the counters at one time.
 type sample struct {
 	at      time.Time
-	newest  uint64
+	newest  record.Position
 	nodes   map[string]nodeCounts
 	tallies tallies
 }
@@ -147,12 +148,12 @@ func (o *observer) tell(d tallies) {
 		o.holding = false
 	case since >= holdShown && !o.holding:
 		o.holding = true
-		whom := "produces wait for a leader"
+		reason := "produces wait for a leader"
 		if l := o.holder.Load().Leader; l != nil {
-			whom = "produces wait, as " + l.ID() + " makes no progress"
+			reason = "produces wait, as " + l.ID() + " makes no progress"
 		}
 		o.events.Add(events.Event{Kind: "holding", Severity: events.Warning, Count: held,
-			Text: fmt.Sprintf("%s: %d held so far", whom, held)})
+			Text: fmt.Sprintf("%s: %d held so far", reason, held)})
 	}
 	for _, e := range []struct {
 		kind     string
@@ -189,8 +190,8 @@ func (o *observer) tell(d tallies) {
 }
 
 // ratesOf returns the rates between two samples.
-func ratesOf(from, to sample) *observed {
-	r := &observed{nodes: map[string]nodeRates{}, total: to.tallies}
+func ratesOf(from, to sample) *observation {
+	r := &observation{nodes: map[string]nodeRates{}, total: to.tallies}
 	seconds := to.at.Sub(from.at).Seconds()
 	if seconds <= 0 {
 		return r
@@ -312,9 +313,9 @@ func sum(c prometheus.Collector) (total float64) {
 }
 
 // seen returns the newest observation, or an empty one before the first.
-func (o *observer) seen() *observed {
+func (o *observer) seen() *observation {
 	if r := o.rates.Load(); r != nil {
 		return r
 	}
-	return new(observed)
+	return new(observation)
 }

@@ -83,7 +83,7 @@ func (p *Proxy) view() *adminpage.View {
 	for _, n := range st.Nodes {
 		state, tone := stateOf(n)
 		v.Places = append(v.Places, adminpage.Place{
-			Key: n.ID, Name: upstream.Name(n.ID), Role: roleOf(n), State: state, Tone: tone, Leader: n.Leader,
+			Key: n.ID, Name: upstream.Name(n.ID), Role: n.Role(), State: state, Tone: tone, Leader: n.Leader,
 		})
 	}
 	return v
@@ -109,16 +109,6 @@ func leaderOf(st Status) adminpage.Answer {
 	}
 	a.Why, a.Tone = a.Why+", but it cannot be reached", adminpage.Bad
 	return a
-}
-
-func roleOf(n NodeStatus) string {
-	switch {
-	case n.Leader:
-		return "leader"
-	case n.Readable:
-		return "follower"
-	}
-	return "unused"
 }
 
 // stateOf returns the state of n in a few words.
@@ -172,7 +162,7 @@ func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 			ejected = adminpage.Cell{Text: "yes", Tone: adminpage.Warn}
 		}
 		t.Rows = append(t.Rows, adminpage.Row{Key: n.ID, Cells: []adminpage.Cell{
-			{Text: n.ID}, {Text: roleOf(n)}, {Text: state, Tone: tone}, {Text: rate(n.Calls)}, errors,
+			{Text: n.ID}, {Text: n.Role()}, {Text: state, Tone: tone}, {Text: rate(n.Calls)}, errors,
 			{Text: seconds(n.P50)}, {Text: seconds(n.P99)}, lag,
 			{Text: count(float64(n.InFlight))}, ejected, {Text: left, Tone: leftTone},
 		}})
@@ -181,7 +171,7 @@ func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 }
 
 // loadTable returns the table of the work that the proxy accepts and refuses.
-func (p *Proxy) loadTable(st Status, seen *observed) adminpage.Table {
+func (p *Proxy) loadTable(st Status, seen *observation) adminpage.Table {
 	total, now := seen.total, seen.now
 	t := adminpage.Table{
 		ID: "load", Caption: "Load", Empty: "Nothing.",

@@ -18,15 +18,16 @@ const extentWait = time.Second
 
 // extent is the range of the listener's topic, as a node last reported it. Viewers of the page share it.
 type extent struct {
-	mu               sync.Mutex
-	at               uint64 // the newest position before the node was asked; guarded by mu, as is the rest
-	id, lowest, next uint64
+	mu           sync.Mutex
+	at           record.Position // the newest position before the node was asked; guarded by mu, as is the rest
+	id           uint64
+	lowest, next record.Offset
 }
 
 // newest returns the highest position that any node reports.
-func (p *Proxy) newest() (position uint64) {
+func (p *Proxy) newest() (position record.Position) {
 	for _, n := range p.control.Status().Nodes {
-		position = max(position, n.Visible)
+		position = max(position, n.Position)
 	}
 	return position
 }
@@ -39,23 +40,23 @@ func (p *Proxy) boundsForPage() (id, lowest, next uint64) {
 		if p.topic() != record.DefaultTopic {
 			return 0, 0, 0
 		}
-		return record.DefaultTopicID, 0, position // all records belong to "default"
+		return record.DefaultTopicID, 0, uint64(position) // all records belong to "default"
 	}
 	e := &p.extent
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.at == position {
-		return e.id, e.lowest, e.next
+		return e.id, uint64(e.lowest), uint64(e.next)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), extentWait)
 	defer cancel()
-	switch got, err := p.forward.Reads.Extent(ctx, p.principal(), record.Position(position)); {
+	switch got, err := p.forward.Reads.Extent(ctx, p.principal(), position); {
 	case err == nil:
-		e.at, e.id, e.lowest, e.next = position, got.GetTopicId(), got.GetLowest(), got.GetNext()
+		e.at, e.id, e.lowest, e.next = position, got.GetTopicId(), record.Offset(got.GetLowest()), record.Offset(got.GetNext())
 	case errors.As(err, new(apierr.PermissionDenied)):
 		e.at, e.next = position, max(e.next, 1) // the page then tries a read, and shows the refusal
 	}
-	return e.id, e.lowest, e.next
+	return e.id, uint64(e.lowest), uint64(e.next)
 }
 
 // topic returns the topic that log.v1.Log means on the listener.

@@ -58,7 +58,7 @@ func (p *passthrough) direct(ctx context.Context, method string, down *downstrea
 	leader := t.Leader
 	relay.NoteServed(ctx, leader.ID())
 	in, _ := metadata.FromIncomingContext(ctx)
-	return metadata.NewOutgoingContext(ctx, onward(in, principal, t.ClusterID)), &passed{leader, down}, nil
+	return metadata.NewOutgoingContext(ctx, onward(in, principal, t.ClusterID)), &passthroughConn{leader, down}, nil
 }
 
 // allowed refuses the methods that clients must not call on a node, and those that only the proxy answers.
@@ -97,15 +97,15 @@ func (p *passthrough) led(ctx context.Context) (*route.Table, error) {
 	return t, nil
 }
 
-// passed is a node's connection as one passed-through call sees it.
-type passed struct {
+// passthroughConn is a node's connection as one passed-through call sees it.
+type passthroughConn struct {
 	u    route.Upstream
 	down *downstream
 }
 
 // NewStream opens the call at the node. It counts as in flight until the handler
 // cancels ctx, which it does whichever way the call ends.
-func (c *passed) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *passthroughConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	if dl, ok := ctx.Deadline(); ok {
 		shorter, cancel := context.WithTimeoutCause(ctx, relay.Shorten(time.Until(dl)), context.DeadlineExceeded)
 		context.AfterFunc(ctx, cancel)
@@ -116,10 +116,10 @@ func (c *passed) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 	if err != nil {
 		return nil, err
 	}
-	return &onwards{ClientStream: cs, down: c.down}, nil
+	return &nodeStream{ClientStream: cs, down: c.down}, nil
 }
 
-func (c *passed) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+func (c *passthroughConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	defer c.u.Acquire()()
 	return c.u.Conn().Invoke(ctx, method, args, reply, opts...)
 }
@@ -140,12 +140,12 @@ func (d *downstream) RecvMsg(m any) error {
 	return err
 }
 
-// SendHeader does nothing. The library calls it with the first message, but onwards.RecvMsg has already sent
+// SendHeader does nothing. The library calls it with the first message, but nodeStream.RecvMsg has already sent
 // the header.
 func (d *downstream) SendHeader(metadata.MD) error { return nil }
 
-// onwards is the node's end of a passed-through call.
-type onwards struct {
+// nodeStream is the node's end of a passed-through call.
+type nodeStream struct {
 	grpc.ClientStream
 	down *downstream
 	told bool // the client has the header; only the receiving goroutine uses it
@@ -153,7 +153,7 @@ type onwards struct {
 
 // RecvMsg waits for the header before it waits for a message, so that the client gets the header as soon as
 // the node sends it. A trailers-only answer has no header.
-func (o *onwards) RecvMsg(m any) error {
+func (o *nodeStream) RecvMsg(m any) error {
 	if !o.told {
 		o.told = true
 		md, err := o.ClientStream.Header()
@@ -169,7 +169,7 @@ func (o *onwards) RecvMsg(m any) error {
 	return o.ClientStream.RecvMsg(m)
 }
 
-func (o *onwards) SendMsg(m any) error {
+func (o *nodeStream) SendMsg(m any) error {
 	err := o.ClientStream.SendMsg(m)
 	if err != nil && !errors.Is(err, io.EOF) { // at EOF, RecvMsg returns the status
 		o.down.failed.CompareAndSwap(nil, &err)
@@ -177,4 +177,4 @@ func (o *onwards) SendMsg(m any) error {
 	return err
 }
 
-func (o *onwards) Trailer() metadata.MD { return back(o.ClientStream.Trailer()) }
+func (o *nodeStream) Trailer() metadata.MD { return back(o.ClientStream.Trailer()) }

@@ -292,7 +292,7 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 	if down != nil {
 		scope = session.PerConnection
 	}
-	who := caller(down, sidecar)
+	principalOf := caller(down, sidecar)
 	rated, err := throttle.New(throttle.Config{
 		Rates: rates(p.cfg.Limits), Namespace: "logproxy", Logger: p.log, Registerer: reg,
 	})
@@ -301,7 +301,7 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 	}
 	p.forward, err = forward.New(forward.Config{
 		Relay: relay.Config{
-			Tables: p.holder, Hints: p.control, Principal: who, HoldTimeout: p.cfg.Produce.HoldTimeout, Rates: rated,
+			Tables: p.holder, Hints: p.control, Principal: principalOf, HoldTimeout: p.cfg.Produce.HoldTimeout, Rates: rated,
 			Logger: p.log.Named("forward"), Registerer: reg, Tracer: p.tracing.Tracer(), Topic: p.topic(),
 		},
 		Sessions: session.Config{Scope: scope, Max: p.cfg.Session.MaxSessions},
@@ -309,19 +309,19 @@ func (p *Proxy) serveWith(down *tlsconf.Source, name string, reg prometheus.Regi
 			HoldRecords: p.cfg.Produce.MaxHeld, HoldBytes: int64(p.cfg.Produce.MaxHeldBytes), Events: p.events,
 		},
 		Consume:    consume.Config{AskAhead: true},
-		Consumers:  consumer.Config{IsMemoryShort: func() bool { return p.bounds.calls.memory.short() }},
+		Consumers:  consumer.Config{IsMemoryShort: func() bool { return p.bounds.calls.memory.isOverLimit() }},
 		GetServers: p.cfg.GetServers, Self: p.id, Addr: func() string { return listening(p.lis) },
 	})
 	if err != nil {
 		return err
 	}
-	m, err := newMetrics(reg, telemetry.NewAccessLog(p.log.Named("access")), who, p.holder)
+	m, err := newMetrics(reg, telemetry.NewAccessLog(p.log.Named("access")), principalOf, p.holder)
 	if err != nil {
 		return err
 	}
 	p.observer = &observer{events: p.events, forward: p.forward, holder: p.holder, newest: p.newest, metrics: m, throttle: rated}
-	pass := &passthrough{holder: p.holder, principal: who, hold: p.cfg.Produce.HoldTimeout}
-	if p.bounds, err = newBounds(&p.cfg, who, rated, m, reg); err != nil {
+	pass := &passthrough{holder: p.holder, principal: principalOf, hold: p.cfg.Produce.HoldTimeout}
+	if p.bounds, err = newBounds(&p.cfg, principalOf, rated, m, reg); err != nil {
 		return err
 	}
 	if p.door, err = p.newDoor(down, m, reg); err != nil {

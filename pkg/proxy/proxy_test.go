@@ -182,7 +182,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 		require.Equal(t, http.StatusOK, code)
 		st = proxy.Status{}
 		require.NoError(t, json.Unmarshal([]byte(text), &st))
-		if len(st.Nodes) != 1 || st.Nodes[0].Visible == nil {
+		if len(st.Nodes) != 1 || st.Nodes[0].Next == nil {
 			return errors.New(text)
 		}
 		return nil

@@ -67,7 +67,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	}
 	door := start("http", func(context.Context) error { return p.door.Run() })
 	serving := start("listener", func(context.Context) error {
-		return p.server.Serve(forking{accepted{p.lis, p.bounds.fresh, p.bounds.turns}})
+		return p.server.Serve(forkListener{acceptListener{p.lis, p.bounds.fresh, p.bounds.turns}})
 	})
 	p.log.Info("logproxy is running", "id", p.id, "listener", p.addrs.Listener, "gossip", p.addrs.Gossip, "admin", p.addrs.Admin)
 
@@ -98,7 +98,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	errs := []error{err, p.forward.Close()}
 	deciding.stop()
 	errs = append(errs, p.pool.Close())
-	if p.gossip != nil && !p.aborted() {
+	if p.gossip != nil && !p.isAborted() {
 		if err := p.gossip.Leave(); err != nil {
 			p.log.Warn("the proxy could not announce by gossip that it leaves", "err", err)
 		}
@@ -129,7 +129,7 @@ func (p *Proxy) reportHealth(ctx context.Context) error {
 	return nil
 }
 
-func (p *Proxy) aborted() bool {
+func (p *Proxy) isAborted() bool {
 	select {
 	case <-p.abort:
 		return true

@@ -49,12 +49,12 @@ type bounds struct {
 	fresh  *netlimit.Newest // connections that have not finished it yet
 	turns  *netlimit.Turns  // of their handshakes; nil without TLS
 	calls  *admission
-	unread *unread
+	unread *unreadStreams
 }
 
 // newBounds returns the bounds that cfg sets. With TLS the proxy can tell clients apart, and no client gets
 // more than half of the connections or calls.
-func newBounds(cfg *config.Proxy, who func(context.Context) (string, error), rates *throttle.Throttle, m *metrics, reg prometheus.Registerer) (*bounds, error) {
+func newBounds(cfg *config.Proxy, principalOf func(context.Context) (string, error), rates *throttle.Throttle, m *metrics, reg prometheus.Registerer) (*bounds, error) {
 	budget := netlimit.Clients(netlimit.Files())
 	if most := cfg.Limits.MaxConnections; most != 0 {
 		budget.Kept = min(most, budget.Kept)
@@ -71,7 +71,7 @@ func newBounds(cfg *config.Proxy, who func(context.Context) (string, error), rat
 		calls: &admission{
 			gate:   netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
 			waits:  netlimit.NewFairGate(cfg.Limits.MaxCalls, share(cfg.Limits.MaxCalls)),
-			memory: newMemory(uint64(cfg.Limits.Memory)), who: who, m: m, rates: rates,
+			memory: newMemory(uint64(cfg.Limits.Memory)), principalOf: principalOf, m: m, rates: rates,
 		},
 		unread: newUnread(cfg.Limits.MaxUnread, m),
 	}
@@ -105,7 +105,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 		Gate: b.conns, Turns: b.turns,
 		Refused: m.countRefusedConn,
 		Failed: func(remote net.Addr, err error) {
-			if _, ok := errors.AsType[*speaksHTTP](err); ok || errors.Is(err, errUnused) {
+			if _, ok := errors.AsType[*httpHandoff](err); ok || errors.Is(err, errUnused) {
 				return
 			}
 			m.handshakes.Inc()
@@ -151,7 +151,7 @@ func (p *Proxy) interceptors(m *metrics) ([]grpc.UnaryServerInterceptor, []grpc.
 
 // register adds the services that gRPC and HTTP clients can call.
 func (p *Proxy) register(s grpc.ServiceRegistrar) {
-	p.forward.Register(guarded{s, p.bounds.calls})
+	p.forward.Register(guardedRegistrar{s, p.bounds.calls})
 	healthv1.RegisterHealthServer(s, p.health)
 }
 

@@ -52,14 +52,14 @@ type NodeStatus struct {
 	Draining   bool   `json:"draining"`
 	Ejected    bool   `json:"ejected"` // suspended after failed requests
 	CutOff     bool   `json:"cut_off"` // there is a leader, and it has known none for a while
-	// Position, Visible and Lag are from the node's last view, and null without one. Visible is also null in
+	// Position, Next and Lag are from the node's last view, and null without one. Next is also null in
 	// a cluster with topics, where each topic has its own next offset.
-	Position *uint64 `json:"position"`
-	Visible  *uint64 `json:"next_offset"`
-	Lag      *uint64 `json:"lag_records"`
-	InFlight int64   `json:"in_flight"`
-	Problem  string  `json:"problem,omitempty"` // why it gets no request at all
-	Failure  string  `json:"failure,omitempty"` // why it is ejected
+	Position *record.Position `json:"position"`
+	Next     *record.Offset   `json:"next_offset"`
+	Lag      *uint64          `json:"lag_records"`
+	InFlight int64            `json:"in_flight"`
+	Problem  string           `json:"problem,omitempty"` // why it gets no request at all
+	Failure  string           `json:"failure,omitempty"` // why it is ejected
 
 	// These cover the clients' unary calls that the node had a part in, over the last ten seconds.
 	Calls  float64  `json:"calls_per_second"`
@@ -68,6 +68,17 @@ type NodeStatus struct {
 	P99    *float64 `json:"p99_seconds"`
 	// CertificateEnds is when the node's last certificate expires.
 	CertificateEnds *time.Time `json:"certificate_ends,omitempty"`
+}
+
+// Role returns what the proxy uses the node for: "leader", "follower" or "unused".
+func (n NodeStatus) Role() string {
+	switch {
+	case n.Leader:
+		return "leader"
+	case n.Readable:
+		return "follower"
+	}
+	return "unused"
 }
 
 // Can says whether an operation is possible now. Why names the nodes that serve it, or the obstacle.
@@ -97,9 +108,9 @@ func (p *Proxy) Status() Status {
 			CertificateEnds: p.peers.ends(upstream.Name(n.ID)),
 		}
 		if n.Heard {
-			node.Position, node.Lag = &n.Visible, &n.Lag
+			node.Position, node.Lag = &n.Position, &n.Lag
 			if !known.Topics {
-				node.Visible = &n.Visible
+				node.Next = new(record.Offset(n.Position))
 			}
 		}
 		st.Nodes = append(st.Nodes, node)
@@ -164,17 +175,17 @@ func (p *Proxy) canReadLeaderless(t *route.Table) Can {
 		return Can{Why: "no leader can be reached, and only a leader knows whether the other nodes have every record that clients have seen; consume streams go to " + names(t.Followers)}
 	}
 	var whole []route.Upstream
-	var end uint64
+	var highest record.Position
 	for _, n := range p.control.Status().Nodes {
 		for _, f := range t.Followers {
-			if f.ID() == n.ID && record.Position(n.Visible) >= seen {
+			if f.ID() == n.ID && n.Position >= seen {
 				whole = append(whole, f)
 			}
 		}
-		end = max(end, n.Visible)
+		highest = max(highest, n.Position)
 	}
 	if len(whole) == 0 {
-		return Can{Why: fmt.Sprintf("no leader can be reached; the other nodes have the log up to position %d, and clients have seen it up to %d", end, seen)}
+		return Can{Why: fmt.Sprintf("no leader can be reached; the other nodes have the log up to position %d, and clients have seen it up to %d", highest, seen)}
 	}
 	return Can{OK: true, Why: "reads go to " + names(whole) + ", without a leader"}
 }

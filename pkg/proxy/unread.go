@@ -12,19 +12,19 @@ import (
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
-// unread bounds the streams whose clients do not read. Each makes the proxy hold a call's flow-control
+// unreadStreams bounds the streams whose clients do not read. Each makes the proxy hold a call's flow-control
 // windows for as long as its client likes. A few are allowed, since a consumer may be busy with a record.
-// When there are more than most, unread ends those that have been stuck longest.
+// When there are more than most, it ends those that have been stuck longest.
 //
 // A send blocks inside gRPC, and only the end of the stream interrupts it. So each handler runs on its own
 // goroutine, and the stream can end while the handler is blocked. gRPC keeps the queued data until the client
-// reads it or the connection closes. So unread closes a connection that has had many such streams.
-type unread struct {
+// reads it or the connection closes. So the proxy closes a connection that has had many such streams.
+type unreadStreams struct {
 	most int
 	m    *metrics
 
 	mu      sync.Mutex
-	streams map[*sending]struct{} // guarded by mu
+	streams map[*watchedStream]struct{} // guarded by mu
 
 	handlers sync.WaitGroup // the running handlers
 	stuck    atomic.Int64   // at the last look
@@ -34,8 +34,8 @@ type unread struct {
 // by one every hour.
 const endedOfOne = 64
 
-// sending is a stream that notes when it is in a send.
-type sending struct {
+// watchedStream is a stream that notes when it is in a send.
+type watchedStream struct {
 	grpc.ServerStream
 	turns atomic.Uint64 // odd: in a send
 	end   chan struct{} // closed to end the stream; only look closes it
@@ -45,19 +45,19 @@ type sending struct {
 	looks int    // looks that found it in the same send; only look uses it
 }
 
-func (s *sending) SendMsg(m any) error {
+func (s *watchedStream) SendMsg(m any) error {
 	s.turns.Add(1)
 	err := s.ServerStream.SendMsg(m)
 	s.turns.Add(1)
 	return err
 }
 
-func newUnread(most int, m *metrics) *unread {
-	return &unread{most: most, m: m, streams: make(map[*sending]struct{})}
+func newUnread(most int, m *metrics) *unreadStreams {
+	return &unreadStreams{most: most, m: m, streams: make(map[*watchedStream]struct{})}
 }
 
-func (u *unread) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	s := &sending{ServerStream: ss, end: make(chan struct{})}
+func (u *unreadStreams) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	s := &watchedStream{ServerStream: ss, end: make(chan struct{})}
 	if p, ok := peer.FromContext(ss.Context()); ok {
 		if held, ok := p.AuthInfo.(netlimit.Held); ok {
 			s.conn, _ = held.Conn.(*netlimit.Conn)
@@ -83,10 +83,10 @@ func (u *unread) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo,
 }
 
 // look ends the longest-stuck streams beyond the limit.
-func (u *unread) look() {
+func (u *unreadStreams) look() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	var stuck []*sending
+	var stuck []*watchedStream
 	for s := range u.streams {
 		turns := s.turns.Load()
 		if turns%2 == 0 || turns != s.seen {
@@ -100,7 +100,7 @@ func (u *unread) look() {
 	if len(stuck) <= u.most {
 		return
 	}
-	slices.SortFunc(stuck, func(a, b *sending) int { return cmp.Compare(b.looks, a.looks) })
+	slices.SortFunc(stuck, func(a, b *watchedStream) int { return cmp.Compare(b.looks, a.looks) })
 	for _, s := range stuck[:len(stuck)-u.most] {
 		delete(u.streams, s)
 		close(s.end)
@@ -112,4 +112,4 @@ func (u *unread) look() {
 }
 
 // wait blocks until no handler runs. Stop the server first.
-func (u *unread) wait() { u.handlers.Wait() }
+func (u *unreadStreams) wait() { u.handlers.Wait() }

@@ -62,7 +62,7 @@ func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, 
 	case err == nil:
 		svc.relay.Rates.HasRead(principal, len(got.reply))
 	case apierr.ReasonOf(err) == apierr.ReasonOutOfRange:
-		position = min(position, got.visible)
+		position = min(position, got.next)
 	case t.isEmptyLog(err):
 		svc.sessions.SetHeader(ctx, s, position)
 		return nil, apierr.OutOfRange{Offset: uint64(offset)}
@@ -70,7 +70,7 @@ func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, 
 		return nil, s.Explain(err)
 	}
 	if linear {
-		s.Learn(got.visible)
+		s.Learn(got.next)
 	}
 	s.Confirm(got.shown, named, position)
 	svc.sessions.SetHeader(ctx, s, position)
@@ -99,9 +99,9 @@ func (svc *Service) Read(ctx context.Context, principal string, offset record.Of
 
 // answer is a node's answer to the read of one record.
 type answer struct {
-	reply   []byte          // an encoded ConsumeResponse
-	shown   record.Position // how much of the log the answer shows the client
-	visible record.Position // of the node
+	reply []byte          // an encoded ConsumeResponse
+	shown record.Position // how much of the log the answer shows the client
+	next  record.Position // the node's position
 }
 
 // one returns the record at offset, from a node that has reached position. With OUT_OF_RANGE it
@@ -116,7 +116,7 @@ func (r *reader) one(ctx context.Context, offset record.Offset, position record.
 	}
 	err = r.each(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
 		got, err = r.oneFrom(ctx, up, r.topic.request(offset, position, wait))
-		if hasTopics && !r.linear && apierr.ReasonOf(err) == apierr.ReasonBehind && got.visible < position {
+		if hasTopics && !r.linear && apierr.ReasonOf(err) == apierr.ReasonBehind && got.next < position {
 			got, err = r.oneFrom(ctx, up, r.topic.request(offset, position, waitForPosition))
 		}
 		return err
@@ -129,8 +129,8 @@ func (r *reader) oneFrom(ctx context.Context, up route.Upstream, req *nodev1.Fet
 	req.Linearizable = r.linear
 	var m relay.Received
 	if err := up.Conn().Invoke(ctx, r.topic.methods().fetch, req, &m, relay.NodeCodec()); err != nil {
-		visible := visibleIn(err)
-		return answer{shown: visible, visible: visible}, err
+		next := visibleIn(err)
+		return answer{shown: next, next: next}, err
 	}
 	defer m.Free()
 	offset := record.Offset(req.GetOffset())
@@ -140,5 +140,5 @@ func (r *reader) oneFrom(ctx context.Context, up route.Upstream, req *nodev1.Fet
 		return answer{}, err
 	}
 	reply := record.AppendConsumeResponse(make([]byte, 0, record.ConsumeResponseSize(len(rec), offset)), rec, offset)
-	return answer{reply: reply, shown: end, visible: record.Visible(m.Bytes())}, nil
+	return answer{reply: reply, shown: end, next: record.Visible(m.Bytes())}, nil
 }

@@ -45,10 +45,10 @@ func (svc *Service) getOffsets(ctx context.Context, t topic, at *int64, by *stri
 	}
 	r := svc.reader(t, routingKey(ctx))
 	r.by = by
-	got, visible, err := r.offsets(relay.ForPrincipal(ctx, principal), position, at)
+	got, next, err := r.offsets(relay.ForPrincipal(ctx, principal), position, at)
 	switch {
 	case err == nil:
-		s.Confirm(visible, named, position)
+		s.Confirm(next, named, position)
 	case t.isEmptyLog(err):
 		if got = new(logv1.TopicOffsetsResponse); at != nil {
 			got.AtTime = new(uint64)
@@ -88,8 +88,8 @@ func (r *reader) offsets(ctx context.Context, position record.Position, at *int6
 			return nil
 		}
 		if isLeader {
-			if visible, err := r.leaderPosition(ctx, up, position); err == nil {
-				return apierr.PositionUnknown{Visible: uint64(visible)}
+			if next, err := r.leaderPosition(ctx, up, position); err == nil {
+				return apierr.PositionUnknown{Visible: uint64(next)}
 			}
 		}
 		return apierr.Behind{Visible: got.GetVisible()}

@@ -65,18 +65,18 @@ const unreachable = record.Position(math.MaxUint64)
 // answers too, as does a node that has just started and not caught up. But a node refuses an unreachable
 // position as unknown only after it has made sure that it leads. The question names t, since the principal may
 // have no right on any other topic.
-func (svc *Service) askPosition(ctx context.Context, t topic) (visible record.Position, err error) {
+func (svc *Service) askPosition(ctx context.Context, t topic) (next record.Position, err error) {
 	r := svc.reader(t, routingKey(ctx))
 	r.leaderOnly = true
 	err = r.each(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
-		visible, err = r.leaderPosition(ctx, up, unreachable)
+		next, err = r.leaderPosition(ctx, up, unreachable)
 		return err
 	})
-	return visible, err
+	return next, err
 }
 
 // leaderPosition returns how far the log goes if up leads and the log has not reached position.
-func (r *reader) leaderPosition(ctx context.Context, up route.Upstream, position record.Position) (visible record.Position, err error) {
+func (r *reader) leaderPosition(ctx context.Context, up route.Upstream, position record.Position) (next record.Position, err error) {
 	err = up.Conn().Invoke(ctx, r.topic.methods().fetch, r.topic.request(0, position, time.Millisecond), new(nodev1.FetchResponse), grpc.StaticMethod())
 	switch {
 	case err == nil:

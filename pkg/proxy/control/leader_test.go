@@ -49,8 +49,8 @@ func TestAViewThatSaysNothingNewPublishesNothing(t *testing.T) {
 	r.all(func(v *nodev1.ClusterView) { v.Visible++ })
 	r.eventually(func() error { // seen by control
 		for _, n := range r.c.Status().Nodes {
-			if n.Visible != 1001 {
-				return fmt.Errorf("%s is at %d", n.ID, n.Visible)
+			if n.Position != 1001 {
+				return fmt.Errorf("%s is at %d", n.ID, n.Position)
 			}
 		}
 		return nil

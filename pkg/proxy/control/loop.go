@@ -101,7 +101,7 @@ func (l *loop) connection(k *link, s connectivity.State) {
 	} else {
 		k.met = false
 	}
-	if k.broken() {
+	if k.isBroken() {
 		// The node may come back empty, behind, or in another cluster.
 		k.other = ""
 		if m, _ := l.owner(k); m != nil {
@@ -135,7 +135,7 @@ func (l *loop) watchEnded(k *link, err error) {
 func (l *loop) viewed(k *link, v *nodev1.ClusterView) {
 	k.live = true
 	m, s := l.owner(k)
-	if k.broken() {
+	if k.isBroken() {
 		l.lastWords(m, s, v)
 		return
 	}
@@ -330,7 +330,7 @@ func (l *loop) settle(now time.Time) (next time.Time) {
 		}
 		sooner(m.retryAt)
 		sooner(m.restsUntil)
-		if m.broken() {
+		if m.isBroken() {
 			sooner(m.nextSwing())
 		}
 		if !m.leaderless.IsZero() {
@@ -451,7 +451,7 @@ func (l *loop) choose(sorted []*member) {
 			return 999
 		case m.live:
 			return 1
-		case m.broken():
+		case m.isBroken():
 			return 1000
 		}
 		return 2 + min(m.barren, 100)

@@ -11,6 +11,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // link is a connection with the goroutines that report on it. Only the control goroutine touches its fields,
@@ -32,8 +33,8 @@ type link struct {
 	other string
 }
 
-// broken reports whether a call on the link would fail at once.
-func (k *link) broken() bool {
+// isBroken reports whether a call on the link would fail at once.
+func (k *link) isBroken() bool {
 	return k.state == connectivity.TransientFailure || k.state == connectivity.Shutdown
 }
 
@@ -70,17 +71,20 @@ type member struct {
 	trust
 }
 
-// lag returns how far m's readable log ends behind newest.
-func (m *member) lag(newest uint64) uint64 {
-	if m.view == nil || m.view.Visible >= newest {
+// position returns the position in m's view, or 0 without a view.
+func (m *member) position() record.Position { return record.Position(m.view.GetVisible()) }
+
+// lag returns by how many records m is behind newest.
+func (m *member) lag(newest record.Position) uint64 {
+	if m.view == nil || m.position() >= newest {
 		return 0
 	}
-	return newest - m.view.Visible
+	return uint64(newest - m.position())
 }
 
 // serves reports whether m, by its own description, answers reads. It may still be behind.
 func (m *member) serves() bool {
-	if m.alien != "" || m.broken() {
+	if m.alien != "" || m.isBroken() {
 		return false
 	}
 	if !m.chosen && m.view == nil {
@@ -107,29 +111,27 @@ func (m *member) mayHear(now time.Time) {
 	}
 }
 
-// trusted reports whether m is not ejected and, if it should be watched, has a live watch.
-func (m *member) trusted(now time.Time) bool {
-	return (m.live || !m.chosen) && !m.resting(now)
+// isTrusted reports whether m is not ejected and, if it should be watched, has a live watch.
+func (m *member) isTrusted(now time.Time) bool {
+	return (m.live || !m.chosen) && !m.isResting(now)
 }
 
-// cutOff reports whether m has known no leader for at least after. The delay excludes a node that has just voted.
-func (m *member) cutOff(now time.Time, after time.Duration) bool {
+// isCutOff reports whether m has known no leader for at least after. The delay excludes a node that has just voted.
+func (m *member) isCutOff(now time.Time, after time.Duration) bool {
 	return !m.leaderless.IsZero() && now.Sub(m.leaderless) >= after
 }
 
 // leads reports whether m, the reported leader, can be sent produces.
 func (m *member) leads() bool {
-	return m.alien == "" && !m.broken() && (!m.live || m.view == nil || !m.view.Draining && m.view.ClusterId != "")
+	return m.alien == "" && !m.isBroken() && (!m.live || m.view == nil || !m.view.Draining && m.view.ClusterId != "")
 }
 
 // newest returns the highest position in any member's view.
-func newest(members []*member) (visible uint64) {
+func newest(members []*member) (highest record.Position) {
 	for _, m := range members {
-		if m.view != nil {
-			visible = max(visible, m.view.Visible)
-		}
+		highest = max(highest, m.position())
 	}
-	return visible
+	return highest
 }
 
 // followers returns the members to read from, without leader. A maxLag of 0 means no limit. While there is a
@@ -145,7 +147,7 @@ func followers(members []*member, leader string, haveLeader bool, maxLag uint64,
 		case m.id == leader || !m.serves():
 		case maxLag > 0 && m.lag(top) > maxLag:
 			laggards = append(laggards, m)
-		case !m.trusted(now) || haveLeader && m.cutOff(now, patience):
+		case !m.isTrusted(now) || haveLeader && m.isCutOff(now, patience):
 			suspects = append(suspects, m)
 		default:
 			good = append(good, m.node)

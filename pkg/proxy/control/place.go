@@ -10,7 +10,7 @@ func (l *loop) place(m *member, found string, now time.Time) string {
 	switch {
 	case found != m.found:
 		return found
-	case !m.broken() || now.Before(m.nextSwing()):
+	case !m.isBroken() || now.Before(m.nextSwing()):
 		return at
 	case at != found:
 		return found

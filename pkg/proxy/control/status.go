@@ -6,6 +6,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Status is control's state, for operators and metrics. It is immutable.
@@ -27,15 +28,15 @@ type NodeStatus struct {
 	ID, Addr   string
 	Connection string // grpc's name of the state
 	Watched    bool   // views are coming in
-	Heard      bool   // a view has arrived; Ready, Draining, Visible and Lag are from the last one
+	Heard      bool   // a view has arrived; Ready, Draining, Position and Lag are from the last one
 	Ready      bool
 	Draining   bool
-	Ejected    bool   // suspended after requests failed on it
-	CutOff     bool   // there is a leader, and it has known none for a while
-	InNone     bool   // it answers, and is in no cluster yet
-	Readable   bool   // among the followers of the table
-	Leader     bool   // the leader of the table
-	Visible    uint64 // its position
+	Ejected    bool // suspended after requests failed on it
+	CutOff     bool // there is a leader, and it has known none for a while
+	InNone     bool // it answers, and is in no cluster yet
+	Readable   bool // among the followers of the table
+	Leader     bool // the leader of the table
+	Position   record.Position
 	Lag        uint64 // records behind the newest known
 	Problem    string // why it gets no request at all; empty: no problem
 	Failure    string // why it is ejected; empty: it is not
@@ -87,7 +88,7 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 	for _, m := range ms {
 		n := NodeStatus{
 			ID: m.id, Addr: m.node.Addr(), Connection: m.state.String(), Watched: m.live,
-			Ejected: m.resting(now), CutOff: spec.Leader != nil && m.cutOff(now, l.c.cfg.StallAfter), Problem: m.alien, Lag: m.lag(top), node: m.node,
+			Ejected: m.isResting(now), CutOff: spec.Leader != nil && m.isCutOff(now, l.c.cfg.StallAfter), Problem: m.alien, Lag: m.lag(top), node: m.node,
 			Leader: spec.Leader == route.Upstream(m.node), Readable: slices.Contains(spec.Followers, route.Upstream(m.node)),
 		}
 		if n.Ejected {
@@ -95,7 +96,7 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 		}
 		if m.view != nil {
 			n.InNone = m.view.ClusterId == ""
-			n.Heard, n.Ready, n.Draining, n.Visible = true, m.view.Ready, m.view.Draining, m.view.Visible
+			n.Heard, n.Ready, n.Draining, n.Position = true, m.view.Ready, m.view.Draining, m.position()
 		}
 		st.Nodes = append(st.Nodes, n)
 	}

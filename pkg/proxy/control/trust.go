@@ -33,7 +33,7 @@ func (t *trust) fail(now time.Time, answers int64, base time.Duration) bool {
 		t.inARow = 0
 	}
 	t.answers = answers
-	if t.resting(now) {
+	if t.isResting(now) {
 		return false // the request was sent before the ejection
 	}
 	if now.Sub(t.failedAt) > restsForget {
@@ -48,4 +48,4 @@ func (t *trust) fail(now time.Time, answers int64, base time.Duration) bool {
 	return true
 }
 
-func (t *trust) resting(now time.Time) bool { return now.Before(t.restsUntil) }
+func (t *trust) isResting(now time.Time) bool { return now.Before(t.restsUntil) }

@@ -57,7 +57,7 @@ func TestTrust(t *testing.T) {
 					tr.fail(now, answers, base)
 				}
 				answers += int64(step.answers)
-				require.Equal(t, step.rests > 0, tr.resting(now), "step %d: %+v", i, tr)
+				require.Equal(t, step.rests > 0, tr.isResting(now), "step %d: %+v", i, tr)
 				if step.rests > 0 {
 					require.Equal(t, step.rests, tr.restsUntil.Sub(now), "step %d", i)
 				}

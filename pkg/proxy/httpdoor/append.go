@@ -26,12 +26,12 @@ const (
 	batchLines = 1000
 )
 
-// appended is the answer to an append.
-type appended struct {
-	Topic  string  `json:"topic"`
-	Offset uint64  `json:"offset"` // of the first record
-	Count  int     `json:"count,omitempty"`
-	Last   *uint64 `json:"last_offset,omitempty"`
+// appendResult is the answer to an append.
+type appendResult struct {
+	Topic  string         `json:"topic"`
+	Offset record.Offset  `json:"offset"` // of the first record
+	Count  int            `json:"count,omitempty"`
+	Last   *record.Offset `json:"last_offset,omitempty"`
 }
 
 func (x *exchange) appendRecords(ctx context.Context) error {
@@ -67,7 +67,7 @@ func (x *exchange) appendRecords(ctx context.Context) error {
 	if err := x.call(ctx, logv1.Topics_Produce_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, appended{Topic: x.topic, Offset: resp.GetOffset()})
+	return x.answer(http.StatusOK, appendResult{Topic: x.topic, Offset: record.Offset(resp.GetOffset())})
 }
 
 // appendLines appends the body's lines, batch after batch. It parses all before it appends any.
@@ -83,7 +83,7 @@ func (x *exchange) appendLines(ctx context.Context, expected *uint64, done strin
 	if done != "" && len(batches) > 1 {
 		return invalidAs(http.StatusRequestEntityTooLarge, "with done, the lines must fit into one batch: %d lines, %d bytes", batchLines, record.MaxProduceBatch)
 	}
-	result := appended{Topic: x.topic}
+	result := appendResult{Topic: x.topic}
 	for i, b := range batches {
 		part := &logv1.TopicRecords{Topic: x.topic}
 		part.ProtoReflect().SetUnknown(b.records) // which Marshal writes as they are
@@ -100,14 +100,14 @@ func (x *exchange) appendLines(ctx context.Context, expected *uint64, done strin
 			result.Offset = first
 		}
 		result.Count += b.count
-		result.Last = new(first + uint64(b.count) - 1)
+		result.Last = new(first + record.Offset(b.count) - 1)
 	}
 	return x.answer(http.StatusOK, result)
 }
 
 // appendBatch appends batch number i of the body, and returns its first offset. A later batch
 // waits at a limit, as a stream does: otherwise a body beyond a rate's burst could never get in.
-func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBatchRequest) (uint64, error) {
+func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBatchRequest) (record.Offset, error) {
 	if md, _ := metadata.FromIncomingContext(ctx); i > 0 && len(md[record.MetadataRequestID]) == 1 {
 		md.Set(record.MetadataRequestID, fmt.Sprintf("%x/%d", sha256.Sum256([]byte(md[record.MetadataRequestID][0])), i))
 		ctx = metadata.NewIncomingContext(ctx, md)
@@ -121,7 +121,7 @@ func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBat
 		var resp logv1.ProduceBatchResponse
 		err := x.call(ctx, logv1.Topics_ProduceBatch_FullMethodName, req, &resp)
 		if err == nil {
-			return resp.GetOffsets()[0], nil
+			return record.Offset(resp.GetOffsets()[0]), nil
 		}
 		info, _ := apierr.From(err)
 		if i == 0 || info.Reason != apierr.ReasonOverloaded || info.RetryAfter() > time.Until(giveUp) {

@@ -54,13 +54,13 @@ func (b *budget) give(caller string, n int) {
 	}
 }
 
-// counted reads the body of an exchange. Bytes count when they arrive, so that a length that a
+// countedBody reads the body of an exchange. Bytes count when they arrive, so that a length that a
 // client only announces takes nothing from others.
-type counted struct{ *exchange }
+type countedBody struct{ *exchange }
 
 var errBodies = apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy has reached its memory limit for the bodies of HTTP requests"}
 
-func (c counted) Read(b []byte) (int, error) {
+func (c countedBody) Read(b []byte) (int, error) {
 	n, err := c.r.Body.Read(b)
 	if !c.door.bodies.take(c.caller, n) {
 		return 0, errBodies
@@ -77,7 +77,7 @@ func (x *exchange) readBody(limit int) ([]byte, error) {
 	if err := x.door.cfg.Admit(x.r.URL.Path); err != nil {
 		return nil, err
 	}
-	body, err := io.ReadAll(io.LimitReader(counted{x}, int64(limit)+1))
+	body, err := io.ReadAll(io.LimitReader(countedBody{x}, int64(limit)+1))
 	switch {
 	case errors.Is(err, errBodies):
 		return nil, x.refuse("bodies", err)

@@ -121,20 +121,20 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 	}
 }
 
-func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[encoded]) (*connect.Response[encoded], error) {
+func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[wireMessage]) (*connect.Response[wireMessage], error) {
 	reply, err := d.cfg.Services.Unary(ctx, req.Spec().Procedure, *req.Msg)
 	if err != nil {
 		failed := connectError(explain(ctx, err))
 		addMetadata(failed.Meta(), metadata.Join(reply.Header, reply.Trailer))
 		return nil, failed
 	}
-	resp := connect.NewResponse(new(encoded(reply.Message)))
+	resp := connect.NewResponse(new(wireMessage(reply.Message)))
 	addMetadata(resp.Header(), reply.Header)
 	addMetadata(resp.Trailer(), reply.Trailer)
 	return resp, nil
 }
 
-func streamRPC(ctx context.Context, req *connect.Request[encoded], out *connect.ServerStream[encoded]) error {
+func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *connect.ServerStream[wireMessage]) error {
 	x := ctx.Value(exchangeKey{}).(*exchange)
 	ctx, cancel := x.lasting(ctx)
 	defer cancel(nil)
@@ -143,7 +143,7 @@ func streamRPC(ctx context.Context, req *connect.Request[encoded], out *connect.
 			addMetadata(out.ResponseHeader(), md)
 			return out.Send(nil)
 		},
-		Message: func(message []byte) error { return out.Send(new(encoded(message))) },
+		Message: func(message []byte) error { return out.Send(new(wireMessage(message))) },
 	})
 	addMetadata(out.ResponseTrailer(), trailer)
 	if err != nil {
@@ -153,7 +153,7 @@ func streamRPC(ctx context.Context, req *connect.Request[encoded], out *connect.
 }
 
 // duplexRPC serves a client stream. Its service ends it in a drain, after the last answers.
-func duplexRPC(ctx context.Context, both *connect.BidiStream[encoded, encoded]) error {
+func duplexRPC(ctx context.Context, both *connect.BidiStream[wireMessage, wireMessage]) error {
 	x := ctx.Value(exchangeKey{}).(*exchange)
 	trailer, err := x.door.cfg.Services.Stream(ctx, both.Spec().Procedure, inproc.Source{
 		Next: func() ([]byte, error) {
@@ -171,7 +171,7 @@ func duplexRPC(ctx context.Context, both *connect.BidiStream[encoded, encoded]) 
 			addMetadata(both.ResponseHeader(), md)
 			return both.Send(nil)
 		},
-		Message: func(message []byte) error { return both.Send(new(encoded(message))) },
+		Message: func(message []byte) error { return both.Send(new(wireMessage(message))) },
 		Abort:   x.abort,
 	})
 	addMetadata(both.ResponseTrailer(), trailer)
@@ -201,10 +201,10 @@ func connectError(err error) *connect.Error {
 	return out
 }
 
-// encoded is a message in protobuf's encoding, as the services take and give it.
-type encoded []byte
+// wireMessage is a message in protobuf's encoding, as the services take and give it.
+type wireMessage []byte
 
-// codec converts the messages of one method between encoded and the client's encoding.
+// codec converts the messages of one method between wireMessage and the client's encoding.
 type codec struct {
 	name   string // "proto", or a name of JSON
 	method protoreflect.MethodDescriptor
@@ -214,7 +214,7 @@ type codec struct {
 func (c codec) Name() string { return c.name }
 
 func (c codec) Marshal(v any) ([]byte, error) {
-	message, ok := v.(*encoded)
+	message, ok := v.(*wireMessage)
 	switch {
 	case !ok:
 		return proto.Marshal(v.(proto.Message)) // the status in gRPC-Web's trailer
@@ -229,7 +229,7 @@ func (c codec) Marshal(v any) ([]byte, error) {
 }
 
 func (c codec) Unmarshal(data []byte, v any) (err error) {
-	message := v.(*encoded)
+	message := v.(*wireMessage)
 	if c.name == "proto" {
 		*message = bytes.Clone(data) // connect-go uses data again
 	} else {
@@ -242,7 +242,7 @@ func (c codec) Unmarshal(data []byte, v any) (err error) {
 }
 
 // fromJSON refuses an unknown field, which may be a misspelt condition.
-func (c codec) fromJSON(text []byte) (message encoded, err error) {
+func (c codec) fromJSON(text []byte) (message wireMessage, err error) {
 	if text, err = textfile.UTF8(text); err != nil {
 		return nil, err
 	}

@@ -7,19 +7,20 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 type shownCursor struct {
-	Topic string `json:"topic"`
-	Name  string `json:"name"`
-	Next  uint64 `json:"next_offset"`
-	Lag   uint64 `json:"lag"`
-	LagMs uint64 `json:"lag_ms"`
-	Owned bool   `json:"owned"`
+	Topic string        `json:"topic"`
+	Name  string        `json:"name"`
+	Next  record.Offset `json:"next_offset"`
+	Lag   uint64        `json:"lag"`
+	LagMs uint64        `json:"lag_ms"`
+	Owned bool          `json:"owned"`
 }
 
 func showCursor(c *logv1.Cursor) shownCursor {
-	return shownCursor{c.GetTopic(), c.GetName(), c.GetNext(), c.GetLag(), c.GetLagMs(), c.GetOwned()}
+	return shownCursor{c.GetTopic(), c.GetName(), record.Offset(c.GetNext()), c.GetLag(), c.GetLagMs(), c.GetOwned()}
 }
 
 // name returns the cursor or the queue in the path.
@@ -78,7 +79,7 @@ func (x *exchange) rewindCursor(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		to.Offset = s.first
+		to.Offset = uint64(s.first)
 	}
 	var resp logv1.Cursor
 	if err := x.call(ctx, logv1.Topics_RewindCursor_FullMethodName, &logv1.RewindCursorRequest{Topic: x.topic, Cursor: x.name(), Offset: to.Offset}, &resp); err != nil {

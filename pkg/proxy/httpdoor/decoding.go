@@ -12,13 +12,13 @@ const (
 	maxItems  = 128 << 10 // twice the records of the largest batch
 )
 
-// decoding bounds the memory of all JSON decoders of a door.
-type decoding struct {
+// decodeBudget bounds the memory of all JSON decoders of a door.
+type decodeBudget struct {
 	turn sync.Mutex // held while a text with more than manyItems is decoded
 }
 
 // run calls decode, unless text has too many items. Texts with many items take turns.
-func (d *decoding) run(text []byte, decode func() error) error {
+func (d *decodeBudget) run(text []byte, decode func() error) error {
 	switch {
 	case bytes.Count(text, []byte{','}) <= manyItems:
 	case countCommas(text) > maxItems:

@@ -2,7 +2,7 @@
 // and the Connect and gRPC-Web protocols.
 //
 // Every request becomes calls of the proxy's gRPC services, so the package decides nothing about
-// records, rights or rates. DESIGN.md has the invariants, and docs/http.md the routes.
+// records, rights or rates. ../DESIGN.md has the invariants, and docs/http.md the routes.
 package httpdoor
 
 import (
@@ -61,7 +61,7 @@ type Door struct {
 	mux      func() *http.ServeMux // made for the first request: many proxies never get one
 	origins  http.CrossOriginProtection
 	bodies   budget
-	decoding decoding
+	decoding decodeBudget
 	refused  *prometheus.CounterVec // by guard
 
 	draining context.Context //nolint:containedctx // over once Drain was called

@@ -78,7 +78,7 @@ func TestBodiesShareABudget(t *testing.T) {
 	const half = maxBodiesBytes / 2
 	d := &Door{bodies: budget{each: half, of: map[string]int{}}}
 	read := func(caller string) error {
-		_, err := counted{&exchange{door: d, caller: caller, r: httptest.NewRequest("POST", "/", strings.NewReader("x"))}}.Read(make([]byte, 1))
+		_, err := countedBody{&exchange{door: d, caller: caller, r: httptest.NewRequest("POST", "/", strings.NewReader("x"))}}.Read(make([]byte, 1))
 		return err
 	}
 	require.True(t, d.bodies.take("a", half))

@@ -9,30 +9,31 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 type shownQueue struct {
-	Topic       string `json:"topic"`
-	Name        string `json:"name"`
-	LeaseMs     uint32 `json:"lease_ms"`
-	MaxAttempts uint32 `json:"max_attempts"`
-	MaxInFlight uint32 `json:"max_in_flight"`
-	ByKey       bool   `json:"by_key"`
-	Paused      bool   `json:"paused"`
-	FirstOpen   uint64 `json:"first_open_offset"`
-	Lag         uint64 `json:"lag"`
-	LagMs       uint64 `json:"lag_ms"`
-	InFlight    uint32 `json:"in_flight"`
-	Waiting     uint32 `json:"waiting"`
-	Dead        uint64 `json:"dead"`
-	Skipped     uint64 `json:"skipped"`
+	Topic       string        `json:"topic"`
+	Name        string        `json:"name"`
+	LeaseMs     uint32        `json:"lease_ms"`
+	MaxAttempts uint32        `json:"max_attempts"`
+	MaxInFlight uint32        `json:"max_in_flight"`
+	ByKey       bool          `json:"by_key"`
+	Paused      bool          `json:"paused"`
+	FirstOpen   record.Offset `json:"first_open_offset"`
+	Lag         uint64        `json:"lag"`
+	LagMs       uint64        `json:"lag_ms"`
+	InFlight    uint32        `json:"in_flight"`
+	Waiting     uint32        `json:"waiting"`
+	Dead        uint64        `json:"dead"`
+	Skipped     uint64        `json:"skipped"`
 }
 
 func showQueue(q *logv1.Queue) shownQueue {
 	s := q.GetSettings()
 	return shownQueue{
 		q.GetTopic(), q.GetName(), s.GetLeaseMs(), s.GetMaxAttempts(), s.GetMaxInFlight(), s.GetByKey(), s.GetPaused(),
-		q.GetFirstOpen(), q.GetLag(), q.GetLagMs(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
+		record.Offset(q.GetFirstOpen()), q.GetLag(), q.GetLagMs(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // listed is how many records a list has unless the client asks for another number.
@@ -63,7 +64,10 @@ func (x *exchange) selection(from string, n uint64) (selection, error) {
 }
 
 // span is the offsets [first, next) of the topic with that id.
-type span struct{ topicID, first, next uint64 }
+type span struct {
+	topicID     uint64
+	first, next record.Offset
+}
 
 // locate returns the span from the start of sel to the end of the topic.
 func (x *exchange) locate(ctx context.Context, sel selection) (span, error) {
@@ -71,13 +75,14 @@ func (x *exchange) locate(ctx context.Context, sel selection) (span, error) {
 	if err := x.call(ctx, logv1.Topics_GetOffsets_FullMethodName, &logv1.TopicOffsetsRequest{Topic: x.topic, Time: sel.from.UnixNano()}, &got); err != nil {
 		return span{}, err
 	}
-	s := span{cmp.Or(sel.topicID, got.GetTopicId()), sel.from.In(got.GetLowest(), got.GetNext(), got.GetAtTime()), got.GetNext()}
-	if s.topicID == got.GetTopicId() && got.GetLowest() <= s.first && s.first <= s.next {
+	first := sel.from.In(got.GetLowest(), got.GetNext(), got.GetAtTime())
+	s := span{cmp.Or(sel.topicID, got.GetTopicId()), record.Offset(first), record.Offset(got.GetNext())}
+	if s.topicID == got.GetTopicId() && record.Offset(got.GetLowest()) <= s.first && s.first <= s.next {
 		return s, nil
 	}
 	// The offsets may come from a follower that lags. Only the leader refuses a read.
-	err := x.call(ctx, logv1.Topics_Consume_FullMethodName, &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: s.first}, new(logv1.ConsumeResponse))
-	if outside, ok := asOutOfRange(err); ok && outside.Next == s.first {
+	err := x.call(ctx, logv1.Topics_Consume_FullMethodName, &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: uint64(s.first)}, new(logv1.ConsumeResponse))
+	if outside, ok := asOutOfRange(err); ok && record.Offset(outside.Next) == s.first {
 		return span{s.topicID, s.first, s.first}, nil
 	}
 	return span{s.topicID, s.first, s.first + 1}, err
@@ -91,7 +96,7 @@ func asOutOfRange(err error) (apierr.OutOfRange, bool) {
 
 // follow calls each for n records, from the first of s on. It waits for records that do not exist yet.
 func (x *exchange) follow(ctx context.Context, s span, n uint64, each func(*logv1.Record) error) error {
-	req, err := proto.Marshal(&logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: s.first})
+	req, err := proto.Marshal(&logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: uint64(s.first)})
 	if err != nil {
 		return err
 	}
@@ -136,10 +141,10 @@ func (x *exchange) list(ctx context.Context, sel selection) error {
 	if err != nil {
 		return err
 	}
-	n, begun := min(sel.n, s.next-s.first), false
+	n, begun := min(sel.n, uint64(s.next-s.first)), false
 	begin := func() {
 		begun = true
-		x.w.Header().Set("Logd-Next", strconv.FormatUint(s.first+n, 10))
+		x.w.Header().Set("Logd-Next", strconv.FormatUint(uint64(s.first)+n, 10))
 		x.w.Header().Set("Logd-Topic-Id", strconv.FormatUint(s.topicID, 10))
 		x.begin(http.StatusOK, linesType)
 	}

@@ -12,19 +12,20 @@ import (
 	"unicode/utf8"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // shownRecord is a record in JSON. parseRecord reads the same form.
 type shownRecord struct {
-	Offset  uint64         `json:"offset"`
+	Offset  record.Offset  `json:"offset"`
 	Time    time.Time      `json:"time,omitzero"`
 	Key     any            `json:"key,omitempty"`
 	Headers map[string]any `json:"headers,omitempty"` // a name that comes several times has a list
 	Value   any            `json:"value"`
 }
 
-// inBase64 is the form of bytes that are not UTF-8.
-type inBase64 struct {
+// base64Bytes is the form of bytes that are not UTF-8.
+type base64Bytes struct {
 	Base64 []byte `json:"base64"`
 }
 
@@ -32,7 +33,7 @@ func showRecord(r *logv1.Record) *shownRecord {
 	if r == nil {
 		return nil
 	}
-	shown := &shownRecord{Offset: r.GetOffset(), Time: showTime(r.GetTimestamp()), Value: showBytes(r.GetValue()), Headers: map[string]any{}}
+	shown := &shownRecord{Offset: record.Offset(r.GetOffset()), Time: showTime(r.GetTimestamp()), Value: showBytes(r.GetValue()), Headers: map[string]any{}}
 	if len(r.GetKey()) > 0 {
 		shown.Key = showBytes(r.GetKey())
 	}
@@ -54,7 +55,7 @@ func showBytes(b []byte) any {
 	if utf8.Valid(b) {
 		return string(b)
 	}
-	return inBase64{b}
+	return base64Bytes{b}
 }
 
 // showTime returns the time of Unix nanoseconds, and the zero time for 0.
@@ -108,7 +109,7 @@ func (g *givenBytes) UnmarshalJSON(raw []byte) error {
 		*g = []byte(text)
 		return nil
 	}
-	var binary inBase64
+	var binary base64Bytes
 	if decodeJSON(raw, &binary) != nil || binary.Base64 == nil {
 		return fmt.Errorf(`%.40s is neither a string nor {"base64":"..."} with valid base64`, raw)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/startat"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // A tail that waits for its topic or for a node asks again after a pause, which doubles.
@@ -24,7 +25,7 @@ const (
 const earliestID = "-1"
 
 // eventID returns the id that resumes at the offset next: <the offset before it>@<topic's id>.<cluster>.
-func (t *liveTail) eventID(next uint64) string {
+func (t *liveTail) eventID(next record.Offset) string {
 	return fmt.Sprintf("%d@%d.%s", int64(next)-1, t.sel.topicID, t.cluster)
 }
 
@@ -131,13 +132,13 @@ func (t *liveTail) deliver(ctx context.Context) error {
 		return err
 	}
 	// A browser that connects again before its first record must not begin at a later "latest".
-	t.sel.from, t.sel.topicID, t.placed = startat.Start{Offset: s.first, Exact: true}, s.topicID, true
+	t.sel.from, t.sel.topicID, t.placed = startat.Start{Offset: uint64(s.first), Exact: true}, s.topicID, true
 	if err := t.out.send("", t.eventID(s.first), nil); err != nil {
 		return err
 	}
 	return t.follow(ctx, s, t.sel.n, func(r *logv1.Record) error {
 		t.sel.from.Offset, t.sel.n = r.GetOffset()+1, t.sel.n-1
-		return t.out.send("", t.eventID(r.GetOffset()+1), showRecord(r))
+		return t.out.send("", t.eventID(record.Offset(r.GetOffset())+1), showRecord(r))
 	})
 }
 

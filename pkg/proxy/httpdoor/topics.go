@@ -6,14 +6,15 @@ import (
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // shownOffsets and shownTopic have the names that the command line prints.
 type shownOffsets struct {
-	Name   string `json:"name"`
-	ID     uint64 `json:"id"`
-	Lowest uint64 `json:"lowest_offset"`
-	Next   uint64 `json:"next_offset"`
+	Name   string        `json:"name"`
+	ID     uint64        `json:"id"`
+	Lowest record.Offset `json:"lowest_offset"`
+	Next   record.Offset `json:"next_offset"`
 }
 
 type shownTopic struct {
@@ -25,7 +26,7 @@ type shownTopic struct {
 }
 
 func showTopic(t *logv1.Topic) shownTopic {
-	offsets := shownOffsets{t.GetName(), t.GetId(), t.GetLowest(), t.GetNext()}
+	offsets := shownOffsets{t.GetName(), t.GetId(), record.Offset(t.GetLowest()), record.Offset(t.GetNext())}
 	return shownTopic{offsets, t.GetBytes(), t.GetHeldBytes(), showTime(t.GetLastWrite()), t.GetRetainSeconds()}
 }
 
@@ -46,7 +47,7 @@ func (x *exchange) getOffsets(ctx context.Context) error {
 	if err := x.call(ctx, logv1.Topics_GetOffsets_FullMethodName, &logv1.TopicOffsetsRequest{Topic: x.topic}, &resp); err != nil {
 		return err
 	}
-	return x.answer(http.StatusOK, shownOffsets{x.topic, resp.GetTopicId(), resp.GetLowest(), resp.GetNext()})
+	return x.answer(http.StatusOK, shownOffsets{x.topic, resp.GetTopicId(), record.Offset(resp.GetLowest()), record.Offset(resp.GetNext())})
 }
 
 func (x *exchange) createTopic(ctx context.Context) error {

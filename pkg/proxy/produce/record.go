@@ -64,11 +64,11 @@ func malformed(err error) error {
 	return apierr.Invalid{Field: "record", Why: "malformed"}
 }
 
-// produced is an encoded ProduceResponse.
-type produced record.Offset
+// produceResponse is an encoded ProduceResponse.
+type produceResponse record.Offset
 
-// Encode makes produced a relay.Encoder.
-func (p produced) Encode() mem.BufferSlice {
+// Encode makes produceResponse a relay.Encoder.
+func (p produceResponse) Encode() mem.BufferSlice {
 	b := make([]byte, 0, 1+binary.MaxVarintLen64)
 	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceResponse(b, record.Offset(p)))}
 }

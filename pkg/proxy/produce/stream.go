@@ -198,7 +198,7 @@ func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, at
 func tell(ss grpc.ServerStream, s *session.Session, told []outcome) error {
 	for _, o := range told {
 		s.Appended(o.position, o.duplicate) // before the client can know
-		if err := ss.SendMsg(produced(o.offset)); err != nil {
+		if err := ss.SendMsg(produceResponse(o.offset)); err != nil {
 			return err
 		}
 	}

@@ -121,7 +121,7 @@ func (svc *Service) reply(ctx context.Context, o *op, s *session.Session) (any, 
 	if o.group != nil {
 		return producedBatch(o.offsets), nil
 	}
-	return produced(o.offset), nil
+	return produceResponse(o.offset), nil
 }
 
 // await waits for o's outcome. It returns false if the client should not wait any longer: it
