@@ -7,6 +7,8 @@ package textfile
 
 import (
 	"bytes"
+	"errors"
+	"io/fs"
 	"strings"
 
 	"golang.org/x/text/encoding/unicode"
@@ -37,4 +39,14 @@ func Unwrap(value string) string {
 		}
 	}
 	return value
+}
+
+// Cause returns an error of package os without its operation and path, for callers that name the file
+// themselves. It returns any other error unchanged.
+func Cause(err error) error {
+	var pe *fs.PathError
+	if errors.As(err, &pe) {
+		return pe.Err
+	}
+	return err
 }
