@@ -4,6 +4,7 @@ import (
 	"hash/maphash"
 	"net"
 	"runtime"
+	"testing"
 )
 
 var loopbackSeed = maphash.MakeSeed()
@@ -17,4 +18,17 @@ func Loopback(key string) string {
 	}
 	h := maphash.String(loopbackSeed, key)
 	return net.IPv4(127, byte(1+h%254), byte(h>>16), byte(1+(h>>24)%254)).String()
+}
+
+// UnusedAddr returns a host:port on the test's own loopback address. No server listens there.
+func UnusedAddr(t testing.TB) string {
+	t.Helper()
+	lis, err := net.Listen("tcp", Loopback(t.Name())+":0")
+	if err != nil {
+		t.Fatalf("find an unused port: %v", err)
+	}
+	if err := lis.Close(); err != nil {
+		t.Fatalf("release the port: %v", err)
+	}
+	return lis.Addr().String()
 }

@@ -51,20 +51,20 @@ func TestEventuallyOnLooksAtEachChange(t *testing.T) {
 	<-done
 }
 
-// fatal records a Fatalf and ends the goroutine, as testing.T does.
-type fatal struct {
+// fatalRecorder records a Fatalf and ends the goroutine, as testing.T does.
+type fatalRecorder struct {
 	testing.TB
 	message string
 }
 
-func (f *fatal) Helper() {}
-func (f *fatal) Fatalf(format string, args ...any) {
+func (f *fatalRecorder) Helper() {}
+func (f *fatalRecorder) Fatalf(format string, args ...any) {
 	f.message = format
 	_ = args
 }
 
 func TestEventuallyFailsAtItsBound(t *testing.T) {
-	f := &fatal{TB: t}
+	f := &fatalRecorder{TB: t}
 	testutil.Eventually(f, 20*time.Millisecond, func() error { return errors.New("never") })
 	require.NotEmpty(t, f.message)
 }
