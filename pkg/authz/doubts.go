@@ -14,8 +14,8 @@ func Doubts(f Files, node string) (doubts []string) {
 		return nil
 	}
 	if len(p.index["*"]) > 0 {
-		doubts = append(doubts, fmt.Sprintf("%s: a rule for the subject * allows nothing to anybody: only the object may be *; "+
-			"name those who may, or a group of them (g, <name>, <group>)", f.Policy))
+		doubts = append(doubts, fmt.Sprintf("%s: a rule for the subject * allows nothing: only the object may be *; "+
+			"name each principal, or a group of them (g, <name>, <group>)", f.Policy))
 	}
 	if !p.allows(node, everything, Join) {
 		doubts = append(doubts, fmt.Sprintf("%s: no rule lets this node, %s, join: the other nodes refuse it; add p, %s, *, join", f.Policy, node, node))

@@ -87,13 +87,13 @@ func (f Files) read() (src sources, err error) {
 func readFile(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return "", &FileError{Path: path, Err: cause(err)}
+		return "", &FileError{Path: path, Err: textfile.Cause(err)}
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	switch {
 	case err != nil:
-		return "", &FileError{Path: path, Err: cause(err)}
+		return "", &FileError{Path: path, Err: textfile.Cause(err)}
 	case len(b) > maxFile:
 		return "", &FileError{Path: path, Err: fmt.Errorf("larger than %d MiB", maxFile>>20)}
 	}
@@ -101,15 +101,6 @@ func readFile(path string) (string, error) {
 		return "", &FileError{Path: path, Err: err}
 	}
 	return string(b), nil
-}
-
-// cause removes the path from an error of package os, since FileError has it.
-func cause(err error) error {
-	var pe *os.PathError
-	if errors.As(err, &pe) {
-		return pe.Err
-	}
-	return err
 }
 
 // compile makes a policy from the content of the files.
@@ -239,7 +230,7 @@ func fieldsOf(line string) ([]string, error) {
 	case strings.Join(fields, "") == "":
 		return nil, nil
 	case fields[0] == "":
-		return nil, fmt.Errorf("%q: begins with p or g", line)
+		return nil, fmt.Errorf("%q: a line must begin with p or g", line)
 	}
 	return fields, nil
 }
@@ -258,7 +249,7 @@ func (f Files) checkRule(fields []string) error {
 	case fields[3] == Join.String() || fields[3] == Impersonate.String():
 		return fmt.Errorf("object %q: %s is not about a topic, so its object is %s", fields[2], fields[3], everything)
 	case record.CheckTopic(strings.TrimSuffix(fields[2], "*")) != nil:
-		return fmt.Errorf("object %q: a topic's name, the beginning of one followed by *, or * alone", fields[2])
+		return fmt.Errorf("object %q: write a topic's name, a prefix followed by *, or * alone", fields[2])
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func TestFilesThatOthersMayWriteAreTold(t *testing.T) {
 		log := new(testutil.Log)
 		a, err := authz.Open(authz.Options{Files: f.Files, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 		require.NoError(t, err)
-		const warning = "others than its owner may write"
+		const warning = "users other than its owner may write"
 		if told {
 			require.Contains(t, log.String(), warning, "%v", mode)
 		} else {

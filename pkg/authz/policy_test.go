@@ -107,7 +107,7 @@ p, gateway, *, admin
 p, gateway, *, join
 `)
 	for name, tc := range map[string]struct {
-		who    authz.Caller
+		caller authz.Caller
 		method string
 		want   bool
 	}{
@@ -154,7 +154,7 @@ p, gateway, *, join
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 { // the second time from memory
-				require.Equal(t, tc.want, may(a, tc.who, tc.method))
+				require.Equal(t, tc.want, may(a, tc.caller, tc.method))
 			}
 		})
 	}
@@ -163,7 +163,7 @@ p, gateway, *, join
 func TestADenialSaysWhoMayNotWhat(t *testing.T) {
 	a := open(t, "", "p, gateway, *, impersonate\np, lost, *, produce\n")
 	for want, call := range map[string]struct {
-		who    authz.Caller
+		caller authz.Caller
 		method string
 	}{
 		"/log.v1.Log/Produce: bob may not produce":                                    {named("client", "bob"), produce},
@@ -172,11 +172,11 @@ func TestADenialSaysWhoMayNotWhat(t *testing.T) {
 		"/node.v1.Node/Join: not for role proxy (gateway)":                            {named("proxy", "gateway"), "/node.v1.Node/Join"},
 		"/node.v1.Node/Append: gateway has to say for whom (logd-original-principal)": {named("proxy", "gateway"), "/node.v1.Node/Append"},
 	} {
-		_, err := a.Check(call.who, call.method)
+		_, err := a.Check(call.caller, call.method)
 		require.EqualError(t, err, want)
 		var denied *authz.DeniedError
 		require.ErrorAs(t, err, &denied)
-		require.Equal(t, call.who, denied.Caller)
+		require.Equal(t, call.caller, denied.Caller)
 	}
 }
 
@@ -206,9 +206,9 @@ func TestTheIndexDecidesAsTheModel(t *testing.T) {
 		ours, theirs := open(t, "", text.String()), open(t, authz.DefaultModel, text.String())
 		for c := 'a'; c < 'j'; c++ {
 			for _, m := range []string{produce, consume} {
-				who := named("client", string(c))
-				want := may(theirs, who, m)
-				require.Equal(t, want, may(ours, who, m), "%s: %s by\n%s", m, who.Name, text.String())
+				caller := named("client", string(c))
+				want := may(theirs, caller, m)
+				require.Equal(t, want, may(ours, caller, m), "%s: %s by\n%s", m, caller.Name, text.String())
 				if want {
 					allowed++
 				}
@@ -244,7 +244,7 @@ func TestFilesThatDoNotLoad(t *testing.T) {
 		"nobody":                          {"", "p, , *, produce\n", "the rule names no subject"},
 		"another kind of line":            {"", "x, root, *, produce\n", "policy.csv:1"},
 		"a rule of another kind":          {"", "p2, root, *, produce\n", "policy.csv:1"},
-		"no kind":                         {"", ", root, *, produce\n", "begins with p or g"},
+		"no kind":                         {"", ", root, *, produce\n", "must begin with p or g"},
 		"an open quote":                   {"", "p, \"root, *, produce\n", "policy.csv:1"},
 		"a group of one":                  {"", "p, root, *, produce\ng, alice\n", "policy.csv:2"},
 		"no model":                        {"nothing here\n", bookPolicy, "model.conf"},
@@ -302,11 +302,11 @@ func TestManyNames(t *testing.T) {
 func TestADecisionThatIsKnownCostsNoMemory(t *testing.T) {
 	for name, a := range map[string]*authz.Authorizer{"policy": open(t, "", bookPolicy+"p, gateway, *, impersonate\n"), "roles": authz.ByRole()} {
 		for _, call := range []struct {
-			who    authz.Caller
+			caller authz.Caller
 			method string
 		}{{named("client", "root"), produce}, {through("gateway", "root"), "/node.v1.Node/Append"}} {
-			require.True(t, may(a, call.who, call.method))
-			require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = a.Check(call.who, call.method) }), name)
+			require.True(t, may(a, call.caller, call.method))
+			require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = a.Check(call.caller, call.method) }), name)
 		}
 	}
 }
@@ -321,9 +321,9 @@ func BenchmarkCheck(b *testing.B) {
 	policy, err := authz.Open(authz.Options{Files: authz.Files{Policy: f}})
 	require.NoError(b, err)
 	for name, a := range map[string]*authz.Authorizer{"roles": authz.ByRole(), "policy of 1000": policy} {
-		for who, c := range map[string]authz.Caller{"direct": named("client", "u999"), "proxied": through("gateway", "u999")} {
+		for route, c := range map[string]authz.Caller{"direct": named("client", "u999"), "proxied": through("gateway", "u999")} {
 			method := map[bool]string{true: "/node.v1.Node/Append", false: produce}[c.Proxied]
-			b.Run(name+"/"+who, func(b *testing.B) {
+			b.Run(name+"/"+route, func(b *testing.B) {
 				b.ReportAllocs()
 				b.RunParallel(func(pb *testing.PB) {
 					for pb.Next() {

@@ -46,7 +46,7 @@ func Open(o Options) (*Authorizer, error) {
 func (a *Authorizer) warnOfWriters() {
 	for _, path := range []string{a.files.Policy, a.files.Model} {
 		if info, err := os.Stat(path); path != "" && err == nil && info.Mode().Perm()&0o022 != 0 {
-			a.logger.Warn("others than its owner may write an acl file; run chmod go-w on it", "file", path, "mode", info.Mode().Perm())
+			a.logger.Warn("users other than its owner may write an acl file; run chmod go-w on it", "file", path, "mode", info.Mode().Perm())
 		}
 	}
 }

@@ -23,8 +23,8 @@ import (
 // alone returns a policy that lets only name produce.
 func alone(name string) string { return "p, " + name + ", *, produce\n" }
 
-// watched is an Authorizer that runs in a bubble.
-type watched struct {
+// watchedAuthorizer is an Authorizer that runs in a bubble.
+type watchedAuthorizer struct {
 	*authz.Authorizer
 	files
 	log *testutil.Log
@@ -32,9 +32,9 @@ type watched struct {
 }
 
 // watch runs test in virtual time, with an Authorizer that checks its files.
-func watch(t *testing.T, policy string, test func(t *testing.T, w *watched)) {
+func watch(t *testing.T, policy string, test func(t *testing.T, w *watchedAuthorizer)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &watched{files: write(t, "", policy), log: new(testutil.Log), reg: prometheus.NewRegistry()}
+		w := &watchedAuthorizer{files: write(t, "", policy), log: new(testutil.Log), reg: prometheus.NewRegistry()}
 		a, err := authz.Open(authz.Options{
 			Files: w.Files, Registerer: w.reg, Logger: hclog.New(&hclog.LoggerOptions{Output: w.log, Level: hclog.Info}),
 		})
@@ -50,14 +50,16 @@ func watch(t *testing.T, policy string, test func(t *testing.T, w *watched)) {
 }
 
 // later waits until the files have been checked n times.
-func (w *watched) later(n int) {
+func (w *watchedAuthorizer) later(n int) {
 	time.Sleep(time.Duration(n) * time.Second)
 	synctest.Wait()
 }
 
-func (w *watched) may(name string) bool { return may(w.Authorizer, named("client", name), produce) }
+func (w *watchedAuthorizer) may(name string) bool {
+	return may(w.Authorizer, named("client", name), produce)
+}
 
-func (w *watched) metric(t *testing.T, name string) (v float64) {
+func (w *watchedAuthorizer) metric(t *testing.T, name string) (v float64) {
 	t.Helper()
 	all, err := w.reg.Gather()
 	require.NoError(t, err)
@@ -76,7 +78,7 @@ func (w *watched) metric(t *testing.T, name string) (v float64) {
 	return 0
 }
 
-func closed(c <-chan struct{}) bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true
@@ -86,18 +88,18 @@ func closed(c <-chan struct{}) bool {
 }
 
 func TestNewFilesComeInForce(t *testing.T) {
-	watch(t, alone("alice"), func(t *testing.T, w *watched) {
+	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
 		grant, err := w.Check(named("client", "alice"), produce)
 		require.NoError(t, err)
 		require.False(t, w.may("bob"))
 		w.later(3)
-		require.False(t, closed(grant.Changed()), "nothing has changed")
+		require.False(t, isClosed(grant.Changed()), "nothing has changed")
 
 		w.policy(alone("bob"))
 		w.later(3)
 		require.True(t, w.may("bob"), "the old decision is remembered")
 		require.False(t, w.may("alice"), "the old decision is remembered")
-		require.True(t, closed(grant.Changed()))
+		require.True(t, isClosed(grant.Changed()))
 		_, err = w.Renew(grant)
 		require.EqualError(t, err, "/log.v1.Log/Produce: alice may not produce")
 		require.InDelta(t, 1, w.metric(t, "logd_acl_reloads_total ok"), 0)
@@ -107,7 +109,7 @@ func TestNewFilesComeInForce(t *testing.T) {
 }
 
 func TestABadFileKeepsTheOldRules(t *testing.T) {
-	watch(t, alone("alice"), func(t *testing.T, w *watched) {
+	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
 		grant, err := w.Check(named("client", "alice"), produce)
 		require.NoError(t, err)
 		for i, bad := range []string{"", alone("bob") + "p, carol, *, pro", "p, bob\n"} {
@@ -125,12 +127,12 @@ func TestABadFileKeepsTheOldRules(t *testing.T) {
 		require.InDelta(t, 4, w.metric(t, "logd_acl_reloads_total failed"), 0)
 		require.ErrorIs(t, w.Reload(), os.ErrNotExist, "an order is answered")
 		require.InDelta(t, 5, w.metric(t, "logd_acl_reloads_total failed"), 0)
-		require.False(t, closed(grant.Changed()))
+		require.False(t, isClosed(grant.Changed()))
 
 		w.policy(alone("alice"))
 		w.later(5)
 		require.InDelta(t, 0, w.metric(t, "logd_acl_reload_failing"), 0, "it is as it was")
-		require.False(t, closed(grant.Changed()))
+		require.False(t, isClosed(grant.Changed()))
 		w.policy(alone("bob"))
 		w.later(5)
 		require.True(t, w.may("bob"))
@@ -140,7 +142,7 @@ func TestABadFileKeepsTheOldRules(t *testing.T) {
 // A file that is being written in place is not used half-written. It would load, and shut out the subjects in
 // the other half.
 func TestAFileIsLeftUntilItIsWritten(t *testing.T) {
-	watch(t, alone("alice"), func(t *testing.T, w *watched) {
+	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
 		text := alone("bob")
 		for range 10 {
 			w.policy(text)
@@ -157,7 +159,7 @@ func TestAFileIsLeftUntilItIsWritten(t *testing.T) {
 }
 
 func TestAnOrderIsAtOnce(t *testing.T) {
-	watch(t, alone("alice"), func(t *testing.T, w *watched) {
+	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
 		w.policy(alone("bob"))
 		require.NoError(t, w.Reload())
 		require.True(t, w.may("bob"))
@@ -169,9 +171,9 @@ func TestAnOrderIsAtOnce(t *testing.T) {
 func TestLinksThatAreTurned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		for name, who := range map[string]string{"one": "alice", "two": "bob"} {
+		for name, principal := range map[string]string{"one": "alice", "two": "bob"} {
 			require.NoError(t, os.Mkdir(filepath.Join(dir, name), 0o700))
-			require.NoError(t, os.WriteFile(filepath.Join(dir, name, "policy.csv"), []byte(alone(who)), 0o600))
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name, "policy.csv"), []byte(alone(principal)), 0o600))
 		}
 		require.NoError(t, os.Symlink("one", filepath.Join(dir, "..data")))
 		file := filepath.Join(dir, "policy.csv")
@@ -200,7 +202,7 @@ func TestReloadsRaceCalls(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			for !closed(stop) {
+			for !isClosed(stop) {
 				var g authz.Grant
 				var err error
 				for g, err = a.Check(named("client", "alice"), produce); err == nil; g, err = a.Renew(g) {
