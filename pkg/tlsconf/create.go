@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/owner"
+
+	"github.com/logd-io/logd/internal/textfile"
 )
 
 // The default validity of certificates. They begin backdate in the past, for peers whose clocks are behind.
@@ -220,7 +222,7 @@ func writePEM(path string, mode fs.FileMode, kind string, der []byte, force bool
 	// CreateTemp uses mode 0600, so others can never read the key.
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
-		return &FileError{path, cause(err)}
+		return &FileError{path, textfile.Cause(err)}
 	}
 	tmp := f.Name()
 	defer func() {

@@ -108,12 +108,12 @@ func (r *Report) checkChain(sent, roots []*x509.Certificate, now time.Time) {
 		Roots: pool, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	})
 	if err != nil {
-		r.Problems = append(r.Problems, fmt.Sprintf("no CA given vouches for it: issued by %q: %v", r.Cert.Issuer, err))
+		r.Problems = append(r.Problems, fmt.Sprintf("it cannot be verified with the given CAs: issued by %q: %v", r.Cert.Issuer, err))
 		return
 	}
 	chain := chains[0]
 	if c := clusterOf(chain[len(chain)-1]); c != "" && r.Identity.Cluster != "" && c != r.Identity.Cluster {
-		r.Problems = append(r.Problems, fmt.Sprintf("it is of cluster %q, and its CA of cluster %q", r.Identity.Cluster, c))
+		r.Problems = append(r.Problems, fmt.Sprintf("it belongs to cluster %q, but its CA belongs to cluster %q", r.Identity.Cluster, c))
 	}
 }
 

@@ -110,7 +110,7 @@ func readFile(what, path string) ([]byte, *FileError) {
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
-		return nil, &FileError{path, fmt.Errorf("read %s: %w", what, cause(err))}
+		return nil, &FileError{path, fmt.Errorf("read %s: %w", what, textfile.Cause(err))}
 	}
 	if b, err = textfile.UTF8(b); err != nil {
 		return nil, &FileError{path, fmt.Errorf("read %s: %w", what, err)}
@@ -146,19 +146,10 @@ func readSecret(what, path string) ([]byte, *FileError) {
 	}
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil, &FileError{path, fmt.Errorf("stat %s: %w", what, cause(err))}
+		return nil, &FileError{path, fmt.Errorf("stat %s: %w", what, textfile.Cause(err))}
 	}
 	if mode := info.Mode().Perm(); mode&0o027 != 0 {
 		return nil, &FileError{path, fmt.Errorf("%s has mode %04o, which gives others access; run chmod 600 on it", what, mode)}
 	}
 	return b, nil
-}
-
-// cause removes the path from an error of package os, since FileError has it.
-func cause(err error) error {
-	var pe *os.PathError
-	if errors.As(err, &pe) {
-		return pe.Err
-	}
-	return err
 }
