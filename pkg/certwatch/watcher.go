@@ -148,7 +148,7 @@ func (w *Watcher) take(files digest, use func()) {
 	w.metrics.show(leaf, ca)
 	w.log.Info("certificates reloaded", "setting", w.setting, "identity", w.src.Identity(),
 		"not_after", leaf.NotAfter.UTC().Format(time.RFC3339), "ca_not_after", ca.NotAfter.UTC().Format(time.RFC3339))
-	w.events.Addf("certificates", events.Info, "", "%s: certificates were read again; they end on %s", w.setting, leaf.NotAfter.UTC().Format(time.DateOnly))
+	w.events.Addf("certificates", events.Info, "", "%s: certificates were read again; they expire on %s", w.setting, leaf.NotAfter.UTC().Format(time.DateOnly))
 	w.warned = time.Time{}
 	w.warn()
 }
@@ -163,15 +163,15 @@ func (w *Watcher) warn() {
 	files := w.src.Files()
 	if tlsconf.EndsSoon(leaf, now) {
 		w.warned = now
-		w.log.Warn("the certificate ends soon; replace the file", "setting", w.setting,
+		w.log.Warn("the certificate expires soon; replace the file", "setting", w.setting,
 			"file", files.Cert, "not_after", leaf.NotAfter.UTC().Format(time.RFC3339))
-		w.events.Addf("certificate_ends", events.Warning, "", "%s: the certificate ends on %s", w.setting, leaf.NotAfter.UTC().Format(time.DateTime))
+		w.events.Addf("certificate_ends", events.Warning, "", "%s: the certificate expires on %s", w.setting, leaf.NotAfter.UTC().Format(time.DateTime))
 	}
 	if tlsconf.EndsSoon(ca, now) {
 		w.warned = now
-		w.log.Warn("the CA ends soon, and all its certificates with it; rotate it", "setting", w.setting,
+		w.log.Warn("the CA expires soon, and all its certificates with it; rotate it", "setting", w.setting,
 			"file", files.CA, "not_after", ca.NotAfter.UTC().Format(time.RFC3339))
-		w.events.Addf("ca_ends", events.Warning, "", "%s: the CA, and all its certificates with it, ends on %s", w.setting, ca.NotAfter.UTC().Format(time.DateTime))
+		w.events.Addf("ca_ends", events.Warning, "", "%s: the CA, and all its certificates with it, expires on %s", w.setting, ca.NotAfter.UTC().Format(time.DateTime))
 	}
 }
 

@@ -32,8 +32,8 @@ func (b *buffer) count(line string) int {
 	return strings.Count(b.String(), line)
 }
 
-// watched is a running watcher of files that can be changed.
-type watched struct {
+// watchedFiles is a running watcher of files that can be changed.
+type watchedFiles struct {
 	t     *testing.T
 	ca    *tlstest.CA
 	files tlsconf.Files
@@ -44,9 +44,9 @@ type watched struct {
 }
 
 // watch runs in a bubble of fake time, which begins before its certificates do.
-func watch(t *testing.T, tweaks ...func(*certwatch.Watcher)) *watched {
+func watch(t *testing.T, tweaks ...func(*certwatch.Watcher)) *watchedFiles {
 	t.Helper()
-	w := &watched{t: t, ca: tlstest.NewCA(t, "prod"), reg: prometheus.NewRegistry(), log: new(buffer)}
+	w := &watchedFiles{t: t, ca: tlstest.NewCA(t, "prod"), reg: prometheus.NewRegistry(), log: new(buffer)}
 	made := w.ca.Files(t, tlsconf.RoleStorage, "n1")
 	dir := t.TempDir()
 	w.files = tlsconf.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem")}
@@ -77,30 +77,30 @@ func read(t *testing.T, path string) []byte {
 }
 
 // put copies the files of f to the paths that w watches.
-func (w *watched) put(f tlsconf.Files) {
+func (w *watchedFiles) put(f tlsconf.Files) {
 	w.t.Helper()
 	w.write(w.files.CA, read(w.t, f.CA))
 	w.write(w.files.Cert, read(w.t, f.Cert))
 	w.write(w.files.Key, read(w.t, f.Key))
 }
 
-func (w *watched) write(path string, text []byte) {
+func (w *watchedFiles) write(path string, text []byte) {
 	w.t.Helper()
 	require.NoError(w.t, os.WriteFile(path, text, 0o600))
 }
 
 // later advances the fake clock by half a minute and waits for the watcher.
-func (w *watched) later() {
+func (w *watchedFiles) later() {
 	time.Sleep(30 * time.Second)
 	synctest.Wait()
 }
 
-func (w *watched) serial() string {
+func (w *watchedFiles) serial() string {
 	leaf, _ := w.src.Certificates()
 	return leaf.SerialNumber.String()
 }
 
-func (w *watched) reloads(loaded, failed int) {
+func (w *watchedFiles) reloads(loaded, failed int) {
 	w.t.Helper()
 	const name = "logd_tls_reloads_total"
 	require.NoError(w.t, promtest.GatherAndCompare(w.reg, strings.NewReader(
@@ -163,24 +163,24 @@ func TestFilesBehindALinkThatIsSwapped(t *testing.T) {
 
 // If a set of files does not load, the previous set stays in use, and the failure is reported once.
 func TestSetThatDoesNotLoad(t *testing.T) {
-	for name, spoil := range map[string]func(w *watched){
-		"gone":               func(w *watched) { require.NoError(w.t, os.Remove(w.files.Cert)) },
-		"empty":              func(w *watched) { w.write(w.files.CA, nil) },
-		"half a certificate": func(w *watched) { b := read(w.t, w.files.Cert); w.write(w.files.Cert, b[:len(b)/2]) },
-		"half a key":         func(w *watched) { b := read(w.t, w.files.Key); w.write(w.files.Key, b[:len(b)/2]) },
-		"another's key":      func(w *watched) { w.write(w.files.Key, read(w.t, w.ca.Files(w.t, tlsconf.RoleStorage, "n1").Key)) },
-		"another CA":         func(w *watched) { w.write(w.files.CA, read(w.t, tlstest.NewCA(w.t, "prod").CertFile)) },
-		"another holder":     func(w *watched) { w.put(w.ca.Files(w.t, tlsconf.RoleStorage, "n2")) },
-		"another role":       func(w *watched) { w.put(w.ca.Files(w.t, tlsconf.RoleClient, "n1")) },
-		"a key for everybody": func(w *watched) {
+	for name, spoil := range map[string]func(w *watchedFiles){
+		"gone":               func(w *watchedFiles) { require.NoError(w.t, os.Remove(w.files.Cert)) },
+		"empty":              func(w *watchedFiles) { w.write(w.files.CA, nil) },
+		"half a certificate": func(w *watchedFiles) { b := read(w.t, w.files.Cert); w.write(w.files.Cert, b[:len(b)/2]) },
+		"half a key":         func(w *watchedFiles) { b := read(w.t, w.files.Key); w.write(w.files.Key, b[:len(b)/2]) },
+		"another's key":      func(w *watchedFiles) { w.write(w.files.Key, read(w.t, w.ca.Files(w.t, tlsconf.RoleStorage, "n1").Key)) },
+		"another CA":         func(w *watchedFiles) { w.write(w.files.CA, read(w.t, tlstest.NewCA(w.t, "prod").CertFile)) },
+		"another holder":     func(w *watchedFiles) { w.put(w.ca.Files(w.t, tlsconf.RoleStorage, "n2")) },
+		"another role":       func(w *watchedFiles) { w.put(w.ca.Files(w.t, tlsconf.RoleClient, "n1")) },
+		"a key for everybody": func(w *watchedFiles) {
 			w.put(w.ca.Files(w.t, tlsconf.RoleStorage, "n1"))
 			require.NoError(w.t, os.Chmod(w.files.Key, 0o644))
 		},
-		"half a second CA": func(w *watched) {
+		"half a second CA": func(w *watchedFiles) {
 			b := read(w.t, tlstest.NewCA(w.t, "prod").CertFile)
 			w.write(w.files.CA, append(read(w.t, w.files.CA), b[:len(b)/2]...))
 		},
-		"expired": func(w *watched) {
+		"expired": func(w *watchedFiles) {
 			w.put(w.ca.Sign(w.t, &x509.Certificate{
 				URIs:      []*url.URL{(tlsconf.Identity{Cluster: "prod", Role: tlsconf.RoleStorage, Name: "n1"}).URI()},
 				NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(-time.Hour),
@@ -258,7 +258,7 @@ func TestWhatWasWrongIsNotInTheFiles(t *testing.T) {
 func TestCertificateThatEndsSoonIsToldDaily(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := watch(t, func(w *certwatch.Watcher) { w.LookEvery(10 * time.Second) }) // a day has many checks
-		const line = "the certificate ends soon"
+		const line = "the certificate expires soon"
 		w.later()
 		require.Zero(t, w.log.count(line))
 		w.put(w.ca.Sign(t, &x509.Certificate{
