@@ -39,7 +39,7 @@ func changed(was, is reflect.Value, path string) (live, restart []string) {
 		case kind == "block" && f.Type.Kind() == reflect.Struct:
 			l, r := changed(was.Field(i), is.Field(i), name)
 			live, restart = append(live, l...), append(restart, r...)
-		case same(was.Field(i), is.Field(i)):
+		case isEqual(was.Field(i), is.Field(i)):
 		case f.Tag.Get("reload") != "":
 			live = append(live, name)
 		default:
@@ -51,8 +51,8 @@ func changed(was, is reflect.Value, path string) (live, restart []string) {
 	return live, restart
 }
 
-// same returns whether two values are equal. A missing list equals an empty one.
-func same(a, b reflect.Value) bool {
+// isEqual returns whether two values are equal. A missing list equals an empty one.
+func isEqual(a, b reflect.Value) bool {
 	if a.Kind() == reflect.Slice && a.Len() == 0 && b.Len() == 0 {
 		return true
 	}

@@ -48,7 +48,7 @@ func advice(err error) string {
 	case errors.Is(err, fs.ErrNotExist):
 		return "; put it there, or change the setting"
 	case errors.Is(err, fs.ErrPermission):
-		return "; check as the user that the program runs as, who has to be able to read it"
+		return "; run the check as the program's user, which must be able to read the file"
 	}
 	return ""
 }

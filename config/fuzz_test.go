@@ -28,13 +28,13 @@ func FuzzFile(f *testing.F) {
 		} {
 			if err := load(); err != nil {
 				require.NotEmpty(t, err.Error())
-				var out nowhere
+				var out nullWriter
 				require.NoError(t, config.Render(&out, err, 80, false))
 			}
 		}
 	})
 }
 
-type nowhere struct{}
+type nullWriter struct{}
 
-func (*nowhere) Write(b []byte) (int, error) { return len(b), nil }
+func (*nullWriter) Write(b []byte) (int, error) { return len(b), nil }

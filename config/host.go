@@ -38,7 +38,7 @@ func gossipKeys(inline, file string) ([][]byte, error) {
 		return nil, fmt.Errorf("gossip key: %w", err)
 	}
 	if open := info.Mode().Perm() & 0o027; open != 0 {
-		return nil, fmt.Errorf("gossip key: %s has mode %v: nobody but its owner may write it, and only owner and group read it", file, info.Mode().Perm())
+		return nil, fmt.Errorf("gossip key: %s has mode %v: only its owner may write it, and only its owner and group may read it", file, info.Mode().Perm())
 	}
 	content, err := os.ReadFile(file)
 	if err == nil {
@@ -56,7 +56,7 @@ func gossipKeys(inline, file string) ([][]byte, error) {
 		keys = append(keys, key)
 	}
 	if len(keys) == 0 {
-		return nil, fmt.Errorf("gossip key: %s: holds none: make one with `logd keygen`", file)
+		return nil, fmt.Errorf("gossip key: %s: the file contains no key: make one with `logd keygen`", file)
 	}
 	return keys, nil
 }

@@ -234,7 +234,7 @@ func TestEveryProblemAtOnce(t *testing.T) {
 			flags:   map[string]string{"name": "a/b"},
 			want: []string{
 				`drain_timeout: "soon" is not a duration: write a number and a unit, like "300ms", "10s" or "1h" (environment LOGD_DRAIN_TIMEOUT)`,
-				`name: "a/b": letters, digits and inside it . _ - only, at most 100 (flag -name)`,
+				`name: "a/b": use at most 100 letters, digits and . _ -, and begin with a letter or a digit (flag -name)`,
 				`log_format: "xml": must be text or json (environment LOGD_LOG_FORMAT)`,
 			},
 		},

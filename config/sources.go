@@ -71,10 +71,10 @@ func (v *verdict) dns(path string, d Discovery) {
 	}
 	switch {
 	case d.SRV && d.Port != 0:
-		v.add(path+".port", "the SRV records say the ports: leave it out, or srv")
+		v.add(path+".port", "the SRV records give the ports: remove this setting, or remove srv")
 	case d.SRV:
 	case d.Port == 0:
-		v.add(path+".port", "required: where the nodes listen, or srv = true where SRV records say it")
+		v.add(path+".port", "required: the port on which the nodes listen, or srv = true if SRV records give it")
 	default:
 		within(v, path+".port", d.Port, 1, 65535)
 	}
@@ -122,7 +122,7 @@ func (v *verdict) zookeeper(path string, r Register) {
 	case r.User != "" && !given:
 		v.add(path+".password", "required beside user, here or as %s.password_file", path)
 	case r.Password != "" && r.PasswordFile != "":
-		v.add(path+".password_file", "%s.password is set too, and only one of them can be", path)
+		v.add(path+".password_file", "%s.password is set too: set only one of them", path)
 	}
 	if strings.Contains(r.User, ":") {
 		v.add(path+".user", "%q: a colon ends a user's name in ZooKeeper", r.User)
@@ -136,7 +136,7 @@ func (v *verdict) zookeeper(path string, r Register) {
 // checkZnode returns an error if path cannot be the path of a serverset.
 func checkZnode(path string) error {
 	if len(path) > 1024 {
-		return fmt.Errorf("%d bytes, and at most 1024 are taken", len(path))
+		return fmt.Errorf("%d bytes, but at most 1024 are allowed", len(path))
 	}
 	rest, ok := strings.CutPrefix(path, "/")
 	if !ok {
@@ -144,7 +144,7 @@ func checkZnode(path string) error {
 	}
 	for name := range strings.SplitSeq(rest, "/") {
 		if name == "" || name == "." || name == ".." || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			return fmt.Errorf("%q: %q is no name in it: printable ASCII without spaces, and neither . nor .. alone", path, name)
+			return fmt.Errorf("%q: %q is not a valid part of a path: use printable ASCII without spaces, and neither . nor .. alone", path, name)
 		}
 	}
 	return nil

@@ -18,6 +18,6 @@ func (v *verdict) telemetry(t Telemetry) {
 		v.add("telemetry.otlp_endpoint", "%q: a URL, like http://127.0.0.1:4317 (plaintext) or https://collector.example.net:4317", t.OTLPEndpoint)
 	}
 	if !(t.SampleRatio >= 0 && t.SampleRatio <= 1) {
-		v.add("telemetry.sample_ratio", "%v: from 0, no trace, to 1, all", t.SampleRatio)
+		v.add("telemetry.sample_ratio", "%v: write a number from 0 (trace nothing) to 1 (trace everything)", t.SampleRatio)
 	}
 }

@@ -41,7 +41,7 @@ func (v *verdict) text(path, value string) {
 	case strings.TrimSpace(value) != value:
 		v.add(path, "%q begins or ends with a space or a line's end", value)
 	case strings.ContainsFunc(value, unicode.IsControl):
-		v.add(path, "%q has a character in it that cannot be seen", value)
+		v.add(path, "%q contains an invisible character", value)
 	case textfile.Unwrap(value) != value:
 		v.add(path, "%q has quotes inside its quotes: leave them out", value)
 	case isPath(path) && strings.HasPrefix(value, "~"):

@@ -38,7 +38,7 @@ func TestTextThatIsNotMeant(t *testing.T) {
 	for value, want := range map[string]string{
 		`"/srv/logd "`:      "begins or ends with a space",
 		`"\n/srv/logd"`:     "begins or ends with a space",
-		`"/srv\u0000/logd"`: "cannot be seen",
+		`"/srv\u0000/logd"`: "an invisible character",
 		`"\"/srv/logd\""`:   "quotes inside its quotes",
 		`"~/logd"`:          "only a shell knows",
 	} {

@@ -177,7 +177,7 @@ var identityPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$`)
 func (v *verdict) identity(name, cluster string) {
 	for _, part := range []struct{ path, value string }{{"name", name}, {"cluster", cluster}} {
 		if part.value != "" && !identityPattern.MatchString(part.value) {
-			v.add(part.path, "%q: letters, digits and inside it . _ - only, at most 100", part.value)
+			v.add(part.path, "%q: use at most 100 letters, digits and . _ -, and begin with a letter or a digit", part.value)
 		}
 	}
 }
@@ -220,7 +220,7 @@ func (v *verdict) gossipKey(path, key, filePath, file string) {
 	case key == "" && file == "":
 		v.add(path, "required, here or as %s: make one with `logd keygen`", filePath)
 	case key != "" && file != "":
-		v.add(filePath, "%s is set too, and only one of them can be", path)
+		v.add(filePath, "%s is set too: set only one of them", path)
 	case key != "":
 		if _, err := parseGossipKey(key); err != nil {
 			v.add(path, "%v", err) // the error never contains the key

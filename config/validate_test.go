@@ -249,7 +249,7 @@ func TestWhatIsWrongWithASourceIsSaidAtOnceAndAsItIs(t *testing.T) {
 	}
 	err := c.Validate()
 	require.ErrorContains(t, err, "discovery.dns.port: required")
-	require.ErrorContains(t, err, "or srv")
+	require.ErrorContains(t, err, "or remove srv")
 	require.NotContains(t, err.Error(), "out of range")
 	require.ErrorContains(t, err, "discovery.zookeeper.password_file")
 	require.ErrorContains(t, err, "discovery.zookeeper.user: ")
@@ -293,7 +293,7 @@ func TestGossipKeyFile(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, keys, 2)
 	require.Equal(t, byte(7), keys[1][0], "the order is kept")
-	for text, says := range map[string]string{"\n": "holds none", testKey + "\nshort\n": "keygen"} {
+	for text, says := range map[string]string{"\n": "contains no key", testKey + "\nshort\n": "keygen"} {
 		c.GossipKeyFile = write(t, t.TempDir(), "keys", text)
 		_, err = c.GossipKeys()
 		require.ErrorContains(t, err, says)
