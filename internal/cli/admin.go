@@ -32,8 +32,8 @@ type Admin struct {
 func AdminFlags(fs *flag.FlagSet, env Env, program, what, variable, address string) *AdminConnect {
 	c := &AdminConnect{Program: program, Command: fs.Name()}
 	fs.StringVar(&c.Address, "admin", or(env.Getenv(variable), address),
-		"`host:port` of the "+what+"'s admin server. "+variable+". Default: "+address)
-	c.flags(fs, env, "For an admin server that speaks TLS")
+		"`host:port` of the "+what+"'s admin server. You can also set "+variable+". Default: "+address)
+	c.flags(fs, env, "You need it only for an admin server that speaks TLS")
 	return c
 }
 
@@ -235,7 +235,7 @@ func (a *Admin) Reload(ctx context.Context) (changed []string, err error) {
 	case code == http.StatusConflict:
 		return nil, &UnchangedError{strings.TrimSpace(string(body))}
 	case code == http.StatusNotFound:
-		return nil, fmt.Errorf("%s answers %d %s: the processes in logd dev have no configuration to read again. Otherwise, is it the admin server of this program?",
+		return nil, fmt.Errorf("%s answers %d %s: the processes in logd dev have no configuration to read again. If this is not logd dev, check that -admin names this program's admin server",
 			a.address, code, http.StatusText(code))
 	case code != http.StatusOK:
 		return nil, a.unexpected(code)

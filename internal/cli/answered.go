@@ -19,7 +19,7 @@ func answeredIn(timeout time.Duration) grpc.StreamClientInterceptor {
 		}
 		late := status.Errorf(status.FromContextError(context.DeadlineExceeded).Code(), "nothing was acknowledged for %v (-timeout); there may be no leader", timeout)
 		ctx, cancel := context.WithCancelCause(ctx)
-		s := &answered{timeout: timeout, late: time.AfterFunc(timeout, func() { cancel(late) })}
+		s := &answeredStream{timeout: timeout, late: time.AfterFunc(timeout, func() { cancel(late) })}
 		s.end = func(err error) error {
 			s.late.Stop()
 			if errors.Is(context.Cause(ctx), late) {
@@ -37,8 +37,8 @@ func answeredIn(timeout time.Duration) grpc.StreamClientInterceptor {
 	}
 }
 
-// answered is a stream with exactly one answer to each request.
-type answered struct {
+// answeredStream is a stream with exactly one answer to each request.
+type answeredStream struct {
 	grpc.ClientStream
 	timeout time.Duration
 	late    *time.Timer           // fires after timeout; runs while there are requests without an answer
@@ -49,18 +49,18 @@ type answered struct {
 }
 
 // SendMsg implements grpc.ClientStream.
-func (s *answered) SendMsg(m any) error {
+func (s *answeredStream) SendMsg(m any) error {
 	s.ask()
 	return s.ClientStream.SendMsg(m)
 }
 
 // CloseSend implements grpc.ClientStream. Its answer is the end of the stream.
-func (s *answered) CloseSend() error {
+func (s *answeredStream) CloseSend() error {
 	s.ask()
 	return s.ClientStream.CloseSend()
 }
 
-func (s *answered) ask() {
+func (s *answeredStream) ask() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open++; s.open == 1 {
@@ -69,7 +69,7 @@ func (s *answered) ask() {
 }
 
 // RecvMsg implements grpc.ClientStream.
-func (s *answered) RecvMsg(m any) error {
+func (s *answeredStream) RecvMsg(m any) error {
 	if err := s.ClientStream.RecvMsg(m); err != nil {
 		return s.end(err)
 	}

@@ -52,7 +52,7 @@ func AwaitHost(ctx context.Context, env Env, with Looker, setting, host string, 
 				quiet = min(2*quiet, sayMax)
 			}
 			told, toldAt = err.Error(), now
-			say("not started yet: a name has no address; looking again", "setting", setting, "name", host, "err", err)
+			say("not started yet: a host name does not resolve; trying again", "setting", setting, "name", host, "err", err)
 		}
 		timer := time.NewTimer(pause)
 		select {

@@ -48,10 +48,10 @@ func TestAwaitHost(t *testing.T) {
 	})
 }
 
-// hanging is a resolver whose nameservers are all silent.
-type hanging struct{}
+// silentResolver is a resolver whose nameservers are all silent.
+type silentResolver struct{}
 
-func (hanging) LookupHost(ctx context.Context, _ string) ([]string, error) {
+func (silentResolver) LookupHost(ctx context.Context, _ string) ([]string, error) {
 	<-ctx.Done()
 	return nil, context.Cause(ctx)
 }
@@ -62,7 +62,7 @@ func TestAwaitHostTellsOfSilentNameservers(t *testing.T) {
 		defer cancel()
 		start := time.Now()
 		var said time.Duration
-		err := cli.AwaitHost(ctx, cli.Env{}, hanging{}, "advertise_addr", "node1.example", func(string, ...any) {
+		err := cli.AwaitHost(ctx, cli.Env{}, silentResolver{}, "advertise_addr", "node1.example", func(string, ...any) {
 			if said == 0 {
 				said = time.Since(start)
 			}

@@ -32,9 +32,9 @@ type Certs struct{ CACert, Cert, Key string }
 
 // flags adds -ca-cert, -cert and -key. without explains what happens if there are none.
 func (c *Certs) flags(fs *flag.FlagSet, env Env, without string) {
-	fs.StringVar(&c.CACert, "ca-cert", env.Getenv("LOGD_CACERT"), "`file` with the cluster's CA certificates. LOGD_CACERT. "+without)
-	fs.StringVar(&c.Cert, "cert", env.Getenv("LOGD_CERT"), "`file` with your certificate. LOGD_CERT")
-	fs.StringVar(&c.Key, "key", env.Getenv("LOGD_KEY"), "`file` with its key. LOGD_KEY")
+	fs.StringVar(&c.CACert, "ca-cert", env.Getenv("LOGD_CACERT"), "`file` with the cluster's CA certificates. You can also set LOGD_CACERT.\n"+without)
+	fs.StringVar(&c.Cert, "cert", env.Getenv("LOGD_CERT"), "`file` with your certificate. You can also set LOGD_CERT")
+	fs.StringVar(&c.Key, "key", env.Getenv("LOGD_KEY"), "`file` with the key of your certificate. You can also set LOGD_KEY")
 }
 
 // ConnectFlags adds -address, -ca-cert, -cert, -key and -timeout. The defaults of the first four
@@ -42,9 +42,9 @@ func (c *Certs) flags(fs *flag.FlagSet, env Env, without string) {
 func ConnectFlags(fs *flag.FlagSet, env Env, address string) *Connect {
 	c := &Connect{}
 	fs.StringVar(&c.Address, "address", or(env.Getenv("LOGD_ADDR"), address),
-		"`host:port` or unix:///path of the sidecar or node. LOGD_ADDR. Default: "+address)
-	c.flags(fs, env, "Without it, the connection is plaintext,\nwhich only a sidecar on this machine accepts")
-	fs.DurationVar(&c.Timeout, "timeout", 15*time.Second, "`duration` that a single call may take, or that a produced record may wait for its acknowledgement. Default: 15s")
+		"`host:port` or unix:///path of the sidecar or node. You can also set LOGD_ADDR. Default: "+address)
+	c.flags(fs, env, "Without certificates, the command uses plaintext, which only a sidecar on this machine accepts")
+	fs.DurationVar(&c.Timeout, "timeout", 15*time.Second, "longest `duration` to wait for the answer to a call or for the acknowledgement of a record. Default: 15s")
 	return c
 }
 
@@ -58,7 +58,7 @@ func (c *Certs) load(alpn string) (*tls.Config, error) {
 		return nil, nil
 	}
 	if c.CACert == "" || c.Cert == "" || c.Key == "" {
-		return nil, Usagef("mutual TLS takes all of -ca-cert, -cert and -key (LOGD_CACERT, LOGD_CERT, LOGD_KEY)")
+		return nil, Usagef("mutual TLS needs all of -ca-cert, -cert and -key (LOGD_CACERT, LOGD_CERT, LOGD_KEY)")
 	}
 	source, err := tlsconf.Load(tlsconf.Files{CA: c.CACert, Cert: c.Cert, Key: c.Key})
 	if err != nil {

@@ -44,7 +44,7 @@ everything up to then. The command lists missing parts, and fails only if it get
 		Setup: func(fs *flag.FlagSet, env Env) Action {
 			admin := adminFlags(fs, env)
 			format := FormatFlag(fs)
-			d := &debugging{env: env, about: gathered{Program: program, Version: version}}
+			d := &debugRun{env: env, about: debugSummary{Program: program, Version: version}}
 			fs.DurationVar(&d.length, "for", 30*time.Second, "`duration` of the observation. Default: 30s")
 			fs.DurationVar(&d.every, "every", 5*time.Second, "`duration` between two copies of the metrics. Default: 5s")
 			fs.StringVar(&d.file, "o", "", "new `file` for the archive; - is stdout. Default: "+program+"-debug-<time>.tar.gz")
@@ -62,8 +62,8 @@ everything up to then. The command lists missing parts, and fails only if it get
 	}
 }
 
-// debugging is one run of the command.
-type debugging struct {
+// debugRun is one run of the command.
+type debugRun struct {
 	env           Env
 	a             *Admin
 	length, every time.Duration
@@ -71,35 +71,35 @@ type debugging struct {
 	name          string // name of the directory in it
 
 	mu    sync.Mutex
-	stop  func()      // ends it early
-	tar   *tar.Writer // guarded by mu
-	err   error       // why tar is broken; guarded by mu
-	about gathered    // Missing is guarded by mu
+	stop  func()       // ends it early
+	tar   *tar.Writer  // guarded by mu
+	err   error        // why tar is broken; guarded by mu
+	about debugSummary // Missing is guarded by mu
 }
 
-// gathered is the content of about.json. With File set, it is also the answer of the command.
-type gathered struct {
-	File    string    `json:"file,omitempty"`
-	Program string    `json:"program"`
-	Version string    `json:"version"` // of the command; the version of the process is in its metrics
-	Address string    `json:"address"` // of the admin server
-	Began   time.Time `json:"began"`
-	Ended   time.Time `json:"ended"`
-	Missing []missing `json:"missing"`
+// debugSummary is the content of about.json. With File set, it is also the answer of the command.
+type debugSummary struct {
+	File    string        `json:"file,omitempty"`
+	Program string        `json:"program"`
+	Version string        `json:"version"` // of the command; the version of the process is in its metrics
+	Address string        `json:"address"` // of the admin server
+	Began   time.Time     `json:"began"`
+	Ended   time.Time     `json:"ended"`
+	Missing []missingFile `json:"missing"`
 }
 
-// missing is a file that is missing or incomplete.
-type missing struct {
+// missingFile is a file that is missing or incomplete.
+type missingFile struct {
 	File string `json:"file"`
 	Why  string `json:"why"`
 }
 
-func (d *debugging) run(ctx context.Context, format Format) error {
+func (d *debugRun) run(ctx context.Context, format Format) error {
 	// If the process does not answer, or refuses to, there is no archive.
 	if err := d.a.Status(ctx, new(json.RawMessage)); err != nil {
 		return err
 	}
-	d.about.Began, d.about.Address, d.about.Missing = time.Now().UTC(), d.a.address, []missing{}
+	d.about.Began, d.about.Address, d.about.Missing = time.Now().UTC(), d.a.address, []missingFile{}
 	d.name = d.about.Program + "-debug-" + d.about.Began.Format("20060102T150405Z")
 	if d.file == "" {
 		d.file = d.name + ".tar.gz"
@@ -116,7 +116,7 @@ func (d *debugging) run(ctx context.Context, format Format) error {
 	return format.Answer(d.env.Stdout, d.about, d.about.text())
 }
 
-func (d *debugging) pack(ctx context.Context, w io.Writer) error {
+func (d *debugRun) pack(ctx context.Context, w io.Writer) error {
 	z, err := gzip.NewWriterLevel(w, gzip.BestSpeed) // the machine may be overloaded
 	if err != nil {
 		return err
@@ -137,7 +137,7 @@ func (d *debugging) pack(ctx context.Context, w io.Writer) error {
 	return errors.Join(d.tar.Close(), z.Close())
 }
 
-func (g gathered) text() string {
+func (g debugSummary) text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s has what %s said in %v.\n", g.File, g.Address, g.Ended.Sub(g.Began).Round(time.Second))
 	for _, m := range g.Missing {
@@ -148,7 +148,7 @@ func (g gathered) text() string {
 
 // gather collects everything until the time is over or ctx ends. It always makes the files that
 // belong to the end.
-func (d *debugging) gather(ctx context.Context) {
+func (d *debugRun) gather(ctx context.Context) {
 	whole := context.WithoutCancel(ctx) // for single questions, which are not interrupted
 	ask := func(file, of string) {
 		d.save(file, func(w io.Writer) error { return d.a.copy(whole, w, of, d.a.client.Timeout) })
@@ -198,14 +198,14 @@ const maxDebugFile = 16 << 20
 
 // save adds the output of write to the archive as a file. If write fails without any output,
 // there is only an entry in the list of missing files.
-func (d *debugging) save(name string, write func(io.Writer) error) {
-	var w bounded
+func (d *debugRun) save(name string, write func(io.Writer) error) {
+	var w boundedBuffer
 	err := write(&w)
 	b := w.b.Bytes()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err != nil {
-		d.about.Missing = append(d.about.Missing, missing{name, err.Error()})
+		d.about.Missing = append(d.about.Missing, missingFile{name, err.Error()})
 		if len(b) == 0 {
 			return
 		}
@@ -221,13 +221,13 @@ func (d *debugging) save(name string, write func(io.Writer) error) {
 	}
 }
 
-// bounded is a buffer that takes up to maxDebugFile bytes. It does not embed its buffer, whose
+// boundedBuffer is a buffer that takes up to maxDebugFile bytes. It does not embed its buffer, whose
 // ReadFrom has no limit.
-type bounded struct{ b bytes.Buffer }
+type boundedBuffer struct{ b bytes.Buffer }
 
 var errBounded = fmt.Errorf("cut after %d MiB", maxDebugFile>>20)
 
-func (b *bounded) Write(p []byte) (int, error) {
+func (b *boundedBuffer) Write(p []byte) (int, error) {
 	if b.b.Len()+len(p) > maxDebugFile {
 		return 0, errBounded
 	}
@@ -241,7 +241,7 @@ type event struct {
 	Data json.RawMessage `json:"data"`
 }
 
-func (d *debugging) events(ctx context.Context, w io.Writer) error {
+func (d *debugRun) events(ctx context.Context, w io.Writer) error {
 	lines := json.NewEncoder(w)
 	return d.a.events(ctx, "?after=0", func(kind string, data []byte) error {
 		return lines.Encode(event{time.Now().UTC(), kind, data})

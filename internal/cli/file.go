@@ -15,7 +15,7 @@ import (
 func MakeFile(env Env, file string, write func(io.Writer) error) (err error) {
 	if file == "-" {
 		if env.Interactive {
-			return Usagef("-o is needed: the output is not for a terminal")
+			return Usagef("-o is needed: the output is binary and cannot go to a terminal")
 		}
 		return write(env.Stdout)
 	}

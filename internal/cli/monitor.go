@@ -58,19 +58,19 @@ func (a *Admin) Monitor(ctx context.Context, query url.Values, w io.Writer) erro
 	default:
 		return a.unexpected(res.StatusCode)
 	}
-	if _, err := io.Copy(w, &squeezed{r: res.Body}); err != nil && ctx.Err() == nil {
+	if _, err := io.Copy(w, &emptyLineFilter{r: res.Body}); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("the log ended early: %w", err)
 	}
 	return nil
 }
 
-// squeezed drops empty lines, which only show that the connection is alive.
-type squeezed struct {
+// emptyLineFilter drops empty lines, which only show that the connection is alive.
+type emptyLineFilter struct {
 	r    io.Reader
 	open bool // within a line
 }
 
-func (s *squeezed) Read(p []byte) (int, error) {
+func (s *emptyLineFilter) Read(p []byte) (int, error) {
 	n, err := s.r.Read(p)
 	kept := p[:0]
 	for _, c := range p[:n] {

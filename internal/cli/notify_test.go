@@ -56,8 +56,8 @@ func (m *manager) next() map[string]string {
 	return said
 }
 
-// standing is a process whose readiness the test sets.
-type standing struct {
+// fakeProcess is a process whose readiness the test sets.
+type fakeProcess struct {
 	process
 	changed chan struct{}
 	stop    chan struct{} // closed: Run may return
@@ -66,17 +66,17 @@ type standing struct {
 	reasons []string
 }
 
-func newStanding(reasons ...string) *standing {
-	return &standing{changed: make(chan struct{}), stop: make(chan struct{}), reasons: reasons}
+func newStanding(reasons ...string) *fakeProcess {
+	return &fakeProcess{changed: make(chan struct{}), stop: make(chan struct{}), reasons: reasons}
 }
 
-func (p *standing) NotReady() []string {
+func (p *fakeProcess) NotReady() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.reasons
 }
 
-func (p *standing) Follow(ctx context.Context, f func()) {
+func (p *fakeProcess) Follow(ctx context.Context, f func()) {
 	for {
 		f()
 		select {
@@ -87,7 +87,7 @@ func (p *standing) Follow(ctx context.Context, f func()) {
 	}
 }
 
-func (p *standing) Run(ctx context.Context) error {
+func (p *fakeProcess) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		<-p.stop
@@ -96,7 +96,7 @@ func (p *standing) Run(ctx context.Context) error {
 	return p.err
 }
 
-func (p *standing) stands(reasons ...string) {
+func (p *fakeProcess) stands(reasons ...string) {
 	p.mu.Lock()
 	p.reasons = reasons
 	p.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// reloadShown is the result of reload with -format json.
-type reloadShown struct {
+// reloadResult is the result of reload with -format json.
+type reloadResult struct {
 	Reloaded bool     `json:"reloaded"`
 	Changed  []string `json:"changed"`         // settings, by HCL path
 	Error    string   `json:"error,omitempty"` // why nothing was changed
@@ -40,7 +40,7 @@ certificate of role admin.`,
 				changed, err := a.Reload(ctx)
 				var unchanged *UnchangedError
 				if errors.As(err, &unchanged) && *format == JSON {
-					return errors.Join(WriteJSON(env.Stdout, reloadShown{Changed: []string{}, Error: unchanged.Why}), ErrReported)
+					return errors.Join(WriteJSON(env.Stdout, reloadResult{Changed: []string{}, Error: unchanged.Why}), ErrReported)
 				}
 				if err != nil {
 					return err
@@ -49,7 +49,7 @@ certificate of role admin.`,
 				if len(changed) > 0 {
 					text = fmt.Sprintf("Reloaded; changed: %s.\n", strings.Join(changed, ", "))
 				}
-				return format.Answer(env.Stdout, reloadShown{Reloaded: true, Changed: changed}, text)
+				return format.Answer(env.Stdout, reloadResult{Reloaded: true, Changed: changed}, text)
 			}
 		},
 	}
