@@ -265,8 +265,8 @@ func guard(next http.Handler, own *tlsconf.Source) http.Handler {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 		if !isOpen(r.URL.Path) {
 			remote, _, err := net.SplitHostPort(r.RemoteAddr)
-			here := err == nil && isPlainLoopback(remote) && local(hostOnly(r.Host))
-			if !here && !operator(r, own) || isCrossSite(r.Header.Get("Sec-Fetch-Site")) {
+			here := err == nil && isPlainLoopback(remote) && isLocal(hostOnly(r.Host))
+			if !here && !isOperator(r, own) || isCrossSite(r.Header.Get("Sec-Fetch-Site")) {
 				why := "only from this machine"
 				if own != nil {
 					why += ", or with a certificate of role " + string(tlsconf.RoleAdmin)
@@ -279,7 +279,7 @@ func guard(next http.Handler, own *tlsconf.Source) http.Handler {
 	})
 }
 
-func operator(r *http.Request, own *tlsconf.Source) bool {
+func isOperator(r *http.Request, own *tlsconf.Source) bool {
 	return own != nil && r.TLS != nil && own.Holds(*r.TLS, tlsconf.RoleAdmin) == nil
 }
 
@@ -302,7 +302,7 @@ func isPlainLoopback(remote string) bool {
 	return ip.Equal(net.IPv4(127, 0, 0, 1)) || ip.Equal(net.IPv6loopback)
 }
 
-func local(host string) bool {
+func isLocal(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }

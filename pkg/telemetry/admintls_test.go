@@ -211,7 +211,7 @@ func TestAdminTLSCommands(t *testing.T) {
 		"without certificates":           {near, cli.Certs{}, "-ca-cert"},
 		"certificates, and no TLS there": {plain, admin, ""},
 		"no TLS, and not here":           {farPlain, admin, "HTTP response to HTTPS"},
-		"half of the files":              {near, cli.Certs{CACert: admin.CACert}, "takes all of"},
+		"half of the files":              {near, cli.Certs{CACert: admin.CACert}, "needs all of"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

@@ -9,8 +9,8 @@ const (
 	sample            // a size or number; bridged as a count and a sum
 )
 
-// bridging maps a key of go-metrics to a metric of ours.
-type bridging struct {
+// metricMapping maps a key of go-metrics to a metric of ours.
+type metricMapping struct {
 	key    string
 	kind   kind
 	name   string // after the program's prefix
@@ -32,9 +32,9 @@ func renamed(labels []string) []string {
 
 // bridge returns the metrics to take over. The keys are those of raft v1.8.0 (with
 // NoLegacyTelemetry), serf v0.11.0 and memberlist v0.7.0.
-func bridge() []bridging {
+func bridge() []metricMapping {
 	peer := []string{"peer_id"}
-	return []bridging{
+	return []metricMapping{
 		{"raft.state.leader", counter, "raft_became_leader_total", "Times this node became leader.", nil},
 		{"raft.state.follower", counter, "raft_became_follower_total", "Times this node became follower.", nil},
 		{"raft.state.candidate", counter, "raft_became_candidate_total", "Times this node stood for election.", nil},

@@ -13,12 +13,12 @@ import (
 // bridge.go: go-metrics makes names from peers and events, and does not distinguish durations
 // from counts, or milliseconds from bytes.
 type Sink struct {
-	counters map[string][]bridged[*prometheus.CounterVec] // by key; one key has two names
-	gauges   map[string]bridged[*prometheus.GaugeVec]
-	samples  map[string]bridged[prometheus.ObserverVec]
+	counters map[string][]bridgedMetric[*prometheus.CounterVec] // by key; one key has two names
+	gauges   map[string]bridgedMetric[*prometheus.GaugeVec]
+	samples  map[string]bridgedMetric[prometheus.ObserverVec]
 }
 
-type bridged[V any] struct {
+type bridgedMetric[V any] struct {
 	vec    V
 	labels []string // the labels in go-metrics, in the order of vec
 	scale  float64
@@ -29,9 +29,9 @@ var _ metrics.MetricSink = (*Sink)(nil)
 // NewSink registers the metrics with program as their prefix.
 func NewSink(program string, reg prometheus.Registerer) (*Sink, error) {
 	s := &Sink{
-		counters: map[string][]bridged[*prometheus.CounterVec]{},
-		gauges:   map[string]bridged[*prometheus.GaugeVec]{},
-		samples:  map[string]bridged[prometheus.ObserverVec]{},
+		counters: map[string][]bridgedMetric[*prometheus.CounterVec]{},
+		gauges:   map[string]bridgedMetric[*prometheus.GaugeVec]{},
+		samples:  map[string]bridgedMetric[prometheus.ObserverVec]{},
 	}
 	for _, b := range bridge() {
 		if program != "logd" && strings.HasPrefix(b.key, "raft.") {
@@ -45,25 +45,25 @@ func NewSink(program string, reg prometheus.Registerer) (*Sink, error) {
 			if len(ours) == 0 {
 				vec.WithLabelValues() // export 0 until something happens
 			}
-			s.counters[b.key] = append(s.counters[b.key], bridged[*prometheus.CounterVec]{vec, b.labels, 1})
+			s.counters[b.key] = append(s.counters[b.key], bridgedMetric[*prometheus.CounterVec]{vec, b.labels, 1})
 			c = vec
 		case gauge:
 			vec := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: b.help}, ours)
-			s.gauges[b.key] = bridged[*prometheus.GaugeVec]{vec, b.labels, 1}
+			s.gauges[b.key] = bridgedMetric[*prometheus.GaugeVec]{vec, b.labels, 1}
 			c = vec
 		case milliseconds:
 			vec := prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: b.help, Buckets: durationBuckets()}, ours)
 			if len(ours) == 0 {
 				vec.WithLabelValues()
 			}
-			s.samples[b.key] = bridged[prometheus.ObserverVec]{vec, b.labels, 1e-3}
+			s.samples[b.key] = bridgedMetric[prometheus.ObserverVec]{vec, b.labels, 1e-3}
 			c = vec
 		case sample:
 			vec := prometheus.NewSummaryVec(prometheus.SummaryOpts{Name: name, Help: b.help}, ours)
 			if len(ours) == 0 {
 				vec.WithLabelValues()
 			}
-			s.samples[b.key] = bridged[prometheus.ObserverVec]{vec, b.labels, 1}
+			s.samples[b.key] = bridgedMetric[prometheus.ObserverVec]{vec, b.labels, 1}
 			c = vec
 		}
 		if err := reg.Register(c); err != nil {
@@ -89,7 +89,7 @@ func durationBuckets() []float64 {
 }
 
 // values returns the values for the labels of vec. A missing label is empty.
-func (b bridged[V]) values(labels []metrics.Label) []string {
+func (b bridgedMetric[V]) values(labels []metrics.Label) []string {
 	if len(b.labels) == 0 {
 		return nil
 	}

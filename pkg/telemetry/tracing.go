@@ -76,7 +76,7 @@ func OpenTracing(o TraceOptions) (*Tracing, error) {
 		sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(o.SampleRatio))),
 		sdktrace.WithRawSpanLimits(limits),
 		sdktrace.WithResource(resourceOf(o, out.log)),
-		sdktrace.WithSpanProcessor(counting{out.ended, sdktrace.NewBatchSpanProcessor(out,
+		sdktrace.WithSpanProcessor(countingProcessor{out.ended, sdktrace.NewBatchSpanProcessor(out,
 			sdktrace.WithMaxQueueSize(traceQueue), sdktrace.WithMaxExportBatchSize(traceBatch),
 			sdktrace.WithBatchTimeout(traceEvery), sdktrace.WithExportTimeout(traceExport))}),
 	)}, nil
@@ -167,13 +167,13 @@ func (t *Tracing) Close() error {
 	return nil
 }
 
-// counting counts the spans that end, including those that the queue drops.
-type counting struct {
+// countingProcessor counts the spans that end, including those that the queue drops.
+type countingProcessor struct {
 	ended prometheus.Counter
 	sdktrace.SpanProcessor
 }
 
-func (c counting) OnEnd(s sdktrace.ReadOnlySpan) {
+func (c countingProcessor) OnEnd(s sdktrace.ReadOnlySpan) {
 	if s.SpanContext().IsSampled() {
 		c.ended.Inc()
 	}
