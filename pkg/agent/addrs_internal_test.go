@@ -12,15 +12,15 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// full is a filesystem that refuses new files while on is set.
-type full struct {
+// fullFS is a filesystem that refuses new files while on is set.
+type fullFS struct {
 	vfs.FS
 	on bool
 }
 
 var errFull = errors.New("no space left on device")
 
-func (f *full) Create(name string) (vfs.File, error) {
+func (f *fullFS) Create(name string) (vfs.File, error) {
 	if f.on {
 		return nil, errFull
 	}
@@ -29,7 +29,7 @@ func (f *full) Create(name string) (vfs.File, error) {
 
 // A disk that is full must not end a node over a file it can do without.
 func TestAddressBookOutlivesAFullDisk(t *testing.T) {
-	disk := &full{FS: memfs.New()}
+	disk := &fullFS{FS: memfs.New()}
 	require.NoError(t, disk.MkdirAll("/data"))
 	b, err := openAddressBook(disk, "/data/peers.json", hclog.NewNullLogger())
 	require.NoError(t, err)

@@ -188,7 +188,7 @@ func (a *Agent) openDir() error {
 	}
 	// This is only a warning: some volumes are mounted like that and cannot be changed.
 	if st, err := os.Stat(a.cfg.DataDir); err == nil && st.Mode().Perm()&0o077 != 0 {
-		a.logger.Warn("data_dir is open to others than its owner; run chmod 0700 on it", "data_dir", a.cfg.DataDir, "mode", st.Mode().Perm())
+		a.logger.Warn("data_dir is open to users other than its owner; run chmod 0700 on it", "data_dir", a.cfg.DataDir, "mode", st.Mode().Perm())
 	}
 	return nil
 }

@@ -126,7 +126,7 @@ func (n *node) until(what string, ok func(v replica.View) bool) {
 	})
 }
 
-func ready(v replica.View) bool { return v.Ready && v.LeaderID != "" }
+func isReady(v replica.View) bool { return v.Ready && v.LeaderID != "" }
 
 func leaderOf(t *testing.T, nodes ...*node) (leader *node) {
 	t.Helper()
@@ -211,7 +211,7 @@ func TestThreeAtOnceAreOneCluster(t *testing.T) {
 				nodes = append(nodes, w.run(a))
 			}
 			for _, n := range nodes {
-				n.until("ready", ready)
+				n.until("ready", isReady)
 			}
 			for _, n := range nodes {
 				require.Equal(t, nodes[0].View().ClusterID, n.View().ClusterID)
@@ -235,7 +235,7 @@ func (w *world) three() []*node {
 		nodes = append(nodes, w.start(w.config(fmt.Sprintf("n%d", i+1), 3)))
 	}
 	for _, n := range nodes {
-		n.until("ready", ready)
+		n.until("ready", isReady)
 	}
 	return nodes
 }
@@ -280,7 +280,7 @@ func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
 	back := w.start(conf)
 	require.Equal(t, id, back.ID())
 	require.Equal(t, []string{addr, gossip, admin}, []string{back.Addr(), back.GossipAddr(), back.AdminAddr()})
-	back.until("ready", ready)
+	back.until("ready", isReady)
 	w.requireReads(back, off+1, "after")
 }
 
@@ -309,7 +309,7 @@ func TestDrainHandsLeadershipOn(t *testing.T) {
 func TestOpenSaysWhatIsWrong(t *testing.T) {
 	w := newWorld(t)
 	first := w.start(w.config("n1", 1))
-	first.until("ready", ready)
+	first.until("ready", isReady)
 	taken, err := net.Listen("tcp", w.config("n2", 1).BindAddr+":0")
 	require.NoError(t, err)
 	defer taken.Close()

@@ -43,8 +43,8 @@ type figures struct {
 	dead, skipped uint64
 }
 
-// surveyed is a consumer with its figures. Its age is measured only if it may be shown.
-type surveyed struct {
+// surveyedConsumer is a consumer with its figures. Its age is measured only if it may be shown.
+type surveyedConsumer struct {
 	*machine.Consumer
 	figures
 	first    record.Offset // of its readable, unfinished records
@@ -56,7 +56,7 @@ type survey struct {
 	cursors, queues int
 	total           figures
 	worst           uint64 // the highest lag in records
-	oldest, named   []*surveyed
+	oldest, named   []*surveyedConsumer
 }
 
 // surveyor measures the consumers for scrapes and for the page, and does nothing in between. It reads the index
@@ -69,7 +69,7 @@ type surveyor struct {
 	mu      sync.Mutex // guards all below
 	last    *survey
 	expires time.Time
-	queues  map[record.Consumer]*surveyed // those of last with dead letters
+	queues  map[record.Consumer]*surveyedConsumer // those of last with dead letters
 }
 
 // survey returns a recent survey, and makes one if need be.
@@ -85,10 +85,10 @@ func (s *surveyor) survey() *survey {
 
 func (s *surveyor) measure(now time.Time) *survey {
 	v := new(survey)
-	var all []*surveyed
-	byTopic := map[string][]*surveyed{}
+	var all []*surveyedConsumer
+	byTopic := map[string][]*surveyedConsumer{}
 	for _, state := range s.catalog.Consumers() {
-		c := &surveyed{Consumer: state, figures: figures{dead: state.Dead, skipped: state.Skipped}}
+		c := &surveyedConsumer{Consumer: state, figures: figures{dead: state.Dead, skipped: state.Skipped}}
 		if c.Queue {
 			v.queues++
 			c.Activity = s.activity(state)
@@ -99,7 +99,7 @@ func (s *surveyor) measure(now time.Time) *survey {
 	}
 
 	// Only the topics with the oldest lag can have the consumers with the oldest lag.
-	var lasts []*surveyed
+	var lasts []*surveyedConsumer
 	for _, consumers := range byTopic {
 		s.count(consumers)
 		lasts = append(lasts, consumers[0])
@@ -109,7 +109,7 @@ func (s *surveyor) measure(now time.Time) *survey {
 	}
 	v.oldest = s.oldestOf(v.oldest, now)
 
-	late := slices.DeleteFunc(slices.Clone(v.oldest), func(c *surveyed) bool { return c.Age < namedFrom })
+	late := slices.DeleteFunc(slices.Clone(v.oldest), func(c *surveyedConsumer) bool { return c.Age < namedFrom })
 	v.named = firstOf(union(late, s.noteDeadLetters(all, now), firstOf(all, maxNamed)), maxNamed)
 	s.date(v.named, now)
 	for _, c := range all {
@@ -127,9 +127,9 @@ func (v *survey) add(f *figures) {
 
 // count sets the unfinished and the skipped records of the consumers of one topic, and sorts those that are
 // furthest behind to the front.
-func (s *surveyor) count(consumers []*surveyed) {
+func (s *surveyor) count(consumers []*surveyedConsumer) {
 	t, err := s.catalog.Find(consumers[0].Topic)
-	if err != nil || !slices.ContainsFunc(consumers, func(c *surveyed) bool { return c.FirstOpen() < t.Next }) {
+	if err != nil || !slices.ContainsFunc(consumers, func(c *surveyedConsumer) bool { return c.FirstOpen() < t.Next }) {
 		return
 	}
 	lowest, _ := s.catalog.Lowest(t) // zero if the index is damaged, which has an alarm of its own
@@ -138,11 +138,11 @@ func (s *surveyor) count(consumers []*surveyed) {
 		c.first, c.Records = c.Unfinished(lowest, t.Next)
 		c.skipped += open - c.Records
 	}
-	slices.SortStableFunc(consumers, func(a, b *surveyed) int { return cmp.Compare(a.first, b.first) })
+	slices.SortStableFunc(consumers, func(a, b *surveyedConsumer) int { return cmp.Compare(a.first, b.first) })
 }
 
 // date sets the ages that the consumers lack.
-func (s *surveyor) date(consumers []*surveyed, now time.Time) {
+func (s *surveyor) date(consumers []*surveyedConsumer, now time.Time) {
 	for _, c := range consumers {
 		if c.Records > 0 && c.Age == 0 {
 			lag, _ := s.catalog.Lag(c.Consumer, now) // zero after an error, as in count
@@ -152,9 +152,9 @@ func (s *surveyor) date(consumers []*surveyed, now time.Time) {
 }
 
 // oldestOf sorts consumers by the age of their lag, and returns the oldest.
-func (s *surveyor) oldestOf(consumers []*surveyed, now time.Time) []*surveyed {
+func (s *surveyor) oldestOf(consumers []*surveyedConsumer, now time.Time) []*surveyedConsumer {
 	s.date(consumers, now)
-	slices.SortFunc(consumers, func(a, b *surveyed) int {
+	slices.SortFunc(consumers, func(a, b *surveyedConsumer) int {
 		return cmp.Or(cmp.Compare(b.Age, a.Age), a.Compare(b.Consumer.Consumer))
 	})
 	return firstOf(consumers, maxOldest)
@@ -162,8 +162,8 @@ func (s *surveyor) oldestOf(consumers []*surveyed, now time.Time) []*surveyed {
 
 // noteDeadLetters compares the queues with those of the last survey, and returns those with the newest dead
 // letters. The dead letters that the first survey finds count as old.
-func (s *surveyor) noteDeadLetters(all []*surveyed, now time.Time) (failing []*surveyed) {
-	queues := map[record.Consumer]*surveyed{}
+func (s *surveyor) noteDeadLetters(all []*surveyedConsumer, now time.Time) (failing []*surveyedConsumer) {
+	queues := map[record.Consumer]*surveyedConsumer{}
 	for _, c := range all {
 		if c.dead == 0 {
 			continue
@@ -177,14 +177,14 @@ func (s *surveyor) noteDeadLetters(all []*surveyed, now time.Time) (failing []*s
 		queues[name], failing = c, append(failing, c)
 	}
 	s.queues = queues
-	slices.SortStableFunc(failing, func(a, b *surveyed) int { return b.lastDead.Compare(a.lastDead) })
+	slices.SortStableFunc(failing, func(a, b *surveyedConsumer) int { return b.lastDead.Compare(a.lastDead) })
 	return firstOf(failing, maxFailing)
 }
 
-func firstOf(list []*surveyed, n int) []*surveyed { return list[:min(len(list), n)] }
+func firstOf(list []*surveyedConsumer, n int) []*surveyedConsumer { return list[:min(len(list), n)] }
 
 // union returns the consumers of short lists in their order, each once.
-func union(lists ...[]*surveyed) (all []*surveyed) {
+func union(lists ...[]*surveyedConsumer) (all []*surveyedConsumer) {
 	for _, c := range slices.Concat(lists...) {
 		if !slices.Contains(all, c) {
 			all = append(all, c)

@@ -13,7 +13,7 @@ func TestTheOperatorSeesCursorsAndQueues(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	o := w.operate(w.config("n1", 1))
-	o.until("ready", ready)
+	o.until("ready", isReady)
 	o.shows("/metrics", `\nlogd_consumers{kind="queue"} 0\n`)
 	ok := func(_ any, err error) {
 		t.Helper()

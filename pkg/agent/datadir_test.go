@@ -46,7 +46,7 @@ func TestDataDirOpenToOthersIsTold(t *testing.T) {
 		require.NoError(t, a.Close())
 		return log.String()
 	}
-	const told = "data_dir is open to others"
+	const told = "data_dir is open to users other than its owner"
 	require.NotContains(t, opened(), told)
 	info, err := os.Stat(c.DataDir)
 	require.NoError(t, err)

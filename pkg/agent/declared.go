@@ -128,7 +128,7 @@ func (a *Agent) warnOfLoss(d config.Topic) {
 		to, err = topics.OffsetAt(t, a.deps.Clock().Add(-d.RetainAge).UnixNano())
 	}
 	if err != nil {
-		a.logger.Warn("cannot tell what a change of retain_age deletes", "node", a.id, "topic", d.Name, "err", err)
+		a.logger.Warn("cannot tell which records a change of retain_age deletes", "node", a.id, "topic", d.Name, "err", err)
 		return
 	}
 	if to <= extent.Lowest {

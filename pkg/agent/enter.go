@@ -77,7 +77,7 @@ func (a *Agent) openBootstrap() error {
 // removed.
 func (a *Agent) enter(ctx context.Context) error {
 	if p, ok := a.promises.Promised(); ok && a.cfg.BootstrapExpect > 0 && len(p.Servers) != a.cfg.BootstrapExpect && a.replica.HasState() {
-		a.logger.Info("bootstrap_expect does nothing: this node is in a cluster", "node", a.id,
+		a.logger.Info("bootstrap_expect has no effect: this node is in a cluster", "node", a.id,
 			"bootstrap_expect", a.cfg.BootstrapExpect, "began_with", len(p.Servers))
 	}
 	if a.cfg.BootstrapExpect > 0 && !a.replica.HasState() {
@@ -219,7 +219,7 @@ func (a *Agent) joinUntilTaken(ctx context.Context) error {
 		}
 		switch {
 		case taken:
-			a.say("taken in, waiting for the leader's first entries")
+			a.say("accepted by the cluster, waiting for the leader's first entries")
 		case asked:
 			a.say(fmt.Sprintf("join through %s: %s", why.through, plain(why.err)))
 			if ctx.Err() == nil && pace.Due(why.err.Error()) {
@@ -255,7 +255,7 @@ func (a *Agent) failedNodes() string {
 		return ""
 	}
 	return "; nodes with state that do not answer: " + strings.Join(gone, ", ") +
-		". This node begins no cluster beside theirs: start one of them, or see 'logd recover'; if all they had is gone, restart every node and proxy that remembers them at once"
+		". This node begins no cluster beside theirs: start one of them, or see 'logd recover'. If all their data is lost, restart every node and proxy that remembers them, all at the same time"
 }
 
 // say sets what this node waits for, which /readyz shows.

@@ -45,7 +45,7 @@ func (a *Agent) loadID(name string) (err error) {
 		if len(candidates) > 0 {
 			hint = fmt.Sprintf(" It may be one of %s.", strings.Join(candidates, ", "))
 		}
-		return fmt.Errorf("%w, and nothing here tells this node's id for certain.%s "+
+		return fmt.Errorf("%w, and no other file gives this node's id for certain.%s "+
 			"'logd members' on another node shows it: write its last 8 characters to %s. Or remove all of data_dir to make this a new node", err, hint, file)
 	}
 	if err := datadir.WriteNodeID(a.deps.FS, a.cfg.DataDir, id); err != nil {
@@ -121,7 +121,7 @@ func (a *Agent) repairClusterID() error {
 	}
 	file := filepath.Join(dir, "cluster-id")
 	if uuid == "" {
-		return fmt.Errorf("%w, and nothing here tells the uuid of this node's cluster. 'logd members -format json' on another node "+
+		return fmt.Errorf("%w, and no other file gives the uuid of this node's cluster. 'logd members -format json' on another node "+
 			"shows it as cluster_id: write it to %s. Or remove all of data_dir to make this a new node", err, file)
 	}
 	if err := datadir.WriteClusterID(a.deps.FS, dir, uuid); err != nil {

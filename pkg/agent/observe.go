@@ -71,7 +71,7 @@ func (o *observer) lookAtRaft(v replica.View) {
 	case len(v.Unreached) > 0 && len(was.Unreached) == 0:
 		o.events.Addf("unreached", events.Warning, v.LeaderID, "leads, and this node cannot connect to it; clients may not be able to either")
 	case len(v.Unreached) == 0 && len(was.Unreached) > 0 && v.LeaderID == was.LeaderID:
-		o.events.Addf("reached", events.Info, v.LeaderID, "can be connected to again")
+		o.events.Addf("reached", events.Info, v.LeaderID, "is reachable again")
 	}
 	if v.Draining && !was.Draining {
 		o.events.Addf("drain", events.Warning, o.id, "this node drains")
@@ -119,7 +119,7 @@ func (o *observer) lookAtMembers(members []membership.Member) {
 		case !there && m.State == membership.Alive:
 			o.events.Addf("joined", events.Info, m.ID, "%s joined gossip at %s", m.Role, m.GossipAddr)
 		case there && m.State != was.State && m.State == membership.Alive:
-			o.events.Addf("back", events.Info, m.ID, "is alive again, by gossip")
+			o.events.Addf("back", events.Info, m.ID, "is alive again, according to gossip")
 		case there && m.State != was.State && m.State == membership.Failed:
 			o.events.Addf("failed", events.Warning, m.ID, "does not answer gossip")
 		case there && m.State != was.State:
@@ -138,11 +138,11 @@ func (o *observer) lookAtStats(st replica.Stats, slow uint64) {
 		o.events.Add(events.Event{Kind: "damage", Severity: events.Error, Node: o.id, Count: st.Damaged,
 			Text: fmt.Sprintf("%d entries of the log are damaged here; they are repaired from other nodes", st.Damaged)})
 	case st.Damaged == 0 && was.Damaged > 0:
-		o.events.Addf("repaired", events.Info, o.id, "what was damaged is repaired")
+		o.events.Addf("repaired", events.Info, o.id, "the damaged entries are repaired")
 	}
 	switch {
 	case st.DiskLow && !was.DiskLow:
-		o.events.Addf("disk", events.Error, o.id, "the disk is below its reserve: %s are free, and %s are to stay so", adminpage.Bytes(st.DiskFree), adminpage.Bytes(st.DiskReserve))
+		o.events.Addf("disk", events.Error, o.id, "the disk is below its reserve: %s are free, and %s should stay free", adminpage.Bytes(st.DiskFree), adminpage.Bytes(st.DiskReserve))
 	case was.DiskLow && !st.DiskLow:
 		o.events.Addf("disk", events.Info, o.id, "the disk is above its reserve again: %s are free", adminpage.Bytes(st.DiskFree))
 	}

@@ -17,7 +17,7 @@ func (a *Agent) newPage() (*adminpage.Page, error) {
 	a.topics.ShowConsumers(a.consumersForPage)
 	return adminpage.New(adminpage.Config{
 		View: a.pageView, Status: func() any { return a.status() }, Events: a.events, Logger: a.logger.Named("page"),
-		NoTail: "A node does not show records. A proxy does, and logd consume.",
+		NoTail: "A node does not show records. Use a proxy's page or logd consume.",
 	})
 }
 
@@ -81,7 +81,7 @@ func writeAnswer(v replica.View, st replica.Stats) adminpage.Answer {
 	case v.IsLeader && v.Draining:
 		a.Why = "this node leads, and drains"
 	case v.IsLeader && st.DiskLow:
-		a.Text, a.Tone, a.Why = "Perhaps", adminpage.Warn, "this node leads, and its disk is below its reserve: it takes records only while a majority of disks is not"
+		a.Text, a.Tone, a.Why = "Perhaps", adminpage.Warn, "this node leads, and its disk is below its reserve: it accepts records only while a majority of the disks are above their reserve"
 	case v.IsLeader:
 		a.Text, a.Tone, a.Why = "Yes", adminpage.Good, "this node leads"
 	case v.State != replica.StateFollower:
@@ -148,7 +148,7 @@ func memberState(m Member) (string, adminpage.Tone) {
 func (a *Agent) membersTable(st Status, v replica.View) adminpage.Table {
 	t := adminpage.Table{
 		ID: "members", Caption: "Members", Empty: "Gossip knows no member.",
-		Note: "Role is Raft's; state is what gossip thinks, which decides nothing.",
+		Note: "The role comes from Raft. The state comes from gossip, and is only a hint.",
 		Columns: []adminpage.Column{
 			{Name: "Member"}, {Name: "Role"}, {Name: "State"}, {Name: "Address"}, {Name: "Version"},
 		},

@@ -50,7 +50,7 @@ func TestANodeIsRegisteredWhileItIsReady(t *testing.T) {
 	waiting := elsewhere.start(registers(elsewhere.config("n2", 2), s.Addr())) // waits forever, since no other node joins
 	w := newWorld(t)
 	n := w.start(registers(w.config("n1", 1), s.Addr()))
-	n.until("ready", ready)
+	n.until("ready", isReady)
 	isMember(t, s, n.Addr())
 	s.Cut()
 	isMember(t, s, n.Addr())
@@ -64,7 +64,7 @@ func TestANodeServesWithoutItsZooKeeper(t *testing.T) {
 	c := registers(w.config("n1", 1), "127.0.0.1:1")
 	c.Register[0].User, c.Register[0].PasswordFile = "u", filepath.Join(w.dir, "missing")
 	n := w.start(c)
-	n.until("ready", ready)
+	n.until("ready", isReady)
 	require.Equal(t, uint64(0), w.produce("x", n))
 	n.drain()
 }

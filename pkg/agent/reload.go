@@ -62,7 +62,7 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 func (a *Agent) warnOfRetain(to replica.Retain) {
 	loss, err := a.replica.Loss(to)
 	if err != nil {
-		a.logger.Warn("cannot tell what a change of retain deletes", "node", a.id, "err", err)
+		a.logger.Warn("cannot tell which records a change of retain deletes", "node", a.id, "err", err)
 	}
 	if n := loss.Records(); n > 0 {
 		a.logger.Warn("this change of retain deletes records", "node", a.id, "records", n, "bytes", loss.Bytes,

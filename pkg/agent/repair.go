@@ -68,7 +68,7 @@ func (s source) Entries(ctx context.Context, id string, first, last uint64, take
 			x := repair.Extract{Commit: resp.GetCommitIndex(), First: resp.GetFirstIndex(), Last: resp.GetLastIndex()}
 			for _, e := range resp.GetEntries() {
 				if e.GetIndex() != next || next > last || crc32.Checksum(e.GetData(), castagnoli) != e.GetPayloadCrc() {
-					return fmt.Errorf("%s sent entry %d, term %d where %d was to come, or with a wrong checksum", id, e.GetIndex(), e.GetTerm(), next)
+					return fmt.Errorf("%s sent entry %d of term %d, which is out of sequence or has a wrong checksum; the next entry is %d", id, e.GetIndex(), e.GetTerm(), next)
 				}
 				x.Entries = append(x.Entries, commitlog.Entry{
 					Index: e.GetIndex(), Term: e.GetTerm(), Type: uint8(e.GetType()), AppendedAt: e.GetAppendedAt(), Data: e.GetData(),
@@ -104,7 +104,7 @@ func (s source) ask(ctx context.Context, id string, patience time.Duration,
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(patience, func() { cancel(fmt.Errorf("%s has said nothing for %v", id, patience)) })
+	late := time.AfterFunc(patience, func() { cancel(fmt.Errorf("%s has sent nothing for %v", id, patience)) })
 	defer late.Stop()
 	moved := func() { late.Reset(patience) }
 	conn, err := s.connect(addr, identity.NameOf(id))

@@ -38,7 +38,7 @@ func TestAChangeOfRetainSaysWhatItDeletes(t *testing.T) {
 	a, err := agent.Open(c, agent.Deps{Version: "test", Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 	require.NoError(t, err)
 	n := w.run(a)
-	n.until("ready", ready)
+	n.until("ready", isReady)
 	for i := range 10 {
 		w.produce(fmt.Sprint(i), n)
 	}

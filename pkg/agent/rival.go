@@ -132,7 +132,7 @@ func (a *Agent) answerAt(ctx context.Context, addr string) *nodev1.StatsResponse
 		})
 	}
 	if err != nil {
-		a.logger.Debug("no process answers by this node's name", "at", addr, "err", err)
+		a.logger.Debug("no process answers under this node's name", "at", addr, "err", err)
 		return nil
 	}
 	return st

@@ -56,7 +56,7 @@ func (w *world) alone() config.Node {
 	w.heartbeat = 100 * time.Millisecond // no other node can begin an election
 	c := w.config("n1", 1)
 	n := w.start(c)
-	n.until("ready", ready)
+	n.until("ready", isReady)
 	n.drain()
 	w.join = nil
 	return c
@@ -70,9 +70,9 @@ func TestACopyEnds(t *testing.T) {
 		c := w.alone()
 		second := w.copied(c)
 		n := w.start(c)
-		n.until("ready", ready)
+		n.until("ready", isReady)
 		conflicts(t, w.start(second))
-		n.until("ready", ready)
+		n.until("ready", isReady)
 	})
 	t.Run("both start at once", func(t *testing.T) {
 		w := newWorld(t)
@@ -85,7 +85,7 @@ func TestACopyEnds(t *testing.T) {
 		copied := w.run(other)
 		n := w.run(first)
 		conflicts(t, copied)
-		n.until("ready", ready)
+		n.until("ready", isReady)
 	})
 	t.Run("the copy starts first", func(t *testing.T) {
 		var copied, n *node
@@ -101,7 +101,7 @@ func TestACopyEnds(t *testing.T) {
 			return nil
 		})
 		conflicts(t, copied)
-		n.until("ready", ready)
+		n.until("ready", isReady)
 	})
 	t.Run("the copy does not know where the node was", func(t *testing.T) {
 		w := newWorld(t)
@@ -109,19 +109,19 @@ func TestACopyEnds(t *testing.T) {
 		second := w.copied(c)
 		require.NoError(t, os.Remove(filepath.Join(second.DataDir, "peers.json")))
 		n := w.start(c)
-		n.until("ready", ready)
+		n.until("ready", isReady)
 		second.RetryJoin = []string{n.GossipAddr()}
 		conflicts(t, w.start(second))
-		n.until("ready", ready)
+		n.until("ready", isReady)
 	})
 	t.Run("the copy was there first", func(t *testing.T) {
 		w := newWorld(t)
 		c := w.alone()
 		copied := w.start(w.copied(c)) // as a node that has moved
-		copied.until("ready", ready)
+		copied.until("ready", isReady)
 		c.RetryJoin = []string{copied.GossipAddr()}
 		conflicts(t, w.start(c))
-		copied.until("ready", ready)
+		copied.until("ready", isReady)
 	})
 }
 
@@ -157,10 +157,10 @@ func TestAKilledNodeMoves(t *testing.T) {
 	w.heartbeat = 100 * time.Millisecond
 	c := w.config("n1", 1)
 	n := w.start(c)
-	n.until("ready", ready)
+	n.until("ready", isReady)
 	n.crash()
 	n = w.start(elsewhere(c))
-	n.until("ready", ready)
+	n.until("ready", isReady)
 }
 
 // In a cluster of three the directories of the leader and of a follower are copied. The
@@ -176,7 +176,7 @@ func TestCopiesInACluster(t *testing.T) {
 		nodes = append(nodes, w.start(configs[name]))
 	}
 	for _, n := range nodes {
-		n.until("ready", ready)
+		n.until("ready", isReady)
 	}
 	leader := leaderOf(t, nodes...)
 	term := leader.View().Term
@@ -189,7 +189,7 @@ func TestCopiesInACluster(t *testing.T) {
 			n.drain()
 			conflicts(t, w.start(copies[0]))
 			nodes[i] = w.start(configs[identity.NameOf(n.ID())])
-			nodes[i].until("ready", ready)
+			nodes[i].until("ready", isReady)
 			break
 		}
 	}
@@ -197,7 +197,7 @@ func TestCopiesInACluster(t *testing.T) {
 		conflicts(t, w.start(c))
 	}
 	for _, n := range nodes {
-		n.until("ready", ready)
+		n.until("ready", isReady)
 	}
 	require.Equal(t, term, leaderOf(t, nodes...).View().Term)
 }

@@ -32,25 +32,25 @@ var damages = map[string]func(text []byte) []byte{
 	"ends of DOS":       func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n")) },
 }
 
-// stopped is a node that was ready and has stopped, whose directory can be copied.
-type stopped struct {
+// stoppedNode is a node that was ready and has stopped, whose directory can be copied.
+type stoppedNode struct {
 	config.Node
 	id, cluster string
 }
 
-func (w *world) stopped() stopped {
+func (w *world) stoppedNode() stoppedNode {
 	w.t.Helper()
 	c := w.config("n1", 1)
 	c.Log.SegmentSize = 64 << 10
 	n := w.start(c)
-	n.until("ready", ready)
-	s := stopped{c, n.ID(), n.View().ClusterID}
+	n.until("ready", isReady)
+	s := stoppedNode{c, n.ID(), n.View().ClusterID}
 	n.drain()
 	return s
 }
 
 // copied returns the configuration for a copy of the directory, after change has modified the copy.
-func (s stopped) copied(t *testing.T, change func(dir string)) config.Node {
+func (s stoppedNode) copied(t *testing.T, change func(dir string)) config.Node {
 	t.Helper()
 	c := s.Node
 	c.DataDir = filepath.Join(t.TempDir(), "data")
@@ -60,7 +60,7 @@ func (s stopped) copied(t *testing.T, change func(dir string)) config.Node {
 }
 
 // opens opens the node, requires that its identity is unchanged, and returns its warnings.
-func (s stopped) opens(t *testing.T, c config.Node) string {
+func (s stoppedNode) opens(t *testing.T, c config.Node) string {
 	t.Helper()
 	var log bytes.Buffer
 	a, err := agent.Open(c, agent.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn})})
@@ -86,7 +86,7 @@ func damage(t *testing.T, name string, how func([]byte) []byte) {
 // After any damage to any small file, the node keeps its id and its cluster, and the next start has
 // nothing left to repair.
 func TestSmallFiles(t *testing.T) {
-	s := newWorld(t).stopped()
+	s := newWorld(t).stoppedNode()
 	files := []string{"gossip.keyring"}
 	require.NoError(t, os.WriteFile(filepath.Join(s.DataDir, files[0]), []byte("[\n  \""+s.GossipKey+"\"\n]"), 0o600))
 	require.NoError(t, filepath.WalkDir(s.DataDir, func(path string, entry fs.DirEntry, err error) error {
@@ -115,7 +115,7 @@ func TestSmallFiles(t *testing.T) {
 
 // A file that forbids a node to start still does so when it is damaged, and the error says what to do.
 func TestMarksThatAreDamaged(t *testing.T) {
-	s := newWorld(t).stopped()
+	s := newWorld(t).stoppedNode()
 	for file, does := range map[string]string{"diverged": "start it with an empty data_dir", "unfinished": "run logd recover again"} {
 		for what, how := range damages {
 			t.Run(file+"/"+what, func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestMarksThatAreDamaged(t *testing.T) {
 
 // A node refuses to guess an id or a cluster that its files leave uncertain, and the error says what to do.
 func TestNamesThatCannotBeKnown(t *testing.T) {
-	s := newWorld(t).stopped()
+	s := newWorld(t).stoppedNode()
 	remove := func(dir string, names ...string) {
 		for _, name := range names {
 			require.NoError(t, os.Remove(filepath.Join(dir, name)))

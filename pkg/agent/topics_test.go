@@ -22,8 +22,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// operated is a node as its operator sees it.
-type operated struct {
+// operatedNode is a node as its operator sees it.
+type operatedNode struct {
 	*node
 	ctx           context.Context
 	cfg           config.Node
@@ -32,8 +32,8 @@ type operated struct {
 	admin, client logv1.TopicsClient
 }
 
-func (w *world) operate(c config.Node) *operated {
-	o := &operated{cfg: c, ctx: testutil.Context(w.t, patience)}
+func (w *world) operate(c config.Node) *operatedNode {
+	o := &operatedNode{cfg: c, ctx: testutil.Context(w.t, patience)}
 	a, err := agent.Open(c, agent.Deps{
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &o.log}),
 		Clock:  func() time.Time { return time.Now().Add(time.Duration(o.ahead.Load())) },
@@ -45,12 +45,12 @@ func (w *world) operate(c config.Node) *operated {
 	return o
 }
 
-func (o *operated) reload() {
+func (o *operatedNode) reload() {
 	_, err := o.Reload(func() (config.Node, error) { return o.cfg, nil })
 	require.NoError(o.t, err)
 }
 
-func (o *operated) write(topic string, records, size int) {
+func (o *operatedNode) write(topic string, records, size int) {
 	o.t.Helper()
 	for range records {
 		_, err := o.client.Produce(o.ctx, &logv1.TopicProduceRequest{Topic: topic, Record: &logv1.Record{Value: make([]byte, size)}})
@@ -59,7 +59,7 @@ func (o *operated) write(topic string, records, size int) {
 }
 
 // lists waits until the topics equal want, each as "name lowest-next age".
-func (o *operated) lists(want ...string) {
+func (o *operatedNode) lists(want ...string) {
 	o.t.Helper()
 	testutil.Eventually(o.t, patience, func() error {
 		resp, err := o.admin.ListTopics(o.ctx, &logv1.ListTopicsRequest{})
@@ -74,7 +74,7 @@ func (o *operated) lists(want ...string) {
 	})
 }
 
-func (o *operated) get(path string) string {
+func (o *operatedNode) get(path string) string {
 	req, err := http.NewRequestWithContext(o.ctx, http.MethodGet, "http://"+o.AdminAddr()+path, nil)
 	require.NoError(o.t, err)
 	req.Close = true
@@ -87,7 +87,7 @@ func (o *operated) get(path string) string {
 }
 
 // shows waits until the admin server's answer matches all patterns.
-func (o *operated) shows(path string, patterns ...string) {
+func (o *operatedNode) shows(path string, patterns ...string) {
 	o.t.Helper()
 	testutil.Eventually(o.t, patience/2, func() error {
 		body := o.get(path)
@@ -141,12 +141,12 @@ func TestTheLeaderAppliesTopicBlocks(t *testing.T) {
 func TestRetainWaitsForADeclaredAge(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	var all []*operated
+	var all []*operatedNode
 	for i := range 3 {
 		all = append(all, w.operate(w.config(fmt.Sprint("n", i), 3)))
 	}
 	for _, o := range all {
-		o.until("ready", ready)
+		o.until("ready", isReady)
 	}
 	all[2].drain()
 	w.produce("keep me", all[0].node, all[1].node)
@@ -183,7 +183,7 @@ func TestTheOperatorSeesTopicsAndTheirLimits(t *testing.T) {
 	c.Log.SegmentSize, c.Retain.Size = 64*config.KiB, 2*config.MiB
 	c.Topics.Max, c.Topics.Metrics = 5, []string{"orders", "missing"}
 	o := w.operate(c)
-	o.until("ready", ready)
+	o.until("ready", isReady)
 	o.shows("/metrics", `\nlogd_topics_enabled 0\n`, `\nlogd_topics 0\n`, `\nlogd_topics_limit 5\n`)
 
 	_, err := o.admin.CreateTopic(o.ctx, &logv1.CreateTopicRequest{Topic: "audit", RetainSeconds: 3600})
