@@ -43,15 +43,15 @@ func makeCerts(dir string, nodes int) (certs, error) {
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return c, err
 	}
-	who := map[string]tlsconf.Role{
+	roles := map[string]tlsconf.Role{
 		proxyName:                  tlsconf.RoleProxy,
 		string(tlsconf.RoleClient): tlsconf.RoleClient,
 		string(tlsconf.RoleAdmin):  tlsconf.RoleAdmin,
 	}
 	for i := range nodes {
-		who[nodeName(i+1)] = tlsconf.RoleStorage
+		roles[nodeName(i+1)] = tlsconf.RoleStorage
 	}
-	for name, role := range who {
+	for name, role := range roles {
 		f := c.files(name)
 		err := tlsconf.CreateCert(tlsconf.CertParams{
 			CAFile: f.CA, CAKeyFile: caKey,

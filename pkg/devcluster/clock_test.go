@@ -18,10 +18,10 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// skewed is a clock that is off by the stored duration.
-type skewed struct{ atomic.Int64 }
+// skewedClock is a clock that is off by the stored duration.
+type skewedClock struct{ atomic.Int64 }
 
-func (s *skewed) now() time.Time { return time.Now().Add(time.Duration(s.Load())) }
+func (s *skewedClock) now() time.Time { return time.Now().Add(time.Duration(s.Load())) }
 
 // straight returns a direct connection to a node.
 func straight(t *testing.T, c *devcluster.Cluster, n *devcluster.Node, role tlsconf.Role) *grpc.ClientConn {
@@ -60,7 +60,7 @@ func lead(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) {
 // and offsets by time stay in order.
 func TestClockAnHourBack(t *testing.T) {
 	const behind = "node2"
-	clock := new(skewed)
+	clock := new(skewedClock)
 	// No other node may come to lead and stamp records because the machine is busy.
 	c := start(t, devcluster.Options{Heartbeat: 3 * time.Second, Clocks: map[string]func() time.Time{behind: clock.now}})
 	slow, other := c.Node(behind), c.Node("node1")

@@ -128,10 +128,10 @@ func scrape(t *testing.T, n *devcluster.Node) string {
 // Records expire by the timestamps from their leader's clock, as long as the other clocks agree.
 func TestRetentionByAgeGoesByTheClocksOfAll(t *testing.T) {
 	clocks := map[string]func() time.Time{}
-	skew := map[string]*skewed{}
+	skew := map[string]*skewedClock{}
 	for i := 1; i <= 3; i++ {
 		name := fmt.Sprintf("node%d", i)
-		skew[name] = new(skewed)
+		skew[name] = new(skewedClock)
 		clocks[name] = skew[name].now
 	}
 	c := start(t, devcluster.Options{Clocks: clocks, Configure: func(c *config.Node) { c.Retain.Age = time.Hour }})

@@ -17,19 +17,19 @@ var errCut = errors.New("this node is partitioned from the others")
 type link struct {
 	lags  *sync.Map // of the cluster: address → time.Duration; see Node.Lag
 	mu    sync.Mutex
-	down  bool                  // guarded by mu
-	shut  bool                  // no connection is accepted, but outgoing ones work; guarded by mu
-	conns map[*tracked]struct{} // guarded by mu
+	down  bool                      // guarded by mu
+	shut  bool                      // no connection is accepted, but outgoing ones work; guarded by mu
+	conns map[*trackedConn]struct{} // guarded by mu
 }
 
-func newLink(lags *sync.Map) *link { return &link{lags: lags, conns: make(map[*tracked]struct{})} }
+func newLink(lags *sync.Map) *link { return &link{lags: lags, conns: make(map[*trackedConn]struct{})} }
 
 // cut breaks the link until heal.
 func (l *link) cut() {
 	l.mu.Lock()
 	l.down = true
 	conns := l.conns
-	l.conns = make(map[*tracked]struct{})
+	l.conns = make(map[*trackedConn]struct{})
 	l.mu.Unlock()
 	for c := range conns {
 		_ = c.Conn.Close() // it is meant to break
@@ -40,7 +40,7 @@ func (l *link) cut() {
 func (l *link) block() {
 	l.mu.Lock()
 	l.shut = true
-	var accepted []*tracked
+	var accepted []*trackedConn
 	for c := range l.conns {
 		if c.to == "" {
 			accepted = append(accepted, c)
@@ -68,7 +68,7 @@ func (l *link) isDown() bool {
 // track registers conn. If the link is cut or blocked, track closes conn and returns false. to is
 // the dialled address, or "" for an incoming connection.
 func (l *link) track(conn net.Conn, to string) (net.Conn, bool) {
-	t := &tracked{Conn: conn, link: l, to: to}
+	t := &trackedConn{Conn: conn, link: l, to: to}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.down || l.shut && to == "" {
@@ -118,14 +118,14 @@ func (l listener) Accept() (net.Conn, error) {
 	}
 }
 
-type tracked struct {
+type trackedConn struct {
 	net.Conn
 	link *link
 	to   string
 }
 
 // Write delays the data if the receiving node lags.
-func (t *tracked) Write(b []byte) (int, error) {
+func (t *trackedConn) Write(b []byte) (int, error) {
 	if d, ok := t.link.lags.Load(t.to); ok {
 		timer := time.NewTimer(d.(time.Duration))
 		defer timer.Stop()
@@ -134,7 +134,7 @@ func (t *tracked) Write(b []byte) (int, error) {
 	return t.Conn.Write(b)
 }
 
-func (t *tracked) Close() error {
+func (t *trackedConn) Close() error {
 	t.link.mu.Lock()
 	delete(t.link.conns, t)
 	t.link.mu.Unlock()
