@@ -36,7 +36,7 @@ type serverHealth struct {
 func autopilotStateCommand() cli.Command {
 	return cli.Command{
 		Name:     "operator autopilot state",
-		Synopsis: "Show which servers are healthy, for the leader",
+		Synopsis: "Show which servers the leader considers healthy",
 		Long: `Asks the leader what its autopilot knows: which servers are healthy and since when, how many
 voters may fail, and which servers have been dead for how long. Autopilot promotes a healthy
 non-voter, and removes a dead server when others can replace it.

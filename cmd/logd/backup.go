@@ -212,7 +212,7 @@ func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err e
 		return b.isTransient(err), err
 	}
 	for heard := time.Now(); b.out == nil || b.written.Load() < b.records; {
-		silence := time.AfterFunc(b.patience, func() { cancel(fmt.Errorf("the node has said nothing for %v", b.patience)) })
+		silence := time.AfterFunc(b.patience, func() { cancel(fmt.Errorf("the node has sent nothing for %v", b.patience)) })
 		resp, err := s.Recv()
 		silence.Stop() // writing to w does not count
 		switch {
@@ -222,13 +222,13 @@ func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err e
 			return false, io.ErrUnexpectedEOF // records of the plan are missing
 		case isDeleted(err):
 			// Before the first record a new plan serves as well, unless the user asked for a certain offset.
-			return b.out == nil && b.from == 0, fmt.Errorf("records were deleted before the backup had them; run it again: %w", err)
+			return b.out == nil && b.from == 0, fmt.Errorf("records were deleted before the backup read them; run it again: %w", err)
 		case err != nil:
 			return b.isTransient(err), err
 		}
 		moved := len(resp.GetBatches()) > 0 || resp.GetPosition() > b.passed
 		if !moved && time.Since(heard) > b.patience {
-			return false, fmt.Errorf("the node has only the records up to %d, and has got no more for %v", resp.GetPosition(), b.patience)
+			return false, fmt.Errorf("the node has only the records up to %d, and has received no more for %v", resp.GetPosition(), b.patience)
 		}
 		if err := b.take(resp, w); err != nil {
 			return false, err

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/replica/export"
@@ -156,7 +157,7 @@ func TestBackupGoesOn(t *testing.T) {
 
 // The node may be restarting when the backup begins.
 func TestBackupWaitsForItsNode(t *testing.T) {
-	addr, file := nobody(t), filepath.Join(t.TempDir(), "b.logd")
+	addr, file := testutil.UnusedAddr(t), filepath.Join(t.TempDir(), "b.logd")
 	inTime(t, func(timeout time.Duration) bool {
 		return failsWith(t, logd(t, "", "backup", "-address", addr, "-o", file, "-timeout", timeout.String()), "is it running")
 	})
@@ -261,7 +262,7 @@ func TestBackupOfASilentNode(t *testing.T) {
 	inTime(t, func(timeout time.Duration) bool {
 		file, got := backUp(t, &archivist{stream: stream}, "-timeout", timeout.String())
 		require.NoFileExists(t, file)
-		return failsWith(t, got, "has said nothing for "+timeout.String())
+		return failsWith(t, got, "has sent nothing for "+timeout.String())
 	})
 }
 
@@ -313,14 +314,14 @@ func TestBackupOfANodeThatStays(t *testing.T) {
 	})
 }
 
-// stuck is a writer that accepts data only after a delay.
-type stuck struct {
+// slowWriter is a writer that accepts data only after a delay.
+type slowWriter struct {
 	bytes.Buffer
 	once sync.Once
 	d    time.Duration
 }
 
-func (s *stuck) Write(b []byte) (int, error) {
+func (s *slowWriter) Write(b []byte) (int, error) {
 	s.once.Do(func() { time.Sleep(s.d) })
 	return s.Buffer.Write(b)
 }
@@ -341,9 +342,9 @@ func TestBackupForASlowReader(t *testing.T) {
 	}}
 	a.ends = end
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, a) })
-	var out *stuck
+	var out *slowWriter
 	inTime(t, func(timeout time.Duration) bool {
-		out = &stuck{d: 2 * timeout}
+		out = &slowWriter{d: 2 * timeout}
 		return cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")), cli.Env{Stdout: out, Stderr: t.Output()},
 			[]string{"backup", "-address", addr, "-timeout", timeout.String()}) == 0
 	})

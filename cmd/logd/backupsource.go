@@ -79,7 +79,7 @@ func (s logStream) Recv() (*nodev1.FetchBackupResponse, error) {
 	case s.plan.GetClusterId() == "":
 		s.plan.ClusterId = cluster
 	case cluster != s.plan.GetClusterId():
-		return nil, apierr.Failed{Why: fmt.Sprintf("the node is of cluster %s now, and was of %s", cluster, s.plan.GetClusterId())}
+		return nil, apierr.Failed{Why: fmt.Sprintf("the node now belongs to cluster %s, but belonged to %s before", cluster, s.plan.GetClusterId())}
 	}
 	out := &nodev1.FetchBackupResponse{Position: resp.GetVisible()}
 	next := s.plan.GetTopics()[0].GetNext()

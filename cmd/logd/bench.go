@@ -47,7 +47,7 @@ func benchTopicFlags(fs *flag.FlagSet) *benchTopics {
 		}
 		return nil
 	})
-	fs.IntVar(&b.count, "topics", 0, "`number` of topics, named like -topic with -0, -1 and so on behind it")
+	fs.IntVar(&b.count, "topics", 0, "`number` of topics, named like -topic with the suffixes -0, -1 and so on")
 	return b
 }
 
@@ -162,7 +162,7 @@ bench consume -follow -for 1m`,
 				}
 				m := newMeasure()
 				progress := cli.ShowProgress(env, m.line)
-				read{extent: *much, topics: names, from: at, follow: *follow, timeout: connect.Timeout}.consume(ctx, conns, m)
+				benchRead{extent: *much, topics: names, from: at, follow: *follow, timeout: connect.Timeout}.consume(ctx, conns, m)
 				progress.Stop()
 				of := ""
 				if *follow {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // measured runs a benchmark and returns its JSON summary.
@@ -82,7 +84,7 @@ func TestBenchSaysWhatFailed(t *testing.T) {
 	got = logd(t, "", "bench", "produce", "-address", addr, "-for", "1h", "-in-flight", "1")
 	require.Contains(t, got.stderr, "100 failed", "nothing ever succeeded: it does not go on for an hour")
 
-	got = logd(t, "", "bench", "produce", "-address", nobody(t))
+	got = logd(t, "", "bench", "produce", "-address", testutil.UnusedAddr(t))
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "is it running")
 	require.Empty(t, got.stdout)

@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// read describes what bench consume reads.
-type read struct {
+// benchRead describes what bench consume reads.
+type benchRead struct {
 	extent
 	topics  []topicName
 	from    start
@@ -24,7 +24,7 @@ type read struct {
 var errAllRead = errors.New("enough")
 
 // consume reads on all connections at the same time, and counts each record in m.
-func (r read) consume(ctx context.Context, conns []*client.Client, m *measure) {
+func (r benchRead) consume(ctx context.Context, conns []*client.Client, m *measure) {
 	ctx, cancel := r.limited(ctx)
 	defer cancel()
 	most := r.records

@@ -48,8 +48,8 @@ second cluster beside it.`,
 	}
 }
 
-// forgotten is the result of the command.
-type forgotten struct {
+// forgetResult is the result of the command.
+type forgetResult struct {
 	Cluster string   `json:"cluster_id"`
 	Servers []string `json:"servers"` // the node ids in the promise, including this node's old one
 }
@@ -85,6 +85,6 @@ func forget(env cli.Env, fsys vfs.FS, dir string, o *offline.Node, yes bool, for
 	if err := store.Forget(); err != nil {
 		return err
 	}
-	return format.Answer(env.Stdout, forgotten{p.Cluster, p.Servers},
+	return format.Answer(env.Stdout, forgetResult{p.Cluster, p.Servers},
 		fmt.Sprintf("==> Forgot cluster %s. This is a new node now; do the same on the others of %s.\n", p.Cluster, strings.Join(p.Servers, ", ")))
 }

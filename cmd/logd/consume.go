@@ -33,7 +33,7 @@ restart of the server, but not in the log of another cluster. With -linearizable
 only the record at the offset -from, and finds every record that was acknowledged before.
 
 With -cursor, it begins where that cursor stands, and commits the records that it has written,
-so the next run goes on behind them. A record in a pipe counts as written even if the reader
+so the next run continues after them. A record in a pipe counts as written even if the reader
 ends before it: use -n, not head. After a crash, the last records come again.`,
 		Examples: `consume
 consume -topic orders -f -from 10m

@@ -65,7 +65,7 @@ func (p *cursorPrinter) findEnd(ctx context.Context) (hasWork bool, err error) {
 		topic := leader.Topic(p.name.Topic)
 		first, err := topic.Cursor(p.name.Name).Next(ctx, "", 0)
 		if first.GetRecord() == nil && first.GetSkipped() > 0 && !p.follow {
-			fmt.Fprintf(p.env.Stderr, "logd: retention has taken all %d unread records\n", first.GetSkipped())
+			fmt.Fprintf(p.env.Stderr, "logd: retention has deleted all %d unread records\n", first.GetSkipped())
 		}
 		if hasWork, p.end = p.follow || first.GetRecord() != nil, math.MaxUint64; err != nil || p.follow {
 			return err
@@ -112,7 +112,7 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 		return errEnd
 	}
 	if res.GetSkipped() > 0 {
-		fmt.Fprintf(p.env.Stderr, "logd: retention has taken %d unread records before offset %d\n", res.GetSkipped(), offset)
+		fmt.Fprintf(p.env.Stderr, "logd: retention has deleted %d unread records before offset %d\n", res.GetSkipped(), offset)
 	}
 	line, err := p.style.line(res.GetRecord())
 	if err != nil {

@@ -84,7 +84,7 @@ func (c *consumerCall) delete(ctx context.Context, ask bool) error {
 	if err != nil {
 		return err
 	}
-	return c.format.Answer(c.env.Stdout, consumerShown{c.Topic, c.Name}, fmt.Sprintf("==> Deleted %s %s\n", c.Kind(), c.title()))
+	return c.format.Answer(c.env.Stdout, shownConsumer{c.Topic, c.Name}, fmt.Sprintf("==> Deleted %s %s\n", c.Kind(), c.title()))
 }
 
 func (c *consumerCall) confirmDelete(ctx context.Context) error {
@@ -104,22 +104,22 @@ func (c *consumerCall) confirmDelete(ctx context.Context) error {
 	return confirm(c.env, c.Name)
 }
 
-// consumerShown is the JSON that names a cursor or a queue.
-type consumerShown struct {
+// shownConsumer is the JSON that names a cursor or a queue.
+type shownConsumer struct {
 	Topic string `json:"topic"`
 	Name  string `json:"name"`
 }
 
-// lagShown is the JSON for the unfinished records of a cursor or a queue.
-type lagShown struct {
+// lagFigures is the JSON for the unfinished records of a cursor or a queue.
+type lagFigures struct {
 	Lag     uint64  `json:"lag_records"`
 	Seconds float64 `json:"lag_seconds"` // the age of the oldest
 }
 
-func shownLag(records, ms uint64) lagShown { return lagShown{records, float64(ms) / 1000} }
+func shownLag(records, ms uint64) lagFigures { return lagFigures{records, float64(ms) / 1000} }
 
 // oldest returns the age of the oldest record in whole seconds.
-func (l lagShown) oldest() string {
+func (l lagFigures) oldest() string {
 	if l.Lag == 0 {
 		return "-"
 	}

@@ -89,7 +89,7 @@ func cursorDeleteCommand() cli.Command {
 		Synopsis: "Delete a cursor",
 		Args:     "<cursor>",
 		Long: `Deletes a cursor; the records stay. On a terminal, the command asks first. Stop its consumers
-before: the next read creates it again at the lowest offset. -address is a proxy or any node.`,
+first: the next read creates it again at the lowest offset. -address is a proxy or any node.`,
 		Examples: `cursor delete -topic orders billing`,
 		Setup:    deleteConsumer(aCursor),
 	}
@@ -98,9 +98,9 @@ before: the next read creates it again at the lowest offset. -address is a proxy
 // The types for -format json.
 type (
 	cursorShown struct {
-		consumerShown
+		shownConsumer
 		Next uint64 `json:"next_offset"`
-		lagShown
+		lagFigures
 		Owned bool `json:"owned"`
 	}
 	rewoundShown struct {
@@ -110,7 +110,7 @@ type (
 )
 
 func shownCursor(c *logv1.Cursor) cursorShown {
-	return cursorShown{consumerShown{c.GetTopic(), c.GetName()}, c.GetNext(), shownLag(c.GetLag(), c.GetLagMs()), c.GetOwned()}
+	return cursorShown{shownConsumer{c.GetTopic(), c.GetName()}, c.GetNext(), shownLag(c.GetLag(), c.GetLagMs()), c.GetOwned()}
 }
 
 func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error {

@@ -51,7 +51,7 @@ dev -nodes 5 -data-dir ./dev`,
 				defer stop()
 				if env.Interactive {
 					// A raw terminal needs a carriage return to go to the start of the line.
-					env.Stdout, env.Stderr = returning{env.Stdout}, returning{env.Stderr}
+					env.Stdout, env.Stderr = crlfWriter{env.Stdout}, crlfWriter{env.Stderr}
 				}
 				logger, err := telemetry.NewLogger(telemetry.LogOptions{Name: "dev", Level: *level, Format: "text", Output: env.Stderr})
 				if err != nil {
@@ -73,7 +73,7 @@ func dev(ctx context.Context, env cli.Env, opt devcluster.Options) (err error) {
 			return err
 		}
 		if n := nodesIn(opt.Dir); n > opt.Nodes {
-			fmt.Fprintf(env.Stderr, "Warning: %s has the data of %d nodes, and without a majority of them nobody leads: -nodes %[2]d\n", opt.Dir, n)
+			fmt.Fprintf(env.Stderr, "Warning: %s has the data of %d nodes, and a leader needs a majority of them: use -nodes %[2]d\n", opt.Dir, n)
 		}
 	}
 	fmt.Fprintf(env.Stdout, "==> Starting %d nodes and a proxy\n", opt.Nodes)
@@ -196,17 +196,17 @@ func readKeys(r io.Reader) <-chan byte {
 	return keys
 }
 
-// returning writes a carriage return before each line feed.
-type returning struct{ w io.Writer }
+// crlfWriter writes a carriage return before each line feed.
+type crlfWriter struct{ w io.Writer }
 
-func (r returning) Write(p []byte) (int, error) {
+func (r crlfWriter) Write(p []byte) (int, error) {
 	if _, err := r.w.Write(bytes.ReplaceAll(p, []byte("\n"), []byte("\r\n"))); err != nil {
 		return 0, err
 	}
 	return len(p), nil
 }
 
-const keysHelp = "k kill the leader   r revive and heal   p partition the leader   q quit"
+const keysHelp = "k kill the leader   r revive and reconnect   p partition the leader   q quit"
 
 // console carries out what the keys ask for.
 type console struct {
@@ -254,7 +254,7 @@ func (d *console) run(ctx context.Context, keys <-chan byte) error {
 func (d *console) kill() {
 	leader := d.cluster.Leader()
 	if leader == nil {
-		fmt.Fprintln(d.out, "==> There is no leader to kill: r revives")
+		fmt.Fprintln(d.out, "==> There is no leader to kill: press r to revive the nodes")
 		return
 	}
 	if err := leader.Kill(); err != nil {
@@ -267,7 +267,7 @@ func (d *console) kill() {
 func (d *console) partition() {
 	leader := d.cluster.Leader()
 	if leader == nil {
-		fmt.Fprintln(d.out, "==> There is no leader to cut off: r heals")
+		fmt.Fprintln(d.out, "==> There is no leader to cut off: press r to reconnect the nodes")
 		return
 	}
 	leader.Partition()

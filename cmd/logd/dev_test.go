@@ -224,7 +224,7 @@ func TestDevShowsWholePaths(t *testing.T) {
 	go func() { done <- dev(ctx, cli.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs}, opt) }()
 	require.Eventually(t, func() bool { return strings.Contains(out.String(), "list-peers") || len(done) > 0 }, patience, 10*time.Millisecond)
 	require.Contains(t, out.String(), " -ca-cert "+here+"/kept/tls/ca.pem")
-	require.Equal(t, "Warning: "+here+"/kept has the data of 2 nodes, and without a majority of them nobody leads: -nodes 2\n", errs.String())
+	require.Equal(t, "Warning: "+here+"/kept has the data of 2 nodes, and a leader needs a majority of them: use -nodes 2\n", errs.String())
 	cancel()
 	require.NoError(t, <-done)
 }
@@ -249,7 +249,7 @@ func TestDevBesideAnother(t *testing.T) {
 
 func TestRawTerminalLines(t *testing.T) {
 	var out testutil.Log
-	n, err := returning{&out}.Write([]byte("a\nb\n"))
+	n, err := crlfWriter{&out}.Write([]byte("a\nb\n"))
 	require.NoError(t, err)
 	require.Equal(t, 4, n)
 	require.Equal(t, "a\r\nb\r\n", out.String())

@@ -32,7 +32,7 @@ func initCommand() cli.Command {
 		Name:     "init",
 		Synopsis: "Write all files for a cluster or new machines",
 		Long: `Makes a directory with the cluster's CA, the admin's certificate, and a directory for each
-machine with everything that belongs into its /etc: configuration, certificates, gossip key
+machine with everything that belongs in its /etc: configuration, certificates, gossip key
 and policy. Then it prints what to do next.
 
 Run the command again to add machines, or to complete an interrupted run. It leaves existing
@@ -40,7 +40,7 @@ files as they are, so you can edit configurations and policy.csv. If you delete 
 of a machine, or only its tls directory for new certificates, and name the machine again, the
 command makes them again. It needs the CA's key to make certificates.
 
-Write each machine as a DNS name or an IP address that the others can reach. After a port,
+Write each machine as a DNS name or an IP address that the others can reach. If you add a port,
 the node uses that port and the next two instead of 8400 to 8402, and the proxy uses ports
 that are ten higher.`,
 		Examples: `init -nodes node1.example.net,node2.example.net,node3.example.net -proxies app1.example.net
@@ -49,7 +49,7 @@ init -in-place -nodes 127.0.0.1:7000,127.0.0.1:7020,127.0.0.1:7040 -proxies 127.
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			var o initOptions
 			fs.StringVar(&o.nodes, "nodes", "", "`machines` with a node, separated by commas: one, three or five")
-			fs.StringVar(&o.proxies, "proxies", "", "`machines` with a proxy, separated by commas: where programs use the log")
+			fs.StringVar(&o.proxies, "proxies", "", "`machines` with a proxy, separated by commas: the machines on which programs use the log")
 			fs.StringVar(&o.dir, "out", "cluster", "`directory` to write to. Default: cluster")
 			fs.StringVar(&o.cluster, "cluster", "", "`name` of the cluster. Default: logd")
 			fs.StringVar(&o.dnsName, "dns", "", "DNS `name` for all nodes together, for clients that balance by themselves. Default: logd in the domain of the nodes")
@@ -71,7 +71,7 @@ init -in-place -nodes 127.0.0.1:7000,127.0.0.1:7020,127.0.0.1:7040 -proxies 127.
 }
 
 // initialize makes the missing files for the machines that the flags name.
-func initialize(o initOptions) (*initialized, error) {
+func initialize(o initOptions) (*initResult, error) {
 	dir, err := filepath.Abs(o.dir)
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func initialize(o initOptions) (*initialized, error) {
 func (o initOptions) begin(dir string) (plan, error) {
 	for _, path := range common {
 		if _, err := os.Lstat(filepath.Join(dir, path)); err == nil {
-			return plan{}, fmt.Errorf("%s exists, and there is no %s beside it: take another directory (-out)", filepath.Join(dir, path), planFile)
+			return plan{}, fmt.Errorf("%s exists, and there is no %s beside it: choose another directory with -out", filepath.Join(dir, path), planFile)
 		}
 	}
 	p := plan{Cluster: o.cluster, DNSName: strings.TrimSuffix(o.dnsName, "."), InPlace: o.inPlace, Unmade: slices.Clone(common)}
@@ -199,8 +199,8 @@ func (c *clusterFiles) makeAll() error {
 	return c.write(c.dir)
 }
 
-// initialized is the result of init.
-type initialized struct {
+// initResult is the result of init.
+type initResult struct {
 	Cluster  string        `json:"cluster"`
 	Dir      string        `json:"directory"`
 	DNSName  string        `json:"dns_name"`
@@ -223,7 +223,7 @@ type initStep struct {
 	Commands []string `json:"commands"`
 }
 
-func (i *initialized) text() string {
+func (i *initResult) text() string {
 	var b strings.Builder
 	if len(i.Made) == 0 {
 		fmt.Fprintf(&b, "==> All files of cluster %s are in %s already\n", i.Cluster, i.Dir)
@@ -241,8 +241,8 @@ func (i *initialized) text() string {
 
 // report returns what was made and what to do next, with paths below dir. With -in-place, users
 // start the programs in other terminals, so the paths are absolute.
-func (c *clusterFiles) report(dir string, asked, made []string) *initialized {
-	i := &initialized{Cluster: c.Cluster, Dir: dir, DNSName: c.DNSName, Machines: []initMachine{}, Made: made, Warnings: []string{}}
+func (c *clusterFiles) report(dir string, asked, made []string) *initResult {
+	i := &initResult{Cluster: c.Cluster, Dir: dir, DNSName: c.DNSName, Machines: []initMachine{}, Made: made, Warnings: []string{}}
 	if i.Made == nil {
 		i.Made = []string{}
 	}
@@ -271,7 +271,7 @@ func (c *clusterFiles) report(dir string, asked, made []string) *initialized {
 			copies = "cp " + file + " " + shellWord(filepath.Join(dir, first.Name, "logd", "logd.hcl"))
 		}
 		i.Steps = append(i.Steps, initStep{
-			first.Name + " began alone and goes on as it is. Once the others are ready, give it a configuration that joins them,\nfor the day that it has lost its data; it needs no restart:",
+			first.Name + " began alone and keeps running. Once the others are ready, give it a configuration that joins them,\nso that it can rejoin if it ever loses its data. It needs no restart:",
 			[]string{copies},
 		})
 	}
@@ -281,12 +281,12 @@ func (c *clusterFiles) report(dir string, asked, made []string) *initialized {
 		fmt.Sprintf("logd members -address %s -ca-cert %s/ca.pem -cert %[2]s/admin.pem -key %[2]s/admin-key.pem", nodes[0].address(0), admin),
 	}})
 	if to, ok := c.nearProxy(asked); ok {
-		i.Steps = append(i.Steps, initStep{"Programs connect to the proxy beside them. There, write a record and read it:", []string{
+		i.Steps = append(i.Steps, initStep{"Programs connect to the proxy on their machine. On such a machine, write a record and read it:", []string{
 			"echo hello | logd produce" + to, "logd consume" + to,
 		}})
 	}
 	if slices.Contains(made, caDir) {
-		i.Steps = append(i.Steps, initStep{What: fmt.Sprintf("Then keep %s where no network leads to. Who has it can make certificates of any role;\n"+
+		i.Steps = append(i.Steps, initStep{What: fmt.Sprintf("Then keep %s offline. Anyone who has it can make certificates of any role;\n"+
 			"logd init needs it to add machines.", filepath.Join(dir, caDir, "ca-key.pem"))})
 	}
 	if n := len(nodes); n%2 == 0 {

@@ -23,7 +23,7 @@ import (
 )
 
 // initIn runs init for a folder, and returns its answer.
-func initIn(t *testing.T, dir string, args ...string) (made initialized) {
+func initIn(t *testing.T, dir string, args ...string) (made initResult) {
 	t.Helper()
 	got := logd(t, "", append([]string{"init", "-format", "json", "-out", dir}, args...)...)
 	require.Equal(t, 0, got.code, got.stderr)
@@ -50,11 +50,11 @@ func tree(t *testing.T, dir string) map[string]string {
 	return files
 }
 
-// running holds a function that stops each process, by the name of its machine.
-type running map[string]func()
+// processStops holds a function that stops each process, by the name of its machine.
+type processStops map[string]func()
 
 // start runs a command that init has printed, in this process, and adds the function that stops it to r.
-func (r running) start(t *testing.T, command string) (admin string) {
+func (r processStops) start(t *testing.T, command string) (admin string) {
 	t.Helper()
 	words := strings.Fields(command)
 	require.Equal(t, []string{"agent", "-config"}, words[1:3])
@@ -104,7 +104,7 @@ func ready(t *testing.T, admin string) {
 }
 
 // shows waits until the check command that init has printed shows the given number of ready nodes.
-func shows(t *testing.T, made initialized, nodes int) (args []string) {
+func shows(t *testing.T, made initResult, nodes int) (args []string) {
 	t.Helper()
 	for _, step := range made.Steps {
 		if strings.HasPrefix(step.What, "Check that") {
@@ -137,7 +137,7 @@ func TestInitInPlaceNamesWholePaths(t *testing.T) {
 }
 
 func TestInitMakesAClusterThatRunsAndGrows(t *testing.T) {
-	dir, host, r := filepath.Join(t.TempDir(), "cluster"), lonely(), running{}
+	dir, host, r := filepath.Join(t.TempDir(), "cluster"), lonely(), processStops{}
 	made := initIn(t, dir, "-in-place", "-nodes", fmt.Sprintf("%[1]s:7000,%[1]s:7020,%[1]s:7040", host), "-proxies", host+":7060")
 	require.Empty(t, made.Warnings)
 	require.Len(t, made.Steps[0].Commands, 4)
@@ -163,7 +163,7 @@ func TestInitMakesAClusterThatRunsAndGrows(t *testing.T) {
 }
 
 func TestInitOneMachineGrows(t *testing.T) {
-	dir, host, r := filepath.Join(t.TempDir(), "cluster"), lonely(), running{}
+	dir, host, r := filepath.Join(t.TempDir(), "cluster"), lonely(), processStops{}
 	made := initIn(t, dir, "-in-place", "-nodes", host+":7000")
 	alone := made.Steps[0].Commands[0]
 	r.start(t, alone)
@@ -403,7 +403,7 @@ func TestInitRefuses(t *testing.T) {
 	}
 	dir := t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "ca"), 0o700))
-	require.Contains(t, logd(t, "", "init", "-out", dir, "-nodes", "a").stderr, "take another directory")
+	require.Contains(t, logd(t, "", "init", "-out", dir, "-nodes", "a").stderr, "choose another directory")
 	dir = t.TempDir()
 	initIn(t, dir, "-nodes", "a")
 	require.Contains(t, logd(t, "", "init", "-out", dir, "-cluster", "other").stderr, "has logd, which cannot change")

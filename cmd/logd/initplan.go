@@ -284,7 +284,7 @@ func (p *plan) add(dir string, nodes, proxies []machine) (asked []string, err er
 		asked = append(asked, m.Name)
 	}
 	if len(p.nodes()) == 0 {
-		return nil, cli.Usagef("-nodes is required: a cluster begins with them")
+		return nil, cli.Usagef("-nodes is required: a new cluster needs at least one node")
 	}
 	if err := p.checkPorts(); err != nil {
 		return nil, err

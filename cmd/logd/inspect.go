@@ -45,7 +45,7 @@ func notData(dir string) error {
 
 // The types for -format json.
 type (
-	inspected struct {
+	inspection struct {
 		DataDir     string             `json:"data_dir"`
 		NodeID      string             `json:"node_id"`
 		Cluster     string             `json:"cluster_id"`
@@ -137,9 +137,9 @@ type (
 )
 
 // listing returns everything that inspect list shows.
-func listing(dir string, o *offline.Node, next offline.NextStart) inspected {
+func listing(dir string, o *offline.Node, next offline.NextStart) inspection {
 	log := o.Store.Log
-	d := inspected{
+	d := inspection{
 		DataDir: dir, NodeID: o.NodeID, Cluster: o.Cluster,
 		Term: o.Store.Term, VotedFor: o.Store.Vote, VotedIn: o.Store.VoteTerm,
 		Start: inspectedStart{log.Start.Index, log.Start.Term, log.Start.Offset},

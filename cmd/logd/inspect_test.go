@@ -102,7 +102,7 @@ func TestInspectLooksAndChangesNothing(t *testing.T) {
 	home, id := stoppedNode(t)
 	before := contents(t, home)
 
-	var d inspected
+	var d inspection
 	got := logd(t, "", "inspect", "list", "-format", "json", home)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &d))
@@ -230,7 +230,7 @@ func TestExportAndImportThroughFiles(t *testing.T) {
 	made = filepath.Join(t.TempDir(), "m1")
 	got = logd(t, string(whole), "inspect", "import", "-name", "n1", "-format", "json", made)
 	require.Equal(t, 0, got.code, got.stderr)
-	var s importedShown
+	var s importResult
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &s))
 	require.Equal(t, []uint64{2, 30}, []uint64{s.First, s.Next})
 	require.NotEqual(t, inspectedCluster, s.Cluster)
@@ -258,7 +258,7 @@ func TestRecoverAsksAndThenGoesOn(t *testing.T) {
 	home, id := stoppedNode(t)
 	// Two more voters, which are gone for good.
 	other := filepath.Join(t.TempDir(), "other.json")
-	d := inspected{DataDir: "/elsewhere", NodeID: "n2.00000002", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 1000, LastTerm: 99}}
+	d := inspection{DataDir: "/elsewhere", NodeID: "n2.00000002", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 1000, LastTerm: 99}}
 	b, err := json.Marshal(d)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(other, b, 0o600))

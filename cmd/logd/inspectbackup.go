@@ -57,10 +57,10 @@ func contentsText(topics []export.Topic) string {
 	return text
 }
 
-// counted counts the bytes that are written to it.
-type counted struct{ atomic.Int64 }
+// byteCounter counts the bytes that are written to it.
+type byteCounter struct{ atomic.Int64 }
 
-func (c *counted) Write(b []byte) (int, error) {
+func (c *byteCounter) Write(b []byte) (int, error) {
 	c.Add(int64(len(b)))
 	return len(b), nil
 }
@@ -73,7 +73,7 @@ func verifyBackup(env cli.Env, file string, format cli.Format) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	var read counted
+	var read byteCounter
 	meter := cli.ShowProgress(env, func() string { return fmt.Sprintf("verifying: %d MiB", read.Load()>>20) })
 	h, next, err := export.Check(io.TeeReader(bufio.NewReaderSize(f, 1<<20), &read))
 	meter.Stop()

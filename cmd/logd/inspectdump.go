@@ -281,14 +281,14 @@ func (d *dump) write(e *dumpedEntry) error {
 		if b.Joined {
 			at += ", joined"
 		}
-		who := ""
+		origin := ""
 		if b.Producer != "" {
-			who = fmt.Sprintf(" producer %s epoch %d sequence %d", b.Producer, b.Epoch, b.Sequence)
+			origin = fmt.Sprintf(" producer %s epoch %d sequence %d", b.Producer, b.Epoch, b.Sequence)
 		}
 		if b.Key != "" {
-			who += " request key " + b.Key
+			origin += " request key " + b.Key
 		}
-		fmt.Fprintf(d.out, "    %s offset %s, %d records, %d bytes%s\n", b.Verdict, at, b.Count, b.Bytes, who)
+		fmt.Fprintf(d.out, "    %s offset %s, %d records, %d bytes%s\n", b.Verdict, at, b.Count, b.Bytes, origin)
 		for _, r := range b.Records {
 			line, err := json.Marshal(r)
 			if err != nil {

@@ -29,7 +29,7 @@ to a file for 'logd inspect import'. 'logd inspect verify' checks that the file 
 It has all topics, or the one in -topic, with their cursors and queues. The command does not
 change the data directory.
 
-A node knows only up to some point that entries are committed, and the other nodes may have
+A node may not know that its newest entries are committed, and the other nodes may have
 more. The command prints on stderr how far it went. If a record in the range is missing or
 damaged, it ends with 1 and writes no usable file.`,
 		Examples: `inspect export -o records.logd /var/lib/logd/data
@@ -101,7 +101,7 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 	}
 }
 
-type importedShown struct {
+type importResult struct {
 	DataDir   string          `json:"data_dir"`
 	NodeID    string          `json:"node_id"`
 	Cluster   string          `json:"cluster_id"`
@@ -140,7 +140,7 @@ func inspectImport(ctx context.Context, env cli.Env, file, name, dir string, for
 		return err
 	}
 	unnamed := export.Default(made.Topics)
-	s := importedShown{
+	s := importResult{
 		DataDir: dir, NodeID: made.NodeID, Cluster: im.Cluster, First: unnamed.First, Next: unnamed.Next,
 		Topics: savedTopics(made.Topics), Consumers: savedConsumers(made.Consumers),
 	}

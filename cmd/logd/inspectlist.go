@@ -18,7 +18,7 @@ func inspectListCommand() cli.Command {
 		Synopsis: "Show what is in a stopped node's directory",
 		Args:     "<data dir>",
 		Long: `Shows the node's id, its term and vote, where its log begins and ends, how far its own search
-for damage (the scrub) was, and its segments, offset files, checkpoints, topics, cursors and
+for damage (the scrub) got, and its segments, offset files, checkpoints, topics, cursors and
 queues. The node must be stopped. The command changes nothing.
 
 It reads only headers, checkpoints and the newest entries; 'logd inspect verify' reads every
@@ -75,7 +75,7 @@ func scrubFacts(n *inspectedScrub) []cli.Fact {
 	return []cli.Fact{{Name: "Scrubs", Value: passes}, {Name: "Scrub Begun", Value: pass}, {Name: "Known Damaged", Value: damaged}}
 }
 
-func writeListing(env cli.Env, d *inspected) error {
+func writeListing(env cli.Env, d *inspection) error {
 	dash := func(s string) string {
 		if s == "" {
 			return "-"

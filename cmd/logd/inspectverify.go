@@ -45,7 +45,7 @@ inspect verify -format json /var/lib/logd/data`,
 	}
 }
 
-type verified struct {
+type verifyResult struct {
 	Entries uint64            `json:"entries"`
 	Records uint64            `json:"records"`
 	Bytes   int64             `json:"payload_bytes"`
@@ -63,7 +63,7 @@ func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, format cli
 	if err != nil {
 		return err
 	}
-	out := verified{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Damage: damages(v)}
+	out := verifyResult{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Damage: damages(v)}
 	if v.Next.Refused != nil {
 		out.Refused = v.Next.Refused.Error()
 	}

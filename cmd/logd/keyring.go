@@ -68,7 +68,7 @@ func showKeyring(w io.Writer, ring *nodev1.Keyring, format cli.Format) error {
 		fmt.Fprintf(w, "==> %d of %d members have not answered\n", n, ring.GetMembers())
 	}
 	if down := ring.GetDown(); len(down) > 0 {
-		fmt.Fprintf(w, "==> Down, with the keys they had: %s\n", strings.Join(down, ", "))
+		fmt.Fprintf(w, "==> These nodes are down and keep their old keys: %s\n", strings.Join(down, ", "))
 	}
 	if len(shown) > 1 {
 		fmt.Fprint(w, "==> A change is under way. Nodes keep their keys; a proxy starts with those of its\n"+
@@ -82,7 +82,7 @@ func of(n, all uint32) string { return fmt.Sprintf("%d of %d", n, all) }
 func keyringListCommand() cli.Command {
 	return cli.Command{
 		Name:     "keyring list",
-		Synopsis: "List the gossip keys and who has them",
+		Synopsis: "List the gossip keys that the members have",
 		Long: `Shows the id of each gossip key, how many members have the key and how many encrypt with it.
 The id is the beginning of the key's SHA-256; the command never shows the key itself.
 ` + needs,

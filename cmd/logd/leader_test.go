@@ -12,14 +12,14 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// leaderless is a node of a cluster without a leader, which answers once and then no more.
-type leaderless struct {
+// leaderlessNode is a node of a cluster without a leader, which answers once and then no more.
+type leaderlessNode struct {
 	nodev1.UnimplementedNodeServer
 	asked atomic.Bool
 	early bool // the node notices the deadline before the client does
 }
 
-func (l *leaderless) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.Node_WatchClusterServer) error {
+func (l *leaderlessNode) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.Node_WatchClusterServer) error {
 	if l.asked.Swap(true) {
 		if l.early {
 			return status.FromContextError(context.DeadlineExceeded).Err()
@@ -34,7 +34,7 @@ func (l *leaderless) WatchCluster(_ *nodev1.WatchClusterRequest, stream nodev1.N
 func TestACommandWithoutALeader(t *testing.T) {
 	for _, early := range []bool{false, true} {
 		inTime(t, func(timeout time.Duration) bool {
-			addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, &leaderless{early: early}) })
+			addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, &leaderlessNode{early: early}) })
 			got := logd(t, "", "operator", "raft", "remove-peer", "-address", addr, "-timeout", timeout.String(), "n2.00000002")
 			return failsWith(t, got, "n1.00000001 knows no leader; a majority of the nodes must be up")
 		})

@@ -94,6 +94,6 @@ func leave(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Fo
 		if _, err := leader.RemovePeer(ctx, &nodev1.RemovePeerRequest{Id: id}); err != nil {
 			return err
 		}
-		return format.Answer(env.Stdout, removed{id}, fmt.Sprintf("==> %s has left; stop its process\n", id))
+		return format.Answer(env.Stdout, removeResult{id}, fmt.Sprintf("==> %s has left; stop its process\n", id))
 	})
 }

@@ -87,17 +87,8 @@ func serve(t *testing.T, register func(*grpc.Server), opts ...grpc.ServerOption)
 	return lis.Addr().String()
 }
 
-// nobody returns an address of the test's own where nothing answers.
-func nobody(t *testing.T) string {
-	t.Helper()
-	lis, err := net.Listen("tcp", testutil.Loopback(t.Name())+":0")
-	require.NoError(t, err)
-	require.NoError(t, lis.Close())
-	return lis.Addr().String()
-}
-
 func TestNobodyThere(t *testing.T) {
-	none := nobody(t)
+	none := testutil.UnusedAddr(t)
 	for _, command := range []string{"produce", "consume", "servers"} {
 		got := logd(t, "x\n", command, "-address", none)
 		require.Equal(t, 1, got.code, command)

@@ -48,7 +48,7 @@ mirror -from a1:8400 -to b1:8400 -topic 'orders.*' -rate 20MiB`,
 	}
 }
 
-const maxLagUsage = "`duration` that the target may be behind before that is a problem. Default: 1m"
+const maxLagUsage = "`duration` that the target may lag before the mirror reports a problem. Default: 1m"
 
 func runMirror(ctx context.Context, conf config.MirrorFile, build telemetry.Build, env cli.Env) error {
 	registry := telemetry.NewRegistry("logd_mirror", build)

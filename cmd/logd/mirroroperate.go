@@ -69,7 +69,7 @@ mirror promote -to b1:8400 -force`,
 func mirrorSealCommand() cli.Command {
 	return cli.Command{
 		Name:     "mirror seal",
-		Synopsis: "Have the source refuse producers",
+		Synopsis: "Make the source refuse producers",
 		Long: `Seals the mirror's topics in the source, and shows which records the target lacks. Use it when
 a source comes back after 'logd mirror promote -force'.`,
 		Examples: `mirror seal -config mirror.hcl`,
@@ -89,7 +89,7 @@ a source comes back after 'logd mirror promote -force'.`,
 func mirrorUnsealCommand() cli.Command {
 	return cli.Command{
 		Name:     "mirror unseal",
-		Synopsis: "Have a sealed source take producers again",
+		Synopsis: "Make a sealed source accept producers again",
 		Long: `Calls off a promotion that has failed halfway. It needs only the source. If the target is
 promoted, both clusters take records afterwards, and their topics differ for good.`,
 		Examples: `mirror unseal -from a1:8400`,
@@ -111,9 +111,10 @@ func mirrorSkipCommand() cli.Command {
 		Name:     "mirror skip",
 		Synopsis: "Go on without records that the source dropped",
 		Args:     "<pattern>...",
-		Long: `Has the copies that a gap has stopped go on at the source's lowest offset, and copies until the
-target has caught up. Offsets have no holes, so these copies give up their records before the
-gap: 'logd backup -topic' saves them. On a terminal the command asks first; elsewhere it needs -yes.`,
+		Long: `A copy stops if the source has dropped records that the target lacks. The command resumes such
+copies at the source's lowest offset, and copies until the target has caught up. Offsets have no
+holes, so these copies lose their records before the gap; 'logd backup -topic' can save them
+first. On a terminal the command asks before it skips; elsewhere it needs -yes.`,
 		Examples: `mirror skip -config mirror.hcl orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			format, yes := cli.FormatFlag(fs), fs.Bool("yes", false, "do not ask")

@@ -172,7 +172,7 @@ func writeReturned(env cli.Env, oldID, newID, address string) error {
 		return nil
 	}
 	_, err := fmt.Fprintf(env.Stdout, `
-%s is back with an empty data directory, as %s. If its data is only elsewhere, stop it and bring that back.
+%s is back with an empty data directory, as %s. If its data still exists, stop the node and put the data back.
 If it is lost, remove the old id, and the node joins:
     logd operator raft remove-peer %s -address %s
 `, identity.NameOf(oldID), newID, oldID, address)
@@ -195,7 +195,7 @@ members -admin 127.0.0.1:8402`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Node)
 			format := cli.FormatFlag(fs)
-			admin := fs.String("admin", "", "`host:port` of a node's admin server, like 127.0.0.1:8402: on this machine or, with TLS and role admin, on any.\nLOGD_ADMIN_ADDR. Default: 127.0.0.1:8402, where there is neither a certificate nor an -address")
+			admin := fs.String("admin", "", "`host:port` of a node's admin server, like 127.0.0.1:8402: on this machine or, with TLS and role admin, on any.\nYou can also set LOGD_ADMIN_ADDR. Default: 127.0.0.1:8402 if there is neither a certificate nor an -address")
 			return func(ctx context.Context, _ []string) error {
 				if *admin == "" && connect.Certs == (cli.Certs{}) && connect.Address == cli.Node {
 					*admin = cmp.Or(env.Getenv("LOGD_ADMIN_ADDR"), nodeAdmin)

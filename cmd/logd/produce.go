@@ -197,7 +197,7 @@ func splitLines(data []byte, atEOF bool) (int, []byte, error) {
 	return 0, nil, nil
 }
 
-type producedShown struct {
+type produceResult struct {
 	Produced uint64  `json:"produced"`
 	Acked    uint64  `json:"acked"`
 	First    *uint64 `json:"first_offset,omitempty"` // absent: nothing was acknowledged
@@ -206,7 +206,7 @@ type producedShown struct {
 
 func writeCount(w io.Writer, format cli.Format, at client.Acked) error {
 	if format == cli.JSON {
-		out := producedShown{Produced: at.Sent, Acked: at.Acked}
+		out := produceResult{Produced: at.Sent, Acked: at.Acked}
 		if at.Acked > 0 {
 			out.First, out.Last = &at.First, &at.Last
 		}

@@ -194,7 +194,7 @@ func queueDeleteCommand() cli.Command {
 		Synopsis: "Delete a queue",
 		Args:     "<queue>",
 		Long: `Deletes a queue; the records and the dead letters stay. On a terminal, the command asks first.
-Stop its workers before: the next one creates it again at the lowest offset. -address is a proxy
+Stop its workers first: the next one creates it again at the lowest offset. -address is a proxy
 or any node.`,
 		Examples: `queue delete -topic orders mail`,
 		Setup:    deleteConsumer(aQueue),
@@ -234,5 +234,5 @@ func (c *consumerCall) redrive(ctx context.Context, limit uint64) error {
 	if err != nil {
 		return fmt.Errorf("%w (dead letters sent back: %d)", err, sent)
 	}
-	return c.format.Answer(c.env.Stdout, redrivenShown{consumerShown{c.Topic, c.Name}, sent}, fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent))
+	return c.format.Answer(c.env.Stdout, redrivenShown{shownConsumer{c.Topic, c.Name}, sent}, fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent))
 }

@@ -12,9 +12,9 @@ import (
 // The types for -format json.
 type (
 	queueShown struct {
-		consumerShown
+		shownConsumer
 		FirstOpen uint64 `json:"first_open_offset"`
-		lagShown
+		lagFigures
 		InFlight    uint32  `json:"in_flight"`
 		Waiting     uint32  `json:"waiting"`
 		Dead        uint64  `json:"dead"`
@@ -26,7 +26,7 @@ type (
 		Paused      bool    `json:"paused"`
 	}
 	redrivenShown struct {
-		consumerShown
+		shownConsumer
 		Sent uint64 `json:"sent"`
 	}
 )
@@ -34,7 +34,7 @@ type (
 func shownQueue(q *logv1.Queue) queueShown {
 	s := q.GetSettings()
 	return queueShown{
-		consumerShown: consumerShown{q.GetTopic(), q.GetName()}, FirstOpen: q.GetFirstOpen(), lagShown: shownLag(q.GetLag(), q.GetLagMs()),
+		shownConsumer: shownConsumer{q.GetTopic(), q.GetName()}, FirstOpen: q.GetFirstOpen(), lagFigures: shownLag(q.GetLag(), q.GetLagMs()),
 		InFlight: q.GetInFlight(), Waiting: q.GetWaiting(), Dead: q.GetDead(), Skipped: q.GetSkipped(),
 		Lease: float64(s.GetLeaseMs()) / 1000, MaxAttempts: s.GetMaxAttempts(), MaxInFlight: s.GetMaxInFlight(), ByKey: s.GetByKey(), Paused: s.GetPaused(),
 	}

@@ -134,7 +134,7 @@ func (r *recovery) run(compare []string) error {
 		return nil
 	case r.yes:
 	case behind:
-		fmt.Fprintf(r.env.Stdout, "\nAnother survivor has more than this one. ")
+		fmt.Fprintf(r.env.Stdout, "\nAnother survivor has more data than this one. ")
 		fallthrough
 	default:
 		if err := confirm(r.env, plan.NodeID); err != nil {
@@ -150,13 +150,13 @@ func (r *recovery) run(compare []string) error {
 }
 
 // survivors reads the descriptions of the other survivors.
-func survivors(compare []string) (others []inspected, err error) {
+func survivors(compare []string) (others []inspection, err error) {
 	for _, path := range compare {
 		info, err := os.Stat(path)
 		if err != nil {
 			return nil, err
 		}
-		var d inspected
+		var d inspection
 		if info.IsDir() {
 			d, err = survivor(path)
 		} else {
@@ -176,10 +176,10 @@ func survivors(compare []string) (others []inspected, err error) {
 	return others, nil
 }
 
-func survivor(dir string) (inspected, error) {
+func survivor(dir string) (inspection, error) {
 	o, err := openOffline([]string{dir})
 	if err != nil {
-		return inspected{}, err
+		return inspection{}, err
 	}
 	next, err := o.NextStart()
 	d := listing(dir, o, next)
@@ -188,15 +188,15 @@ func survivor(dir string) (inspected, error) {
 
 // compare describes the data of each survivor, this one first. behind is true if another one has
 // more.
-func (r *recovery) compare(plan *datadir.Task, next offline.NextStart, others []inspected) (found []survivorShown, behind bool) {
+func (r *recovery) compare(plan *datadir.Task, next offline.NextStart, others []inspection) (found []survivorShown, behind bool) {
 	self := listing(r.dir, r.o, next)
 	best := self
 	for _, d := range others {
-		if d.NextStart.Refused == "" && d.Cluster == plan.Former && more(&d, &best) {
+		if d.NextStart.Refused == "" && d.Cluster == plan.Former && isMoreComplete(&d, &best) {
 			best, behind = d, true
 		}
 	}
-	for i, d := range append([]inspected{self}, others...) {
+	for i, d := range append([]inspection{self}, others...) {
 		says := ""
 		switch {
 		case d.NextStart.Refused != "":
@@ -232,16 +232,16 @@ func (r *recovery) show(plan *datadir.Task, found []survivorShown) error {
 	}
 	_, err := fmt.Fprintf(r.env.Stdout, `
 %s becomes the only voter of cluster %s,
-by entries %d and %d of term %d behind what it has. All of its entries count as
-committed from then on. Records that other nodes acknowledged and this one has
-not got are lost. The nodes of cluster %s
+by appending entries %d and %d of term %d to its log. All of its entries count as
+committed from then on. Records that other nodes acknowledged and this one
+lacks are lost. The nodes of cluster %s
 must not come back: wipe them.
 `, plan.NodeID, plan.Cluster, plan.Index, plan.Index+1, plan.Term, plan.Former)
 	return err
 }
 
-// more returns whether a's log is more complete than b's, as Raft compares logs.
-func more(a, b *inspected) bool {
+// isMoreComplete returns whether a's log is more complete than b's, as Raft compares logs.
+func isMoreComplete(a, b *inspection) bool {
 	x, y := a.NextStart, b.NextStart
 	return x.LastTerm > y.LastTerm || x.LastTerm == y.LastTerm && x.Last > y.Last
 }

@@ -34,8 +34,8 @@ certificate of role admin.`,
 	}
 }
 
-// removed is the result of a command that removes a node.
-type removed struct {
+// removeResult is the result of a command that removes a node.
+type removeResult struct {
 	ID string `json:"removed_id"`
 }
 
@@ -47,6 +47,6 @@ func removePeer(ctx context.Context, env cli.Env, connect *cli.Connect, id strin
 		if _, err := leader.RemovePeer(ctx, &nodev1.RemovePeerRequest{Id: id}); err != nil {
 			return err
 		}
-		return format.Answer(env.Stdout, removed{id}, fmt.Sprintf("==> Removed %s\n", id))
+		return format.Answer(env.Stdout, removeResult{id}, fmt.Sprintf("==> Removed %s\n", id))
 	})
 }

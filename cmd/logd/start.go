@@ -13,7 +13,7 @@ import (
 type start struct{ startat.Start }
 
 // startUsage describes a flag that takes a start.
-const startUsage = "`earliest|latest|offset|time`; -5 are the last five, a time is like 2006-01-02,\n2006-01-02T15:04:05Z or, how long ago, 10m"
+const startUsage = "`earliest|latest|offset|time`; -5 means the last five records. A time is like 2006-01-02 or\n2006-01-02T15:04:05Z, or an age like 10m"
 
 // parseFrom returns the start that the -from of consume names.
 func parseFrom(text string, follow bool) (start, error) {

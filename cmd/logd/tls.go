@@ -47,14 +47,14 @@ func (o *outFlags) files(name string) (cert, key string, err error) {
 	return filepath.Join(o.dir, name+".pem"), filepath.Join(o.dir, name+"-key.pem"), nil
 }
 
-// written names the files for -format json.
-type written struct {
+// writtenFiles names the files for -format json.
+type writtenFiles struct {
 	Cert string `json:"cert_file"`
 	Key  string `json:"key_file"`
 }
 
 func (o *outFlags) wrote(env cli.Env, what, cert, key string) error {
-	return o.format.Answer(env.Stdout, written{cert, key},
+	return o.format.Answer(env.Stdout, writtenFiles{cert, key},
 		fmt.Sprintf("==> Wrote %s\n    Certificate: %s\n            Key: %s\n", what, cert, key))
 }
 

@@ -93,7 +93,7 @@ func showCert(r tlsconf.Report, now time.Time) shownCert {
 	}
 	if r.CA {
 		s.Kind = "CA"
-		s.Uses = append(s.Uses, "vouch for certificates, in the ca_file of everybody who is to believe them")
+		s.Uses = append(s.Uses, "sign certificates; each process that should trust them needs this CA in its ca_file")
 		return s
 	}
 	s.Uses = append(s.Uses, r.Identity.Role.Uses()...)
@@ -140,7 +140,7 @@ func (s shownCert) write(w io.Writer, checked bool, now time.Time) error {
 	case checked:
 		line("Peers", "take it")
 	default:
-		line("Peers", "take it, if they have its CA (-ca <file> checks)")
+		line("Peers", "accept it if they have its CA (check that with -ca <file>)")
 	}
 	_, err := io.WriteString(w, b.String())
 	return err

@@ -31,10 +31,10 @@ func TestTLSShow(t *testing.T) {
 		"a node's": {file: node.Cert, ca: ca.CertFile, says: []string{
 			"Role: storage\n", "Name: n1\n", "Cluster: prod\n", "(364 days left)", "speak Raft", "Peers: take it\n",
 		}},
-		"without a CA to hold it against": {file: node.Cert, says: []string{"Peers: take it, if they have its CA"}},
+		"without a CA to hold it against": {file: node.Cert, says: []string{"Peers: accept it if they have its CA"}},
 		"a client's":                      {file: ca.Files(t, tlsconf.RoleClient, "web").Cert, ca: ca.CertFile, says: []string{"Role: client\n", "a proxy's listener with TLS"}},
-		"a CA":                            {file: ca.CertFile, ca: ca.CertFile, says: []string{"==> CA ", "Cluster: prod\n", "vouch for certificates"}},
-		"of another CA":                   {file: node.Cert, ca: other.CertFile, wrong: true, says: []string{"REFUSED: no CA given vouches for it", "unknown authority"}},
+		"a CA":                            {file: ca.CertFile, ca: ca.CertFile, says: []string{"==> CA ", "Cluster: prod\n", "sign certificates"}},
+		"of another CA":                   {file: node.Cert, ca: other.CertFile, wrong: true, says: []string{"REFUSED: it cannot be verified with the given CAs", "unknown authority"}},
 		"expired": {wrong: true, says: []string{"REFUSED: it expired at"}, ca: ca.CertFile, file: ca.Sign(t, &x509.Certificate{
 			URIs: uri("spiffe://prod/client/c"), NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(-time.Hour),
 		}).Cert},
@@ -48,7 +48,7 @@ func TestTLSShow(t *testing.T) {
 		"a proxy's for servers only": {wrong: true, says: []string{"not for clients"}, file: ca.Sign(t, &x509.Certificate{
 			URIs: uri("spiffe://prod/proxy/p"), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		}).Cert},
-		"another cluster than its CA": {wrong: true, ca: ca.CertFile, says: []string{`of cluster "test", and its CA of cluster "prod"`},
+		"another cluster than its CA": {wrong: true, ca: ca.CertFile, says: []string{`belongs to cluster "test", but its CA belongs to cluster "prod"`},
 			file: ca.Sign(t, &x509.Certificate{URIs: uri("spiffe://test/proxy/p")}).Cert},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -49,7 +49,7 @@ func topicDescribeCommand() cli.Command {
 	}
 }
 
-const retainAgeUsage = "`duration` for which the topic keeps records, like 168h; 0: as the cluster's retention says"
+const retainAgeUsage = "`duration` for which the topic keeps records, like 168h; 0: use the cluster's retention"
 
 func topicCreateCommand() cli.Command {
 	return cli.Command{

@@ -149,7 +149,7 @@ func serveLister(t *testing.T, errs ...error) string {
 }
 
 func TestTopicCommandsFindTheLeader(t *testing.T) {
-	follower := serveLister(t, apierr.NotLeader{}, apierr.NotLeader{Leader: "dead", Address: nobody(t)},
+	follower := serveLister(t, apierr.NotLeader{}, apierr.NotLeader{Leader: "dead", Address: testutil.UnusedAddr(t)},
 		apierr.NotLeader{Leader: "n2", Address: serveLister(t)}, apierr.Corrupt{})
 	require.Contains(t, shell{t: t}.ok("topic list -address", follower), "orders")
 }
@@ -168,13 +168,13 @@ func TestTopicNamesAreCompleted(t *testing.T) {
 		require.NoError(t, err)
 		return string(text)
 	}
-	require.Equal(t, "orders\n", offered("logd consume -address "+address+" -topic o", "LOGD_ADDR="+nobody(t)))
+	require.Equal(t, "orders\n", offered("logd consume -address "+address+" -topic o", "LOGD_ADDR="+testutil.UnusedAddr(t)))
 	require.Equal(t, "orders\n", offered("logd topic delete o", "LOGD_ADDR="+address))
 	require.Equal(t, "cursor-of-t\n", offered("logd consume -topic t -cursor c", "LOGD_ADDR="+address))
 	require.Equal(t, "cursor-of-t\n", offered("logd cursor rewind -topic t c", "LOGD_ADDR="+address))
 	require.Equal(t, "queue-of-t\n", offered("logd work -topic t -queue q", "LOGD_ADDR="+address))
 	require.Equal(t, "queue-of-t\n", offered("logd queue pause -topic t q", "LOGD_ADDR="+address))
-	require.Empty(t, offered("logd topic delete o", "LOGD_ADDR="+nobody(t)))
+	require.Empty(t, offered("logd topic delete o", "LOGD_ADDR="+testutil.UnusedAddr(t)))
 }
 
 // interrupter passes a backup on to a node, and ends each stream after one message.

@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// leads is the result of the command.
-type leads struct {
+// transferResult is the result of the command.
+type transferResult struct {
 	ID string `json:"leader_id"`
 }
 
@@ -61,7 +61,7 @@ func transferLeader(ctx context.Context, env cli.Env, connect *cli.Connect, id s
 	if err != nil {
 		return err
 	}
-	return format.Answer(env.Stdout, leads{next}, fmt.Sprintf("==> %s leads\n", next))
+	return format.Answer(env.Stdout, transferResult{next}, fmt.Sprintf("==> %s leads\n", next))
 }
 
 // unreachedError reports that this machine cannot connect to the leader.

@@ -21,7 +21,7 @@ a setting's path in capitals, like LOGD_PORTS_RPC).
 If the settings are valid, the command also reads the files that they name, unless you set
 -no-files: the certificates, which have to be valid, signed by the CA, and of role storage;
 their keys; the gossip key; and the model and policy of the acl. Run it as the node's user,
-who must be able to read them. It binds no port and does not touch data_dir.
+which must be able to read them. It binds no port and does not touch data_dir.
 
 Files with a mirror block are checked as 'logd mirror -config' would read them.`,
 		Examples: "validate /etc/logd\nvalidate -show /etc/logd\nvalidate -no-files -format json node1.hcl",
