@@ -65,13 +65,7 @@ func startAdmin(t *testing.T, o telemetry.AdminOptions) string {
 }
 
 // nobody returns an address of the test's own where nothing answers.
-func nobody(t *testing.T) string {
-	t.Helper()
-	lis, err := net.Listen("tcp", testutil.Loopback(t.Name())+":0")
-	require.NoError(t, err)
-	require.NoError(t, lis.Close())
-	return lis.Addr().String()
-}
+var nobody = testutil.UnusedAddr
 
 func TestWait(t *testing.T) {
 	var asked atomic.Int32
