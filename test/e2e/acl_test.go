@@ -43,17 +43,17 @@ g, proxy4, speakers
 	aliceAndBob = groundRules + "p, alice, *, produce\np, bob, *, consume\np, proxy1, *, consume\n"
 )
 
-// policed is a cluster with a policy, which all nodes read from one file.
-type policed struct {
+// aclCluster is a cluster with a policy, which all nodes read from one file.
+type aclCluster struct {
 	*world
 	file    string
 	gateway *harness.Proxy // with TLS: its clients show certificates
 }
 
 // preparePoliced prepares three nodes and a sidecar that is its own principal. It starts nothing.
-func preparePoliced(t *testing.T, policy string) *policed {
+func preparePoliced(t *testing.T, policy string) *aclCluster {
 	t.Helper()
-	p := &policed{}
+	p := &aclCluster{}
 	p.world = prepare(t, nil, patient, func(o *harness.Options) {
 		p.file = filepath.Join(o.Dir, "policy.csv")
 		o.NodeConfig = fmt.Sprintf("acl {\n  policy = %q\n}\n", p.file)
@@ -64,7 +64,7 @@ func preparePoliced(t *testing.T, policy string) *policed {
 
 // startPoliced starts three nodes and four proxies: a sidecar that is its own principal, sidecars for alice and
 // bob, and a gateway.
-func startPoliced(t *testing.T) *policed {
+func startPoliced(t *testing.T) *aclCluster {
 	t.Helper()
 	p := preparePoliced(t, aliceAndBob)
 	for _, name := range []string{"alice", "bob", "carol"} {
@@ -88,14 +88,14 @@ func startPoliced(t *testing.T) *policed {
 }
 
 // write replaces the policy as a careful operator does.
-func (p *policed) write(text string) {
+func (p *aclCluster) write(text string) {
 	p.t.Helper()
 	require.NoError(p.t, os.WriteFile(p.file+".new", []byte(text), 0o600))
 	require.NoError(p.t, os.Rename(p.file+".new", p.file))
 }
 
 // conns returns a client's connections through the gateway, through a sidecar, and straight to the leader.
-func (p *policed) conns(name string, sidecar int) map[string]*grpc.ClientConn {
+func (p *aclCluster) conns(name string, sidecar int) map[string]*grpc.ClientConn {
 	p.t.Helper()
 	gateway, err := p.DialProxy(name, p.gateway)
 	require.NoError(p.t, err)
@@ -147,7 +147,7 @@ var (
 )
 
 // audited waits until some node's log has a line with all of parts.
-func (p *policed) audited(parts ...string) {
+func (p *aclCluster) audited(parts ...string) {
 	p.t.Helper()
 	p.until("an audit line with "+strings.Join(parts, " "), func() error {
 		for _, n := range p.Nodes {
@@ -385,7 +385,7 @@ func TestAPolicyThatForgetsTheNodes(t *testing.T) {
 }
 
 // readiness returns what a node says it is waiting for.
-func (p *policed) readiness(n *harness.Node) string {
+func (p *aclCluster) readiness(n *harness.Node) string {
 	req, err := http.NewRequestWithContext(p.ctx, http.MethodGet, "http://"+n.Admin+"/readyz", nil)
 	require.NoError(p.t, err)
 	resp, err := http.DefaultClient.Do(req)

@@ -271,7 +271,7 @@ func TestNodesToldDifferentNumbers(t *testing.T) {
 	rewrite(t, n.Config, expect+"4", expect+"2")
 	w.boot(n)
 	require.Equal(t, uuid, w.formed(w.Nodes...))
-	w.logs(n.Process, "bootstrap_expect does nothing")
+	w.logs(n.Process, "bootstrap_expect has no effect")
 }
 
 // prime gives the stopped nodes their ids. The nodes in promised also get a promise to one cluster of all

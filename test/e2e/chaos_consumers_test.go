@@ -58,7 +58,7 @@ func (c *crowd) startConsumers() (drain func()) {
 		defer close(produced)
 		for i := 0; !isDraining.Load() && !c.stopped(); i++ {
 			c.produce(500, i, producer)
-			rest(c.ctx, rand.N(150*time.Millisecond))
+			harness.Sleep(c.ctx, rand.N(150*time.Millisecond))
 		}
 	})
 	return func() {
@@ -107,7 +107,7 @@ func (k *clerk) receive() error {
 	for held := resp.GetDeliveries(); len(held) > 0; held = held[1:] {
 		d := held[0]
 		if rand.IntN(20) == 0 {
-			rest(k.c.ctx, 2*shortLease)
+			harness.Sleep(k.c.ctx, 2*shortLease)
 		}
 		ack := &logv1.AckRequest{Topic: jobsTopic, Queue: k.name, Receipts: []string{d.GetReceipt()}}
 		switch {

@@ -69,14 +69,14 @@ func (w *world) storm(rng *rand.Rand, length time.Duration, failed <-chan struct
 			return
 		default:
 		}
-		n, who := w.leader(), "leader"
+		n, role := w.leader(), "leader"
 		if rng.IntN(3) == 0 {
-			n, who = w.Nodes[rng.IntN(len(w.Nodes))], "node"
+			n, role = w.Nodes[rng.IntN(len(w.Nodes))], "node"
 		}
 		other := w.Nodes[rng.IntN(len(w.Nodes))]
 		down := time.Duration(rng.IntN(2500)) * time.Millisecond
 		what := rng.IntN(len(names))
-		t.Logf("%s: %s %s, %s", names[what], who, n.Name, down)
+		t.Logf("%s: %s %s, %s", names[what], role, n.Name, down)
 		switch what {
 		case 0:
 			require.NoError(t, n.Kill())
@@ -151,14 +151,4 @@ func (w *world) depose(rng *rand.Rand) {
 	}
 }
 
-func (w *world) pause(d time.Duration) { rest(w.ctx, d) }
-
-// rest waits for d or the end of ctx.
-func rest(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-}
+func (w *world) pause(d time.Duration) { harness.Sleep(w.ctx, d) }

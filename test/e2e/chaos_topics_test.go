@@ -184,7 +184,7 @@ func (s *scratch) delete(next uint64) error {
 		}
 	})
 	g.Go(func() error {
-		rest(ctx, rand.N(200*time.Millisecond))
+		harness.Sleep(ctx, rand.N(200*time.Millisecond))
 		return s.c.w.askAny(ctx, "admin", func(ctx context.Context, conn grpc.ClientConnInterface) error {
 			_, err := logv1.NewTopicsClient(conn).DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: scratchTopic, TopicId: s.id})
 			return unless(apierr.ReasonTopicNotFound, err)
@@ -194,9 +194,9 @@ func (s *scratch) delete(next uint64) error {
 }
 
 // notFound returns an error unless err is TOPIC_NOT_FOUND.
-func notFound(who string, err error) error {
+func notFound(call string, err error) error {
 	if apierr.ReasonOf(err) == apierr.ReasonTopicNotFound {
 		return nil
 	}
-	return errors.Join(fmt.Errorf("%s did not get TOPIC_NOT_FOUND", who), err)
+	return errors.Join(fmt.Errorf("%s did not get TOPIC_NOT_FOUND", call), err)
 }

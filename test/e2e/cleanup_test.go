@@ -182,9 +182,9 @@ func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 	before := w.peers()
 	f := w.follower()
 	dead := w.stats(f).GetNodeId()
-	w.seen(f, dead, "alive")
+	w.observations(f, dead, "alive")
 	require.NoError(t, f.Kill())
-	w.seen(f, dead, "failed")
+	w.observations(f, dead, "failed")
 	for _, n := range w.Nodes {
 		if n == f {
 			continue

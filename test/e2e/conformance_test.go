@@ -23,12 +23,12 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// seen is what a client sees in a situation: codes, reasons and results.
-type seen []string
+// observations is what a client sees in a situation: codes, reasons and results.
+type observations []string
 
-func (s *seen) add(format string, args ...any) { *s = append(*s, fmt.Sprintf(format, args...)) }
+func (s *observations) add(format string, args ...any) { *s = append(*s, fmt.Sprintf(format, args...)) }
 
-func (s *seen) end(err error) {
+func (s *observations) end(err error) {
 	switch {
 	case err == nil:
 		s.add("no error")
@@ -67,12 +67,12 @@ func TestServedIsAsDirect(t *testing.T) {
 	}
 	for _, s := range []struct {
 		name string
-		want seen
-		do   func(context.Context, logv1.LogClient, *grpc.ClientConn, *seen)
+		want observations
+		do   func(context.Context, logv1.LogClient, *grpc.ClientConn, *observations)
 	}{
 		{
-			name: "a record with everything", want: seen{"it came back", "again"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			name: "a record with everything", want: observations{"it came back", "again"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				in := &logv1.Record{Value: []byte("v\x00\xff"), Key: []byte("k"), Timestamp: 17,
 					Headers: []*logv1.Header{{Key: "h", Value: []byte{0}}, {Key: "h"}}}
 				for _, word := range []string{"it came back", "again"} {
@@ -88,8 +88,8 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "gzip", want: seen{"10000 bytes"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			name: "gzip", want: observations{"10000 bytes"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				zip := grpc.UseCompressor(gzip.Name)
 				at, err := c.Produce(ctx, record(strings.Repeat("z", 10_000)), zip)
 				require.NoError(t, err)
@@ -99,8 +99,8 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "a stream of records", want: seen{"100 in order", "end"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			name: "a stream of records", want: observations{"100 in order", "end"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				p, err := c.ProduceStream(ctx)
 				require.NoError(t, err)
 				for i := range 100 {
@@ -121,8 +121,8 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "a stream that is closed at once", want: seen{"end"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			name: "a stream that is closed at once", want: observations{"end"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				p, err := c.ProduceStream(ctx)
 				require.NoError(t, err)
 				require.NoError(t, p.CloseSend())
@@ -131,8 +131,8 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "an idle tail has headers, and is cancelled", want: seen{"headers", "Canceled , 0 details"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			name: "an idle tail has headers, and is cancelled", want: observations{"headers", "Canceled , 0 details"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				ctx, cancel := context.WithCancel(ctx)
 				defer cancel()
 				tail := idleTail(t, ctx, c)
@@ -146,8 +146,8 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "an idle tail's deadline", want: seen{"DeadlineExceeded , 0 details"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			name: "an idle tail's deadline", want: observations{"DeadlineExceeded , 0 details"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
 				defer cancel()
 				_, err := idleTail(t, ctx, c).Recv()
@@ -155,8 +155,8 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "beyond the end", want: seen{"OutOfRange OFFSET_OUT_OF_RANGE, 2 details", "OutOfRange OFFSET_OUT_OF_RANGE, 2 details"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			name: "beyond the end", want: observations{"OutOfRange OFFSET_OUT_OF_RANGE, 2 details", "OutOfRange OFFSET_OUT_OF_RANGE, 2 details"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				_, err := c.Consume(ctx, &logv1.ConsumeRequest{Offset: 1 << 40})
 				s.end(err)
 				tail, err := c.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: 1 << 40})
@@ -167,8 +167,8 @@ func TestServedIsAsDirect(t *testing.T) {
 		},
 		{
 			name: "too large for a record, and for a message",
-			want: seen{"InvalidArgument INVALID, 1 details", "refused"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			want: observations{"InvalidArgument INVALID, 1 details", "refused"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				_, err := c.Produce(ctx, record(strings.Repeat("x", 1<<20)))
 				s.end(err)
 				_, err = c.Produce(ctx, record(strings.Repeat("x", 2<<20)))
@@ -179,8 +179,8 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "a message that is none", want: seen{"refused"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			name: "a message that is none", want: observations{"refused"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				_, err := c.Produce(ctx, record(""), grpc.ForceCodecV2(nonsense{}))
 				if code := status.Code(err); code == codes.InvalidArgument || code == codes.Internal { // depends on which program parses it
 					s.add("refused")
@@ -188,14 +188,14 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "a method nobody knows", want: seen{"Unimplemented , 0 details"},
-			do: func(ctx context.Context, _ logv1.LogClient, cc *grpc.ClientConn, s *seen) {
+			name: "a method nobody knows", want: observations{"Unimplemented , 0 details"},
+			do: func(ctx context.Context, _ logv1.LogClient, cc *grpc.ClientConn, s *observations) {
 				s.end(cc.Invoke(ctx, "/log.v1.Log/Nope", &emptypb.Empty{}, &emptypb.Empty{}))
 			},
 		},
 		{
-			name: "offsets", want: seen{"0 is the lowest"},
-			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *seen) {
+			name: "offsets", want: observations{"0 is the lowest"},
+			do: func(ctx context.Context, c logv1.LogClient, _ *grpc.ClientConn, s *observations) {
 				off, err := c.GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 				require.NoError(t, err)
 				s.add("%d is the lowest", off.GetLowest())
@@ -204,7 +204,7 @@ func TestServedIsAsDirect(t *testing.T) {
 	} {
 		for _, way := range ways {
 			t.Run(s.name+", "+way.name, func(t *testing.T) {
-				var got seen
+				var got observations
 				s.do(w.ctx, logv1.NewLogClient(way.conn), way.conn, &got)
 				require.Equal(t, s.want, got)
 			})

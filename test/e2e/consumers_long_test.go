@@ -41,7 +41,7 @@ func TestLongEachInputHasOneOutput(t *testing.T) {
 	// One worker at a time is starting, so a slow machine gets fewer kills and still some work done.
 	killers.Go(func() (err error) {
 		for err == nil && ctx.Err() == nil {
-			rest(ctx, rand.N(100*time.Millisecond))
+			harness.Sleep(ctx, rand.N(100*time.Millisecond))
 			i := rand.IntN(len(workers))
 			kills[i]++
 			err = errors.Join(workers[i].Kill(), workers[i].Start(), harness.Until(o.ctx, func() error {

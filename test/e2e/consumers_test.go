@@ -254,7 +254,7 @@ func (o office) keysKeepTheirOrder() {
 	var isHalfway, hasFailedOver atomic.Bool
 	var handled [records]atomic.Bool
 	handle := func(ctx context.Context, d *logv1.Delivery) (err error) {
-		rest(ctx, rand.N(10*time.Millisecond))
+		harness.Sleep(ctx, rand.N(10*time.Millisecond))
 		switch at := d.GetRecord().GetOffset(); {
 		case at >= jobKeys && !handled[at-jobKeys].Load():
 			return fmt.Errorf("record %d came before record %d was handled", at, at-jobKeys)

@@ -135,7 +135,7 @@ func (c *crowd) unary(p int, client logv1.LogClient) {
 		if _, ok := c.produce(p, i, client); !ok {
 			return
 		}
-		rest(c.ctx, rand.N(60*time.Millisecond))
+		harness.Sleep(c.ctx, rand.N(60*time.Millisecond))
 	}
 }
 
@@ -165,7 +165,7 @@ func (c *crowd) stream(p int, client logv1.LogClient) {
 			if s.Send(numbered(p, i)) != nil {
 				return // the receiver gets the error
 			}
-			rest(c.ctx, rand.N(10*time.Millisecond))
+			harness.Sleep(c.ctx, rand.N(10*time.Millisecond))
 		}
 		_ = s.CloseSend()
 	})
@@ -196,7 +196,7 @@ func (c *crowd) reader(p int, client logv1.LogClient) {
 			c.fail(fmt.Errorf("reader %d asks for the end: %w", p, err))
 			return
 		}
-		rest(c.ctx, rand.N(20*time.Millisecond))
+		harness.Sleep(c.ctx, rand.N(20*time.Millisecond))
 	}
 }
 

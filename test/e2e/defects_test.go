@@ -162,15 +162,15 @@ func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 	before := w.peers()
 	f := w.follower()
 	id := w.stats(f).GetNodeId()
-	w.seen(f, id, "alive")
+	w.observations(f, id, "alive")
 	for range 2 { // the second time shows that events are still heard
 		require.NoError(t, f.Kill())
-		w.seen(f, id, "failed")
+		w.observations(f, id, "failed")
 		require.Equal(t, before, w.peers())
 		_, err := produce(w.ctx, w.naive(), "with two of three")
 		require.NoError(t, err)
 		require.NoError(t, f.Process.Start())
-		w.seen(f, id, "alive")
+		w.observations(f, id, "alive")
 		require.NoError(t, w.NodeReady(w.ctx, f))
 	}
 	require.Equal(t, before, w.peers())

@@ -89,7 +89,7 @@ func TestHeldTooLong(t *testing.T) {
 		wg.Go(func() {
 			for i := uint64(0); ctx.Err() == nil; i++ {
 				one(uint64(p)<<32 | i)
-				rest(ctx, rand.N(10*time.Millisecond))
+				harness.Sleep(ctx, rand.N(10*time.Millisecond))
 			}
 		})
 	}
@@ -202,7 +202,7 @@ func produceStream(ctx, soon context.Context, client logv1.LogClient, l *ledger,
 			if s.Send(&logv1.ProduceRequest{Record: &logv1.Record{Value: harness.Value(n, nil)}}) != nil {
 				return
 			}
-			rest(soon, rand.N(2*time.Millisecond))
+			harness.Sleep(soon, rand.N(2*time.Millisecond))
 		}
 		_ = s.CloseSend()
 	})

@@ -93,8 +93,8 @@ func TestSystemHTTP(t *testing.T) {
 		url := "https://" + gateway.Addr + "/v1/topics/curl/records"
 		for i := range 6 {
 			curl := func(args ...string) string {
-				who := [][]string{{"--cert", client.Cert, "--key", client.Key}, {"--oauth2-bearer", token}}[i%2]
-				return u.run(append(append([]string{"curl", "-sS", "--cacert", client.CA}, who...), args...)...)
+				authArgs := [][]string{{"--cert", client.Cert, "--key", client.Key}, {"--oauth2-bearer", token}}[i%2]
+				return u.run(append(append([]string{"curl", "-sS", "--cacert", client.CA}, authArgs...), args...)...)
 			}
 			require.Contains(u, curl("-d", fmt.Sprint("v", i), url), fmt.Sprint(`"offset":`, i))
 			require.Equal(u, fmt.Sprint("v", i), curl(fmt.Sprint(url, "/", i)))

@@ -44,24 +44,24 @@ func (c *crowd) newMover(i int, proxies ...*harness.Proxy) *mover {
 	m := &mover{c: c, name: fmt.Sprint("mover ", i), next: map[string]uint64{}}
 	m.steps = []func(p int) error{m.write, m.reread, m.beyond, m.ends, m.follow}
 	for _, p := range proxies {
-		who := history.Who{Name: m.name + " at " + p.Name, Session: m.name, Principal: app}
+		identity := history.Who{Name: m.name + " at " + p.Name, Session: m.name, Principal: app}
 		// Reconnect quickly, so that the client meets a proxy that has just started.
 		quick := grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, MaxDelay: 50 * time.Millisecond},
 			MinConnectTimeout: 5 * time.Second,
 		}
 		conn := c.w.naiveTo(p, grpc.WithConnectParams(quick))
-		m.conns = append(m.conns, c.record.Conn(conn, who))
+		m.conns = append(m.conns, c.record.Conn(conn, identity))
 		if len(c.topics) > 1 {
-			who.Session = "" // a stream returns offsets, which give no position to take along
+			identity.Session = "" // a stream returns offsets, which give no position to take along
 		}
-		m.streams = append(m.streams, c.record.Conn(conn, who))
+		m.streams = append(m.streams, c.record.Conn(conn, identity))
 	}
 	return m
 }
 
-// seen returns how far the session has seen the current topic.
-func (m *mover) seen() uint64 {
+// observations returns how far the session has seen the current topic.
+func (m *mover) observations() uint64 {
 	if len(m.c.topics) == 1 {
 		return m.position
 	}
@@ -108,7 +108,7 @@ func (m *mover) do(call func(ctx context.Context, client logv1.LogClient, header
 			return err
 		}
 		m.move()
-		rest(m.c.ctx, rand.N(100*time.Millisecond))
+		harness.Sleep(m.c.ctx, rand.N(100*time.Millisecond))
 	}
 }
 
@@ -122,7 +122,7 @@ func (m *mover) run(p int) {
 			m.c.fail(fmt.Errorf("%s: %w", m.name, err))
 			return
 		}
-		rest(m.c.ctx, rand.N(20*time.Millisecond))
+		harness.Sleep(m.c.ctx, rand.N(20*time.Millisecond))
 	}
 }
 
@@ -164,10 +164,10 @@ func (m *mover) once(records uint64, call func(context.Context, logv1.LogClient,
 
 // reread reads something that the session has seen to exist.
 func (m *mover) reread(int) error {
-	if m.seen() == 0 {
+	if m.observations() == 0 {
 		return nil
 	}
-	req := &logv1.ConsumeRequest{Offset: m.seen() - 1 - rand.Uint64N(min(m.seen(), 20)), Linearizable: rand.IntN(4) == 0}
+	req := &logv1.ConsumeRequest{Offset: m.observations() - 1 - rand.Uint64N(min(m.observations(), 20)), Linearizable: rand.IntN(4) == 0}
 	return m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		_, err := client.Consume(ctx, req, header)
 		return err
@@ -176,7 +176,7 @@ func (m *mover) reread(int) error {
 
 // beyond reads at the end of the log as the session knows it, or a little further.
 func (m *mover) beyond(int) error {
-	req := &logv1.ConsumeRequest{Offset: m.seen() + rand.Uint64N(10), Linearizable: rand.IntN(3) == 0}
+	req := &logv1.ConsumeRequest{Offset: m.observations() + rand.Uint64N(10), Linearizable: rand.IntN(3) == 0}
 	return unless(apierr.ReasonOutOfRange, m.do(func(ctx context.Context, client logv1.LogClient, header grpc.CallOption) error {
 		_, err := client.Consume(ctx, req, header)
 		return err
@@ -194,7 +194,7 @@ func (m *mover) ends(int) error {
 // follow takes a few records from a stream that begins at most at the position, and
 // leaves it. Without topics, each of them is at once the session's position.
 func (m *mover) follow(int) error {
-	from := m.seen() - min(m.seen(), rand.Uint64N(5))
+	from := m.observations() - min(m.observations(), rand.Uint64N(5))
 	for left := 1 + rand.IntN(20); left > 0 && m.c.ending.Err() == nil; {
 		err := m.do(func(ctx context.Context, _ logv1.LogClient, _ grpc.CallOption) error {
 			client := logv1.NewLogClient(harness.InTopic(m.streams[m.at], m.topic))

@@ -116,7 +116,7 @@ func TestStreamsMove(t *testing.T) {
 				return
 			}
 			acked.Store(resp.GetOffset() + 1)
-			rest(ctx, 5*time.Millisecond)
+			harness.Sleep(ctx, 5*time.Millisecond)
 		}
 	})
 

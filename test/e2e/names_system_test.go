@@ -167,7 +167,7 @@ func TestSystemNamesComeLate(t *testing.T) {
 	for _, p := range []*harness.Process{late.Process, w.proxy.Process} {
 		w.until(p.Name+" says why it waits", func() error {
 			text := fileText(t, p.Log)
-			if !strings.Contains(text, "a name has no address") || !strings.Contains(text, p.Name+".test") {
+			if !strings.Contains(text, "a host name does not resolve") || !strings.Contains(text, p.Name+".test") {
 				return fmt.Errorf("it says %s", text)
 			}
 			return nil
@@ -189,7 +189,7 @@ func TestSystemNamesComeLate(t *testing.T) {
 	dns.set(late.Name+".test", "")
 	w.boot(late)
 	w.until("it waits again", func() error {
-		if text := fileText(t, late.Log); strings.Count(text, "a name has no address") < 2 {
+		if text := fileText(t, late.Log); strings.Count(text, "a host name does not resolve") < 2 {
 			return fmt.Errorf("it says %s", text)
 		}
 		return nil

@@ -166,7 +166,7 @@ func storeForReleases(t *testing.T, archive string) {
 		require.NoError(t, s.CloseSend())
 	}
 	// More batches than come between two checkpoints, and more bytes than are kept.
-	for !there(n, "log/start") || !there(n, "checkpoints/*") {
+	for !hasFile(n, "log/start") || !hasFile(n, "checkpoints/*") {
 		produce(slices.Repeat([]*logv1.Record{{Value: bytes.Repeat([]byte("old "), 100)}}, 500)...)
 	}
 	appendOld(t, w)
@@ -186,7 +186,7 @@ func storeForReleases(t *testing.T, archive string) {
 	pack(t, archive, n.DataDir, records)
 }
 
-func there(n *harness.Node, pattern string) bool {
+func hasFile(n *harness.Node, pattern string) bool {
 	files, err := filepath.Glob(filepath.Join(n.DataDir, "raft", pattern))
 	return err == nil && len(files) > 0
 }

@@ -66,7 +66,7 @@ func storeTopics(t *testing.T, archive string) {
 		_, err := logv1.NewTopicsClient(w.dial("admin", n)).CreateTopic(w.ctx, &logv1.CreateTopicRequest{Topic: name, RetainSeconds: storedSeconds})
 		require.NoError(t, err)
 		w.storeState(c.Topic(name))
-		for !there(n, "checkpoints/*") {
+		for !hasFile(n, "checkpoints/*") {
 			_, err := c.Produce(w.ctx, &logv1.Record{})
 			require.NoError(t, err)
 		}

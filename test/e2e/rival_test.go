@@ -84,7 +84,7 @@ func twoProcesses(w *world, copied string) {
 			w.gaveWay(second, id, order.when)
 			require.True(t, f.Running(), order.when)
 			require.NoError(t, w.NodeReady(w.ctx, f), order.when)
-			w.seen(f, id, "alive")
+			w.observations(f, id, "alive")
 			tr.more(50)
 		}
 	})

@@ -98,8 +98,8 @@ func (l *lags) behind(f *harness.Node, p *harness.Proxy) {
 	// A read without a session.
 	_, err := logv1.NewLogClient(w.dial("client", f)).Consume(w.ctx, &logv1.ConsumeRequest{Offset: acked - 1})
 	if info, _ := apierr.From(err); info.Reason == apierr.ReasonBehind {
-		visible, _ := info.Uint(apierr.KeyVisible)
-		l.by = append(l.by, acked-visible)
+		next, _ := info.Uint(apierr.KeyVisible)
+		l.by = append(l.by, acked-next)
 	}
 	require.NoError(t, leader.Process.Start())
 	require.NoError(t, w.Ready(w.ctx))

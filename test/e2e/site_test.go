@@ -359,7 +359,7 @@ func (s *site) supervise(place string, p *harness.Process, pause time.Duration) 
 			if err != nil || code == 0 {
 				return
 			}
-			rest(ctx, pause)
+			harness.Sleep(ctx, pause)
 			if ctx.Err() != nil || p.Start() != nil {
 				return
 			}

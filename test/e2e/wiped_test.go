@@ -162,22 +162,22 @@ func TestAllAreWipedAndAProxyRemembers(t *testing.T) {
 	_, err := produce(w.ctx, direct, "of the second")
 	require.NoError(t, err)
 	conn := w.naive()
-	type sent struct {
+	type sentRecord struct {
 		what string
 		err  error
 	}
-	answers := make(chan sent, 2) // one each
+	answers := make(chan sentRecord, 2) // one each
 	go func() {
 		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
 		defer cancel()
 		_, err := produce(ctx, conn, "for the first")
-		answers <- sent{"produce", err}
+		answers <- sentRecord{"produce", err}
 	}()
 	go func() {
 		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
 		defer cancel()
 		_, err := logv1.NewLogClient(conn).Consume(ctx, &logv1.ConsumeRequest{Offset: 0})
-		answers <- sent{"consume", err}
+		answers <- sentRecord{"consume", err}
 	}()
 	require.NoError(t, w.proxy.Signal(syscall.SIGCONT))
 	for range 2 {

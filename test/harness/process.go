@@ -31,7 +31,7 @@ type Process struct {
 func (p *Process) Start() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.cmd != nil && p.running() {
+	if p.cmd != nil && p.isRunning() {
 		return fmt.Errorf("start %s: it is running already", p.Name)
 	}
 	if err := os.MkdirAll(filepath.Dir(p.Log), 0o700); err != nil {
@@ -58,7 +58,7 @@ func (p *Process) Start() error {
 	return nil
 }
 
-func (p *Process) running() bool {
+func (p *Process) isRunning() bool {
 	select {
 	case <-p.done:
 		return false
@@ -71,14 +71,14 @@ func (p *Process) running() bool {
 func (p *Process) Running() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.cmd != nil && p.running()
+	return p.cmd != nil && p.isRunning()
 }
 
 // Signal sends sig to the running process.
 func (p *Process) Signal(sig syscall.Signal) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.cmd == nil || !p.running() {
+	if p.cmd == nil || !p.isRunning() {
 		return fmt.Errorf("signal %s: it is not running", p.Name)
 	}
 	return p.cmd.Process.Signal(sig)

@@ -36,6 +36,16 @@ func Until(ctx context.Context, ok func() error) error {
 	}
 }
 
+// Sleep waits for d or until ctx ends.
+func Sleep(ctx context.Context, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
 // Ended marks an error after which Until stops.
 func Ended(err error) error { return &endedError{err} }
 

@@ -306,7 +306,7 @@ func (s *soak) slow(ctx, load context.Context) error {
 			}
 			next++
 			s.counts.read.Add(1)
-			wait(while, 20*time.Millisecond)
+			harness.Sleep(while, 20*time.Millisecond)
 		}
 		return nil
 	})
@@ -351,21 +351,11 @@ func (s *soak) leave(ctx, load context.Context) error {
 			switch apierr.ReasonOf(err) {
 			case apierr.ReasonNotSent, apierr.ReasonNotRead, apierr.ReasonBehind, apierr.ReasonDraining:
 			default:
-				return fmt.Errorf("not what comes of leaving: %w", err)
+				return fmt.Errorf("unexpected error of an abandoned call: %w", err)
 			}
 		}
 		s.counts.left.Add(1)
-		wait(load, 50*time.Millisecond)
+		harness.Sleep(load, 50*time.Millisecond)
 	}
 	return nil
-}
-
-// wait sleeps for d or until ctx ends.
-func wait(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

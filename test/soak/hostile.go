@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/test/harness"
 )
 
 // hostiles starts a hostile client. The answers that it gets are ignored.
@@ -22,7 +23,7 @@ func (s *soak) hostiles(do func(string, func(ctx, load context.Context) error)) 
 			attack := attacks[rand.IntN(len(attacks))]
 			attack(load, s.proxy.Addr)
 			s.counts.hostile.Add(1)
-			wait(load, rand.N(4*time.Second))
+			harness.Sleep(load, rand.N(4*time.Second))
 		}
 		return nil
 	})
@@ -37,7 +38,7 @@ var attacks = []func(ctx context.Context, addr string){
 				_, _ = c.Write([]byte(http2.ClientPreface)[:i%len(http2.ClientPreface)])
 			}
 		}
-		wait(ctx, 2*time.Second)
+		harness.Sleep(ctx, 2*time.Second)
 	},
 	// Nonsense, before the preface and after it.
 	func(ctx context.Context, addr string) {
@@ -64,7 +65,7 @@ var attacks = []func(ctx context.Context, addr string){
 				return
 			}
 		}
-		wait(ctx, 3*time.Second)
+		harness.Sleep(ctx, 3*time.Second)
 	}),
 	// Headers beyond the limit, and a flood of pings.
 	speak(func(ctx context.Context, f *http2.Framer, c net.Conn) {
@@ -80,7 +81,7 @@ var attacks = []func(ctx context.Context, addr string){
 	speak(func(ctx context.Context, f *http2.Framer, c net.Conn) {
 		if open(f, 1, 0) == nil {
 			_ = f.WriteData(1, false, []byte{0, 0, 15, 0, 0, 'x'})
-			wait(ctx, 2*time.Second)
+			harness.Sleep(ctx, 2*time.Second)
 		}
 	}),
 }

@@ -22,8 +22,8 @@ func main() {
 	flag.DurationVar(&s.lasts, "for", 10*time.Minute, "how long the load lasts")
 	flag.DurationVar(&s.heartbeat, "heartbeat", 0, "Raft's heartbeat timeout (default: the program's)")
 	flag.DurationVar(&s.hold, "hold", 10*time.Second, "the proxy's hold_timeout: how long it may be without a leader")
-	flag.IntVar(&s.rate, "rate", 600, "records produced a second, about")
-	flag.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "of what is chosen at random")
+	flag.IntVar(&s.rate, "rate", 600, "approximate number of records to produce per second")
+	flag.Uint64Var(&s.seed, "seed", uint64(time.Now().UnixNano()), "seed for the random choices")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), "Usage: soak [flags]\n\nRuns a cluster under mixed load, hostile clients, kills and drains, and counts what that did.\n\n")
 		flag.PrintDefaults()

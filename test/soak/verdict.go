@@ -54,7 +54,7 @@ func (s *soak) vitals(ctx context.Context) (v vitals, err error) {
 		return v, err
 	}
 	if len(want) > 0 {
-		return v, fmt.Errorf("the proxy does not tell %v", want)
+		return v, fmt.Errorf("the proxy does not report %v", want)
 	}
 	return v, nil
 }
