@@ -162,7 +162,7 @@ func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, quiet *si
 		return
 	}
 	for _, id := range remove {
-		p.cfg.Logger.Warn("a dead server leaves the configuration: gossip does not see it alive and it has not answered for longer than dead_server_grace, and others do its part",
+		p.cfg.Logger.Warn("a dead server leaves the configuration: gossip does not see it alive, it has not answered for longer than dead_server_grace, and the other servers can replace it",
 			"node", id, "dead_for", time.Since(dead.since[id]).Round(time.Second), "grace", p.cfg.Grace,
 			"healthy_voters", healthyVoters(servers), "min_quorum", p.cfg.MinQuorum)
 		if err := p.cfg.Replica.RemovePeer(ctx, id); err != nil {
