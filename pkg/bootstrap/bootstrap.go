@@ -119,7 +119,7 @@ func (b *Bootstrap) Grant(_ context.Context, cluster, initiator string, servers 
 		return &ExpectError{ID: initiator, Expect: len(servers), Wanted: b.cfg.Expect}
 	}
 	if initiator == b.cfg.ID {
-		return &InvalidError{"a node asks itself by making its promise"}
+		return &InvalidError{"the initiator is this node, which does not ask itself for a promise"}
 	}
 	b.granting.Lock()
 	defer b.granting.Unlock()
@@ -213,7 +213,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 				b.say(fmt.Sprintf("waiting for nodes to begin a cluster with: bootstrap_expect is %d, and %d without state are here (%s)",
 					b.cfg.Expect, len(servers), strings.Join(servers, ", ")))
 			case b.cfg.Expect == 1 && len(silent) > 0:
-				b.warn(fmt.Sprintf("bootstrap_expect is 1, and nobody has answered yet at %s: a cluster that is there must not get a second beside it. "+
+				b.warn(fmt.Sprintf("bootstrap_expect is 1, and nobody has answered yet at %s: this node waits, because a cluster may already exist there. "+
 					"If there are no nodes there yet, take them out of retry_join until there are", strings.Join(silent, ", ")))
 			case servers[0] == b.cfg.ID:
 				if err := b.initiate(servers); err != nil {
@@ -221,7 +221,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 				}
 				continue // with the promise that initiate made, or that Grant made in between
 			default:
-				b.say(fmt.Sprintf("all of bootstrap_expect are here (%s); waiting for %s to ask for this node's promise",
+				b.say(fmt.Sprintf("all expected nodes are here (%s); waiting for %s to ask for this node's promise",
 					strings.Join(servers, ", "), servers[0]))
 			}
 			if many == nil {

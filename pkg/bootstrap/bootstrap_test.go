@@ -254,7 +254,7 @@ func TestRunSaysWhatItWaitsFor(t *testing.T) {
 		"one missing": {id: "a", peers: []bootstrap.Peer{candidate("b")},
 			says: []string{"bootstrap_expect is 3", "2 without state", "a, b"}},
 		"not the first": {id: "b", peers: []bootstrap.Peer{candidate("a"), candidate("c")},
-			says: []string{"all of bootstrap_expect are here", "waiting for a to ask"}},
+			says: []string{"all expected nodes are here", "waiting for a to ask"}},
 		"too many": {id: "a", peers: []bootstrap.Peer{candidate("b"), candidate("c"), candidate("d")},
 			says: []string{"bootstrap_expect is 3", "4 nodes", "a, b, c, d"}},
 		"told another number": {id: "a", peers: []bootstrap.Peer{candidate("b"), {ID: "c", Expect: 5, Alive: true}},

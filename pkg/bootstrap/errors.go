@@ -7,7 +7,7 @@ import (
 )
 
 // ErrNoPromise is returned by Forget if this node has made no promise.
-var ErrNoPromise = errors.New("no promise has been made here")
+var ErrNoPromise = errors.New("this node has made no promise")
 
 // InvalidError reports a malformed promise.
 type InvalidError struct{ Reason string }
@@ -27,7 +27,7 @@ func (e *CorruptError) Error() string {
 type PromisedError struct{ To Promise }
 
 func (e *PromisedError) Error() string {
-	return fmt.Sprintf("already promised to %s; if that cluster never came to be, "+
+	return fmt.Sprintf("already promised to %s; if that cluster never formed, "+
 		"stop this node and run: logd bootstrap forget", e.To)
 }
 
@@ -77,7 +77,7 @@ type TooManyError struct {
 
 func (e *TooManyError) Error() string {
 	return fmt.Sprintf("bootstrap_expect is %d, but %d nodes without state are here (%s): "+
-		"stop those that are not meant, or set bootstrap_expect to %d on all",
+		"stop the extra nodes, or set bootstrap_expect to %d on all",
 		e.Expect, len(e.Candidates), strings.Join(e.Candidates, ", "), len(e.Candidates))
 }
 

@@ -17,10 +17,10 @@ const (
 // times or counters, count as the same. The zero value is ready. It is not safe for concurrent
 // use.
 type Pace struct {
-	kinds map[string]*quiet
+	kinds map[string]*logPause
 }
 
-type quiet struct {
+type logPause struct {
 	since time.Time     // when the text was last logged
 	pause time.Duration // how long it is not logged again
 }
@@ -38,7 +38,7 @@ func (p *Pace) Due(text string) bool {
 	switch {
 	case q == nil:
 		if p.kinds == nil {
-			p.kinds = make(map[string]*quiet)
+			p.kinds = make(map[string]*logPause)
 		}
 		if len(p.kinds) == maxKinds {
 			oldest := ""
@@ -49,7 +49,7 @@ func (p *Pace) Due(text string) bool {
 			}
 			delete(p.kinds, oldest)
 		}
-		p.kinds[kind] = &quiet{now, quietMin}
+		p.kinds[kind] = &logPause{now, quietMin}
 		return true
 	case now.Sub(q.since) < q.pause:
 		return false
