@@ -285,7 +285,7 @@ func (g *Gossip) SetTags(change func(*Tags)) {
 	next := *g.wanted.Load()
 	change(&next)
 	if _, err := encodeTags(g.role, next); err != nil {
-		g.log.Error("gossip tags kept as they are", "err", err)
+		g.log.Error("cannot encode the new gossip tags; this node keeps the old ones", "err", err)
 		return
 	}
 	g.wanted.Store(&next)

@@ -73,7 +73,7 @@ func openKeyring(cfg Config, logger hclog.Logger) (*memberlist.Keyring, error) {
 		logger.Error("gossip keyring cannot be read; using the configured keys", "file", cfg.KeyringPath, "err", err)
 	case len(kept) > 0:
 		if !slices.ContainsFunc(kept, func(k []byte) bool { return bytes.Equal(k, cfg.Key) }) {
-			logger.Warn("the configured gossip key is not in the keyring, which is used; to use the configured one, stop and remove the file",
+			logger.Warn("the configured gossip key is not in the keyring, which is used instead; to use the configured key, stop the node and remove the keyring file",
 				"file", cfg.KeyringPath, "configured", KeyID(cfg.Key), "speaks", KeyID(kept[0]))
 		}
 		keys = kept
@@ -250,7 +250,7 @@ func (g *Gossip) completeRing(id string, force bool) (Keyring, []byte, error) {
 	case ring.Answered < ring.Members:
 		return ring, nil, keyringErrorf("only %d of %d members have answered", ring.Answered, ring.Members)
 	case len(ring.Down) > 0 && !force:
-		return ring, nil, keyringErrorf("%v may lack the key and cannot be asked; bring them back, or force it and give them the keys before they start", ring.Down)
+		return ring, nil, keyringErrorf("%v may lack the key and cannot be asked; bring them back, or force the change and give them the keys before they start", ring.Down)
 	default:
 		return ring, key, nil
 	}

@@ -93,7 +93,7 @@ func (g *Gossip) keepPlace(ctx context.Context) {
 				continue
 			case Weaker:
 				if news {
-					g.log.Warn("another process has this node's id, and has to end", "node", g.id, "there", c.Addr, "here", g.own)
+					g.log.Warn("another process has this node's id; that process must stop", "node", g.id, "there", c.Addr, "here", g.own)
 					g.introduce(c.Addr) // otherwise that process may never learn of this one
 				}
 			case NoAnswer:
@@ -154,7 +154,7 @@ func (l *lastAnswer) ask(ctx context.Context, g *Gossip, c Claim) Answer {
 
 // concede ends gossip, and so Run, in favour of the process at that address.
 func (g *Gossip) concede(to string) {
-	g.log.Error("another process has this node's id and goes on; this one ends", "node", g.id, "there", to, "here", g.own)
+	g.log.Error("another process has this node's id and keeps running; this process stops", "node", g.id, "there", to, "here", g.own)
 	g.rival.Store(&to)
 	if err := g.serf.Shutdown(); err != nil {
 		g.log.Warn("gossip did not end cleanly", "err", err)

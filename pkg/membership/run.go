@@ -49,7 +49,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 			if rival := g.rival.Load(); rival != nil {
 				return &ConflictError{ID: g.id, Addr: *rival}
 			}
-			return errors.New("gossip ended by itself")
+			return errors.New("gossip stopped unexpectedly")
 		case <-g.closing:
 			return nil
 		case <-ctx.Done():
@@ -189,7 +189,7 @@ func (g *Gossip) keepTagged(ctx context.Context) {
 		}
 		tags, err := encodeTags(g.role, want)
 		if err != nil {
-			g.log.Error("gossip tags kept as they are", "err", err)
+			g.log.Error("cannot encode the new gossip tags; this node keeps the old ones", "err", err)
 			continue
 		}
 		// An error means that the change was not sent in time. It is in effect all the same, and

@@ -46,7 +46,7 @@ func openSnapshot(path, id, own string, logger hclog.Logger) (remembered []strin
 		err = fmt.Errorf("more than %d bytes", maxSnapshotBytes)
 	}
 	if err != nil {
-		logger.Warn("the gossip snapshot cannot be read and is emptied; members are found by retry_join alone", "file", path, "err", err)
+		logger.Warn("the gossip snapshot cannot be read; this node empties it and finds members only through retry_join", "file", path, "err", err)
 		return nil, false, f.Truncate(0)
 	}
 	remembered, bad := readSnapshot(text, own)

@@ -181,7 +181,7 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 		_ = conn.Close() // unused
 		return nil, fmt.Errorf("dial %s: %w", addr, net.ErrClosed)
 	}
-	c := &dialled{Conn: conn, t: t}
+	c := &dialledConn{Conn: conn, t: t}
 	t.open[c] = struct{}{}
 	return c, nil
 }
@@ -214,13 +214,13 @@ func (t *transport) Shutdown() (err error) {
 	return err
 }
 
-// dialled is a connection that removes itself from transport.open when it is closed.
-type dialled struct {
+// dialledConn is a connection that removes itself from transport.open when it is closed.
+type dialledConn struct {
 	net.Conn
 	t *transport
 }
 
-func (c *dialled) Close() error {
+func (c *dialledConn) Close() error {
 	c.t.mu.Lock()
 	delete(c.t.open, c)
 	c.t.mu.Unlock()

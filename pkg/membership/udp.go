@@ -42,7 +42,7 @@ func (g *Gossip) watchUDP(ctx context.Context) {
 		silent = now.Sub(from) >= udpSilence
 		switch {
 		case silent && !was:
-			g.log.Warn("members are alive, but none of their gossip comes over UDP; it goes on over TCP, and slower: is UDP open to this address?",
+			g.log.Warn("members are alive, but none of their gossip comes over UDP; gossip continues over TCP, which is slower: is UDP open to this address?",
 				"address", g.bound, "for", now.Sub(from).Round(time.Second))
 			g.metrics.udpSilent.Set(1)
 		case was && !silent:
