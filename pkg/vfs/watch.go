@@ -8,7 +8,7 @@ import (
 // noticed. The list contains only operations that change the disk, since reads may hang for a
 // while on a healthy disk that is busy.
 func Watch(fsys FS) (FS, *Ops) {
-	w := &watched{FS: fsys, ops: &Ops{m: make(map[uint64]Op)}}
+	w := &watchedFS{FS: fsys, ops: &Ops{m: make(map[uint64]Op)}}
 	if m, ok := fsys.(Mapper); ok {
 		return &watchedMapper{w, m}, w.ops
 	}
@@ -60,16 +60,16 @@ func (o *Ops) do(what, path string, f func() error) error {
 }
 
 type watchedMapper struct {
-	*watched
+	*watchedFS
 	Mapper
 }
 
-type watched struct {
+type watchedFS struct {
 	FS
 	ops *Ops
 }
 
-func (w *watched) file(what, name string, open func(string) (File, error)) (f File, err error) {
+func (w *watchedFS) file(what, name string, open func(string) (File, error)) (f File, err error) {
 	err = w.ops.do(what, name, func() (err error) {
 		f, err = open(name)
 		return err
@@ -80,29 +80,29 @@ func (w *watched) file(what, name string, open func(string) (File, error)) (f Fi
 	return &watchedFile{File: f, ops: w.ops, name: name}, nil
 }
 
-func (w *watched) Create(name string) (File, error) { return w.file("create", name, w.FS.Create) }
+func (w *watchedFS) Create(name string) (File, error) { return w.file("create", name, w.FS.Create) }
 
-func (w *watched) OpenReadWrite(name string) (File, error) {
+func (w *watchedFS) OpenReadWrite(name string) (File, error) {
 	return w.file("open", name, w.FS.OpenReadWrite)
 }
 
-func (w *watched) Rename(oldname, newname string) error {
+func (w *watchedFS) Rename(oldname, newname string) error {
 	return w.ops.do("rename", oldname, func() error { return w.FS.Rename(oldname, newname) })
 }
 
-func (w *watched) Remove(name string) error {
+func (w *watchedFS) Remove(name string) error {
 	return w.ops.do("remove", name, func() error { return w.FS.Remove(name) })
 }
 
-func (w *watched) MkdirAll(dir string) error {
+func (w *watchedFS) MkdirAll(dir string) error {
 	return w.ops.do("make directory", dir, func() error { return w.FS.MkdirAll(dir) })
 }
 
-func (w *watched) SyncDir(dir string) error {
+func (w *watchedFS) SyncDir(dir string) error {
 	return w.ops.do("sync directory", dir, func() error { return w.FS.SyncDir(dir) })
 }
 
-func (w *watched) Free(dir string) (free uint64, err error) {
+func (w *watchedFS) Free(dir string) (free uint64, err error) {
 	err = w.ops.do("look for free space in", dir, func() (err error) {
 		free, err = w.FS.Free(dir)
 		return err

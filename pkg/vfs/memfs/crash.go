@@ -169,7 +169,7 @@ func (n *inode) crashPiece(m *fate, left *content, first, last, kept int, stale 
 	}
 	// Fresh space contains nothing durable: the filesystem may have given it to the file just
 	// now.
-	fresh := stale != nil && (int64(first)*SectorBytes >= low || n.filling(first, last, after, before))
+	fresh := stale != nil && (int64(first)*SectorBytes >= low || n.isFilling(first, last, after, before))
 	old := fresh && m.Choose(2) == 1
 	for sector := first; sector < last; sector++ {
 		var p *page
@@ -216,9 +216,9 @@ func (n *inode) sizeBefore(i int) int64 {
 	return n.sizes[i-1].size
 }
 
-// filling returns whether an unsynced write went to one of the sectors [first, last), which are
+// isFilling returns whether an unsynced write went to one of the sectors [first, last), which are
 // one block, and nothing durable is there.
-func (n *inode) filling(first, last int, after, before uint64) bool {
+func (n *inode) isFilling(first, last int, after, before uint64) bool {
 	for sector := first; sector < last; sector++ {
 		if after == 0 && n.durable.page(sector) != nil {
 			return false

@@ -23,7 +23,7 @@ type node struct {
 	pages map[int64][]byte // by number, each of pageBytes
 }
 
-func (n *node) changed() bool {
+func (n *node) isChanged() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.whole != n.size || n.shown != n.size || len(n.pages) > 0

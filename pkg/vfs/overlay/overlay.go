@@ -47,7 +47,7 @@ func (f *FS) Changed() []string {
 			if _, err := f.below.Stat(name); errors.Is(err, fs.ErrNotExist) {
 				continue // made and removed here
 			}
-		} else if !n.changed() {
+		} else if !n.isChanged() {
 			continue
 		}
 		names = append(names, name)
