@@ -21,7 +21,7 @@ func CheckCursorFields(req ReadRequest, stream bool) error {
 	switch {
 	case req.GetCursor() == "":
 		if req.GetDone() != "" || req.GetWaitMs() != 0 || req.GetExclusive() {
-			return &InvalidError{"cursor", "done, wait_ms and exclusive need one"}
+			return &InvalidError{"cursor", "done, wait_ms and exclusive need a cursor"}
 		}
 	case req.GetOffset() != 0:
 		return &InvalidError{"offset", "the cursor says where to read; RewindCursor moves it"}

@@ -28,18 +28,18 @@ var ErrFetched = errors.New("malformed answer of a node")
 // FetchResponse encodes a node.v1.FetchResponse, in pieces. The records are not copied:
 // they are pieces of their own. If cluster is not empty, the response has what a backup
 // needs: the cluster's uuid, and the timestamps of the batches.
-func FetchResponse(batches []Batch, visible Position, lowest Offset, cluster string) [][]byte {
-	return fetchResponse(batches, visible, fetchLowest, uint64(lowest), cluster)
+func FetchResponse(batches []Batch, next Position, lowest Offset, cluster string) [][]byte {
+	return fetchResponse(batches, next, fetchLowest, uint64(lowest), cluster)
 }
 
 // TopicFetchResponse is FetchResponse for FetchTopic and FetchTopicStream, which return the topic's id in
 // place of its lowest offset.
-func TopicFetchResponse(batches []Batch, visible Position, topicID uint64, cluster string) [][]byte {
-	return fetchResponse(batches, visible, fetchTopicID, topicID, cluster)
+func TopicFetchResponse(batches []Batch, next Position, topicID uint64, cluster string) [][]byte {
+	return fetchResponse(batches, next, fetchTopicID, topicID, cluster)
 }
 
 // fetchResponse returns a response that has value in the given field.
-func fetchResponse(batches []Batch, visible Position, field protowire.Number, value uint64, cluster string) [][]byte {
+func fetchResponse(batches []Batch, next Position, field protowire.Number, value uint64, cluster string) [][]byte {
 	out := make([][]byte, 0, 2*len(batches)+1)
 	for _, b := range batches {
 		inner := protowire.AppendTag(nil, batchFirst, protowire.VarintType)
@@ -61,7 +61,7 @@ func fetchResponse(batches []Batch, visible Position, field protowire.Number, va
 		out = append(out, append(head, inner...), b.Records)
 	}
 	tail := protowire.AppendTag(nil, fetchVisible, protowire.VarintType)
-	tail = protowire.AppendVarint(tail, uint64(visible))
+	tail = protowire.AppendVarint(tail, uint64(next))
 	tail = protowire.AppendTag(tail, field, protowire.VarintType)
 	tail = protowire.AppendVarint(tail, value)
 	if cluster != "" {
@@ -105,23 +105,23 @@ func EachBatch(resp []byte, fn func(Batch) error) error {
 
 // Visible returns the position up to which the answering node shows the log, from a
 // FetchResponse that EachBatch accepted, or 0 if the response does not say.
-func Visible(resp []byte) (visible Position) {
+func Visible(resp []byte) (next Position) {
 	for len(resp) > 0 {
 		num, typ, n := protowire.ConsumeTag(resp)
 		if n < 0 {
-			return visible
+			return next
 		}
 		resp = resp[n:]
 		if num == fetchVisible && typ == protowire.VarintType {
 			v, _ := protowire.ConsumeVarint(resp)
-			visible = Position(v)
+			next = Position(v)
 		}
 		if n = protowire.ConsumeFieldValue(num, typ, resp); n < 0 {
-			return visible
+			return next
 		}
 		resp = resp[n:]
 	}
-	return visible
+	return next
 }
 
 // parseBatch accepts fields that nodes of later versions may add, groups among them, since

@@ -34,7 +34,7 @@ func (c Consumer) Compare(d Consumer) int {
 // Check returns an *InvalidError unless both names are valid.
 func (c Consumer) Check() error {
 	if most := MaxTopicName - len(DeadSuffix); c.Queue && len(c.Topic) > most {
-		return &InvalidError{"topic", fmt.Sprintf("the name of a topic with a queue has at most %d bytes, so that %q fits behind it", most, DeadSuffix)}
+		return &InvalidError{"topic", fmt.Sprintf("the name of a topic with a queue has at most %d bytes, so that the suffix %q fits", most, DeadSuffix)}
 	}
 	return cmp.Or(CheckTopic(c.Topic), checkName(c.Kind(), c.Name))
 }
