@@ -25,15 +25,15 @@ type cache struct {
 }
 
 // chunk holds the cached entries whose indexes differ in the low chunkBits only.
-type chunk [chunkEntries]cached
+type chunk [chunkEntries]cachedEntry
 
-type cached struct {
+type cachedEntry struct {
 	entry Entry
 	place int64 // of its frame
 }
 
 // get returns the entry at index. It is valid while the cache is not changed.
-func (c *cache) get(index uint64) (*cached, bool) {
+func (c *cache) get(index uint64) (*cachedEntry, bool) {
 	if index < c.first || index-c.first >= uint64(c.n) {
 		return nil, false
 	}
@@ -60,7 +60,7 @@ func (c *cache) push(e *Entry, place int64) {
 		}
 		c.spare = nil
 	}
-	(*at)[e.Index%chunkEntries] = cached{*e, place}
+	(*at)[e.Index%chunkEntries] = cachedEntry{*e, place}
 	c.n++
 	c.bytes += cost(e)
 	for c.bytes > c.limit {
@@ -89,7 +89,7 @@ func (c *cache) truncate(from uint64) {
 func (c *cache) drop(index uint64) {
 	it := &(*c.chunk(index))[index%chunkEntries]
 	c.bytes -= cost(&it.entry)
-	*it = cached{}
+	*it = cachedEntry{}
 }
 
 // release takes the chunk of index, which is empty, out of the ring.

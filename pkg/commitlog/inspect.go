@@ -193,18 +193,18 @@ func (n *Inspection) small(name, magic string, kind FindingKind) (f *[5]uint64, 
 	}
 	fields, ok := decodeSmall(b, magic)
 	switch {
-	case kind == FindEnd && allZeros(b):
+	case kind == FindEnd && isAllZeros(b):
 		return nil, true, nil
 	case !ok:
 		n.find(kind, name, 0, 0, "does not verify")
 		return nil, false, nil
-	case len(b) != smallBytes || !allZeros(b[52:]):
-		n.find(kind, name, 52, 0, "something stands where nothing is")
+	case len(b) != smallBytes || !isAllZeros(b[52:]):
+		n.find(kind, name, 52, 0, "bytes that must be zero are not zero")
 	}
 	return &fields, false, nil
 }
 
-func allZeros(b []byte) bool { return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) }
+func isAllZeros(b []byte) bool { return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) }
 
 // openSegments opens the segments that Open would open, checks their headers, and sets
 // their states.
@@ -260,8 +260,8 @@ func (n *Inspection) readHeader(s *segment) error {
 	if err := readFull(s.handle.file, b[:], 0); err != nil {
 		return fmt.Errorf("read segment %s: %w", s.path, err)
 	}
-	if !allZeros(b[52:]) {
-		n.find(FindSegment, s.name, 52, s.first, "something stands where nothing is")
+	if !isAllZeros(b[52:]) {
+		n.find(FindSegment, s.name, 52, s.first, "bytes that must be zero are not zero")
 	}
 	return nil
 }

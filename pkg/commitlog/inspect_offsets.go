@@ -24,7 +24,7 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 		}
 		h, ok := decodeOffsetHeader(b)
 		switch {
-		case !ok || !allZeros(b[offsetHeaderBytes:h.format.bytes()]):
+		case !ok || !isAllZeros(b[offsetHeaderBytes:h.format.bytes()]):
 			n.find(FindOffsets, o.File, 0, 0, "header does not verify")
 			return nil
 		case h.first != o.First:
@@ -63,7 +63,7 @@ func (n *Inspection) fileRecords(v *view, f *offsetFile, b []byte, each func(*Of
 		at := f.place(slot)
 		var r batch
 		switch rest := b[at:]; {
-		case len(rest) < size || !f.format.decode(rest, slot, &r) || !allZeros(rest[f.format.checked()+4:size]):
+		case len(rest) < size || !f.format.decode(rest, slot, &r) || !isAllZeros(rest[f.format.checked()+4:size]):
 			n.find(FindOffsets, f.name, at, 0, fmt.Sprintf("record of offset %d does not verify", v.next))
 			return false, nil
 		case r.FirstOffset != v.next || r.newest < max(f.newest, r.Timestamp) && !r.isFiller():

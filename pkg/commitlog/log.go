@@ -116,7 +116,7 @@ func newLog(o Options, m *metrics) *Log {
 	}
 	l.scrubber.log, l.repairs.log = l, l
 	l.offsets = &offsetIndex{
-		disk: d, logger: o.Logger, metrics: m, entries: l,
+		disk: d, logger: o.Logger, metrics: m, placeOf: l.placeOf, misplacement: l.misplacement,
 		perFile: o.OffsetBatches, onDamage: o.OnOffsetDamage, planted: o.Planted,
 	}
 	d.wake = l.offsets.diskFailed

@@ -156,7 +156,7 @@ func (l *Log) misplacement(b *batch) string {
 	case h.index != b.Index:
 		return fmt.Sprintf("it leads to entry %d, not %d", h.index, b.Index)
 	case uint64(b.Pos)+uint64(b.Len) > uint64(h.length):
-		return "it leads behind its entry's data"
+		return "it leads past the end of its entry's data"
 	}
 	return ""
 }

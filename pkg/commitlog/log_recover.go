@@ -98,7 +98,7 @@ func (l *Log) listSegments() (segments []string, err error) {
 		case strings.HasSuffix(name, segmentSuffix):
 			_, id, ok := parseSegmentName(name)
 			if !ok && l.options.AllowDamage {
-				l.logger.Warn("file ignored: it is no segment", "file", name)
+				l.logger.Warn("ignoring a file that is not a segment", "file", name)
 				continue // if it was one, its entries are missing
 			}
 			if !ok {

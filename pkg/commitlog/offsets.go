@@ -17,7 +17,7 @@ import (
 // offsetIndex finds records by offset: it knows which batch has which offsets, and
 // in which entry the batch is. The log tells it what the state machine applied
 // (publish), asks it where an offset is (find), and names the offset to go back to
-// (rewind). The index asks the log only where an entry is, by entryPlaces.
+// (rewind). The index asks the log only where an entry is, by placeOf and misplacement.
 //
 // Its files are derived from the entries and never trusted (I9). offsets_format.go
 // draws them.
@@ -30,10 +30,17 @@ type offsetIndex struct {
 	disk     *disk
 	logger   hclog.Logger
 	metrics  *metrics
-	entries  entryPlaces
 	perFile  int                // batches that a full file holds
 	onDamage func(OffsetDamage) // Options.OnOffsetDamage; may be nil
 	planted  planted.Storage
+
+	// The log supplies these two functions. Do not call them with a lock held that readers take.
+	//
+	// placeOf returns the place of the entry's frame in its segment.
+	placeOf func(index uint64) (int64, error)
+	// misplacement returns why the batch is not where its place says. It returns "" if the
+	// batch is there, or if the frame there is damaged itself.
+	misplacement func(b *batch) string
 
 	publishing sync.Mutex
 	current    *offsetFile // gets the next batch; nil: that batch creates it; guarded by publishing
@@ -56,17 +63,8 @@ type offsetIndex struct {
 	applied atomic.Uint64 // see lastApplied
 }
 
-// entryPlaces is what the offset index asks the log about entries. Neither method
-// may be called with a lock held that readers take.
-type entryPlaces interface {
-	// placeOf returns the place of the entry's frame in its segment.
-	placeOf(index uint64) (int64, error)
-	// misplacement returns why the batch is not where its place says, and "" if it
-	// is there or if the frame there is damaged itself.
-	misplacement(b *batch) string
-}
-
-// check returns the error of a call that can no longer be served, else nil.
+// check returns the error of a call that can no longer be served, else nil. It differs from
+// Log.check in the flag and the lock: the index has its own, and closes after the log.
 func (x *offsetIndex) check() error {
 	if err := x.disk.failure(); err != nil {
 		return err

@@ -48,7 +48,7 @@ func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
 		return &OffsetGapError{Want: v.next, Got: a.FirstOffset}
 	}
 	b := batch{Applied: *a}
-	if b.place, err = x.entries.placeOf(b.Index); err != nil {
+	if b.place, err = x.placeOf(b.Index); err != nil {
 		return fmt.Errorf("publish offset %d in entry %d: %w", b.FirstOffset, b.Index, err)
 	}
 	if n := len(v.recent); n > 0 {

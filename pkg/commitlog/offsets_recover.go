@@ -29,7 +29,7 @@ func (x *offsetIndex) recover(start startRecord) error {
 			// rewind that a crash interrupted.
 			rest = rest[1:]
 		default:
-			x.logger.Warn("dropping the offset index from here on", "file", name, "next", x.next)
+			x.logger.Warn("dropping the offset index from this file on", "file", name, "next", x.next)
 		}
 		for _, name := range rest {
 			if err := x.disk.remove(name); err != nil {

@@ -73,7 +73,7 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 			return nil
 		}
 		next = b.next()
-		if reason := x.entries.misplacement(&b); reason != "" {
+		if reason := x.misplacement(&b); reason != "" {
 			x.noteDamage(f, fmt.Sprintf("record %d: %s", n, reason))
 			return nil
 		}
@@ -120,7 +120,7 @@ func (x *offsetIndex) scrubCurrent(step func(int64) error) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read %s: %w", f.path, err)
 	}
-	x.logger.Error("offset file is damaged and written again", "file", f.path)
+	x.logger.Error("offset file is damaged; writing it again", "file", f.path)
 	if n, err := f.handle.file.WriteAt(want, 0); err != nil || n < len(want) {
 		return x.disk.fail("write", f.path, shortWrite(err))
 	}

@@ -113,7 +113,7 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 	if d.Pinned {
 		e := &part[0]
 		if e.Term != d.header.term || len(e.Data) != int(d.header.length) || crc(e.Data) != d.header.payloadCRC {
-			return refuse("its header here names another payload")
+			return refuse("the entry does not match the frame header on this node")
 		}
 		return 1, r.writePayload(d, e)
 	}
@@ -123,11 +123,11 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 			n++
 		}
 		if part = part[:n]; n == 0 {
-			return 0, &ProofError{Damage: d.Damage, Unproven: true, Reason: "nothing shows that they are the same"}
+			return 0, &ProofError{Damage: d.Damage, Unproven: true, Reason: "nothing proves that they equal the damaged entries"}
 		}
 	}
 	if d.seg != nil && d.seg.headless && d.First == d.seg.first && !known {
-		return refuse("what is before it is to be repaired first")
+		return refuse("the damage before it must be repaired first")
 	}
 	if err := r.writeFrames(d, part, before); err != nil {
 		return 0, err
@@ -236,7 +236,7 @@ func (r *repairer) restoreHeader(s *segment) error {
 	if !slices.Contains(l.segments, s) {
 		return nil
 	}
-	l.logger.Error("segment header is damaged and written again", "segment", s.name)
+	l.logger.Error("segment header is damaged; writing it again", "segment", s.name)
 	if err := r.writeHeader(s, s.prevTerm); err != nil {
 		return err
 	}
@@ -263,7 +263,7 @@ func (r *repairer) restoreStart() error {
 		if state == startGood && record == l.start {
 			continue
 		}
-		l.logger.Error("start record is damaged and written again", "file", name)
+		l.logger.Error("start record is damaged; writing it again", "file", name)
 		if err := l.starts.writeFile(name, l.start); err != nil {
 			return err
 		}

@@ -44,7 +44,7 @@ func renameSegments(d *disk) error {
 		from := name
 		if !strings.HasSuffix(name, lostSuffix) {
 			from += lostSuffix
-			d.logger.Warn("segment goes by a wrong name", "file", name, "is", is)
+			d.logger.Warn("segment file has a wrong name", "file", name, "is", is)
 			if err := d.rename(name, from); err != nil {
 				return err
 			}

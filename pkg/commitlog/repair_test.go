@@ -205,7 +205,7 @@ func TestRepairNeedsAProof(t *testing.T) {
 		require.Equal(t, d.First, d.Last)
 		es := m.slice(d.First, d.Last)
 		require.Equal(t, es[0].Term, d.Term)
-		refused(t, l, other(es, 0, func(e *commitlog.Entry) { e.Data = append([]byte("x"), e.Data[1:]...) }), 99, "another payload", false)
+		refused(t, l, other(es, 0, func(e *commitlog.Entry) { e.Data = append([]byte("x"), e.Data[1:]...) }), 99, "does not match the frame header", false)
 		refused(t, l, other(es, 0, func(e *commitlog.Entry) { e.Term++ }), 99, "term", false)
 		n, err := l.Repair(es, 0) // the local header is proof enough
 		require.NoError(t, err)
@@ -218,12 +218,12 @@ func TestRepairNeedsAProof(t *testing.T) {
 		require.Equal(t, commitlog.Anchor{Index: d.First - 1, Term: m.slice(d.First-1, d.First-1)[0].Term, Known: true}, d.Before)
 		require.Equal(t, commitlog.Anchor{Index: d.Last + 1, Term: m.slice(d.Last+1, d.Last+1)[0].Term, Known: true}, d.After)
 		es := m.slice(d.First-1, d.Last+1)
-		refused(t, l, es[1:2], d.First-1, "nothing shows", true)
+		refused(t, l, es[1:2], d.First-1, "nothing proves", true)
 		refused(t, l, other(es, 2, func(e *commitlog.Entry) { e.Term++ }), 99, "there and", false)
 		refused(t, l, other(es, 0, func(e *commitlog.Entry) { e.Term-- }), 99, "there and", false)
 		refused(t, l, other(es[1:2], 0, func(e *commitlog.Entry) { e.Term = d.Before.Term - 1 }), 99, "below its predecessor", false)
 		refused(t, l, other(es[1:2], 0, func(e *commitlog.Entry) { e.Term = d.After.Term + 1 }), 99, "above", false)
-		refused(t, l, other(es[1:], 0, func(e *commitlog.Entry) { e.Data = make([]byte, 200) }), 99, "where there are", false)
+		refused(t, l, other(es[1:], 0, func(e *commitlog.Entry) { e.Data = make([]byte, 200) }), 99, "but the damaged range has", false)
 		var gap *commitlog.GapError
 		_, err := l.Repair([]commitlog.Entry{es[0], es[2]}, 99)
 		require.ErrorAs(t, err, &gap)

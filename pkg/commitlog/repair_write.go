@@ -46,7 +46,7 @@ func (r *repairer) writeFrames(d *damage, part []Entry, before uint64) error {
 		// There is room for exactly the frames that were there.
 		left := int64(d.Last-min(d.Last, last.Index)) * frameHeaderBytes
 		if whole && end != d.end || !whole && end+left > d.end {
-			return &ProofError{Damage: d.Damage, Reason: fmt.Sprintf("they take %d bytes where there are %d", need, d.end-d.Place)}
+			return &ProofError{Damage: d.Damage, Reason: fmt.Sprintf("they need %d bytes, but the damaged range has %d", need, d.end-d.Place)}
 		}
 	}
 	if s.headless && d.First == s.first {

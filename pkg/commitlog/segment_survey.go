@@ -2,8 +2,8 @@ package commitlog
 
 import "fmt"
 
-// surveyed is what a survey of one segment found.
-type surveyed struct {
+// surveyResult is what a survey of one segment found.
+type surveyResult struct {
 	damage []*damage
 	last   tail   // of the last frame whose header verifies
 	next   point  // behind it
@@ -16,12 +16,12 @@ type surveyed struct {
 // continues after damage. Damage after the last good frame is not in the list, because the file does not show
 // which entries it affects. survey calls pace, unless it is nil, with the size of each read beforehand. An
 // error of pace ends the survey.
-func (s *segment) survey(limit uint64, end int64, pace func(bytes int64) error) (v surveyed, err error) {
+func (s *segment) survey(limit uint64, end int64, pace func(bytes int64) error) (v surveyResult, err error) {
 	w := newWindow(s, end)
 	defer w.free()
 	w.pace = pace
 	prevTerm, known := s.termBefore()
-	v = surveyed{last: tail{s.prevIndex, prevTerm}, next: point{s.first, segmentHeaderBytes}, headed: known}
+	v = surveyResult{last: tail{s.prevIndex, prevTerm}, next: point{s.first, segmentHeaderBytes}, headed: known}
 	add := func(d *damage) {
 		d.seg, d.Path, d.Place = s, s.path, v.next.place
 		d.Before = Anchor{Index: v.last.index, Term: v.last.term, Known: known}
@@ -34,7 +34,7 @@ func (s *segment) survey(limit uint64, end int64, pace func(bytes int64) error) 
 		}
 		if !ok || h.index != v.next.index || h.term < v.last.term {
 			if ok {
-				v.tail = fmt.Sprintf("frame of entry %d, term %d behind entry %d, term %d", h.index, h.term, v.last.index, v.last.term)
+				v.tail = fmt.Sprintf("frame of entry %d, term %d follows entry %d, term %d", h.index, h.term, v.last.index, v.last.term)
 			} else if v.tail, err = w.tailDamage(v.next.place); err != nil || v.tail == "" {
 				return v, err
 			}
@@ -100,7 +100,7 @@ func (s *segment) surveyStored(next *segment, last tail, pace func(bytes int64) 
 
 // rest returns the damage from the last good frame of v on, up to the entry last,
 // whose frame ends at the place end (0: unknown).
-func (v *surveyed) rest(s *segment, last uint64, after Anchor, end int64) *damage {
+func (v *surveyResult) rest(s *segment, last uint64, after Anchor, end int64) *damage {
 	reason := v.tail
 	clean := reason == ""
 	if clean {

@@ -125,7 +125,7 @@ func (f startFiles) ignoreFull(err error) error {
 	if !errors.As(err, &full) {
 		return err
 	}
-	f.disk.logger.Warn("the start record is there once only: the disk is full", "err", full.Err)
+	f.disk.logger.Warn("the start record has no second copy: the disk is full", "err", full.Err)
 	return nil
 }
 
