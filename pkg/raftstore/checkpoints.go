@@ -228,12 +228,12 @@ func (c *checkpoints) newest() *checkpoint {
 	return nil
 }
 
-// covered returns the newest checkpoint whose records are all below visible, the end of the
+// covered returns the newest checkpoint whose records are all below next, the end of the
 // offset index. It returns nil if there is none.
-func (c *checkpoints) covered(visible uint64) *checkpoint {
+func (c *checkpoints) covered(next uint64) *checkpoint {
 	list, _ := c.snapshot()
 	for i := len(list) - 1; i >= 0; i-- {
-		if list[i].next <= visible {
+		if list[i].next <= next {
 			return list[i]
 		}
 	}

@@ -13,27 +13,27 @@ const coldBytes = 16 << 20
 // coldOverhead is the memory that an entry takes besides its data.
 const coldOverhead = 96
 
-// cold caches the entries that were last read from disk, for Raft's next call. Raft reads a
+// coldCache caches the entries that were last read from disk, for Raft's next call. Raft reads a
 // number of entries, but the transport sends a number of bytes, so Raft reads the rest again at
 // once. Without the cache, every entry for a slow follower would be read from disk four times.
 //
 // The cache holds only applied entries. They never change, so that nothing has to be removed when
 // the log is cut or emptied.
-type cold struct {
+type coldCache struct {
 	mu    sync.Mutex
 	by    map[uint64]commitlog.Entry // by index; guarded by mu
 	order []uint64                   // indexes, the oldest first; guarded by mu
 	bytes int64                      // ≤ coldBytes; guarded by mu
 }
 
-func (c *cold) get(index uint64) (commitlog.Entry, bool) {
+func (c *coldCache) get(index uint64) (commitlog.Entry, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e, ok := c.by[index]
 	return e, ok
 }
 
-func (c *cold) put(e commitlog.Entry) {
+func (c *coldCache) put(e commitlog.Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.by[e.Index]; ok {

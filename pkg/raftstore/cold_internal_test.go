@@ -11,7 +11,7 @@ import (
 )
 
 func TestColdEntriesAreBoundedByBytes(t *testing.T) {
-	var c cold
+	var c coldCache
 	const each = 1 << 20
 	for i := range uint64(64) {
 		c.put(commitlog.Entry{Index: i + 1, Data: make([]byte, each)})

@@ -194,10 +194,10 @@ func (n *Inspection) checkStart(found func(commitlog.Finding)) {
 	}
 	switch {
 	case len(there) == 0:
-		find(fmt.Sprintf("there is none at entry %d, which the log starts after: no other node can be brought up from this one", start.Index))
+		find(fmt.Sprintf("the log starts after entry %d, but that entry has no checkpoint: no other node can be brought up from this one", start.Index))
 		return
 	case len(there) == 1:
-		find(fmt.Sprintf("the one at entry %d, which the log starts after, is there once and not twice", start.Index))
+		find(fmt.Sprintf("the log starts after entry %d, and the checkpoint of that entry has no second copy", start.Index))
 	}
 	for _, c := range there {
 		if c.Damage == "" && (c.Term != start.Term || c.Next != start.Offset) {

@@ -140,7 +140,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	entries := make([]commitlog.Entry, len(logs))
 	for i, l := range logs {
 		if len(l.Extensions) != 0 {
-			s.Fail(fmt.Errorf("store entry %d: it has extensions, which nothing here writes", l.Index))
+			s.Fail(fmt.Errorf("store entry %d: it has extensions, which logd never writes", l.Index))
 		}
 		entries[i] = commitlog.Entry{Index: l.Index, Term: l.Term, Type: uint8(l.Type), Data: l.Data}
 		if !l.AppendedAt.IsZero() {

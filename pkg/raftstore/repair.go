@@ -113,7 +113,7 @@ func (s *Store) RepairStable(term uint64) error {
 		return nil
 	}
 	if least := max(s.stable.floor(), s.lastTerm()); term <= least {
-		return fmt.Errorf("repair %s: term %d is not above %d, which it has seen", s.stable.path, term, least)
+		return fmt.Errorf("repair %s: term %d is not above term %d, which this node has seen", s.stable.path, term, least)
 	}
 	if err := s.stable.replace(s.fs, term); err != nil {
 		if !IsFull(err) {
@@ -137,11 +137,11 @@ func (s *Store) PutCheckpoint(in Installed) error {
 	start := s.log.Start()
 	if in.Index < start.Index || in.Index > s.log.Last() || in.Next < start.Offset ||
 		in.Index == start.Index && (in.Term != start.Term || in.Next != start.Offset) {
-		return fmt.Errorf("checkpoint at entry %d, offset %d is not one of a log of entries %d to %d from offset %d on",
+		return fmt.Errorf("the checkpoint at entry %d, offset %d does not fit this log, which has entries %d to %d and starts at offset %d",
 			in.Index, in.Next, start.Index+1, s.log.Last(), start.Offset)
 	}
 	if e, err := s.log.Entry(in.Index); err == nil && e.Term != in.Term {
-		return fmt.Errorf("checkpoint at entry %d has term %d, the log %d", in.Index, in.Term, e.Term)
+		return fmt.Errorf("checkpoint at entry %d has term %d, but the log has term %d there", in.Index, in.Term, e.Term)
 	}
 	h := &checkpoint{index: in.Index, term: in.Term, next: in.Next, bytes: in.Bytes, configIndex: in.ConfigIndex}
 	err := c.put(h, raft.EncodeConfiguration(in.Config), in.State)

@@ -57,18 +57,18 @@ type stable struct {
 	vals map[string][]byte // the values in the newest valid slot
 	bad  error             // set if the newest slot cannot be known
 
-	shown atomic.Pointer[shown] // a copy for readers that must not wait for the disk
+	shown atomic.Pointer[stableView] // a copy for readers that must not wait for the disk
 }
 
-// shown is the part of stable that can be read without mu.
-type shown struct {
+// stableView is the part of stable that can be read without mu.
+type stableView struct {
 	term uint64
 	bad  error
 }
 
 // show updates shown after a change of vals or bad. The caller holds mu.
 func (s *stable) show() {
-	sh := &shown{bad: s.bad}
+	sh := &stableView{bad: s.bad}
 	if v := s.vals[keyCurrentTerm]; len(v) == 8 {
 		sh.term = binary.BigEndian.Uint64(v)
 	}

@@ -93,7 +93,7 @@ type Store struct {
 	gate   sync.RWMutex
 	closed bool
 
-	cold cold                 // entries read from disk last
+	cold coldCache            // entries read from disk last
 	read func()               // called when an entry has been read from disk; only for tests, otherwise nil
 	noop atomic.Pointer[Mark] // the newest no-op that Raft has stored
 	full atomic.Uint64        // calls of Raft that failed because of a full disk
@@ -286,7 +286,7 @@ func (s *Store) failed(err error) {
 	if s.dead.CompareAndSwap(false, true) {
 		var committed *commitlog.CommittedError
 		if errors.As(err, &committed) {
-			s.logger.Error("the leader has other entries where this node has committed ones", "err", err)
+			s.logger.Error("the leader's entries differ from entries that this node has committed", "err", err)
 		} else {
 			s.logger.Error("fatal storage fault", "err", err)
 		}
