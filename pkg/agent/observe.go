@@ -147,7 +147,7 @@ func (o *observer) lookAtStats(st replica.Stats, slow uint64) {
 		o.events.Addf("disk", events.Info, o.id, "the disk is above its reserve again: %s are free", adminpage.Bytes(st.DiskFree))
 	}
 	if st.Lowest > was.Lowest {
-		o.events.Add(events.Event{Kind: "retention", Node: o.id, Count: st.Lowest - was.Lowest,
+		o.events.Add(events.Event{Kind: "retention", Node: o.id, Count: uint64(st.Lowest - was.Lowest),
 			Text: fmt.Sprintf("retention removed %d records; the log begins at %s %d", st.Lowest-was.Lowest, numbering(o.hasTopics), st.Lowest)})
 	}
 	if slow > o.slow {

@@ -82,7 +82,7 @@ func (a *Agent) status() Status {
 	}
 	s := Status{
 		ID: a.id, Version: a.deps.Version, ClusterID: v.ClusterID, State: string(v.State), Term: v.Term, LeaderID: v.LeaderID, Unreached: v.Unreached,
-		Reasons: append([]string{}, a.NotReady()...), Position: st.Visible, Topics: a.topicsStatus(), LogBytes: st.LogBytes,
+		Reasons: append([]string{}, a.NotReady()...), Position: uint64(st.Visible), Topics: a.topicsStatus(), LogBytes: st.LogBytes,
 		Damaged: st.Damaged, Repairs: a.replica.WaitsFor(), Scrubbed: st.Scrub.Bytes, Scrubs: st.Scrub.Passes,
 		DiskFree: st.DiskFree, DiskLow: st.DiskLow, Addrs: a.addrs, Member: a.member(), Members: []Member{},
 	}

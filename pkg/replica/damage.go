@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/repair"
 )
 
@@ -60,7 +61,7 @@ func (r *Replica) begin() error {
 		if !ok {
 			return nil
 		}
-		return repair.ExtendOffsets(r.store, newest.Next, r.logger)
+		return repair.ExtendOffsets(r.store, record.Position(newest.Next), r.logger)
 	}); {
 	case errors.As(err, &damaged):
 		return nil // the repair comes first
@@ -121,7 +122,7 @@ func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interru
 		ctx, cancel := context.WithTimeout(ctx, max(5*n.cfg.Heartbeat, time.Second))
 		err := n.Transfer(ctx, "")
 		cancel()
-		n.logger.Info("damaged while leading; leadership is handed on first", "node", n.cfg.ID, "err", err)
+		n.logger.Info("this node found damage while it leads; it transfers leadership first", "node", n.cfg.ID, "err", err)
 	}
 	applied := e.fsm.applied.Load()
 	n.interrupted = n.interrupted || interrupted

@@ -63,7 +63,7 @@ func (r *Replica) startEngine() (err error) {
 	}
 	e.reads = newReads(e.readRound, !r.rules.fresh)
 	e.enabling = rounds.New(e.enable)
-	e.voters.requests = make(chan passedOn, 1)
+	e.voters.requests = make(chan relayedTransfer, 1)
 	e.detector = e.newDetector()
 	snaps := r.store.Snapshots()
 	log := r.store.Log()
@@ -140,7 +140,7 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 		opt.CandidacyDelayed = func() bool { return r.candidacy.isDelayed(time.Now()) }
 	}
 	if r.rules.recalls {
-		opt.Votes, opt.Term, opt.VoterIDs, opt.Leaderless = r.votes, r.store.Term, e.voterIDs, e.leaderless
+		opt.Votes, opt.Term, opt.VoterIDs, opt.Leaderless = r.votes, r.store.Term, e.voterIDs, e.isLeaderless
 	}
 	if r.rules.push {
 		opt.Commit, opt.Fresh = func() uint64 { return e.raft.CommitIndex() }, r.cfg.Heartbeat/10
@@ -210,7 +210,7 @@ func (r *Replica) stopEngine() {
 }
 
 // moved runs on Raft's goroutine after every batch of applied entries.
-func (e *engine) moved(d due) {
+func (e *engine) moved(d dueWork) {
 	e.reads.advance()
 	if e.r.engine.Load() == e && e.raft.State() == raft.Leader {
 		e.trans.Committed(d.news)

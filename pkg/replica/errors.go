@@ -37,11 +37,11 @@ var (
 	ErrHasState = errors.New("node already has raft state")
 
 	// ErrNoOtherVoter answers Transfer on the only voter of its cluster.
-	ErrNoOtherVoter = errors.New("no other voter: nobody could lead in this node's place")
+	ErrNoOtherVoter = errors.New("no other voter can take over leadership from this node")
 
 	// ErrRaftStopped ends Run when Raft stopped by itself: this node was removed
 	// from the configuration.
-	ErrRaftStopped = errors.New("raft stopped: this node was removed from the cluster; with its data_dir removed, too, it joins as a new node")
+	ErrRaftStopped = errors.New("raft stopped: this node was removed from the cluster; remove its data_dir, and it joins as a new node")
 )
 
 // NotLeaderError reports that this node does not lead, so that nothing was
@@ -74,17 +74,17 @@ func (e *DiskLowError) Error() string {
 	}
 	msg += ": free space in data_dir there, or keep less (retention, log.reserve)"
 	if e.Holder != "" {
-		msg += fmt.Sprintf("; topic %q holds most", e.Holder)
+		msg += fmt.Sprintf("; topic %q holds most of the space", e.Holder)
 	}
 	return msg
 }
 
 // BehindError reports that this node's log is not readable up to the asked
-// position yet. Visible is the next offset it will show.
+// position yet. Visible is the position that its next record gets.
 type BehindError struct{ Visible record.Position }
 
 func (e *BehindError) Error() string {
-	return fmt.Sprintf("behind the asked position; visible offset is %d", e.Visible)
+	return fmt.Sprintf("this node is behind the requested position; its next position is %d", e.Visible)
 }
 
 // PositionUnknownError is a leader's answer to a position beyond every record of this cluster. Waiting for
@@ -92,7 +92,7 @@ func (e *BehindError) Error() string {
 type PositionUnknownError struct{ Visible record.Position }
 
 func (e *PositionUnknownError) Error() string {
-	return fmt.Sprintf("position lies beyond the log; visible offset is %d", e.Visible)
+	return fmt.Sprintf("the requested position lies beyond the log; the next position is %d", e.Visible)
 }
 
 // NameTakenError refuses a new node whose certificate name already has another

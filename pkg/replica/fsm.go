@@ -24,10 +24,10 @@ import (
 type fsm struct {
 	log     *commitlog.Log
 	topics  *catalog.Catalog
-	cluster string      // the uuid this node is bound to
-	settled func() bool // reports whether the node has caught up, so that applied entries are its own cluster's; nil: never
-	fail    func(error) // does not return
-	moved   func(due)   // called after every batch; must not block
+	cluster string        // the uuid this node is bound to
+	settled func() bool   // reports whether the node has caught up, so that applied entries are its own cluster's; nil: never
+	fail    func(error)   // does not return
+	moved   func(dueWork) // called after every batch; must not block
 
 	checkpointEntries, checkpointBytes uint64
 
@@ -48,8 +48,8 @@ type progress struct {
 	next         record.Position
 }
 
-// due lists the work that a batch of entries made necessary.
-type due struct {
+// dueWork lists the work that a batch of entries made necessary.
+type dueWork struct {
 	checkpoint bool
 	retain     bool
 	config     bool
@@ -71,7 +71,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	answers := make([]any, len(logs))
-	var d due
+	var d dueWork
 	var update catalog.Update
 	f.made.Accepted = f.made.Accepted[:0]
 	lowest := f.m.Lowest
@@ -132,7 +132,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		d.retain = true
 	}
 	f.applied.Store(f.m.Applied)
-	d.checkpoint = f.isCheckpointDue()
+	d.checkpoint = f.isCheckpointDueLocked()
 	f.moved(d)
 	if len(f.seen) > 0 && f.compared != nil {
 		f.compared(f.seen)
@@ -269,16 +269,16 @@ func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 // Release implements raft.FSMSnapshot.
 func (s *fsmSnapshot) Release() {}
 
-// checkpointDue reports whether the state machine is far enough ahead.
-func (f *fsm) checkpointDue() bool {
+// isCheckpointDue reports whether the state machine is far enough ahead.
+func (f *fsm) isCheckpointDue() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.isCheckpointDue()
+	return f.isCheckpointDueLocked()
 }
 
-// isCheckpointDue is checkpointDue with mu held. The start of the log can only move to a checkpoint, so
+// isCheckpointDueLocked is isCheckpointDue with mu held. The log can start only at a checkpoint, so
 // retention beyond the newest one makes another due.
-func (f *fsm) isCheckpointDue() bool {
+func (f *fsm) isCheckpointDueLocked() bool {
 	return f.m.Applied-f.ckpt.index >= f.checkpointEntries || f.m.Bytes-f.ckpt.bytes >= f.checkpointBytes ||
 		f.m.Lowest > f.ckpt.next
 }

@@ -28,7 +28,7 @@ func TestNothingIsAppliedAgain(t *testing.T) {
 			require.NoError(t, err)
 			defer log.Close()
 			f := &fsm{
-				log: log, topics: catalog.New(log), m: machine.New(), moved: func(due) {}, checkpointEntries: 1 << 30, checkpointBytes: 1 << 40,
+				log: log, topics: catalog.New(log), m: machine.New(), moved: func(dueWork) {}, checkpointEntries: 1 << 30, checkpointBytes: 1 << 40,
 				fail: func(err error) { t.Fatal(err) },
 			}
 			f.m.Plant(planted.Machine{ApplyAgain: off})

@@ -23,7 +23,7 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state [
 		rpc.Respond(resp, nil)
 		return
 	case req.Term > term:
-		rpc.Respond(nil, fmt.Errorf("term %d is not known here yet", req.Term))
+		rpc.Respond(nil, fmt.Errorf("this node does not know term %d yet", req.Term))
 		return
 	}
 	holds, below, err := e.r.store.Holds(req.LastLogIndex, req.LastLogTerm)

@@ -36,9 +36,9 @@ func (e *engine) learn() {
 		if !wait.Until(election.Patience, e.stop) {
 			return
 		}
-		if e.leaderless() {
+		if e.isLeaderless() {
 			marks := r.votes.Marks.All() // read before asking: a later answer then covers these marks, unless their entries are lost
-			if said, everyone := e.askVoters(); everyone && e.leaderless() {
+			if said, everyone := e.askVoters(); everyone && e.isLeaderless() {
 				r.votes.GiveUp(marks, said)
 			}
 		}
@@ -51,7 +51,7 @@ func (e *engine) learn() {
 func (e *engine) askAtStart() map[string]election.Answer {
 	began := time.Now()
 	said, _ := e.askVoters()
-	for first := true; e.r.votes.IsFromThePast() && e.leaderless() && time.Since(began) < election.LongPatience; first = false {
+	for first := true; e.r.votes.IsFromThePast() && e.isLeaderless() && time.Since(began) < election.LongPatience; first = false {
 		silent := slices.DeleteFunc(e.voterIDs(), func(id string) bool { _, ok := said[id]; return ok || id == e.r.cfg.ID })
 		if len(silent) == 0 || !wait.Until(firstAsk, e.trans.Context().Done()) {
 			break
@@ -77,7 +77,7 @@ func (e *engine) askVoters() (said map[string]election.Answer, everyone bool) {
 	return e.r.votes.Poll(ctx, e.voterIDs(), others, e.trans.Ask)
 }
 
-func (e *engine) leaderless() bool {
+func (e *engine) isLeaderless() bool {
 	_, leader := e.raft.LeaderWithID()
 	return leader == ""
 }

@@ -63,7 +63,7 @@ func (e *engine) maintenance() {
 		again = time.Now().Add(maintenanceRetry)
 		// A single failure may only mean that a configuration is committed but not applied yet.
 		if failures++; failures == 2 {
-			e.r.logger.Warn("no checkpoint taken, or the start of the log not moved", "err", err)
+			e.r.logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func (e *engine) maintenance() {
 // maintained takes a checkpoint if one is due, and moves the start of the log.
 func (e *engine) maintained() error {
 	var errs []error
-	if e.fsm.checkpointDue() {
+	if e.fsm.isCheckpointDue() {
 		errs = append(errs, e.checkpoint())
 	}
 	if lowest := e.fsm.lowest(); lowest > 0 {

@@ -26,13 +26,13 @@ type probe struct {
 	// sends sees the AppendEntries this node sends, before they are shortened.
 	sends func(*raft.AppendEntriesRequest)
 	// made sees each machine before its first entry, restored ones included.
-	made func(m *machine.Machine, visible uint64)
+	made func(m *machine.Machine, next uint64)
 	// applied follows each entry of the state machine, before its records can be
 	// read.
 	applied func(l *raft.Log, m *machine.Machine, outcomes []machine.Outcome, published []commitlog.Applied)
 
 	// ready is called when the node becomes ready, with the position below which its records are readable.
-	ready func(visible uint64)
+	ready func(next uint64)
 
 	commitTimeout time.Duration // Raft's; 0: as in production
 }

@@ -71,13 +71,13 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bo
 		// A leader that was deposed without knowing it must not call the position unknown. The check costs
 		// a heartbeat, but only on a path that fails anyway.
 		ctx, cancel := context.WithTimeout(ctx, max(bound, r.cfg.Heartbeat))
-		visible, err := r.ReadIndex(ctx)
+		next, err := r.ReadIndex(ctx)
 		cancel()
 		switch {
 		case position <= r.visible():
 			return nil
 		case err == nil:
-			return &PositionUnknownError{Visible: visible}
+			return &PositionUnknownError{Visible: next}
 		}
 	}
 	bounded, cancel := context.WithTimeout(ctx, bound)
@@ -115,7 +115,7 @@ func (r *Replica) SetLowest(ctx context.Context, off uint64) error {
 	if e == nil {
 		return ErrNotRunning
 	}
-	return e.result(future.Await(ctx, e.raft.Apply(entry.SetLowest(off), 0), e.done), "set lowest offset")
+	return e.result(future.Await(ctx, e.raft.Apply(entry.SetLowest(record.Position(off)), 0), e.done), "set lowest offset")
 }
 
 // result translates an error of Raft into one of this package.

@@ -221,7 +221,7 @@ func (r *Replica) PassTransfer(ctx context.Context, target string) (leader strin
 		}
 	})
 	ctx, cancel := context.WithTimeoutCause(ctx, passTimeout, &TransferError{
-		Err: fmt.Errorf("%s was asked over its own connection, and still leads; its log may say why", v.LeaderID),
+		Err: fmt.Errorf("%s got the request over a connection that it opened, but still leads; its log may say why", v.LeaderID),
 	})
 	defer cancel()
 	for {
@@ -240,7 +240,7 @@ func (r *Replica) PassTransfer(ctx context.Context, target string) (leader strin
 }
 
 // handOnFor hands leadership on because a follower asks for it.
-func (e *engine) handOnFor(req passedOn) {
+func (e *engine) handOnFor(req relayedTransfer) {
 	v := e.r.View()
 	voter := slices.ContainsFunc(v.Peers, func(p Peer) bool { return p.Voter && p.ID == req.by })
 	if !v.IsLeader || v.Term != req.Term || !voter {

@@ -69,7 +69,7 @@ func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err er
 		case !e.leads(term):
 			// The majority includes this node, so it must still lead.
 			return 0, e.notLeader()
-		case e.majority(e.reads.answers.Of()):
+		case e.hasMajority(e.reads.answers.Of()):
 			e.r.metrics.reads.Observe(float64(calls))
 			e.r.metrics.readSeconds.Observe(time.Since(began).Seconds())
 			return index, nil
@@ -112,8 +112,8 @@ func (e *engine) ledTerm(ctx context.Context) (uint64, error) {
 	}
 }
 
-// majority reports whether this node and the voters that answered are a majority.
-func (e *engine) majority(answered map[string]bool) bool {
+// hasMajority reports whether this node and the voters that answered are a majority.
+func (e *engine) hasMajority(answered map[string]bool) bool {
 	voters, have := 0, 0
 	for _, p := range e.peers() {
 		if !p.Voter {

@@ -98,7 +98,7 @@ func (e *engine) askEnd(ctx context.Context) (position record.Position, err erro
 			if err == nil {
 				return position, nil
 			}
-			e.r.logger.Debug("the leader did not say what is committed", "node", e.r.cfg.ID, "leader", leader, "err", err)
+			e.r.logger.Debug("the leader did not report its committed position", "node", e.r.cfg.ID, "leader", leader, "err", err)
 			again.Reset(pause)
 			pause = min(2*pause, lastAsk)
 		}

@@ -58,7 +58,7 @@ type Replica struct {
 	transfers atomic.Int32 // Transfers under way
 
 	clocks   retention.Clocks // of the other nodes
-	keep     keep             // the current retention limits
+	keep     retainSetting    // the current retention limits
 	limits   atomic.Pointer[TopicLimits]
 	retained *retentionMetrics
 
@@ -341,7 +341,7 @@ func (r *Replica) restart() error {
 	if r.engine.Load() == nil {
 		return nil
 	}
-	r.logger.Warn("a change of the configuration was refused: the disk is full; raft is started again", "node", r.cfg.ID)
+	r.logger.Warn("a change of the configuration was refused: the disk is full; this node restarts raft", "node", r.cfg.ID)
 	r.stopEngine()
 	r.repair.Wake() // if Raft cannot be started, the repair has to know
 	return r.begin()

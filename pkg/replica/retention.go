@@ -45,7 +45,7 @@ func (l Loss) Records() uint64 { return l.To - l.From }
 // low. With topics, From and To are positions, and the figures include records of topics with an age of
 // their own, although those stay.
 func (r *Replica) Loss(to Retain) (Loss, error) {
-	log, now := floored{r.store.Log(), r.topics.Floors()[0]}, r.cfg.Clock()
+	log, now := flooredLog{r.store.Log(), r.topics.Floors()[0]}, r.cfg.Clock()
 	is, _ := r.keep.get()
 	from, err := (&retention.Policy{Limits: is}).Decide(log, now, true)
 	if err != nil {
@@ -62,14 +62,14 @@ func (r *Replica) Loss(to Retain) (Loss, error) {
 	return l, err
 }
 
-// keep holds a Retain and signals its changes.
-type keep struct {
+// retainSetting holds a Retain and signals its changes.
+type retainSetting struct {
 	mu      sync.Mutex
 	is      Retain        // guarded by mu
 	changed chan struct{} // closed and replaced, under mu, whenever is changes
 }
 
-func (k *keep) set(to Retain) {
+func (k *retainSetting) set(to Retain) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.is = to
@@ -79,19 +79,19 @@ func (k *keep) set(to Retain) {
 	k.changed = make(chan struct{})
 }
 
-func (k *keep) get() (Retain, <-chan struct{}) {
+func (k *retainSetting) get() (Retain, <-chan struct{}) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.is, k.changed
 }
 
-// floored is the log as the topics of one age see it.
-type floored struct {
+// flooredLog is the log as the topics of one age see it.
+type flooredLog struct {
 	*commitlog.Log
 	floor record.Position
 }
 
-func (f floored) Lowest() uint64 { return max(uint64(f.floor), f.Log.Lowest()) }
+func (f flooredLog) Lowest() uint64 { return max(uint64(f.floor), f.Log.Lowest()) }
 
 // retain is the leader's part of retention: it replicates the floors of the topics and its topic limits.
 // maintenance then removes the data on each node.
@@ -154,7 +154,7 @@ func (e *engine) retain() {
 		bounded, cancel := context.WithTimeout(ctx, retainTimeout)
 		e.enforceLimits(bounded)
 		if lowest, ok := r.nextFloor(p, floors[0], now, clock); ok {
-			e.raise(bounded, entry.SetLowest(uint64(lowest)), "lowest", lowest, "was", floors[0])
+			e.raise(bounded, entry.SetLowest(lowest), "lowest", lowest, "was", floors[0])
 		}
 		if raised := r.agedFloors(byAge, floors, now, clock); raised != nil {
 			e.raise(bounded, entry.SetFloors(raised), "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
@@ -165,10 +165,10 @@ func (e *engine) retain() {
 
 // nextFloor returns the position to which p raises a floor, if it does.
 func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time.Time, clock bool) (record.Position, bool) {
-	log := floored{r.store.Log(), floor}
+	log := flooredLog{r.store.Log(), floor}
 	lowest, err := p.Decide(log, now, clock)
 	if err != nil {
-		r.logger.Warn("the age of records cannot be told", "node", r.cfg.ID, "err", err)
+		r.logger.Warn("retention cannot determine the age of records", "node", r.cfg.ID, "err", err)
 	}
 	return record.Position(lowest), lowest > log.Lowest()
 }
@@ -196,7 +196,7 @@ func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors m
 func (e *engine) raise(ctx context.Context, data []byte, fields ...any) {
 	logger := e.r.logger.With("node", e.r.cfg.ID)
 	if _, err := e.control(ctx, data, "raise floors"); err != nil {
-		logger.Debug("lowest offset not moved", "err", err)
+		logger.Debug("the leader could not move the lowest offset", "err", err)
 		return
 	}
 	e.r.retained.moves.Inc()

@@ -69,7 +69,7 @@ func (m *simModel) control(c entry.Control) {
 	if c.Limits != nil {
 		m.limits = *c.Limits
 	}
-	for _, f := range append(c.Floors, entry.Floor{Position: record.Position(c.Lowest)}) {
+	for _, f := range append(c.Floors, entry.Floor{Position: c.Lowest}) {
 		for _, t := range m.topics {
 			for t.age == f.Age && t.lowest < len(t.records) && t.records[t.lowest].position < f.Position {
 				t.lowest++

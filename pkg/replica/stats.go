@@ -1,6 +1,10 @@
 package replica
 
-import "time"
+import (
+	"time"
+
+	"github.com/logd-io/logd/pkg/record"
+)
 
 // Stats returns figures of Raft and the log. It waits for neither.
 func (r *Replica) Stats() Stats {
@@ -12,7 +16,7 @@ func (r *Replica) Stats() Stats {
 		State: v.State, Term: v.Term, LeaderID: v.LeaderID, Ready: v.Ready, Draining: v.Draining,
 		LastIndex: log.Last(), FirstIndex: log.First(), LastContact: -1,
 		DiskFree: free, DiskReserve: reserved, DiskLow: low,
-		Visible: log.Visible(), Lowest: log.Lowest(), LogBytes: ls.Bytes, Segments: ls.Segments,
+		Visible: record.Position(log.Visible()), Lowest: record.Position(log.Lowest()), LogBytes: ls.Bytes, Segments: ls.Segments,
 		Damaged: ls.Damaged, Scrub: ls.Scrub,
 	}
 	if start := log.Start(); s.LastIndex == start.Index {

@@ -196,7 +196,7 @@ func (e *engine) enforceLimits(ctx context.Context) {
 	r := e.r
 	if own := r.TopicLimits(); r.topics.IsEnabled() && r.topics.Limits() != own {
 		if _, err := e.control(ctx, entry.SetLimits(own), "set limits"); err != nil {
-			r.logger.Debug("limits of topics not set", "err", err) // the next round tries again
+			r.logger.Debug("the leader could not set the limits of topics", "err", err) // the next round tries again
 		}
 	}
 }

@@ -23,7 +23,7 @@ type voters struct {
 	m     map[string]voter // by id; guarded by mu
 	asked chan struct{}    // closed by the next answer; nil: no goroutine waits; guarded by mu
 
-	requests chan passedOn // capacity 1: transfers that followers ask for
+	requests chan relayedTransfer // capacity 1: transfers that followers ask for
 }
 
 type voter struct {
@@ -34,8 +34,8 @@ type voter struct {
 	request   uint64    // number of the last transfer it asked for
 }
 
-// passedOn is a request for a transfer with the node that made it.
-type passedOn struct {
+// relayedTransfer is a request for a transfer with the node that made it.
+type relayedTransfer struct {
 	by string
 	raftnet.TransferRequest
 }
@@ -60,7 +60,7 @@ func (v *voters) heard(id string, req *raft.AppendEntriesRequest, resp *raft.App
 		now.unreached = said.Unreached
 		if t := said.Transfer; t != nil && t.Number != was.request {
 			select {
-			case v.requests <- passedOn{id, *t}:
+			case v.requests <- relayedTransfer{id, *t}:
 				now.request = t.Number
 			default: // one is under way; the next answer asks again
 			}

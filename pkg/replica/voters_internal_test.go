@@ -54,7 +54,7 @@ func TestHowFarAPeerIsKnownToBe(t *testing.T) {
 
 // A leader takes note of what a follower says about its disk, its connections and transfers.
 func TestALeaderHearsItsFollowers(t *testing.T) {
-	v := voters{requests: make(chan passedOn, 1)}
+	v := voters{requests: make(chan relayedTransfer, 1)}
 	say := func(remarks string) {
 		resp := &raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: []byte("n1.00000001" + remarks)}, Success: true}
 		v.heard("n1.00000001", &raft.AppendEntriesRequest{}, resp, nil)
@@ -65,7 +65,7 @@ func TestALeaderHearsItsFollowers(t *testing.T) {
 	require.Equal(t, []string{"n2.00000002"}, v.of("n1.00000001").unreached)
 	say("\x00to:7:8:") // the request is repeated until it is answered
 	require.Len(t, v.requests, 1)
-	require.Equal(t, passedOn{by: "n1.00000001", TransferRequest: raftnet.TransferRequest{Term: 7, Number: 8}}, <-v.requests)
+	require.Equal(t, relayedTransfer{by: "n1.00000001", TransferRequest: raftnet.TransferRequest{Term: 7, Number: 8}}, <-v.requests)
 	say("")
 	require.False(t, v.anyLow.Load())
 	require.Empty(t, v.of("n1.00000001").unreached)

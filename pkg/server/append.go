@@ -101,7 +101,7 @@ func (s *Server) appendParts(ctx context.Context, by caller, parts []record.Part
 	return w, apierr.Invalid{Field: "parts", Why: "the cluster has not enabled topics: " + err.Error()}
 }
 
-func (s *Server) submitAppend(w write) (submitted, error) {
+func (s *Server) submitAppend(w write) (submission, error) {
 	b := &w.batch
 	t := s.traceAppend(w.traceparent, b.Count, len(b.Records)+partBytes(b.Parts))
 	p, err := s.submit(w, t)
@@ -111,11 +111,11 @@ func (s *Server) submitAppend(w write) (submitted, error) {
 			err = reused.AsInvalid()
 		}
 	}
-	return submitted{seq: b.FirstSeq, count: b.Count, pending: p, trace: t}, err
+	return submission{seq: b.FirstSeq, count: b.Count, pending: p, trace: t}, err
 }
 
 // appendResponse encodes a node.v1.AppendResponse.
-func (s *Server) appendResponse(b submitted, r replica.Result) (*frame, error) {
+func (s *Server) appendResponse(b submission, r replica.Result) (*frame, error) {
 	out := make([]byte, 0, 32+8*len(r.Parts))
 	out = appendNumber(out, 1, b.seq)
 	out = appendNumber(out, 2, uint64(r.FirstOffset))

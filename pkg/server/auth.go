@@ -122,7 +122,7 @@ func (s *Server) ours(ctx context.Context, by caller, method string) error {
 	}
 	now := time.Now().UnixNano()
 	if last := s.strayed.Load(); now-last >= int64(time.Minute) && s.strayed.CompareAndSwap(last, now) {
-		s.logger.Warn("calls for another cluster are refused; the proxy is to be restarted if its clients are to use this one",
+		s.logger.Warn("calls for another cluster are refused; restart the proxy if its clients should use this cluster",
 			"proxy", by.identity.Name, "method", method, "meant", meant[0], "cluster", is)
 	}
 	return apierr.Draining{}
@@ -147,17 +147,17 @@ func (s *Server) refused(by caller, method string, err error) error {
 	return apierr.PermissionDenied{Why: err.Error()}
 }
 
-// standing keeps checking the grant of an open stream.
-type standing struct {
+// grantWatch keeps checking the grant of an open stream.
+type grantWatch struct {
 	s  *Server
 	by caller
 }
 
 // changed returns a channel that is closed when the rules have changed since the last look.
-func (g *standing) changed() <-chan struct{} { return g.by.grant.Changed() }
+func (g *grantWatch) changed() <-chan struct{} { return g.by.grant.Changed() }
 
 // look renews the grant. It returns the refusal if the stream may not go on.
-func (g *standing) look() error {
+func (g *grantWatch) look() error {
 	grant, err := g.s.authz.Renew(g.by.grant)
 	if err != nil {
 		return g.s.refused(g.by, g.by.grant.Method(), err)
@@ -168,7 +168,7 @@ func (g *standing) look() error {
 
 // still refuses a read whose caller has lost the right while the read waited.
 func (s *Server) still(by caller) error {
-	leave := standing{s, by}
+	leave := grantWatch{s, by}
 	select {
 	case <-leave.changed():
 		return leave.look()

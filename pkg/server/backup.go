@@ -31,7 +31,7 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 			return nil, err
 		}
 	}
-	if err := s.reader.catchUp(ctx, waitOf(req.GetWaitMs())); err != nil {
+	if err := s.progress.catchUp(ctx, waitOf(req.GetWaitMs())); err != nil {
 		return nil, err
 	}
 	oldest := s.log.Lowest() // before the topics' lowest offsets, which lie at or above it
@@ -123,10 +123,10 @@ func (s *Server) FetchBackup(req *nodev1.FetchBackupRequest, stream nodev1.Node_
 	case cluster == "":
 		return apierr.Draining{} // it may be about to join one
 	case cluster != plan.GetClusterId():
-		return apierr.Failed{Why: fmt.Sprintf("the node is of cluster %s, and the backup of %.40q", cluster, plan.GetClusterId())}
+		return apierr.Failed{Why: fmt.Sprintf("the node belongs to cluster %s, but the backup belongs to %.40q", cluster, plan.GetClusterId())}
 	}
 	return s.tail(stream, func(ctx context.Context, snd *sender) error {
-		if _, err := s.reader.reach(ctx, record.Position(plan.GetEnd()), waitOf(req.GetWaitMs())); err != nil {
+		if _, err := s.progress.reach(ctx, record.Position(plan.GetEnd()), waitOf(req.GetWaitMs())); err != nil {
 			return err
 		}
 		b, err := s.openBackup(plan)
@@ -207,8 +207,8 @@ func (b *backupStream) readTopic(resp *nodev1.FetchBackupResponse, r *room) erro
 
 func (b *backupStream) readLog(resp *nodev1.FetchBackupResponse, r *room) error {
 	got, err := b.s.log.ReadInto(uint64(b.at), backupReadBytes, r.get)
-	if err != nil && b.s.reader.visible() < b.end {
-		return b.s.reader.behind() // the node replays its log after a repair
+	if err != nil && b.s.progress.nextPosition() < b.end {
+		return b.s.progress.behind() // the node replays its log after a repair
 	}
 	for _, g := range got[:min(len(got), backupBatches)] {
 		batch := record.Batch{First: record.Offset(g.TopicOffset), Position: record.Position(g.FirstOffset), Count: g.Count, Records: g.Records, Timestamp: g.Timestamp}

@@ -74,7 +74,7 @@ func TestBackupIsOneCutWithoutDeletedAndExpiredRecords(t *testing.T) {
 	require.ErrorAs(t, r.fetchBackup(plan).refusal(t), new(apierr.OutOfRange))
 	require.ErrorAs(t, r.fetchBackup(one).refusal(t), new(apierr.OutOfRange))
 	plan.ClusterId = "another"
-	require.ErrorContains(t, r.fetchBackup(plan).err, "the node is of cluster")
+	require.ErrorContains(t, r.fetchBackup(plan).err, "the node belongs to cluster")
 }
 
 func TestBackupNeedsTheRightOnEveryTopic(t *testing.T) {

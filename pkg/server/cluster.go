@@ -173,7 +173,7 @@ func (s *Server) peers(v replica.View) []*nodev1.Peer {
 func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
 	name := callerOf(ctx).identity.Name
 	if !idOf(req.GetId(), name) {
-		return nil, apierr.Invalid{Field: "id", Why: fmt.Sprintf("%q is no id of %s, the name in the certificate", req.GetId(), name)}
+		return nil, apierr.Invalid{Field: "id", Why: fmt.Sprintf("the id %q does not belong to %s, the name in the certificate", req.GetId(), name)}
 	}
 	s.joins.Lock()
 	defer s.joins.Unlock()
@@ -183,7 +183,7 @@ func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 	v := s.replica.View()
 	if got := req.GetClusterId(); got != "" && got != v.ClusterID {
 		return nil, apierr.Invalid{Field: "cluster_id", Why: fmt.Sprintf(
-			"%s belongs to cluster %s, this is %s: start it with another data_dir, or remove what it has and it joins as a new node", req.GetId(), got, v.ClusterID)}
+			"%s belongs to cluster %s, this is %s: start it with another data_dir, or empty its data_dir so that it joins as a new node", req.GetId(), got, v.ClusterID)}
 	}
 	for _, p := range v.Peers {
 		switch {
@@ -225,7 +225,7 @@ func idOf(id, name string) bool {
 // Promise binds this node to one cluster and first configuration.
 func (s *Server) Promise(ctx context.Context, req *nodev1.PromiseRequest) (*nodev1.PromiseResponse, error) {
 	if name := callerOf(ctx).identity.Name; !idOf(req.GetInitiator(), name) {
-		return nil, apierr.Invalid{Field: "initiator", Why: fmt.Sprintf("%q is no id of %s, the name in the certificate", req.GetInitiator(), name)}
+		return nil, apierr.Invalid{Field: "initiator", Why: fmt.Sprintf("the id %q does not belong to %s, the name in the certificate", req.GetInitiator(), name)}
 	}
 	if !slices.Contains(req.GetServers(), req.GetInitiator()) || !slices.Contains(req.GetServers(), s.cfg.NodeID) {
 		return nil, apierr.Invalid{Field: "servers", Why: "the list lacks the initiator or this node"}
@@ -251,7 +251,7 @@ func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 	return &nodev1.StatsResponse{
 		NodeId: s.cfg.NodeID, ClusterId: v.ClusterID, State: string(st.State), Term: st.Term, LeaderId: st.LeaderID,
 		LastIndex: st.LastIndex, LastTerm: st.LastTerm, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex,
-		LastContactMs: contact, Visible: st.Visible, Lowest: st.Lowest, Ready: v.Ready, Draining: v.Draining,
+		LastContactMs: contact, Visible: uint64(st.Visible), Lowest: uint64(st.Lowest), Ready: v.Ready, Draining: v.Draining,
 		LogBytes: uint64(max(st.LogBytes, 0)), Segments: uint32(st.Segments), Version: s.cfg.Version, Peers: s.peers(v),
 		DiskFreeBytes: st.DiskFree, DiskLow: st.DiskLow,
 		ClockUnixNano: s.cfg.Clock().UnixNano(), DamagedEntries: st.Damaged,
@@ -268,7 +268,7 @@ func (s *Server) TransferLeadership(ctx context.Context, req *nodev1.TransferLea
 	}
 	target := req.GetTargetId()
 	if target != "" && !slices.ContainsFunc(s.replica.View().Peers, func(p replica.Peer) bool { return p.ID == target && p.Voter }) {
-		return nil, apierr.Invalid{Field: "target_id", Why: fmt.Sprintf("%q is no voter", target)}
+		return nil, apierr.Invalid{Field: "target_id", Why: fmt.Sprintf("%q is not a voter", target)}
 	}
 	by := callerOf(ctx)
 	s.logger.Info("leadership transfer", "by", by.identity.Name, "to", target, "passed_on", follows != nil)

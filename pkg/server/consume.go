@@ -13,16 +13,16 @@ import (
 const consumeBytes = 256 << 10
 
 // logRead returns the read that a request asks for.
-func (s *Server) logRead(by caller, req *logv1.ConsumeRequest) reading {
+func (s *Server) logRead(by caller, req *logv1.ConsumeRequest) readCall {
 	q := s.readDefault(by)
 	q.offset, q.linear = record.Offset(req.GetOffset()), req.GetLinearizable()
 	return q
 }
 
 // topicRead returns the read that a request without a cursor asks for.
-func (s *Server) topicRead(by caller, req *logv1.TopicConsumeRequest) (reading, error) {
+func (s *Server) topicRead(by caller, req *logv1.TopicConsumeRequest) (readCall, error) {
 	if err := record.CheckCursorFields(req, false); err != nil {
-		return reading{}, err
+		return readCall{}, err
 	}
 	q, err := s.readTopic(by, req.GetTopic(), req.GetTopicId())
 	q.offset, q.linear = record.Offset(req.GetOffset()), req.GetLinearizable()
@@ -58,7 +58,7 @@ func (s *Server) consumeTopic(ctx context.Context, in *frame) (*frame, error) {
 	return out, q.explain(err)
 }
 
-func (s *Server) consumeOne(ctx context.Context, q *reading) (*frame, error) {
+func (s *Server) consumeOne(ctx context.Context, q *readCall) (*frame, error) {
 	by := q.by
 	if err := by.rates.MayRead(by.principal); err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func (s *Server) streamTopic(stream grpc.ServerStream) error {
 }
 
 // streamFrom sends the records from q.offset on, until the stream ends.
-func (s *Server) streamFrom(stream grpc.ServerStream, q reading) error {
+func (s *Server) streamFrom(stream grpc.ServerStream, q readCall) error {
 	return s.follow(stream, &q, 0, defaultWait, func(ctx context.Context, snd *sender) error {
 		return s.sendSome(ctx, snd, &q, consumeResponse)
 	})
@@ -123,7 +123,7 @@ type responder func(rec []byte, offset record.Offset) *frame
 
 // sendSome waits for the record at q.offset and for the caller's rate. It sends some of the records from
 // there on, and moves q.offset past them.
-func (s *Server) sendSome(ctx context.Context, snd *sender, q *reading, respond responder) error {
+func (s *Server) sendSome(ctx context.Context, snd *sender, q *readCall, respond responder) error {
 	if err := q.wait(ctx, q.offset); err != nil {
 		return err
 	}

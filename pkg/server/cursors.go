@@ -41,12 +41,12 @@ func (s *Server) consumeCursor(ctx context.Context, req *logv1.TopicConsumeReque
 	if err != nil {
 		return nil, err
 	}
-	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (polled, error) {
+	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollAnswer, error) {
 		step, err := s.replica.Consumers().Next(ctx, by.using(name), name, req.GetDone(), wait)
 		if !step.Found {
-			return polled{record.AppendDone(nil, &step.Done, step.Skipped), 0, step.Position}, err
+			return pollAnswer{record.AppendDone(nil, &step.Done, step.Skipped), 0, step.Position}, err
 		}
-		return polled{cursorResponse(step.Record, &step.Done, step.Skipped), len(step.Record), step.Position}, err
+		return pollAnswer{cursorResponse(step.Record, &step.Done, step.Skipped), len(step.Record), step.Position}, err
 	})
 }
 

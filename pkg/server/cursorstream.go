@@ -69,7 +69,7 @@ func (s *Server) streamCursor(stream grpc.ServerStream, req *logv1.TopicConsumeR
 		return err
 	}
 	return s.holding(stream, req, func(ctx context.Context, snd *sender, h *dispatch.Hold) (err error) {
-		q := reading{reader: s.reader, by: callerOf(ctx), name: h.At.Topic, id: h.Topic.ID, topic: h.Topic, offset: h.At.Offset}
+		q := readCall{nodeProgress: s.progress, by: callerOf(ctx), name: h.At.Topic, id: h.Topic.ID, topic: h.Topic, offset: h.At.Offset}
 		done := h.At
 		done.Offset -= record.Offset(h.Skipped)
 		respond := func(rec []byte, offset record.Offset) *frame {

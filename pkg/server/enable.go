@@ -65,7 +65,7 @@ func (s *Server) mayEnable(by caller, group []record.Part) error {
 // leads returns nil once a majority has confirmed that this node leads. The catalog then shows all that
 // the cluster has acknowledged before the call.
 func (s *Server) leads(ctx context.Context) error {
-	_, err := s.reader.confirm(ctx)
+	_, err := s.progress.confirm(ctx)
 	if errors.As(err, new(apierr.Behind)) {
 		return apierr.NotLeader{Term: s.replica.View().Term}
 	}

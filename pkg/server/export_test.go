@@ -9,9 +9,9 @@ func NewProduceStream() any { return newPipeline(produceWindow, produceBytes, ni
 
 // TakenAfterEnd counts the messages a stream submits after its end is queued.
 func TakenAfterEnd(messages int) (submissions int) {
-	p := newPipeline(messages, 1<<20, nil, stages{submit: func(write) (submitted, error) {
+	p := newPipeline(messages, 1<<20, nil, stages{submit: func(write) (submission, error) {
 		submissions++
-		return submitted{}, nil
+		return submission{}, nil
 	}})
 	p.end(io.EOF)
 	for range messages {

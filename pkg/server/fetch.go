@@ -28,21 +28,21 @@ func fetchBytes(asked uint32) int {
 	return int(min(asked, maxFetchBytes))
 }
 
-// fetching is the read of a FetchRequest.
-type fetching struct {
-	reading
+// fetchCall is the read of a FetchRequest.
+type fetchCall struct {
+	readCall
 	req     nodev1.FetchRequest
 	named   bool   // the request names the topic
 	cluster string // the cluster id, set for a backup
 }
 
 // parseFetch returns the read that a FetchRequest asks for.
-func (s *Server) parseFetch(by caller, in []byte, named bool) (f *fetching, err error) {
-	f = &fetching{named: named}
+func (s *Server) parseFetch(by caller, in []byte, named bool) (f *fetchCall, err error) {
+	f = &fetchCall{named: named}
 	if err := proto.Unmarshal(in, &f.req); err != nil {
 		return nil, malformed("", err)
 	}
-	f.reading, err = s.readForProxy(by, &f.req, named)
+	f.readCall, err = s.readForProxy(by, &f.req, named)
 	f.id, f.offset, f.linear = f.req.GetTopicId(), record.Offset(f.req.GetOffset()), f.req.GetLinearizable()
 	return f, err
 }
@@ -59,7 +59,7 @@ func (s *Server) fetch(named bool) frameHandler {
 	}
 }
 
-func (s *Server) fetchOnce(ctx context.Context, f *fetching) (*frame, error) {
+func (s *Server) fetchOnce(ctx context.Context, f *fetchCall) (*frame, error) {
 	if f.req.GetForBackup() {
 		return nil, apierr.Invalid{Field: "for_backup", Why: "is for a stream, not for a single read"}
 	}
@@ -80,7 +80,7 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetching) (*frame, error) {
 }
 
 // fetched returns a response with the batches from f.offset on, and moves f.offset past them.
-func (s *Server) fetched(f *fetching) (*frame, error) {
+func (s *Server) fetched(f *fetchCall) (*frame, error) {
 	var r room
 	batches, err := s.read(f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()), &r)
 	if err != nil {
@@ -93,20 +93,20 @@ func (s *Server) fetched(f *fetching) (*frame, error) {
 }
 
 // response encodes a FetchResponse in the caller's terms. Without batches it is a heartbeat.
-func (f *fetching) response(batches []record.Batch) [][]byte {
-	visible := record.Position(f.shown())
+func (f *fetchCall) response(batches []record.Batch) [][]byte {
+	next := record.Position(f.shown())
 	for i := range batches {
 		b := &batches[i]
 		if !f.positions {
 			b.Position = record.Position(b.First)
 		}
-		visible = max(visible, b.End())
+		next = max(next, b.End())
 	}
 	if f.named {
-		return record.TopicFetchResponse(batches, visible, f.topic.ID, f.cluster)
+		return record.TopicFetchResponse(batches, next, f.topic.ID, f.cluster)
 	}
 	lowest, _ := f.topics.Lowest(f.topic) // damage at the beginning does not stop a reader elsewhere
-	return record.FetchResponse(batches, visible, lowest, f.cluster)
+	return record.FetchResponse(batches, next, lowest, f.cluster)
 }
 
 // fetchStream returns the handler of Node.FetchStream or, if named, of Node.FetchTopicStream.
@@ -133,7 +133,7 @@ func (s *Server) fetchStream(named bool) streamHandler {
 			heartbeat = min(max(time.Duration(ms)*time.Millisecond, minHeartbeat), maxWait)
 		}
 		waits := !named // the first message tells the topic's id at once
-		return s.follow(stream, &f.reading, f.req.GetMinPosition(), waitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *sender) error {
+		return s.follow(stream, &f.readCall, f.req.GetMinPosition(), waitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *sender) error {
 			if waits {
 				if err := f.waitFor(ctx, f.offset, heartbeat); err != nil {
 					return err
@@ -147,7 +147,7 @@ func (s *Server) fetchStream(named bool) streamHandler {
 
 // sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate allows
 // none within the heartbeat interval.
-func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetching, heartbeat time.Duration) (err error) {
+func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, heartbeat time.Duration) (err error) {
 	may := f.offset < f.topic.Next
 	if may {
 		if may, err = f.by.rates.WaitRead(ctx, f.by.principal, heartbeat); err != nil {
@@ -166,7 +166,7 @@ func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetching, hear
 
 // follow runs a stream that reads a topic, for as long as the caller has the right on that topic. It
 // opens q within the bound, and then repeats step until that fails.
-func (s *Server) follow(stream grpc.ServerStream, q *reading, seen uint64, bound time.Duration, step func(context.Context, *sender) error) error {
+func (s *Server) follow(stream grpc.ServerStream, q *readCall, seen uint64, bound time.Duration, step func(context.Context, *sender) error) error {
 	if err := unaryOnly(q.linear); err != nil {
 		return err
 	}

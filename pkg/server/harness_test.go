@@ -253,7 +253,7 @@ func (n *node) Changes() <-chan struct{} {
 
 func (n *node) Stats() replica.Stats {
 	v := n.View()
-	return replica.Stats{State: v.State, Term: v.Term, LeaderID: v.LeaderID, Visible: n.Visible(), LastContact: -1}
+	return replica.Stats{State: v.State, Term: v.Term, LeaderID: v.LeaderID, Visible: record.Position(n.Visible()), LastContact: -1}
 }
 
 // Peers returns the peers of View, and those that the test has added but View does not show yet.

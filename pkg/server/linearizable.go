@@ -23,7 +23,7 @@ const (
 
 // errUnconfirmed ends a linearizable read that no majority has confirmed in time. It never reaches
 // a caller.
-var errUnconfirmed = errors.New("no majority has confirmed who leads in time")
+var errUnconfirmed = errors.New("no majority confirmed the leader in time")
 
 // linearTime returns a context that limits a linearizable read. It ends a little before the caller's
 // deadline, so that the caller gets a reason instead of a plain timeout.
@@ -42,7 +42,7 @@ type ReadPoint struct {
 }
 
 // confirm returns what this node shows after a majority has confirmed that it leads.
-func (r *reader) confirm(ctx context.Context) (ReadPoint, error) {
+func (r *nodeProgress) confirm(ctx context.Context) (ReadPoint, error) {
 	ctx, cancel := linearTime(ctx)
 	defer cancel()
 	position, err := r.replica.ReadIndex(ctx)
@@ -54,7 +54,7 @@ func (r *reader) confirm(ctx context.Context) (ReadPoint, error) {
 
 // catchUp waits until this node shows all that the cluster has acknowledged before the call. The
 // bound is for the wait after the leader's answer.
-func (r *reader) catchUp(ctx context.Context, bound time.Duration) error {
+func (r *nodeProgress) catchUp(ctx context.Context, bound time.Duration) error {
 	point, err := r.linearize(ctx)
 	if err != nil {
 		return err
@@ -72,7 +72,7 @@ func (r *reader) catchUp(ctx context.Context, bound time.Duration) error {
 
 // linearize returns the point that a read which begins now has to see. A follower
 // asks the leader; reads that come together share the question.
-func (r *reader) linearize(ctx context.Context) (point ReadPoint, err error) {
+func (r *nodeProgress) linearize(ctx context.Context) (point ReadPoint, err error) {
 	if r.replica.View().LeaderID == r.self {
 		return r.confirm(ctx)
 	}
@@ -92,7 +92,7 @@ func (r *reader) linearize(ctx context.Context) (point ReadPoint, err error) {
 
 // askLeader asks the leader once for its ReadPoint. If the leader cannot be reached, the caller gets BEHIND,
 // because all it can do is ask another node.
-func (r *reader) askLeader(ctx context.Context, _ int) (point ReadPoint, err error) {
+func (r *nodeProgress) askLeader(ctx context.Context, _ int) (point ReadPoint, err error) {
 	v := r.replica.View()
 	if v.LeaderID == "" || v.LeaderID == r.self || r.readIndex == nil {
 		return point, &replica.NotLeaderError{LeaderID: v.LeaderID, Term: v.Term}
@@ -108,13 +108,13 @@ func (r *reader) askLeader(ctx context.Context, _ int) (point ReadPoint, err err
 	case apierr.ReasonOf(err) == apierr.ReasonNotLeader:
 		return point, fmt.Errorf("ask %s: %w", v.LeaderID, err)
 	}
-	r.logger.Debug("the leader did not say what a linearizable read has to see", "leader", v.LeaderID, "err", err)
+	r.logger.Debug("the leader did not report the position for a linearizable read", "leader", v.LeaderID, "err", err)
 	return point, r.behind()
 }
 
 // ReadIndex runs on the leader, and returns to a follower the point that a read which begins now has to see.
 func (s *Server) ReadIndex(ctx context.Context, _ *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
-	point, err := s.reader.confirm(ctx)
+	point, err := s.progress.confirm(ctx)
 	if err != nil {
 		return nil, err
 	}

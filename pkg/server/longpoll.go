@@ -20,8 +20,8 @@ const (
 	maxAnswerTime = time.Second
 )
 
-// polled is the answer of a call that reads from a cursor or a queue.
-type polled struct {
+// pollAnswer is the answer of a call that reads from a cursor or a queue.
+type pollAnswer struct {
 	response []byte
 	read     int // bytes of its records
 	position record.Position
@@ -29,7 +29,7 @@ type polled struct {
 
 // longPoll runs a unary read that may wait for waitMs, under the caller's read rate. The context of read ends
 // when the server stops or the caller loses its right.
-func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read func(context.Context, time.Duration) (polled, error)) (*frame, error) {
+func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read func(context.Context, time.Duration) (pollAnswer, error)) (*frame, error) {
 	if err := by.rates.MayRead(by.principal); err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func (s *Server) longestWait(ctx context.Context, by caller) time.Duration {
 // interruption blocks until the server stops or the caller loses its right, and returns the refusal. It returns
 // nil if ctx ends first.
 func (s *Server) interruption(ctx context.Context, by caller) error {
-	right := standing{s, by}
+	right := grantWatch{s, by}
 	for {
 		select {
 		case <-ctx.Done():

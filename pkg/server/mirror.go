@@ -106,7 +106,7 @@ func (m *mirrorServer) ChangeCopies(ctx context.Context, req *nodev1.MirrorChang
 func (m *mirrorServer) decode(req *nodev1.MirrorChangeRequest, first, last entry.MirrorOp) (*entry.MirrorChange, error) {
 	c, err := entry.DecodeControl(req.GetChange())
 	if err != nil || c.Mirror == nil || c.Mirror.Op < first || c.Mirror.Op > last {
-		return nil, apierr.Invalid{Field: "change", Why: "this method of this version does not know it"}
+		return nil, apierr.Invalid{Field: "change", Why: "this method does not accept that change in this version of logd"}
 	}
 	return c.Mirror, m.checkCluster(req.GetClusterId())
 }
@@ -122,7 +122,7 @@ func (m *mirrorServer) change(ctx context.Context, c *entry.MirrorChange) (*node
 // checkCluster refuses a request that is meant for another cluster.
 func (m *mirrorServer) checkCluster(meant string) error {
 	if is := m.s.view().ClusterID; is != meant {
-		return apierr.Failed{Why: fmt.Sprintf("the node is of cluster %q, and the request for %.40q", is, meant)}
+		return apierr.Failed{Why: fmt.Sprintf("the node belongs to cluster %q, but the request is for %.40q", is, meant)}
 	}
 	return nil
 }

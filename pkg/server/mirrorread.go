@@ -112,7 +112,7 @@ func (r *mirrorStream) send(snd *sender) error {
 // fill moves the stream on to a position outside any atomic batch. The end of the log is one.
 func (r *mirrorStream) fill(resp *nodev1.ReadResponse, memory *room) error {
 	var got []commitlog.RecordBatch
-	for size, end := 0, r.s.reader.visible(); r.at < end; got = got[1:] {
+	for size, end := 0, r.s.progress.nextPosition(); r.at < end; got = got[1:] {
 		var err error
 		if size >= mirrorReadBytes || size > 0 && len(got) == 0 {
 			if ok, err := r.s.topics.CanCut(r.at); ok || err != nil {

@@ -58,7 +58,7 @@ func (s *Server) offsetsForProxy(ctx context.Context, req *nodev1.OffsetsRequest
 }
 
 // offsets opens q and returns the range of its topic, with the offset at a time unless that is nil.
-func (s *Server) offsets(ctx context.Context, q *reading, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
+func (s *Server) offsets(ctx context.Context, q *readCall, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
 	if err := s.caughtUp(ctx); err != nil {
 		return nil, err
 	}

@@ -72,8 +72,8 @@ func partBytes(parts []record.Part) (n int) {
 	return n
 }
 
-// parted is a Pending with parts. Its result has the refusals that the state machine cannot give.
-type parted struct {
+// partsPending is a Pending with parts. Its result has the refusals that the state machine cannot give.
+type partsPending struct {
 	Pending
 	s       *Server
 	parts   []record.Part
@@ -82,7 +82,7 @@ type parted struct {
 
 // Result returns the outcome of each part. FirstOffset is that of the first part, and Duplicate is set
 // if any part is one.
-func (p *parted) Result() (replica.Result, error) {
+func (p *partsPending) Result() (replica.Result, error) {
 	r, err := p.Pending.Result()
 	if err != nil {
 		return r, err
@@ -101,7 +101,7 @@ func (p *parted) Result() (replica.Result, error) {
 
 // refusalOf returns the error of the group of parts [at, end), or nil if its records are in the log.
 // They may be there although this node has refused them: an earlier attempt was allowed.
-func (p *parted) refusalOf(r replica.Result, at, end int) error {
+func (p *partsPending) refusalOf(r replica.Result, at, end int) error {
 	first, result := &p.parts[at], r.Parts[at]
 	e, refused := errors.AsType[*replica.TopicError](result.Err)
 	switch {

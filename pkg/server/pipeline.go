@@ -15,15 +15,15 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// submitted is a batch of a stream on its way through Raft. If err is set, it marks the end of the stream
+// submission is a batch of a stream on its way through Raft. If err is set, it marks the end of the stream
 // instead; io.EOF is a clean end.
-type submitted struct {
+type submission struct {
 	seq     uint64 // the stream's sequence number for the batch
 	number  uint64 // among the batches of the stream, from 1
 	count   uint32
 	cost    int64 // bytes taken from the pipeline's room
 	pending Pending
-	trace   *traced
+	trace   *batchTrace
 	err     error
 }
 
@@ -33,9 +33,9 @@ type stages struct {
 	// memory is reused for another message.
 	prepare func(ctx context.Context, in []byte) (write, error)
 	// submit hands the write to the replica. It does not wait.
-	submit func(w write) (submitted, error)
+	submit func(w write) (submission, error)
 	// ack returns the acknowledgement of a batch.
-	ack func(b submitted, r replica.Result) (*frame, error)
+	ack func(b submission, r replica.Result) (*frame, error)
 }
 
 // pipeline is an ordered stream of batches: one goroutine receives and submits
@@ -56,7 +56,7 @@ type pipeline struct {
 	mu    sync.Mutex
 	ended bool          // guarded by mu; once true, nothing is submitted or queued
 	count uint64        // of the batches submitted; guarded by mu
-	queue []submitted   // oldest first: a slot each, and one for the end; guarded by mu
+	queue []submission  // oldest first: a slot each, and one for the end; guarded by mu
 	news  chan struct{} // room for one: something was queued
 }
 
@@ -146,7 +146,7 @@ func (p *pipeline) take(w write, cost int64) bool {
 }
 
 // put queues b. mu is held.
-func (p *pipeline) put(b submitted) {
+func (p *pipeline) put(b submission) {
 	p.queue = append(p.queue, b)
 	select {
 	case p.news <- struct{}{}:
@@ -156,7 +156,7 @@ func (p *pipeline) put(b submitted) {
 
 // taken empties the queue and returns its batches. The queue reuses before, the result of the previous call.
 // A stream thus allocates only for the batches that it has had in flight, not for its whole window.
-func (p *pipeline) taken(before []submitted) []submitted {
+func (p *pipeline) taken(before []submission) []submission {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := p.queue
@@ -175,11 +175,11 @@ func (p *pipeline) endLocked(err error) {
 		return
 	}
 	p.ended = true
-	p.put(submitted{err: err})
+	p.put(submission{err: err})
 }
 
 func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
-	var some []submitted
+	var some []submission
 	for {
 		select {
 		case <-p.news:
@@ -188,7 +188,7 @@ func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
 		}
 		some = p.taken(some)
 		for i, b := range some {
-			some[i] = submitted{}
+			some[i] = submission{}
 			if errors.Is(b.err, io.EOF) {
 				return nil
 			}
@@ -203,7 +203,7 @@ func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
 }
 
 // settle waits for the outcome of b and sends it.
-func (p *pipeline) settle(ctx context.Context, snd *sender, b submitted) error {
+func (p *pipeline) settle(ctx context.Context, snd *sender, b submission) error {
 	select {
 	case <-b.pending.Done():
 	case <-ctx.Done():
@@ -231,12 +231,12 @@ func (p *pipeline) settle(ctx context.Context, snd *sender, b submitted) error {
 
 // refuse ends the stream at b, and returns the client's error. A refusal promises that no later batch is
 // appended. So the outcome is unknown if more are in flight, as when b's topic was deleted meanwhile.
-func (p *pipeline) refuse(b submitted, refusal error) error {
+func (p *pipeline) refuse(b submission, refusal error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.endLocked(refusal)
 	if p.count == b.number {
 		return refusal
 	}
-	return fmt.Errorf("a record was refused (%s); for those behind it %w", refusal.Error(), apierr.OutcomeUnknown{})
+	return fmt.Errorf("a record was refused (%s); for the records after it %w", refusal.Error(), apierr.OutcomeUnknown{})
 }

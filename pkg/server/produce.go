@@ -166,7 +166,7 @@ func (s *Server) commit(ctx context.Context, parse produceParser, in []byte) (r 
 }
 
 // submit hands a write to the replica, and does not wait for Raft.
-func (s *Server) submit(w write, t *traced) (Pending, error) {
+func (s *Server) submit(w write, t *batchTrace) (Pending, error) {
 	w.batch.Commit = t.into()
 	if w.batch.Key != (record.Key{}) {
 		return s.submitKeyed(w.batch)
@@ -175,7 +175,7 @@ func (s *Server) submit(w write, t *traced) (Pending, error) {
 	if err != nil || len(w.batch.Parts) == 0 {
 		return p, err
 	}
-	return &parted{p, s, w.batch.Parts, w.refused}, nil
+	return &partsPending{p, s, w.batch.Parts, w.refused}, nil
 }
 
 // pace returns a function that makes a stream's message wait for the caller's rates. most limits each wait; 0
@@ -203,12 +203,12 @@ func (s *Server) produceStream(parse produceParser) streamHandler {
 				}
 				return w, err
 			},
-			submit: func(w write) (submitted, error) {
+			submit: func(w write) (submission, error) {
 				t := s.traceCall(stream.Context())
 				p, err := s.submit(w, t)
-				return submitted{count: 1, pending: p, trace: t}, err
+				return submission{count: 1, pending: p, trace: t}, err
 			},
-			ack: func(_ submitted, r replica.Result) (*frame, error) {
+			ack: func(_ submission, r replica.Result) (*frame, error) {
 				return produceResponse(r.FirstOffset), firstRefusal(r)
 			},
 		}).run(s, stream)

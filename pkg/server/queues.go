@@ -36,11 +36,11 @@ func (s *Server) receive(ctx context.Context, in *frame) (*frame, error) {
 		return nil, err
 	}
 	s.auditFirstUse(by, name)
-	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (polled, error) {
+	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollAnswer, error) {
 		ask := dispatch.Ask{Worker: req.GetWorker(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
 		got, position, err := s.replica.Consumers().Receive(ctx, by.using(name), name, ask)
 		response, read := encodeDeliveries(got, record.AppendDelivery)
-		return polled{response, read, position}, err
+		return pollAnswer{response, read, position}, err
 	})
 }
 

@@ -21,8 +21,9 @@ const (
 	maxWait = 30 * time.Second
 )
 
-// reader knows how far this node has come, and waits for it to come further. All reads share it.
-type reader struct {
+// nodeProgress reports the position that this node has reached, and waits for a later one. All calls share
+// it. It knows no offsets: readCall decides whether an offset may be read.
+type nodeProgress struct {
 	self    string // id of this node
 	log     Log
 	topics  *catalog.Catalog
@@ -33,21 +34,21 @@ type reader struct {
 	asks      *rounds.Group[ReadPoint] // questions to the leader, which reads share
 }
 
-func newReader(cfg Config) *reader {
-	r := &reader{self: cfg.NodeID, log: cfg.Log, topics: cfg.Replica.Topics(), replica: cfg.Replica, logger: cfg.Logger, readIndex: cfg.ReadIndex}
+func newNodeProgress(cfg Config) *nodeProgress {
+	r := &nodeProgress{self: cfg.NodeID, log: cfg.Log, topics: cfg.Replica.Topics(), replica: cfg.Replica, logger: cfg.Logger, readIndex: cfg.ReadIndex}
 	r.asks = rounds.New(r.askLeader)
 	return r
 }
 
-// visible returns how much of the log this node shows.
-func (r *reader) visible() record.Position { return record.Position(r.log.Visible()) }
+// nextPosition returns the position that the next record gets on this node.
+func (r *nodeProgress) nextPosition() record.Position { return record.Position(r.log.Visible()) }
 
 // behind returns the error of a node that has not come far enough.
-func (r *reader) behind() error { return apierr.Behind{Visible: uint64(r.visible())} }
+func (r *nodeProgress) behind() error { return apierr.Behind{Visible: uint64(r.nextPosition())} }
 
 // reach waits until this node shows everything below position. It returns what is left of the bound.
-func (r *reader) reach(ctx context.Context, position record.Position, bound time.Duration) (time.Duration, error) {
-	if position <= r.visible() {
+func (r *nodeProgress) reach(ctx context.Context, position record.Position, bound time.Duration) (time.Duration, error) {
+	if position <= r.nextPosition() {
 		return bound, nil
 	}
 	began := time.Now()

@@ -14,13 +14,14 @@ import (
 	"github.com/logd-io/logd/pkg/replica/catalog"
 )
 
-// reading is one call that reads a topic. It goes through these steps:
+// readCall is one call that reads a topic. It is the only type that decides whether an offset may be read
+// now; nodeProgress only waits for positions. A call goes through these steps:
 //
 //	open     this node shows what the caller has seen and, if linear, what the leader has; the topic is there
 //	find     the record is there; for a stream, begin: it is there or is the next one
 //	explain  puts an error of any step into the caller's terms
-type reading struct {
-	*reader
+type readCall struct {
+	*nodeProgress
 	by     caller // its grant is for this topic
 	name   string
 	id     uint64        // the id that the topic must have; 0: any, until the first look
@@ -35,14 +36,14 @@ type reading struct {
 }
 
 // readDefault begins a read by a method that means the topic "default".
-func (s *Server) readDefault(by caller) reading {
-	return reading{reader: s.reader, by: by, name: record.DefaultTopic}
+func (s *Server) readDefault(by caller) readCall {
+	return readCall{nodeProgress: s.progress, by: by, name: record.DefaultTopic}
 }
 
 // readTopic begins a read of the topic that a request names, if the caller has the right.
-func (s *Server) readTopic(by caller, name string, id uint64) (reading, error) {
+func (s *Server) readTopic(by caller, name string, id uint64) (readCall, error) {
 	by, err := s.permit(by, name)
-	return reading{reader: s.reader, by: by, name: name, id: id}, err
+	return readCall{nodeProgress: s.progress, by: by, name: name, id: id}, err
 }
 
 // proxyRequest is a request of node.v1 that reads.
@@ -52,7 +53,7 @@ type proxyRequest interface {
 }
 
 // readForProxy begins a read of node.v1. named is true if the method reads the request's topic.
-func (s *Server) readForProxy(by caller, req proxyRequest, named bool) (q reading, err error) {
+func (s *Server) readForProxy(by caller, req proxyRequest, named bool) (q readCall, err error) {
 	switch topic := req.GetTopic(); {
 	case named:
 		q, err = s.readTopic(by, topic, 0)
@@ -65,8 +66,9 @@ func (s *Server) readForProxy(by caller, req proxyRequest, named bool) (q readin
 	return q, err
 }
 
-// shown returns how much this node showed at the last look, in the caller's terms.
-func (q *reading) shown() uint64 {
+// shown returns how much this node showed at the last look: the next position if q.positions, and
+// otherwise the topic's next offset. It can be either, so it is a plain uint64.
+func (q *readCall) shown() uint64 {
 	if q.positions {
 		return uint64(q.topic.Visible)
 	}
@@ -74,8 +76,8 @@ func (q *reading) shown() uint64 {
 }
 
 // open waits until this node shows what the caller has seen, and then looks the topic up. It returns
-// what is left of the bound.
-func (q *reading) open(ctx context.Context, seen uint64, bound time.Duration) (left time.Duration, err error) {
+// what is left of the bound. seen is a position if q.positions, and otherwise an offset.
+func (q *readCall) open(ctx context.Context, seen uint64, bound time.Duration) (left time.Duration, err error) {
 	if q.linear {
 		if err := q.catchUp(ctx, bound); err != nil {
 			return 0, err
@@ -99,8 +101,8 @@ func (q *reading) open(ctx context.Context, seen uint64, bound time.Duration) (l
 	return max(0, bound-time.Since(began)), err
 }
 
-// reachOffset is reader.reach for a caller that has seen the topic up to an offset.
-func (q *reading) reachOffset(ctx context.Context, seen record.Offset, bound time.Duration) error {
+// reachOffset is nodeProgress.reach for a caller that has seen the topic up to an offset.
+func (q *readCall) reachOffset(ctx context.Context, seen record.Offset, bound time.Duration) error {
 	err := q.begin(ctx, seen, bound)
 	if errors.As(err, new(*commitlog.OutOfRangeError)) {
 		return apierr.PositionUnknown{Visible: q.shown()}
@@ -109,7 +111,7 @@ func (q *reading) reachOffset(ctx context.Context, seen record.Offset, bound tim
 }
 
 // peek updates q.topic from the catalog. It returns catalog.ErrNotFound also if the name has another id.
-func (q *reading) peek() error {
+func (q *readCall) peek() error {
 	t, err := q.topics.Find(q.name)
 	switch {
 	case err != nil:
@@ -122,7 +124,7 @@ func (q *reading) peek() error {
 }
 
 // awaitTopic waits until this node has the topic, at most for the bound.
-func (q *reading) awaitTopic(ctx context.Context, bound time.Duration) {
+func (q *readCall) awaitTopic(ctx context.Context, bound time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
 	for changed := q.topics.Changed(); q.peek() != nil; changed = q.topics.Changed() {
@@ -137,7 +139,7 @@ func (q *reading) awaitTopic(ctx context.Context, bound time.Duration) {
 // look updates q.topic. This node may lack a topic that the cluster has, so it returns TOPIC_NOT_FOUND only
 // after it has caught up with a confirmed leader. If q.movesOn, a follower returns BEHIND instead of catching
 // up.
-func (q *reading) look(ctx context.Context) error {
+func (q *readCall) look(ctx context.Context) error {
 	err := q.peek()
 	if errors.Is(err, catalog.ErrNotFound) && !q.linear {
 		if q.movesOn && !q.replica.View().IsLeader || q.catchUp(ctx, linearWait) != nil {
@@ -155,7 +157,7 @@ func (q *reading) look(ctx context.Context) error {
 }
 
 // wait blocks until off is readable, and updates q.topic.
-func (q *reading) wait(ctx context.Context, off record.Offset) error {
+func (q *readCall) wait(ctx context.Context, off record.Offset) error {
 	for {
 		t, err := q.topics.Wait(ctx, q.topic, off)
 		if !errors.Is(err, catalog.ErrNotFound) {
@@ -169,7 +171,7 @@ func (q *reading) wait(ctx context.Context, off record.Offset) error {
 }
 
 // waitFor waits until off is readable, at most for the bound. q.topic tells which of the two happened.
-func (q *reading) waitFor(ctx context.Context, off record.Offset, bound time.Duration) error {
+func (q *readCall) waitFor(ctx context.Context, off record.Offset, bound time.Duration) error {
 	if q.peek() == nil && off < q.topic.Next {
 		return nil
 	}
@@ -190,7 +192,7 @@ func (q *reading) waitFor(ctx context.Context, off record.Offset, bound time.Dur
 // does not know of its successor would deny an offset that the successor has. So a leader denies an offset
 // above the next one only after a majority has confirmed that it leads. Denying the next offset needs no
 // confirmation, because that answer was true a moment ago in any case.
-func (q *reading) beyond(ctx context.Context, off record.Offset) error {
+func (q *readCall) beyond(ctx context.Context, off record.Offset) error {
 	leads, far := q.linear || q.replica.View().IsLeader, off > q.topic.Next
 	if leads && far && !q.linear {
 		ctx, cancel := context.WithTimeout(ctx, confirmTime)
@@ -213,7 +215,7 @@ func (q *reading) beyond(ctx context.Context, off record.Offset) error {
 
 // find waits until a single read can read q.offset, at most for the bound. If patient is false, a leader
 // answers at once that the next record is not there yet.
-func (q *reading) find(ctx context.Context, bound time.Duration, patient bool) error {
+func (q *readCall) find(ctx context.Context, bound time.Duration, patient bool) error {
 	off := q.offset
 	if off < q.topic.Next {
 		return nil
@@ -234,7 +236,7 @@ func (q *reading) find(ctx context.Context, bound time.Duration, patient bool) e
 
 // begin waits until a stream may begin at off, at most for the bound: off is in the topic or is the next
 // one.
-func (q *reading) begin(ctx context.Context, off record.Offset, bound time.Duration) error {
+func (q *readCall) begin(ctx context.Context, off record.Offset, bound time.Duration) error {
 	if off <= q.topic.Next {
 		return nil
 	}
@@ -248,7 +250,7 @@ func (q *reading) begin(ctx context.Context, off record.Offset, bound time.Durat
 
 // explain returns err in the caller's terms: with the position if it counts in positions, and otherwise
 // with offsets alone.
-func (q *reading) explain(err error) error {
+func (q *readCall) explain(err error) error {
 	switch {
 	case err == nil:
 	case q.positions:

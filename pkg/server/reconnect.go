@@ -105,7 +105,7 @@ func (s *Server) followLeader(done <-chan struct{}) {
 				telling.Go(cc.leave)
 				timer.Reset(movedPace)
 			} else if told > 0 {
-				s.logger.Info("clients connect anew, since leadership has moved", "leader", v.LeaderID, "clients", told)
+				s.logger.Info("this node makes its clients reconnect, because leadership has moved", "leader", v.LeaderID, "clients", told)
 				told = 0
 			}
 		case <-done:
@@ -176,7 +176,7 @@ func (c *clientConn) leave() {
 // the next one sends it instead.
 func (c *clientConn) tell() {
 	for c.wanted.Load() && c.mu.TryLock() {
-		between := c.frames.between()
+		between := c.frames.isBetweenFrames()
 		if between {
 			_ = c.goAway() // gRPC meets the same error
 		}
@@ -211,8 +211,8 @@ type frames struct {
 	body  int     // how much of the frame is still to come after head
 }
 
-// between reports whether a frame has been written and the last one is complete.
-func (f *frames) between() bool { return f.begun && f.have == 0 && f.body == 0 }
+// isBetweenFrames reports whether a frame has been written and the last one is complete.
+func (f *frames) isBetweenFrames() bool { return f.begun && f.have == 0 && f.body == 0 }
 
 // wrote advances f over the written bytes b.
 func (f *frames) wrote(b []byte) {
@@ -224,10 +224,10 @@ func (f *frames) wrote(b []byte) {
 // rest returns how many bytes of b belong to the frame under way, which may be all. Before any write, the
 // first frame counts as under way.
 func (f frames) rest(b []byte) (n int) {
-	for n < len(b) && !f.between() {
+	for n < len(b) && !f.isBetweenFrames() {
 		n += f.step(b[n:])
 	}
-	if !f.between() {
+	if !f.isBetweenFrames() {
 		return len(b)
 	}
 	return n

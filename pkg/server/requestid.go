@@ -45,7 +45,7 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 		switch {
 		case known:
 			err = s.reused(record.DefaultTopic, offset, anywhere, b.Records)
-		case !underWay.over() && !sameRecords(underWay.records, b.Records):
+		case !underWay.isDecided() && !hasSameRecords(underWay.records, b.Records):
 			err = apierr.RequestIDReused{UnderWay: true}
 		}
 		s.requests.mu.Lock()
@@ -58,7 +58,7 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 		return nil, err
 	}
 	s.remember(&request{b.Key, b.Records, p})
-	return &keyed{p, s, b.Records}, nil
+	return &keyedPending{p, s, b.Records}, nil
 }
 
 // remember adds q to the requests until its outcome is known. requests.mu is held.
@@ -90,7 +90,7 @@ func (s *Server) forgetSettled() {
 		case <-s.stopping:
 		}
 		r.mu.Lock()
-		if !oldest.over() {
+		if !oldest.isDecided() {
 			return // the server stops, and the requests go with it
 		}
 		if r.byKey[oldest.key] == oldest {
@@ -102,8 +102,8 @@ func (s *Server) forgetSettled() {
 	r.watched = false
 }
 
-// over reports whether the outcome is known. By then the replica knows the key of an appended batch.
-func (q *request) over() bool {
+// isDecided reports whether the outcome is known. By then the replica knows the key of an appended batch.
+func (q *request) isDecided() bool {
 	select {
 	case <-q.pending.Done():
 		return true
@@ -112,15 +112,15 @@ func (q *request) over() bool {
 	}
 }
 
-// keyed is a Pending that came with a request id. A leader that was just elected may not
+// keyedPending is a Pending that came with a request id. A leader that was just elected may not
 // know yet that the id belongs to another record, and learns it with the result.
-type keyed struct {
+type keyedPending struct {
 	Pending
 	s       *Server
 	records []byte
 }
 
-func (k *keyed) Result() (replica.Result, error) {
+func (k *keyedPending) Result() (replica.Result, error) {
 	r, err := k.Pending.Result()
 	if err == nil && r.Duplicate {
 		err = k.s.reused(record.DefaultTopic, r.FirstOffset, anywhere, k.records)
@@ -142,21 +142,21 @@ func (s *Server) reused(topic string, offset record.Offset, end record.Position,
 	if err == nil {
 		batches, err = s.read(t, offset, 1, &r)
 	}
-	if err == nil && batches[0].Position < end && !sameRecords(batches[0].Records, records) {
+	if err == nil && batches[0].Position < end && !hasSameRecords(batches[0].Records, records) {
 		return apierr.RequestIDReused{Offset: uint64(offset)}
 	}
 	return nil
 }
 
-// sameRecords reports whether two stored batches have the same records in the same order.
-func sameRecords(a, b []byte) bool {
+// hasSameRecords reports whether two stored batches have the same records in the same order.
+func hasSameRecords(a, b []byte) bool {
 	for len(a) > 0 && len(b) > 0 {
 		x, restA, errA := record.Cut(a)
 		y, restB, errB := record.Cut(b)
 		if errA != nil || errB != nil {
 			return true // there is no way to tell
 		}
-		if !sameRecord(x, y) {
+		if !isSameRecord(x, y) {
 			return false
 		}
 		a, b = restA, restB
@@ -164,10 +164,10 @@ func sameRecords(a, b []byte) bool {
 	return len(a) == len(b)
 }
 
-// sameRecord reports whether two records have the same value, key
+// isSameRecord reports whether two records have the same value, key
 // and headers. The encoding, the order of headers, timestamps and fields that this version
 // does not know make no difference: they may change between two tries of one client.
-func sameRecord(a, b []byte) bool {
+func isSameRecord(a, b []byte) bool {
 	var records [2]logv1.Record
 	for i, rec := range [][]byte{a, b} {
 		if proto.Unmarshal(rec, &records[i]) != nil {

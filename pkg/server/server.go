@@ -68,7 +68,7 @@ type Server struct {
 	extracts chan struct{}     // capacity maxExtracts: a token for each peer being served entries
 	failures netlimit.Failures // logs failed handshakes
 	strayed  atomic.Int64      // when a call for another cluster was last logged, in ns; 0: never
-	reader   *reader
+	progress *nodeProgress
 }
 
 // New returns a server. It answers no calls until Serve.
@@ -89,7 +89,7 @@ func New(cfg Config) (*Server, error) {
 		draining: make(chan struct{}), stopping: make(chan struct{}),
 		extracts: make(chan struct{}, maxExtracts),
 	}
-	s.reader = newReader(cfg)
+	s.progress = newNodeProgress(cfg)
 	var err error
 	s.rates, err = throttle.New(throttle.Config{
 		Rates: cfg.Rates, Namespace: "logd", Logger: cfg.Logger, Registerer: cfg.Registerer,
@@ -249,7 +249,7 @@ func (s *Server) Drain(ctx context.Context) error {
 		s.grpc.Stop()
 		<-done
 	}
-	s.reader.asks.Close()
+	s.progress.asks.Close()
 	s.helpers.Wait()
 	return err
 }
@@ -260,7 +260,7 @@ func (s *Server) Close() error {
 	s.stopOnce.Do(func() { close(s.stopping) })
 	s.door.shut()
 	s.grpc.Stop()
-	s.reader.asks.Close()
+	s.progress.asks.Close()
 	s.helpers.Wait()
 	return nil
 }

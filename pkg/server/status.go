@@ -29,7 +29,7 @@ func (s *Server) status(method string, err error) error {
 	if kind := s.kind(err); kind != nil {
 		var damaged apierr.Corrupt
 		if errors.As(kind, &damaged) {
-			s.logger.Error("damaged data met while serving", "method", method, "err", err)
+			s.logger.Error("this node found damaged data while serving a call", "method", method, "err", err)
 		}
 		return kind
 	}
@@ -43,7 +43,7 @@ func (s *Server) status(method string, err error) error {
 		return status.Error(codes.DeadlineExceeded, "deadline exceeded")
 	}
 	s.logger.Error("request failed", "method", method, "err", err)
-	return status.Error(codes.Internal, "internal error; the node's log has it")
+	return status.Error(codes.Internal, "internal error; the node's log has the details")
 }
 
 // kind translates a domain error. It returns nil for any other error.

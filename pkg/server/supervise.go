@@ -46,7 +46,7 @@ func (s *Server) supervise(snd *sender, stuck error, ending func(why error) (cut
 	s.helpers.Go(func() { done <- work() })
 	tick := time.NewTicker(max(s.cfg.SendTimeout/4, time.Millisecond))
 	defer tick.Stop()
-	leave := &standing{s, callerOf(snd.stream.Context())}
+	leave := &grantWatch{s, callerOf(snd.stream.Context())}
 	stop, changed, limit := s.stopping, leave.changed(), s.cfg.SendTimeout
 	end := func(why error) {
 		stop, changed = nil, nil

@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// traced holds the trace of one batch. It is nil if the batch is not traced, and its methods then do nothing.
-type traced struct {
+// batchTrace holds the trace of one batch. It is nil for an untraced batch, and its methods then do nothing.
+type batchTrace struct {
 	ctx    context.Context //nolint:containedctx // whose span the commit's is below
 	tracer trace.Tracer
 	span   trace.Span // the append's own span; nil if the call's span is used
@@ -20,16 +20,16 @@ type traced struct {
 }
 
 // traceCall returns the trace for the batch of a call, or nil if the call's span is not recorded.
-func (s *Server) traceCall(ctx context.Context) *traced {
+func (s *Server) traceCall(ctx context.Context) *batchTrace {
 	if s.tracer == nil || !trace.SpanFromContext(ctx).IsRecording() {
 		return nil
 	}
-	return &traced{ctx: ctx, tracer: s.tracer}
+	return &batchTrace{ctx: ctx, tracer: s.tracer}
 }
 
 // traceAppend starts the trace for a batch of an Append stream, or returns nil unless the proxy's traceparent
 // is sampled.
-func (s *Server) traceAppend(parent []byte, count uint32, bytes int) *traced {
+func (s *Server) traceAppend(parent []byte, count uint32, bytes int) *batchTrace {
 	if s.tracer == nil || len(parent) == 0 {
 		return nil
 	}
@@ -39,11 +39,11 @@ func (s *Server) traceAppend(parent []byte, count uint32, bytes int) *traced {
 	}
 	ctx, span := s.tracer.Start(ctx, "append", trace.WithSpanKind(trace.SpanKindServer),
 		trace.WithAttributes(attribute.Int64("logd.records", int64(count)), attribute.Int("logd.bytes", bytes)))
-	return &traced{ctx: ctx, tracer: s.tracer, span: span}
+	return &batchTrace{ctx: ctx, tracer: s.tracer, span: span}
 }
 
 // into returns where the replica records how the batch is committed.
-func (t *traced) into() *replica.Commit {
+func (t *batchTrace) into() *replica.Commit {
 	if t == nil {
 		return nil
 	}
@@ -51,7 +51,7 @@ func (t *traced) into() *replica.Commit {
 }
 
 // refused ends the trace of a batch that was not submitted.
-func (t *traced) refused(err error) {
+func (t *batchTrace) refused(err error) {
 	if t != nil && t.span != nil {
 		t.span.SetStatus(codes.Error, err.Error())
 		t.span.End()
@@ -60,7 +60,7 @@ func (t *traced) refused(err error) {
 
 // settled ends the trace with the batch's outcome. The commit's span lasts from Raft's Apply until the
 // records are visible.
-func (t *traced) settled(r replica.Result, err error) {
+func (t *batchTrace) settled(r replica.Result, err error) {
 	if t == nil {
 		return
 	}

@@ -123,15 +123,15 @@ func (c *Catalog) Find(name string) (Topic, error) {
 
 // find is Find with mu held.
 func (c *Catalog) find(name string) (Topic, error) {
-	visible, err := c.visible()
+	visible, err := c.nextPosition()
 	if err != nil {
 		return Topic{}, err
 	}
 	return c.at(name, visible)
 }
 
-// visible returns how much the log shows, or ErrRestoring if the slots do not describe that; mu is held.
-func (c *Catalog) visible() (record.Position, error) {
+// nextPosition returns how much the log shows, or ErrRestoring if the slots do not describe that; mu is held.
+func (c *Catalog) nextPosition() (record.Position, error) {
 	visible := record.Position(c.log.Visible())
 	if visible == c.published || visible == c.staged {
 		return visible, nil
@@ -178,7 +178,7 @@ func (c *Catalog) List() ([]Topic, error) {
 
 // list returns the topics for complete; mu is held.
 func (c *Catalog) list() ([]Topic, error) {
-	visible, err := c.visible()
+	visible, err := c.nextPosition()
 	if err != nil {
 		return nil, err
 	}

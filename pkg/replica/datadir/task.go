@@ -39,7 +39,7 @@ func (e *UnfinishedError) Error() string {
 	if e.Kind == TaskImport {
 		return fmt.Sprintf("%s: an import into it was not finished; remove the directory and import again", e.Dir)
 	}
-	return fmt.Sprintf("%s: a recovery of it was not finished; run logd recover again", e.Dir)
+	return fmt.Sprintf("%s: a rebuild of it was not finished; run logd recover again", e.Dir)
 }
 
 // ReadTask reads the task in dir; nil when there is none.
@@ -65,7 +65,7 @@ func (t *Task) Begin(fsys vfs.FS, dir string) error {
 		err = vfs.WriteFileAtomic(fsys, path.Join(dir, TaskFile), b)
 	}
 	if err != nil {
-		return fmt.Errorf("note what is begun: %w", err)
+		return fmt.Errorf("record the start of the task: %w", err)
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func (t *Task) End(fsys vfs.FS, dir string) error {
 		err = fsys.SyncDir(dir)
 	}
 	if err != nil {
-		return fmt.Errorf("note what is finished: %w", err)
+		return fmt.Errorf("record the end of the task: %w", err)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (t *Task) End(fsys vfs.FS, dir string) error {
 func CheckFinished(fsys vfs.FS, dir string) error {
 	switch t, err := ReadTask(fsys, dir); {
 	case err != nil:
-		return fmt.Errorf("open %s: a recovery of it or an import into it was not finished: run logd recover again, or remove the directory and import again: %w", dir, err)
+		return fmt.Errorf("open %s: a rebuild of it or an import into it was not finished: run logd recover again, or remove the directory and import again: %w", dir, err)
 	case t != nil:
 		return &UnfinishedError{Dir: dir, Kind: t.Kind}
 	}

@@ -180,7 +180,7 @@ func (q *queue) count(delta int) chan struct{} {
 // limit returns a *LimitError if all records of the window are under way, and more records wait beyond it.
 func (p *pick) limit() error {
 	if c := p.Consumer; p.underWay >= int(c.MaxOpen) && p.Topic.Next > c.WindowEnd() {
-		return &LimitError{fmt.Sprintf("%s has %d records with workers or waiting for a retry or their key, as many as its max_in_flight allows", p.name, c.MaxOpen)}
+		return &LimitError{fmt.Sprintf("%s has %d records in flight (with workers, or waiting for a retry or their key), as many as its max_in_flight allows", p.name, c.MaxOpen)}
 	}
 	return nil
 }

@@ -164,7 +164,7 @@ func (a *Marks) Replaced(newest raftstore.Mark, term uint64, below raftstore.Mar
 	a.replace(term, below)
 	_, err := a.file.write(a.stored)
 	if err = errors.Join(err, a.file.sync()); err != nil {
-		a.logger.Warn("cannot write down that a leader replaces entries", "after", below.Index, "err", err)
+		a.logger.Warn("this node cannot store that a leader replaces entries", "after", below.Index, "err", err)
 	}
 }
 
@@ -175,7 +175,7 @@ func (a *Marks) Keep(stop <-chan struct{}) {
 	failing := false
 	try := func(err error) {
 		if err != nil && !failing {
-			a.logger.Warn("cannot write down what the nodes have acknowledged", "err", err)
+			a.logger.Warn("this node cannot store which entries the nodes have acknowledged", "err", err)
 		}
 		failing = err != nil
 	}

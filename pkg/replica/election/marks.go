@@ -48,7 +48,7 @@ func newMarks(self string) *Marks {
 func Open(fsys vfs.FS, dir, self string, logger hclog.Logger) *Marks {
 	marks, seq, err := readFile(fsys, dir)
 	if err != nil {
-		logger.Warn("what the nodes have acknowledged cannot be read; the other nodes know it", "err", err)
+		logger.Warn("this node cannot read its file of acknowledged entries; it starts without the file, because the other nodes have the same information", "err", err)
 	}
 	a := newMarks(self)
 	a.file, a.logger = newFile(fsys, dir, seq), logger

@@ -175,7 +175,7 @@ func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Dura
 	m, behind := v.behind()
 	if behind {
 		v.logger.Warn("this node lacks entries that it had acknowledged: its data directory is older than its last run, "+
-			"as after the restore of a machine or a copy; it votes only for nodes that have them, and fetches them",
+			"for example because it was restored or copied; the node fetches the entries, and votes only for nodes that have them",
 			"node", v.self, "acknowledged", m.Index, "term", m.Term, "has", v.Newest().Index)
 		// It may have acknowledged more than the others wrote down.
 		v.Marks.Raise(v.self, best)
@@ -194,11 +194,11 @@ func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Dura
 // node's mark to what they report. everyone is true if all voters of the newest log reported the end of
 // their log.
 func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(context.Context, string) (Answer, bool)) (said map[string]Answer, everyone bool) {
-	type told struct {
+	type reply struct {
 		id string
 		Answer
 	}
-	answers := make(chan *told, maxNodes) // nil: a node that did not answer
+	answers := make(chan *reply, maxNodes) // nil: a node that did not answer
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	asked := map[string]bool{v.self: true}
@@ -216,7 +216,7 @@ func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(cont
 					answers <- nil
 					return
 				}
-				answers <- &told{id: id, Answer: a}
+				answers <- &reply{id: id, Answer: a}
 			})
 		}
 	}
@@ -279,8 +279,8 @@ func (v *Votes) GiveUp(marks map[string]raftstore.Mark, said map[string]Answer) 
 	if lost == (raftstore.Mark{}) {
 		return
 	}
-	v.logger.Error("entries that were acknowledged are on the disk of no voter: the cluster has lost them and goes on without, "+
-		"as after the restore of every machine", "node", v.self, "lost_up_to", lost.Index, "term", lost.Term, "goes_on_after", best.Index)
+	v.logger.Error("entries that were acknowledged are on the disk of no voter: the cluster has lost them and continues without them; "+
+		"this can happen when every machine is restored from a backup", "node", v.self, "lost_up_to", lost.Index, "term", lost.Term, "goes_on_after", best.Index)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.term = max(v.term, lost.Term) // another entry may not get the term and index of a lost one

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
@@ -12,7 +13,7 @@ import (
 type Control struct {
 	Cluster   string
 	Former    string // the cluster that this one takes the place of; "" for none
-	Lowest    uint64
+	Lowest    record.Position
 	Announced *Announcement
 	Limits    *Limits
 	Topic     *TopicChange
@@ -67,8 +68,8 @@ func Succeed(former, uuid string) []byte {
 }
 
 // SetLowest returns the control entry that raises the floor of all topics without an age of their own.
-func SetLowest(off uint64) []byte {
-	return binary.LittleEndian.AppendUint64([]byte{kindControl, controlLowest}, off)
+func SetLowest(position record.Position) []byte {
+	return binary.LittleEndian.AppendUint64([]byte{kindControl, controlLowest}, uint64(position))
 }
 
 // DecodeControl reads a control entry.
@@ -97,7 +98,7 @@ func DecodeControl(payload []byte) (Control, error) {
 		if len(body) != 8 {
 			return Control{}, fmt.Errorf("%w: lowest offset of %d bytes", ErrMalformed, len(body))
 		}
-		return Control{Lowest: binary.LittleEndian.Uint64(body)}, nil
+		return Control{Lowest: record.Position(binary.LittleEndian.Uint64(body))}, nil
 	case controlState:
 		if len(body) < 16 || len(body) > 16+identity.MaxNodeID {
 			return Control{}, fmt.Errorf("%w: announcement of %d bytes", ErrMalformed, len(body))

@@ -86,7 +86,7 @@ func (x *Reader) readConsumers() (all []entry.Progress, _ error) {
 		}
 		n := binary.LittleEndian.Uint32(b[1:])
 		switch {
-		case !sound(b):
+		case !hasValidChecksum(b):
 			return nil, x.bad("checksum of the size of a cursor or a queue")
 		case n > room:
 			return nil, x.bad("more than %d bytes of cursors and queues", maxConsumerBytes)
@@ -94,7 +94,7 @@ func (x *Reader) readConsumers() (all []entry.Progress, _ error) {
 		if b, err = x.take(int(n) + 4); err != nil {
 			return nil, err
 		}
-		if !sound(b) {
+		if !hasValidChecksum(b) {
 			return nil, x.bad("checksum of a cursor or a queue")
 		}
 		p, err := ParseConsumer(b[:n])

@@ -216,8 +216,8 @@ func NewReader(r io.Reader) (*Reader, error) {
 	v := binary.LittleEndian.Uint32(b[8:])
 	switch {
 	case string(b[:8]) != magic:
-		return nil, &Error{Reason: "it does not begin like one"}
-	case !sound(b):
+		return nil, &Error{Reason: "it does not begin like an export"}
+	case !hasValidChecksum(b):
 		return nil, &Error{Reason: "header checksum"}
 	case v != version && v != versionTopics:
 		return nil, &Error{Reason: fmt.Sprintf("version %d, not %d or %d", v, version, versionTopics)}
@@ -240,8 +240,8 @@ func NewReader(r io.Reader) (*Reader, error) {
 	return x, nil
 }
 
-// sound reports whether b ends with the CRC of its preceding bytes.
-func sound(b []byte) bool {
+// hasValidChecksum reports whether b ends with the CRC of its preceding bytes.
+func hasValidChecksum(b []byte) bool {
 	n := len(b) - 4
 	return crc32.Checksum(b[:n], castagnoli) == binary.LittleEndian.Uint32(b[n:])
 }
@@ -254,7 +254,7 @@ func (x *Reader) take(n int) ([]byte, error) {
 	b := x.buf[:n]
 	got, err := io.ReadFull(x.r, b)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return nil, x.bad("it ends here, before its end")
+		return nil, x.bad("it is cut short here")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read export at %d: %w", x.place, err)
@@ -273,7 +273,7 @@ func (x *Reader) peekKind() (byte, error) {
 	kind, err := x.r.Peek(1)
 	switch {
 	case errors.Is(err, io.EOF):
-		return 0, x.bad("it ends here, before its end")
+		return 0, x.bad("it is cut short here")
 	case err != nil:
 		return 0, fmt.Errorf("read export at %d: %w", x.place, err)
 	}
@@ -304,7 +304,7 @@ func (x *Reader) Next() (*Batch, error) {
 	}
 	n := binary.LittleEndian.Uint32(b[21:])
 	switch {
-	case !sound(b):
+	case !hasValidChecksum(b):
 		return nil, x.bad("batch header checksum")
 	case n > entry.MaxBatchBytes:
 		return nil, x.bad("a batch of %d bytes, more than %d", n, entry.MaxBatchBytes)
@@ -322,7 +322,7 @@ func (x *Reader) Next() (*Batch, error) {
 	if b, err = x.take(int(n) + 4); err != nil {
 		return nil, err
 	}
-	if !sound(b) {
+	if !hasValidChecksum(b) {
 		return nil, x.bad("checksum of the records from offset %d on", e.FirstOffset)
 	}
 	e.Records = b[:n]
@@ -343,7 +343,7 @@ func (x *Reader) end() error {
 	}
 	le := binary.LittleEndian
 	switch {
-	case !sound(b):
+	case !hasValidChecksum(b):
 		return x.bad("checksum of the end")
 	case le.Uint32(b[17:]) != sum:
 		return x.bad("checksum of everything before the end")

@@ -101,14 +101,14 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		if !sound(b) {
+		if !hasValidChecksum(b) {
 			return nil, x.bad("checksum of a topic")
 		}
 		t, length := Topic{First: le.Uint64(b), Next: le.Uint64(b[8:]), Age: time.Duration(le.Uint64(b[16:])), ID: le.Uint64(b[24:])}, int(b[32])
 		if b, err = x.take(length + 4); err != nil {
 			return nil, err
 		}
-		if !sound(b) {
+		if !hasValidChecksum(b) {
 			return nil, x.bad("checksum of a topic's name")
 		}
 		t.Name = string(b[:length])

@@ -140,9 +140,9 @@ func (m *Machine) batches(index uint64, data []byte, made *Result) error {
 }
 
 // sequence returns the verdict on the sequence of a batch. For a duplicate it returns the remembered batch too.
-func (m *Machine) sequence(b *entry.Batch) (Outcome, remembered) {
+func (m *Machine) sequence(b *entry.Batch) (Outcome, rememberedBatch) {
 	if b.Producer == [16]byte{} || m.planted.NoSequence {
-		return Outcome{Verdict: Accepted, Count: b.Count}, remembered{}
+		return Outcome{Verdict: Accepted, Count: b.Count}, rememberedBatch{}
 	}
 	if m.planted.ExpireByClock {
 		m.producers.expire()
@@ -180,7 +180,7 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 			m.keys.add(b.Key, next)
 		}
 	}
-	m.producers.append(b, remembered{at: uint64(o.Offset)})
+	m.producers.append(b, rememberedBatch{at: uint64(o.Offset)})
 	if o.Verdict == Accepted {
 		m.Next += record.Position(b.Count)
 	}
@@ -216,7 +216,7 @@ func (m *Machine) control(data []byte, made *Result) (Verdict, error) {
 	case c.Floors != nil:
 		m.raiseFloors(c.Floors...)
 	case c.Cluster == "" && c.Announced == nil:
-		m.raiseFloors(entry.Floor{Position: record.Position(c.Lowest)})
+		m.raiseFloors(entry.Floor{Position: c.Lowest})
 	}
 	return Accepted, err
 }

@@ -173,7 +173,7 @@ func randomEntries(rng *rand.Rand, n int) [][]byte {
 	entries := [][]byte{entry.GiveTo("00000000-0000-4000-8000-000000000000")}
 	for i := 1; i < n; i++ {
 		if rng.IntN(8) == 0 {
-			entries = append(entries, entry.SetLowest(uint64(rng.IntN(i))))
+			entries = append(entries, entry.SetLowest(record.Position(rng.IntN(i))))
 			continue
 		}
 		var bs []entry.Batch

@@ -28,7 +28,7 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 		m.repeat(b, first, o.Parts)
 		return o
 	}
-	r := remembered{at: uint64(m.Next), parts: uint8(len(b.Parts))}
+	r := rememberedBatch{at: uint64(m.Next), parts: uint8(len(b.Parts))}
 	for from, to := 0, 0; from < len(b.Parts); from = to {
 		to = from + record.GroupLen(b.Parts[from:])
 		m.judge(b, from, to, o.Parts)
@@ -74,7 +74,7 @@ func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, made *Re
 
 // repeat fills in the outcomes of a batch that was applied before, and changes nothing. The machine
 // remembers which parts it skipped, but not why, so it judges those again.
-func (m *Machine) repeat(b *entry.Batch, first remembered, out []PartOutcome) {
+func (m *Machine) repeat(b *entry.Batch, first rememberedBatch, out []PartOutcome) {
 	at := record.Position(first.at)
 	for from, to := 0, 0; from < len(b.Parts); from = to {
 		to = from + record.GroupLen(b.Parts[from:])

@@ -26,8 +26,8 @@ type Outcome struct {
 	Marks   []Verdict     // of a batch of marks
 }
 
-// remembered is one appended batch of a producer.
-type remembered struct {
+// rememberedBatch is one appended batch of a producer.
+type rememberedBatch struct {
 	firstSeq uint64
 	// at is the offset of the first record. For a batch with parts it is the position at which the accepted
 	// parts begin.
@@ -44,13 +44,13 @@ type producer struct {
 	owner   uint64
 	epoch   uint32
 	nextSeq uint64
-	window  [Window]remembered // oldest first
-	kept    int                // how many of window are used
-	place   *list.Element      // in producers.order
+	window  [Window]rememberedBatch // oldest first
+	kept    int                     // how many of window are used
+	place   *list.Element           // in producers.order
 }
 
 // remember adds a batch to the window and moves the sequence on.
-func (p *producer) remember(r remembered) {
+func (p *producer) remember(r rememberedBatch) {
 	if p.kept == Window {
 		copy(p.window[:], p.window[1:])
 		p.kept--
@@ -73,7 +73,7 @@ func newProducers(max int) *producers {
 }
 
 // check decides about h without changing the table. For a duplicate it returns the remembered batch too.
-func (t *producers) check(h *entry.Batch) (_ Outcome, first remembered) {
+func (t *producers) check(h *entry.Batch) (_ Outcome, first rememberedBatch) {
 	p := t.byID[h.Producer]
 	switch {
 	case p == nil:
@@ -104,7 +104,7 @@ func (t *producers) check(h *entry.Batch) (_ Outcome, first remembered) {
 
 // append records that h, which check accepted, is in the log as r describes. It ignores a batch without a
 // producer.
-func (t *producers) append(h *entry.Batch, r remembered) {
+func (t *producers) append(h *entry.Batch, r rememberedBatch) {
 	if h.Producer == [16]byte{} {
 		return
 	}

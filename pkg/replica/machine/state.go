@@ -87,7 +87,7 @@ func Decode(b []byte) (*Machine, error) {
 			return nil, fmt.Errorf("%w: producer", ErrMalformed)
 		}
 		for i := range p.kept {
-			p.window[i] = remembered{firstSeq: c.U64(), at: c.U64(), count: c.U32()}
+			p.window[i] = rememberedBatch{firstSeq: c.U64(), at: c.U64(), count: c.U32()}
 			if v == topicsVersion {
 				p.window[i].parts, p.window[i].skipped = c.U8(), c.U64()
 			}

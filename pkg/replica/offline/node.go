@@ -166,7 +166,7 @@ func (o *Node) readNames(view vfs.FS) error {
 		}
 		line, ended := strings.CutSuffix(string(b), "\n")
 		if err := s.check(line); err != nil || !ended {
-			o.find(s.kind, s.path, 0, fmt.Sprintf("%.80q is not what belongs there", b))
+			o.find(s.kind, s.path, 0, fmt.Sprintf("%.80q is not valid content for this file", b))
 			continue
 		}
 		*s.value = line

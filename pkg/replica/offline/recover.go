@@ -40,7 +40,7 @@ func (o *Node) PlanRecovery(cluster string) (*datadir.Task, error) {
 	case err != nil:
 		return nil, err
 	case next.Refused != nil:
-		return nil, fmt.Errorf("this node would not start, so it cannot be what the cluster goes on with: %w", next.Refused)
+		return nil, fmt.Errorf("this node would not start, so the cluster cannot be rebuilt from it: %w", next.Refused)
 	case next.Last == 0:
 		return nil, fmt.Errorf("%s: the log is empty", o.dir)
 	}
@@ -87,11 +87,11 @@ func recoveryEntries(t *datadir.Task) []*raft.Log {
 func extendLog(s *raftstore.Store, t *datadir.Task) error {
 	last := s.Log().Last()
 	if last+1 < t.Index || last > t.Index+1 {
-		return fmt.Errorf("the log ends at entry %d, but the recovery was to go on from %d: it is not as it was left", last, t.Index)
+		return fmt.Errorf("the log ends at entry %d, but the rebuild was to continue from %d: the log has changed since the rebuild began", last, t.Index)
 	}
 	for i := t.Index; i <= last; i++ {
 		if e, err := s.Log().Entry(i); err != nil || e.Term != t.Term {
-			return fmt.Errorf("entry %d is not the recovery's: term %d, not %d (%w)", i, e.Term, t.Term, err)
+			return fmt.Errorf("the rebuild did not write entry %d: it has term %d, not %d (%w)", i, e.Term, t.Term, err)
 		}
 	}
 	// Store the term first: no entry may have a term in which this node could still vote.

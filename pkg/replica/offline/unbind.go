@@ -31,9 +31,9 @@ func (o *Node) Unbind(cluster string) error {
 	})
 	switch {
 	case err != nil:
-		return fmt.Errorf("whether this node has state is not known: %w", err)
+		return fmt.Errorf("cannot tell whether this node has state: %w", err)
 	case len(o.findings) > 0:
-		return fmt.Errorf("whether this node has state is not known: %s: %s", o.findings[0].Path, o.findings[0].What)
+		return fmt.Errorf("cannot tell whether this node has state: %s: %s", o.findings[0].Path, o.findings[0].What)
 	case state:
 		return ErrInCluster
 	}

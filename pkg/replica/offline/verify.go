@@ -65,10 +65,10 @@ type audit struct {
 	n    int              // checkpoints passed
 	made machine.Result
 
-	pull     func() (commitlog.OffsetRecord, bool)
-	rec      commitlog.OffsetRecord // the next one of the index
-	more     bool                   // rec is valid
-	indexErr error
+	pull      func() (commitlog.OffsetRecord, bool)
+	rec       commitlog.OffsetRecord // the next one of the index
+	hasRecord bool                   // rec is valid
+	indexErr  error
 }
 
 // index yields the records of the offset index.
@@ -81,7 +81,7 @@ func (a *audit) index(yield func(commitlog.OffsetRecord) bool) {
 	})
 }
 
-func (a *audit) advance() { a.rec, a.more = a.pull() }
+func (a *audit) advance() { a.rec, a.hasRecord = a.pull() }
 
 func (a *audit) frame(f *commitlog.Frame) error {
 	if f.Index <= a.o.Store.Log.Start.Index {
@@ -142,14 +142,14 @@ func (a *audit) undecodable(f *commitlog.Frame, err error) {
 // compare checks a batch against the offset index. An index that ends early is not damage, because the node
 // publishes the rest again when it applies the entries.
 func (a *audit) compare(b *commitlog.Applied, f *commitlog.Frame) {
-	for a.more && a.rec.FirstOffset < b.FirstOffset {
+	for a.hasRecord && a.rec.FirstOffset < b.FirstOffset {
 		a.advance()
 	}
-	if !a.more || a.rec.FirstOffset > b.FirstOffset {
+	if !a.hasRecord || a.rec.FirstOffset > b.FirstOffset {
 		return
 	}
 	if a.rec.Applied != *b || a.rec.Place != f.Place {
-		what := fmt.Sprintf("position %d is said to be in entry %d at %d, but is in entry %d at %d", b.FirstOffset, a.rec.Index, a.rec.Place, b.Index, f.Place)
+		what := fmt.Sprintf("the offset index puts position %d in entry %d at %d, but it is in entry %d at %d", b.FirstOffset, a.rec.Index, a.rec.Place, b.Index, f.Place)
 		if a.rec.Link != b.Link {
 			what = fmt.Sprintf("position %d is linked to its topic as %+v, but the entries make it %+v", b.FirstOffset, a.rec.Link, b.Link)
 		}
@@ -178,11 +178,11 @@ func (a *audit) checkpoints() {
 		case a.m == nil:
 			a.m = m
 		case !bytes.Equal(state, a.m.Encode()):
-			a.checkpoint(c, "its state is not what the entries up to it make")
+			a.checkpoint(c, "its state differs from the result of replaying the entries up to it")
 		case c.Next != uint64(m.Next) || c.LogBytes != m.Bytes:
-			a.checkpoint(c, fmt.Sprintf("it says that it covers %d records and %d bytes, but its state %d and %d", c.Next, c.LogBytes, m.Next, m.Bytes))
+			a.checkpoint(c, fmt.Sprintf("it says that it covers %d records and %d bytes, but its state has %d and %d", c.Next, c.LogBytes, m.Next, m.Bytes))
 		case a.term != 0 && c.Term != a.term:
-			a.checkpoint(c, fmt.Sprintf("it is of term %d, but its entry of term %d", c.Term, a.term))
+			a.checkpoint(c, fmt.Sprintf("it has term %d, but its entry has term %d", c.Term, a.term))
 		}
 	}
 }
@@ -198,13 +198,13 @@ func (a *audit) end() {
 			a.checkpoint(&c, fmt.Sprintf("the log ends at entry %d", a.at))
 		}
 	}
-	for a.more && a.rec.Index <= a.at {
+	for a.hasRecord && a.rec.Index <= a.at {
 		if a.m != nil && a.rec.FirstOffset >= uint64(a.m.Next) {
 			break
 		}
 		a.advance()
 	}
-	if a.more {
+	if a.hasRecord {
 		a.o.found(commitlog.Finding{Kind: commitlog.FindOffsets, Path: path.Join(a.o.dir, "log", a.rec.File), Place: a.rec.FilePlace, Index: a.rec.Index,
 			What: fmt.Sprintf("it goes on with position %d in entry %d, where the entries have none", a.rec.FirstOffset, a.rec.Index)})
 	}
@@ -238,7 +238,7 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 		return "its copy or an older one is used"
 	case commitlog.FindStart:
 		if v.Next.Refused == nil {
-			return "it is made again from its copy, or its copy from it"
+			return "the node restores the damaged copy from the good one"
 		}
 		return "the node refuses to start: remove its data_dir and let it join anew"
 	case raftstore.FindStable:
@@ -248,7 +248,7 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 	case FindTask:
 		return "the node refuses to start"
 	case FindScrub:
-		return "the search for damage begins anew"
+		return "the scrub starts again from the beginning"
 	case commitlog.FindFile:
 		if v.Next.Refused != nil {
 			return "the node may refuse to start"
@@ -257,7 +257,7 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 	}
 	switch {
 	case v.Next.Refused == nil && f.Index > v.Next.Last:
-		return "it is cut: a write that a crash interrupted, and that nobody was told of"
+		return "it is cut: a crash interrupted this write, and the node never acknowledged it"
 	case v.Next.Refused == nil:
 		return "the node starts and does not serve it until a peer has repaired it"
 	}

@@ -193,7 +193,7 @@ func (p *peer) serve(rpc raft.RPC) error {
 		return fmt.Errorf("rpc without a header")
 	}
 	if hdr := h.GetRPCHeader(); string(hdr.ID) != p.id || string(hdr.Addr) != p.id {
-		return fmt.Errorf("rpc claims to come from %q, the connection is %s's", hdr.ID, p.id)
+		return fmt.Errorf("rpc claims to come from %q, but the connection belongs to %s", hdr.ID, p.id)
 	}
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -296,7 +296,7 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 				return nil, fmt.Errorf("entry %d: %w", e.Index, err)
 			}
 		default:
-			return nil, fmt.Errorf("entry %d is of type %d, which nothing here writes", e.Index, e.Type)
+			return nil, fmt.Errorf("entry %d is of type %d, which logd never writes", e.Index, e.Type)
 		}
 	}
 	if !IsHeartbeat(req) && t.opt.Heard != nil {

@@ -59,8 +59,8 @@ func isDialError(err error) bool {
 	return errors.As(err, &d)
 }
 
-// unreachable reports whether err comes from the network and not from the peer.
-func unreachable(err error) bool {
+// isUnreachable reports whether err comes from the network and not from the peer.
+func isUnreachable(err error) bool {
 	var timeout net.Error
 	return isDialError(err) || isClosedConn(err) || errors.Is(err, os.ErrDeadlineExceeded) ||
 		errors.As(err, &timeout) && timeout.Timeout()

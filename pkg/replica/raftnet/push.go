@@ -168,7 +168,7 @@ func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.Appe
 				return f, false
 			}
 			p.mu.Unlock()
-			has := p.still(f, end, req, resp)
+			has := p.reconfirm(f, end, req, resp)
 			p.mu.Lock()
 			if has {
 				return f, true
@@ -188,9 +188,9 @@ func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.Appe
 	}
 }
 
-// still asks a follower to confirm that it has the entries up to end. Its earlier answer is too old to
+// reconfirm asks a follower to confirm that it has the entries up to end. Its earlier answer is too old to
 // count as a sign of life, but the entries need not be sent again.
-func (p *pusher) still(f *follower, end uint64, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
+func (p *pusher) reconfirm(f *follower, end uint64, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
 	n := min(end-req.PrevLogEntry, uint64(len(req.Entries)))
 	last := req.Entries[n-1]
 	question := *req

@@ -173,7 +173,7 @@ func (t *Transport) appendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		}
 		return t.again(call)
 	}
-	err := t.persist(id, req.Term, unreachable, call)
+	err := t.persist(id, req.Term, isUnreachable, call)
 	if IsRefusal(err) && t.opt.Rules.Refused {
 		return t.withoutRecords(req, call)
 	}
@@ -351,7 +351,7 @@ func (t *Transport) track(conn net.Conn, counted bool) (*trackedConn, error) {
 }
 
 // errCandidacyDelayed stops this node from standing for election while its candidacy is delayed.
-var errCandidacyDelayed = errors.New("this node found damage in its log, and leaves leading to others for a moment")
+var errCandidacyDelayed = errors.New("this node found damage in its log, and delays its candidacy so that another node can lead")
 
 // outbound is the raft.StreamLayer that only dials.
 type outbound struct{ t *Transport }

@@ -16,10 +16,10 @@ import (
 // offsets regenerates a file of the offset index. The index is derived from the entries, so it asks no peer:
 // a separate state machine replays the entries from a checkpoint.
 func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
-	m, from, err := machineBelow(r.Store, d.First)
+	m, from, err := machineBelow(r.Store, record.Position(d.First))
 	var batches []commitlog.Applied
 	if err == nil {
-		err = replay(r.Store, m, from, d.Next, func(pub []commitlog.Applied) error {
+		err = replay(r.Store, m, from, record.Position(d.Next), func(pub []commitlog.Applied) error {
 			for _, b := range pub {
 				if b.FirstOffset >= d.First && b.FirstOffset < d.Next {
 					batches = append(batches, b)
@@ -29,7 +29,7 @@ func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("rebuild %s: %w", d.Path, err)
+		return fmt.Errorf("regenerate %s: %w", d.Path, err)
 	}
 	err = r.Node.Guard(func() error { return r.Store.RepairOffsets(d.First, batches) })
 	if err == nil {
@@ -38,11 +38,11 @@ func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
 	return err
 }
 
-// replay applies the entries after from to m until m reaches the offset next. It passes the accepted batches
+// replay applies the entries after from to m until m reaches the position next. It passes the accepted batches
 // to accepted, in the form in which the state machine published them.
-func replay(store *raftstore.Store, m *machine.Machine, from, next uint64, accepted func([]commitlog.Applied) error) error {
+func replay(store *raftstore.Store, m *machine.Machine, from uint64, next record.Position, accepted func([]commitlog.Applied) error) error {
 	var made machine.Result
-	for i := from + 1; m.Next < record.Position(next); i++ {
+	for i := from + 1; m.Next < next; i++ {
 		e, err := store.Log().Entry(i)
 		if err != nil {
 			return fmt.Errorf("replay entry %d: %w", i, err)
@@ -63,13 +63,13 @@ func replay(store *raftstore.Store, m *machine.Machine, from, next uint64, accep
 	return nil
 }
 
-// machineBelow returns the machine of the newest checkpoint that covers no offset from first on, and
+// machineBelow returns the machine of the newest checkpoint that covers no position from first on, and
 // the index of its entry.
-func machineBelow(store *raftstore.Store, first uint64) (*machine.Machine, uint64, error) {
+func machineBelow(store *raftstore.Store, first record.Position) (*machine.Machine, uint64, error) {
 	for max := ^uint64(0); ; {
 		c, ok, err := store.Checkpoint(max)
 		switch {
-		case ok && c.Next > first && c.Index > 0:
+		case ok && record.Position(c.Next) > first && c.Index > 0:
 			max = c.Index - 1
 			continue
 		case ok:
@@ -107,17 +107,17 @@ func (c *Checkpoint) installed() (raftstore.Installed, error) {
 // ExtendOffsets makes the offset index reach to next, the end of the newest checkpoint, if the index
 // lost its end. Without it Raft would restore an older checkpoint, and there may be none that is old
 // enough.
-func ExtendOffsets(store *raftstore.Store, next uint64, logger hclog.Logger) error {
+func ExtendOffsets(store *raftstore.Store, next record.Position, logger hclog.Logger) error {
 	log := store.Log()
 	var gap *commitlog.OffsetGapError
-	if err := log.Rewind(next); !errors.As(err, &gap) {
+	if err := log.Rewind(uint64(next)); !errors.As(err, &gap) {
 		return err
 	}
-	m, from, err := machineBelow(store, gap.Want)
+	m, from, err := machineBelow(store, record.Position(gap.Want))
 	if err != nil {
 		return err
 	}
-	logger.Warn("the offset index ends too early and is extended", "ends_at", gap.Want, "from", m.Next, "to", next)
+	logger.Warn("the offset index ends too early and is extended", "ends_at", gap.Want, "from", m.Next, "to", uint64(next))
 	if err := log.Rewind(uint64(m.Next)); err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ var errEnough = errors.New("enough")
 // theirs.
 func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []string) error {
 	return each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
-		f := &fill{r: r, d: d, anchor: anchorOf(r.Store.Damage().Log, d)}
+		f := &runRepair{r: r, d: d, anchor: anchorOf(r.Store.Damage().Log, d)}
 		last := max(d.Last, f.anchor.Index)
 		if d.Open {
 			last = ^uint64(0)
@@ -62,8 +62,8 @@ func anchorOf(list []commitlog.Damage, d commitlog.Damage) commitlog.Anchor {
 	return d.After
 }
 
-// fill replaces one run of damaged entries with a peer's entries.
-type fill struct {
+// runRepair replaces one run of damaged entries with a peer's entries.
+type runRepair struct {
 	r       *Repairer
 	d       commitlog.Damage // as it was before the repair
 	anchor  commitlog.Anchor // this node's next entry after d whose term is known
@@ -75,7 +75,7 @@ type fill struct {
 }
 
 // take implements Source.Entries' callback.
-func (f *fill) take(x Extract) error {
+func (f *runRepair) take(x Extract) error {
 	if len(x.Entries) == 0 {
 		f.gone = x.First > f.d.First+f.n
 		f.refused = fmt.Errorf("has no readable entry %d, its log is [%d, %d]", f.d.First+f.n, x.First, x.Last)
@@ -103,7 +103,7 @@ func (f *fill) take(x Extract) error {
 		case f.d.Open:
 			return errEnough
 		case f.bytes > maxUnproved:
-			f.refused = fmt.Errorf("nothing proves its %d bytes of entries from %d on", f.bytes, f.run[0].Index)
+			f.refused = fmt.Errorf("this node cannot verify the peer's %d bytes of entries from entry %d on", f.bytes, f.run[0].Index)
 			return errEnough
 		}
 		return nil
@@ -196,7 +196,7 @@ type observation struct {
 }
 
 // tail cuts off a damaged end of the log that no peer could prove, if the voters' answers show that it was
-// never committed and never can be (see neverCommitted). Otherwise the tail stays, and the node waits.
+// never committed and never can be (see isNeverCommitted). Otherwise the tail stays, and the node waits.
 func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string) error {
 	own := uint64(0)
 	if r.Store.Damage().Stable == nil {
@@ -227,7 +227,7 @@ func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string)
 		}
 		said = append(said, w)
 	}
-	if neverCommitted(r.ID, own, [][]string{known}, said) {
+	if isNeverCommitted(r.ID, own, [][]string{known}, said) {
 		r.Logger.Warn("the damaged end of the log was never committed and is cut off", "node", r.ID, "from", d.First, "own_term", own)
 		return r.drop(d.First)
 	}
@@ -283,12 +283,12 @@ func (r *Repairer) stable(ctx context.Context, known []string) error {
 	}
 	term, ok := safeTerm(r.ID, r.Store.Damage().TermAtLeast, [][]string{known}, said)
 	if !ok {
-		return errors.Join(append(errs, fmt.Errorf("%d other voters told their term, too few", len(said)))...)
+		return errors.Join(append(errs, fmt.Errorf("only %d other voters reported their term, which is too few", len(said)))...)
 	}
 	if len(said) < len(known)-1 && time.Since(r.since) < patience*r.Heartbeat {
 		return errors.Join(errs...) // if all voters answer, the new term need not jump by unheardTerms
 	}
-	r.Logger.Warn("term and vote are lost; a new term is taken that no vote was given in", "node", r.ID, "term", term, "told_by", len(said))
+	r.Logger.Warn("this node has lost its term and vote; it moves to a new term in which it cannot have voted", "node", r.ID, "term", term, "told_by", len(said))
 	return r.Node.Guard(func() error { return r.Store.RepairStable(term) })
 }
 

@@ -15,7 +15,7 @@ type witness struct {
 	lacks bool
 }
 
-// neverCommitted reports whether our entries from some index on are uncommitted, and whether our past
+// isNeverCommitted reports whether our entries from some index on are uncommitted, and whether our past
 // acknowledgements can never commit them. own is the highest term in which we may have acknowledged an entry,
 // or 0 if that term is lost.
 //
@@ -31,7 +31,7 @@ type witness struct {
 // configuration that we or a witness know, nor of one with a voter more or less. The damage may hide one such
 // change. A second change is appended only after the first is committed, and the voters that answered would
 // then have the first.
-func neverCommitted(self string, own uint64, configs [][]string, said []witness) bool {
+func isNeverCommitted(self string, own uint64, configs [][]string, said []witness) bool {
 	configs = slices.Clone(configs)
 	var lack, above []string
 	leads := false
@@ -54,14 +54,14 @@ func neverCommitted(self string, own uint64, configs [][]string, said []witness)
 			continue
 		}
 		asked++
-		if holders(self, voters, lack) == 1 && few(1, len(voters)) {
+		if holders(self, voters, lack) == 1 && isMinority(1, len(voters)) {
 			continue // no other node has it
 		}
 		silent := above
 		if leads && own != 0 {
 			silent = atLeast(said, own)
 		}
-		if !few(holders(self, voters, silent), len(voters)) {
+		if !isMinority(holders(self, voters, silent), len(voters)) {
 			return false
 		}
 	}
@@ -90,9 +90,9 @@ func holders(self string, voters, lack []string) int {
 	return n
 }
 
-// few reports whether holders is less than a majority in three cases: of n voters, of n+1 voters with the new
+// isMinority reports whether holders is less than a majority in three cases: of n voters, of n+1 voters with the new
 // voter as another holder, and of n-1 voters.
-func few(holders, n int) bool {
+func isMinority(holders, n int) bool {
 	majority := func(n int) int { return n/2 + 1 }
 	return holders < majority(n) && holders+1 < majority(n+1) && (n < 2 || holders < majority(n-1))
 }

@@ -54,7 +54,7 @@ func TestNeverCommitted(t *testing.T) {
 			[]witness{said("b", 6, "l", five...), said("c", 6, "l")}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Equal(t, tc.want, neverCommitted("a", tc.own, [][]string{tc.voters}, tc.said))
+			require.Equal(t, tc.want, isNeverCommitted("a", tc.own, [][]string{tc.voters}, tc.said))
 		})
 	}
 }

@@ -157,11 +157,11 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	}
 	r.waits(now, err)
 	left = r.Node.Resume() || now.Blocked || len(now.Log) > 0 || len(now.Offsets) > 0
-	return left, less(d, now)
+	return left, hasLessDamage(d, now)
 }
 
-// less reports whether now has less damage than was.
-func less(was, now raftstore.Damage) bool {
+// hasLessDamage reports whether now has less damage than was.
+func hasLessDamage(was, now raftstore.Damage) bool {
 	count := func(d raftstore.Damage) (n uint64) {
 		for _, l := range d.Log {
 			n += l.Entries() + 1

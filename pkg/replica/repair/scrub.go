@@ -40,7 +40,7 @@ func (s *Scrubber) Run(ctx context.Context) {
 	s.pace.rate = s.Rate
 	note, err := datadir.ReadScrubNote(s.FS, s.Dir)
 	if err != nil {
-		s.Logger.Warn("how far the scrub was is not known, it begins anew", "node", s.ID, "err", err)
+		s.Logger.Warn("cannot read the scrub's progress; the scrub starts from the beginning", "node", s.ID, "err", err)
 	}
 	if note != nil {
 		s.note = *note
@@ -86,7 +86,7 @@ func (s *Scrubber) write() {
 	s.noted = time.Now()
 	s.note.Damaged = s.Store.Log().Stats().Damaged
 	if err := s.note.Write(s.FS, s.Dir); err != nil {
-		s.Logger.Warn("how far the scrub is could not be noted", "node", s.ID, "err", err)
+		s.Logger.Warn("cannot store the scrub's progress", "node", s.ID, "err", err)
 	}
 }
 

@@ -176,7 +176,7 @@ func (d *Disk) look() {
 	case now.bare:
 		d.cfg.Logger.Error("disk almost full: this node takes no more records; free space on it", args...)
 	case now.low:
-		d.cfg.Logger.Warn("disk below its reserve: records are refused when a majority of nodes is; free space on it", args...)
+		d.cfg.Logger.Warn("disk below its reserve: the cluster refuses records once a majority of nodes is below the reserve; free space on this disk", args...)
 	default:
 		d.cfg.Logger.Info("disk above its reserve again", args...)
 	}
