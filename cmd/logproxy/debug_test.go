@@ -17,6 +17,7 @@ import (
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
@@ -63,7 +64,7 @@ func TestDebug(t *testing.T) {
 
 func TestDebugOfNobody(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "d.tar.gz")
-	got := logproxy(t, "debug", "-admin", nobody(t), "-o", file)
+	got := logproxy(t, "debug", "-admin", testutil.UnusedAddr(t), "-o", file)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "is it running")
 	require.NoFileExists(t, file)

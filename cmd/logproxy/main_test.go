@@ -64,9 +64,6 @@ func startAdmin(t *testing.T, o telemetry.AdminOptions) string {
 	return a.Addr().String()
 }
 
-// nobody returns an address of the test's own where nothing answers.
-var nobody = testutil.UnusedAddr
-
 func TestWait(t *testing.T) {
 	var asked atomic.Int32
 	addr := startAdmin(t, telemetry.AdminOptions{Ready: func() []string {
@@ -85,7 +82,7 @@ func TestWaitSaysWhyNot(t *testing.T) {
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "not ready: no leader known; no upstream")
 
-	none := nobody(t)
+	none := testutil.UnusedAddr(t)
 	got = logproxy(t, "wait", "-admin", none, "-timeout", "0")
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, none)
@@ -288,7 +285,7 @@ upstream {
     cert_file = %q
     key_file  = %q
   }
-}`, nobody(t), cert.CA, cert.Cert, cert.Key), 0o600))
+}`, testutil.UnusedAddr(t), cert.CA, cert.Cert, cert.Key), 0o600))
 
 	socket := filepath.Join(dir, "notify")
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})

@@ -139,7 +139,7 @@ func (d *debugRun) pack(ctx context.Context, w io.Writer) error {
 
 func (g debugSummary) text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s has what %s said in %v.\n", g.File, g.Address, g.Ended.Sub(g.Began).Round(time.Second))
+	fmt.Fprintf(&b, "%s contains the diagnostics of %s, collected for %v.\n", g.File, g.Address, g.Ended.Sub(g.Began).Round(time.Second))
 	for _, m := range g.Missing {
 		fmt.Fprintf(&b, "missing: %s: %s\n", m.File, m.Why)
 	}

@@ -57,14 +57,14 @@ func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 	return e.fsm.offsetOf(key)
 }
 
-// visible returns the position below which this node's records are readable.
-func (r *Replica) visible() record.Position { return record.Position(r.store.Log().Visible()) }
+// nextPosition returns the position below which this node's records are readable.
+func (r *Replica) nextPosition() record.Position { return record.Position(r.store.Log().Visible()) }
 
 // WaitPosition waits, at most bound, until every record below position can be read here. The error is a
 // *BehindError if that takes longer. It is a *PositionUnknownError if this node leads and no such record was
 // ever acknowledged.
 func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bound time.Duration) error {
-	if position <= r.visible() {
+	if position <= r.nextPosition() {
 		return nil
 	}
 	if r.View().IsLeader {
@@ -74,7 +74,7 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bo
 		next, err := r.ReadIndex(ctx)
 		cancel()
 		switch {
-		case position <= r.visible():
+		case position <= r.nextPosition():
 			return nil
 		case err == nil:
 			return &PositionUnknownError{Visible: next}
@@ -89,7 +89,7 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bo
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case bounded.Err() != nil:
-		return &BehindError{Visible: r.visible()}
+		return &BehindError{Visible: r.nextPosition()}
 	default:
 		return err
 	}

@@ -44,7 +44,7 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 	case err != nil:
 		return 0, err
 	}
-	position = r.visible()
+	position = r.nextPosition()
 	if r.engine.Load() != e {
 		return 0, e.notLeader() // a Raft that starts again shows less until it has replayed
 	}

@@ -156,7 +156,7 @@ func (e *engine) reachedGoal() bool {
 		return true
 	}
 	position := e.r.goal.position.Load()
-	return position != nil && e.r.visible() >= *position
+	return position != nil && e.r.nextPosition() >= *position
 }
 
 // appliedTo reports whether the state machine has applied everything up to index, which is committed.

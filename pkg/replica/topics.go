@@ -139,7 +139,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	}
 	if !r.topics.IsEnabled() {
 		// Enabling cannot be undone, so a change without effect does not enable.
-		if v, void := voidWithoutTopics(&c, r.TopicLimits(), uint64(r.visible()) > r.store.Log().Lowest()); void {
+		if v, void := voidWithoutTopics(&c, r.TopicLimits(), uint64(r.nextPosition()) > r.store.Log().Lowest()); void {
 			return batcher.Refusal(c.Name, v)
 		}
 		if err := r.EnableTopics(ctx); err != nil {

@@ -140,7 +140,7 @@ type check struct {
 	log  *Log
 	next uint64 // log.Next()
 
-	owner []int32 // by place in the log: the produce that sent the record, or nobody
+	owner []int32 // by place in the log: the produce that sent the record, or noEvent
 	sent  []int64 // by place: when the record was first sent
 	// stands has the offsets of the records of unacknowledged produces, by event, as identified by their
 	// content. It is not used for produces that share their content with another.
@@ -148,8 +148,8 @@ type check struct {
 	shared map[int32]bool // unacknowledged produces with the same content as another
 }
 
-// nobody is the index that means no event.
-const nobody = -1
+// noEvent stands in the place of an event's index if there is no event.
+const noEvent = -1
 
 // Check checks all events and logs of h against each other. For one topic it takes time and memory in
 // proportion to the number of events and records.
@@ -303,7 +303,7 @@ func (c *check) contents() {
 		if j := first[place]; j != 0 {
 			events = append(events, int(j)-1)
 		}
-		if j := c.owner[place]; j != nobody {
+		if j := c.owner[place]; j != noEvent {
 			events = append(events, int(j))
 		}
 		c.broken(Content, events, "at %d the log has %016x of time %d, and %016x of time %d was read", e.Offset, rec.Sum, rec.Time, e.Sum, e.Time)

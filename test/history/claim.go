@@ -13,7 +13,7 @@ type send struct {
 	time   int64
 	first  int32 // the earliest try
 	start  int64 // when that began
-	ack    int32 // the first acknowledgement, or nobody
+	ack    int32 // the first acknowledgement, or noEvent
 	placed bool  // it was acknowledged, or a record was matched to it
 }
 
@@ -22,7 +22,7 @@ func (c *check) claim() {
 	c.owner = make([]int32, len(c.log.Records))
 	c.sent = make([]int64, len(c.log.Records))
 	for i := range c.owner {
-		c.owner[i], c.sent[i] = nobody, math.MinInt64
+		c.owner[i], c.sent[i] = noEvent, math.MinInt64
 	}
 	keyed, waiting := c.acknowledged()
 	c.requests(keyed, &waiting)
@@ -40,7 +40,7 @@ func (c *check) acknowledged() (keyed []int32, waiting []send) {
 		case e.Key != 0:
 			keyed = append(keyed, int32(i))
 		case e.Outcome != OK:
-			waiting = append(waiting, send{sum: e.Sum, time: e.Time, first: int32(i), start: e.Start, ack: nobody})
+			waiting = append(waiting, send{sum: e.Sum, time: e.Time, first: int32(i), start: e.Start, ack: noEvent})
 		case !c.take(int32(i), e.Start):
 			wrong = append(wrong, int32(i))
 		}
@@ -59,7 +59,7 @@ func (c *check) take(i int32, start int64) bool {
 	if !ok {
 		return e.Offset < c.log.Base // the record is gone and cannot be checked
 	}
-	if c.owner[place] != nobody || !e.matches(rec) {
+	if c.owner[place] != noEvent || !e.matches(rec) {
 		return false
 	}
 	c.owner[place], c.sent[place] = i, start
@@ -78,7 +78,7 @@ func (c *check) misplaced(i int32) {
 	switch {
 	case !ok:
 		c.broken(Acknowledged, []int{int(i)}, "acknowledged at %d, and the log ends at %d", e.Offset, c.next)
-	case c.owner[place] != nobody:
+	case c.owner[place] != noEvent:
 		c.broken(SameOffset, []int{int(c.owner[place]), int(i)}, "%d was acknowledged to two sends", e.Offset)
 	default:
 		c.broken(Acknowledged, []int{int(i)}, "acknowledged at %d, where the log has %016x", e.Offset, c.log.Records[place].Sum)
@@ -98,7 +98,7 @@ func (c *check) requests(keyed []int32, waiting *[]send) {
 		if !ok {
 			at = len(sends)
 			byKey[k] = at
-			sends = append(sends, send{sum: e.Sum, time: e.Time, first: i, start: e.Start, ack: nobody})
+			sends = append(sends, send{sum: e.Sum, time: e.Time, first: i, start: e.Start, ack: noEvent})
 		}
 		s := &sends[at]
 		if e.Start < s.start {
@@ -108,14 +108,14 @@ func (c *check) requests(keyed []int32, waiting *[]send) {
 			continue
 		}
 		switch {
-		case s.ack == nobody || e.End < c.h.Events[s.ack].End && e.Offset == c.h.Events[s.ack].Offset:
+		case s.ack == noEvent || e.End < c.h.Events[s.ack].End && e.Offset == c.h.Events[s.ack].Offset:
 			s.ack = i
 		case e.Offset != c.h.Events[s.ack].Offset:
 			c.broken(Once, []int{int(s.ack), int(i)}, "one request was acknowledged at %d and at %d", c.h.Events[s.ack].Offset, e.Offset)
 		}
 	}
 	for _, s := range sends {
-		if s.ack == nobody {
+		if s.ack == noEvent {
 			*waiting = append(*waiting, s)
 		} else if !c.take(s.ack, s.start) {
 			c.misplaced(s.ack)
@@ -142,7 +142,7 @@ func (c *check) rest(waiting []send) {
 	}
 	var orphans []int
 	for place, rec := range c.log.Records {
-		if c.owner[place] != nobody {
+		if c.owner[place] != noEvent {
 			continue
 		}
 		found := false
@@ -173,21 +173,21 @@ func (c *check) orphans(places []int) {
 	}
 	whose := make(map[uint64]int32, len(places))
 	for _, place := range places {
-		whose[c.log.Records[place].Sum] = nobody
+		whose[c.log.Records[place].Sum] = noEvent
 	}
 	for i := range c.h.Events {
 		e := &c.h.Events[i]
 		if e.Op != Produce {
 			continue
 		}
-		if was, ok := whose[e.Sum]; ok && (was == nobody || e.Outcome != Refused) {
+		if was, ok := whose[e.Sum]; ok && (was == noEvent || e.Outcome != Refused) {
 			whose[e.Sum] = int32(i)
 		}
 	}
 	for _, place := range places {
 		off := c.log.Base + uint64(place)
 		switch i := whose[c.log.Records[place].Sum]; {
-		case i == nobody:
+		case i == noEvent:
 			c.broken(Stranger, nil, "the record at %d, %016x, was sent by nobody", off, c.log.Records[place].Sum)
 		case c.h.Events[i].Outcome == Refused:
 			c.broken(NotSent, []int{int(i)}, "it was refused for certain, and is in the log at %d", off)

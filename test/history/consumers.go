@@ -11,8 +11,8 @@ type consumer struct {
 // input is what the history says about one record of a consumer. The numbers are indexes of events.
 type input struct {
 	takes     []int
-	said      int   // the Finish that began first, or nobody
-	confirmed int   // the Finish that was confirmed first, or nobody
+	said      int   // the Finish that began first, or noEvent
+	confirmed int   // the Finish that was confirmed first, or noEvent
 	outputs   []int // the Finishes whose output is in the log
 	// needsOutput is true if the client of the first Finish for exactly this record sent an output.
 	needsOutput bool
@@ -33,7 +33,7 @@ func (a *across) consumers() {
 			continue // Unseen covers it
 		}
 		if all[name] == nil {
-			all[name] = slices.Repeat([]input{{said: nobody, confirmed: nobody}}, len(c.log.Records))
+			all[name] = slices.Repeat([]input{{said: noEvent, confirmed: noEvent}}, len(c.log.Records))
 		}
 		in := &all[name][place]
 		if e.Op == Take {
@@ -71,7 +71,7 @@ func (a *across) appendedBatches() map[int32]bool {
 	}
 	for topic, c := range a.topics {
 		for _, i := range c.owner {
-			if i != nobody && c.h.Events[i].Batch != 0 && first[c.h.Events[i].Batch] == topic {
+			if i != noEvent && c.h.Events[i].Batch != 0 && first[c.h.Events[i].Batch] == topic {
 				appended[c.h.Events[i].Batch] = true
 			}
 		}
@@ -79,16 +79,16 @@ func (a *across) appendedBatches() map[int32]bool {
 	return appended
 }
 
-// finish notes that the Finish i, unless it is nobody, covers the record.
+// finish notes that the Finish i, unless it is noEvent, covers the record.
 func (a *across) finish(in *input, i int) {
-	if i == nobody {
+	if i == noEvent {
 		return
 	}
 	events := a.h.Events
-	if in.said == nobody || events[i].Start < events[in.said].Start {
+	if in.said == noEvent || events[i].Start < events[in.said].Start {
 		in.said = i
 	}
-	if events[i].Outcome == OK && (in.confirmed == nobody || events[i].End < events[in.confirmed].End) {
+	if events[i].Outcome == OK && (in.confirmed == noEvent || events[i].End < events[in.confirmed].End) {
 		in.confirmed = i
 	}
 }
@@ -97,7 +97,7 @@ func (a *across) finish(in *input, i int) {
 func (a *across) input(name consumer, inputs []input, place int) {
 	in, events := &inputs[place], a.h.Events
 	switch {
-	case len(in.takes) == 0 || in.said == nobody:
+	case len(in.takes) == 0 || in.said == noEvent:
 		a.broken(Skipped, in.takes, "no client of %s has handled record %d of %q", name.name, a.topics[name.topic].log.Base+uint64(place), name.topic)
 	case len(in.outputs) > 1:
 		a.broken(ExactlyOnce, in.outputs, "one input has %d outputs", len(in.outputs))
@@ -106,14 +106,14 @@ func (a *across) input(name consumer, inputs []input, place int) {
 	}
 	for _, i := range in.takes {
 		e := &events[i]
-		if in.confirmed != nobody && events[in.confirmed].End < e.Start {
+		if in.confirmed != noEvent && events[in.confirmed].End < e.Start {
 			a.broken(Redelivered, []int{in.confirmed, i}, "a call got a record that was confirmed as done before")
 		}
 		if e.Asked != e.Offset {
 			a.broken(Range, []int{i}, "the token is for record %d", e.Asked)
 		}
 		if place > 0 && !name.queue && e.Stream == 0 {
-			if said := inputs[place-1].said; said == nobody || events[said].Start > e.End {
+			if said := inputs[place-1].said; said == noEvent || events[said].Start > e.End {
 				a.broken(Skipped, []int{i}, "the cursor has passed a record before a client had handled it")
 			}
 		}

@@ -10,7 +10,7 @@ func (c *check) order() {
 	// By level: the latest start of a linearizable answer that the log ends there.
 	ended, by := make([]int64, len(c.sent)+2), make([]int32, len(c.sent)+2)
 	for i := range ended {
-		ended[i], by[i] = math.MinInt64, nobody
+		ended[i], by[i] = math.MinInt64, noEvent
 	}
 	for i := range c.h.Events {
 		e := &c.h.Events[i]
@@ -62,7 +62,7 @@ type moments struct {
 }
 
 func newMoments(places int) *moments {
-	return &moments{at: make([]int64, places), by: make([]int32, places), most: math.MinInt64, who: nobody}
+	return &moments{at: make([]int64, places), by: make([]int32, places), most: math.MinInt64, who: noEvent}
 }
 
 // note records a start at a place. Calls must come in the order of the places, once for each start.

@@ -150,7 +150,7 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	}
 	switch method {
 	case logv1.Log_ConsumeStream_FullMethodName, logv1.Topics_ConsumeStream_FullMethodName:
-		return &consuming{ClientStream: s, began: c.r.now(), open: nobody, c: c, stream: c.r.streams.Add(1)}, nil
+		return &consuming{ClientStream: s, began: c.r.now(), open: noEvent, c: c, stream: c.r.streams.Add(1)}, nil
 	case logv1.Log_ProduceStream_FullMethodName, logv1.Topics_ProduceStream_FullMethodName:
 		return &producing{ClientStream: s, c: c, stream: c.r.streams.Add(1)}, nil
 	}
@@ -162,7 +162,7 @@ type consuming struct {
 	grpc.ClientStream
 	c      *Conn
 	stream int32
-	open   int // place of the Open event; nobody for a stream with a cursor
+	open   int // place of the Open event; noEvent for a stream with a cursor
 	began  int64
 	topic  string
 }
@@ -178,7 +178,7 @@ func (s *consuming) SendMsg(m any) error {
 func (s *consuming) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
 	at := s.c.r.now()
-	if s.open == nobody {
+	if s.open == noEvent {
 		if resp, ok := m.(*logv1.ConsumeResponse); ok && err == nil {
 			s.c.took(s.began, s.stream, resp.GetDone(), resp.GetRecord())
 		}

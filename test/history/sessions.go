@@ -16,7 +16,7 @@ type known struct {
 // walks the lengths downwards. When it reaches an answer, the session's state therefore holds the earliest end
 // of all events that prove a longer log.
 func (c *check) sessions() {
-	number := map[string]int{"": nobody}
+	number := map[string]int{"": noEvent}
 	session := make([]int, len(c.h.Conns))
 	for i, who := range c.h.Conns {
 		n, ok := number[who.Session]
@@ -57,7 +57,7 @@ func (c *check) oneLength(state []known, session []int, events []int32) {
 	for _, i := range events {
 		e := &c.h.Events[i]
 		n := session[e.Conn]
-		if n == nobody || !e.answersEnd() {
+		if n == noEvent || !e.answersEnd() {
 			continue
 		}
 		s := &state[n]
@@ -71,7 +71,7 @@ func (c *check) oneLength(state []known, session []int, events []int32) {
 	for _, i := range events {
 		e := &c.h.Events[i]
 		n := session[e.Conn]
-		if n == nobody || e.knows() == 0 {
+		if n == noEvent || e.knows() == 0 {
 			continue
 		}
 		s := &state[n]

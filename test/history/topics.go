@@ -49,7 +49,7 @@ func (c *check) conditions() {
 				c.broken(Condition, []int{i}, "the condition held, and the answer was a conflict")
 			}
 			if _, place, ok := c.at(e.Asked); ok && e.Key != 0 && e.Asked < e.Next {
-				if own := c.owner[place]; own != nobody && c.h.Events[own].Key == e.Key {
+				if own := c.owner[place]; own != noEvent && c.h.Events[own].Key == e.Key {
 					c.broken(Condition, []int{int(own), i}, "a repeated request conflicted with its own record")
 				}
 			}

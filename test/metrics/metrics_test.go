@@ -193,7 +193,7 @@ func descs(reg *prometheus.Registry) (all []desc) {
 			continue
 		}
 		seen[m[1]] = true
-		x := desc{name: m[1], help: m[2]}
+		x := desc{name: m[1], help: strings.ReplaceAll(m[2], `\"`, `"`)}
 		for part := range strings.SplitSeq(m[3]+","+m[4], ",") {
 			if name, _, _ := strings.Cut(strings.TrimSpace(part), "="); name != "" {
 				x.labels = append(x.labels, name)
