@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -35,3 +36,6 @@ func UpstreamSeries(n int) (counts []int) {
 
 // WaitForLeader sets how long a drain waits for a leader. It is called before Run.
 func (p *Proxy) WaitForLeader(d time.Duration) { p.patience = d }
+
+// Health returns the health service, which a test can ask before Run.
+func (p *Proxy) Health() healthv1.HealthServer { return p.health }

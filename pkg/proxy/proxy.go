@@ -118,7 +118,7 @@ type Proxy struct {
 func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	p := &Proxy{
 		cfg: cfg, log: deps.Logger, version: deps.Version, tracing: deps.Tracing,
-		holder: new(route.Holder), ends: newEndings(), health: health.NewServer(),
+		holder: new(route.Holder), ends: newEndings(), health: newHealth(),
 		events: events.New(), began: time.Now(), patience: leaderPatience,
 		drain: make(chan struct{}), abort: make(chan struct{}), over: make(chan struct{}),
 	}

@@ -151,6 +151,12 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, p.Status().Ready)
 	require.Equal(t, []string{"no node has been found"}, p.Status().Reasons)
+	services := []string{"", "log.v1.Log", "log.v1.Topics", "leader"}
+	for _, service := range services {
+		h, err := p.Health().Check(t.Context(), &healthv1.HealthCheckRequest{Service: service})
+		require.NoError(t, err, service)
+		require.Equal(t, healthv1.HealthCheckResponse_NOT_SERVING, h.Status, service)
+	}
 	require.NoError(t, p.Close())
 	was := p.Addr()
 
@@ -164,7 +170,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	require.Equal(t, proxy.Addrs{Listener: r.Addr(), Admin: r.AdminAddr()}, addrs)
 
 	cc := dial(t, r.Addr(), nil)
-	for _, service := range []string{"", "log.v1.Log", "log.v1.Topics", "leader"} {
+	for _, service := range services {
 		testutil.Eventually(t, bound, func() error {
 			h, err := healthv1.NewHealthClient(cc).Check(testutil.Context(t, bound), &healthv1.HealthCheckRequest{Service: service})
 			if err == nil && h.Status != healthv1.HealthCheckResponse_SERVING {

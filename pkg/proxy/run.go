@@ -5,11 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
-
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
 // part is a goroutine of Run.
@@ -112,21 +107,6 @@ func (p *Proxy) Run(ctx context.Context) error {
 	admin.stop()
 	p.log.Info("logproxy has stopped", "took", time.Since(begin).Round(time.Millisecond))
 	return errors.Join(errs...)
-}
-
-// reportHealth updates the health service whenever the proxy's readiness may have changed.
-func (p *Proxy) reportHealth(ctx context.Context) error {
-	p.follow(ctx, func(t *route.Table) {
-		s := healthv1.HealthCheckResponse_NOT_SERVING
-		if p.unready(t) == "" {
-			s = healthv1.HealthCheckResponse_SERVING
-		}
-		p.health.SetServingStatus("", s) // of no effect once draining
-		p.health.SetServingStatus(logv1.Log_ServiceDesc.ServiceName, s)
-		p.health.SetServingStatus(logv1.Topics_ServiceDesc.ServiceName, s)
-		p.health.SetServingStatus("leader", s) // as on a node that leads
-	})
-	return nil
 }
 
 func (p *Proxy) isAborted() bool {

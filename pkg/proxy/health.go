@@ -1,0 +1,39 @@
+package proxy
+
+import (
+	"context"
+
+	"google.golang.org/grpc/health"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/proxy/route"
+)
+
+// newHealth returns a health service that answers NOT_SERVING. The library's own begins with SERVING, and a
+// client can ask before reportHealth has run.
+func newHealth() *health.Server {
+	h := health.NewServer()
+	setHealth(h, healthv1.HealthCheckResponse_NOT_SERVING)
+	return h
+}
+
+// setHealth sets the status of all service names, including "leader" as on a node that leads. It has no
+// effect once the proxy drains.
+func setHealth(h *health.Server, s healthv1.HealthCheckResponse_ServingStatus) {
+	for _, name := range []string{"", logv1.Log_ServiceDesc.ServiceName, logv1.Topics_ServiceDesc.ServiceName, "leader"} {
+		h.SetServingStatus(name, s)
+	}
+}
+
+// reportHealth updates the health service whenever the proxy's readiness may have changed.
+func (p *Proxy) reportHealth(ctx context.Context) error {
+	p.follow(ctx, func(t *route.Table) {
+		s := healthv1.HealthCheckResponse_NOT_SERVING
+		if p.unready(t) == "" {
+			s = healthv1.HealthCheckResponse_SERVING
+		}
+		setHealth(p.health, s)
+	})
+	return nil
+}
