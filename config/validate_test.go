@@ -249,7 +249,7 @@ func TestWhatIsWrongWithASourceIsSaidAtOnceAndAsItIs(t *testing.T) {
 	}
 	err := c.Validate()
 	require.ErrorContains(t, err, "discovery.dns.port: required")
-	require.ErrorContains(t, err, "or remove srv")
+	require.ErrorContains(t, err, "or srv = true")
 	require.NotContains(t, err.Error(), "out of range")
 	require.ErrorContains(t, err, "discovery.zookeeper.password_file")
 	require.ErrorContains(t, err, "discovery.zookeeper.user: ")

@@ -233,7 +233,7 @@ func TestBackupRefuses(t *testing.T) {
 		says   string
 	}{
 		"an old node":          {nil, sends(some("", 2, 5)), "does not support backups"},
-		"another cluster":      {nil, sends(some(archived, 2, 1), some("d1b2a060-8b5e-4a3e-9f1c-1f3a7d1f0c55", 4, 1)), "is of cluster d1b2a060"},
+		"another cluster":      {nil, sends(some(archived, 2, 1), some("d1b2a060-8b5e-4a3e-9f1c-1f3a7d1f0c55", 4, 1)), "belongs to cluster d1b2a060"},
 		"a gap":                {nil, sends(some(archived, 2, 1), some(archived, 6, 1)), "offset 6 where 4 must come next"},
 		"records that are not": {nil, sends(short), "is cut short"},
 		"deleted meanwhile":    {nil, sends(some(archived, 2, 1)), "offset 4 outside [6, 12)"},
