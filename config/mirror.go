@@ -24,7 +24,7 @@ type Mirror struct {
 	// Names of topics, with * for any text. The target adds them to those that it remembers.
 	// Empty: the remembered names, or all topics if the target has none.
 	Topics []string `hcl:"topics,optional"`
-	// Bytes of records a second. 0: any.
+	// Bytes of records a second. 0: no limit.
 	Rate Size `hcl:"rate,optional"`
 	// How far the target may be behind while the mirror counts as ready.
 	MaxLag time.Duration `hcl:"max_lag,optional"`

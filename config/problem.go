@@ -88,7 +88,7 @@ func Render(w io.Writer, err error, width uint, color bool) error {
 type origin struct {
 	where string
 	rng   *hcl.Range // only for files
-	// beyond is set if the field cannot hold the value, and has the nearest one instead.
+	// beyond is set if the field cannot hold the value. The field then holds the nearest value that fits.
 	beyond *beyondError
 	raw    string // the value of a variable before Unwrap; empty for other origins
 }

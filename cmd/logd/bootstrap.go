@@ -72,7 +72,7 @@ func forget(env cli.Env, fsys vfs.FS, dir string, o *offline.Node, yes bool, for
 			return err
 		}
 		if strings.TrimSpace(line) != p.Cluster {
-			return errors.New("nothing was changed: the answer did not match (with -yes, there is no question)")
+			return errors.New("nothing was changed: the answer did not match (-yes skips the question)")
 		}
 	}
 	switch err := o.Unbind(p.Cluster); {

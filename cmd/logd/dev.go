@@ -278,7 +278,7 @@ func (d *console) revive() {
 	for _, n := range d.cluster.Nodes() {
 		if n.Partitioned() {
 			n.Heal()
-			fmt.Fprintf(d.out, "==> Healed %s\n", n.Name)
+			fmt.Fprintf(d.out, "==> Reconnected %s\n", n.Name)
 		}
 		if n.Running() {
 			continue

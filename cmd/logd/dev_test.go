@@ -151,7 +151,7 @@ func TestDevConsole(t *testing.T) {
 	require.Contains(t, out.String(), "1 of 3 nodes are up, which is no majority")
 	press('p', "There is no leader to cut off")
 	press('r', "3 of 3 nodes are up")
-	require.Contains(t, out.String(), "Healed "+second.Name)
+	require.Contains(t, out.String(), "Reconnected "+second.Name)
 	require.Contains(t, out.String(), "Revived "+first.Name)
 	whole(t, c)
 	require.Equal(t, 0, logd(t, "four\n", "produce", "-address", c.Proxy()).code)

@@ -256,7 +256,7 @@ func parseMachine(word string, inPlace bool) (machine, error) {
 	case ip != nil && ip.IsUnspecified():
 		return m, fmt.Errorf("%q cannot be reached by others", word)
 	case loopback && !inPlace:
-		return m, fmt.Errorf("%q means a different machine everywhere: write a name that others can reach, or run everything on this machine with -in-place", word)
+		return m, fmt.Errorf("%q is a local address: write a name that others can reach, or run everything on this machine with -in-place", word)
 	case m.Host == "localhost":
 		m.Host = "127.0.0.1"
 	}

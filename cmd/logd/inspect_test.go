@@ -268,7 +268,7 @@ func TestRecoverAsksAndThenGoesOn(t *testing.T) {
 	require.Regexp(t, `n2.00000002 .*has the most`, got.stdout)
 	got = logd(t, "", "recover", "-dry-run", "-format", "json", "-compare", other, home)
 	require.Equal(t, 0, got.code, got.stderr)
-	var plan recoveryShown
+	var plan rebuildShown
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &plan))
 	require.Equal(t, []string{"", "has the most"}, []string{plan.Survivors[0].Says, plan.Survivors[1].Says})
 	require.Equal(t, id, plan.NodeID)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -59,13 +60,11 @@ func TestMembersAndPeers(t *testing.T) {
 	}
 	first := start("n1", "n1.00000001", "leader", 100)
 	second := start("n2", "n2.00000002", "follower", 99)
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	require.NoError(t, gone.Close())
+	gone := testutil.UnusedAddr(t)
 	view.Peers = []*nodev1.Peer{
 		{Id: "n1.00000001", RpcAddr: first, Voter: true},
 		{Id: "n2.00000002", RpcAddr: second, Voter: true},
-		{Id: "n3.00000003", RpcAddr: gone.Addr().String()},
+		{Id: "n3.00000003", RpcAddr: gone},
 		{Id: "n4.00000004"},
 		{Id: "n5.00000005", RpcAddr: second},
 	}
@@ -85,14 +84,14 @@ func TestMembersAndPeers(t *testing.T) {
 		{"ID", "ADDRESS", "STATE", "VOTER", "READY", "NEXT", "OFFSET", "VERSION"},
 		{"n1.00000001", first, "leader", "true", "true", "1000", "1.2.3"},
 		{"n2.00000002", second, "follower", "true", "true", "990", "1.2.3"},
-		{"n3.00000003", gone.Addr().String(), "unreachable", "false", "-", "-", "-"},
+		{"n3.00000003", gone, "unreachable", "false", "-", "-", "-"},
 		{"n4.00000004", "-", "unreachable", "false", "-", "-", "-"},
 		{"n5.00000005", second, "unreachable", "false", "-", "-", "-"},
 	}, rows("members"))
 	require.Equal(t, [][]string{
 		{"n1.00000001", first, "leader", "true", "100", "-"},
 		{"n2.00000002", second, "follower", "true", "99", "1", "commit"},
-		{"n3.00000003", gone.Addr().String(), "unreachable", "false", "-", "-"},
+		{"n3.00000003", gone, "unreachable", "false", "-", "-"},
 	}, rows("operator", "raft", "list-peers")[1:4])
 
 	got := logd(t, "", append([]string{"members", "-format=json"}, flags...)...)

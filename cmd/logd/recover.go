@@ -60,7 +60,7 @@ recover -yes /var/lib/logd/data`,
 				if err != nil {
 					return err
 				}
-				r := recovery{env: env, dir: args[0], o: o, yes: *yes, dry: *dry, format: *format}
+				r := rebuild{env: env, dir: args[0], o: o, yes: *yes, dry: *dry, format: *format}
 				return errors.Join(r.run(others), o.Close())
 			}
 		},
@@ -73,7 +73,7 @@ type listFlag []string
 func (l *listFlag) String() string     { return strings.Join(*l, ", ") }
 func (l *listFlag) Set(s string) error { *l = append(*l, s); return nil }
 
-type recovery struct {
+type rebuild struct {
 	env      cli.Env
 	dir      string
 	o        *offline.Node
@@ -83,7 +83,7 @@ type recovery struct {
 
 // The types for -format json.
 type (
-	recoveryShown struct {
+	rebuildShown struct {
 		Survivors []survivorShown `json:"survivors"` // this node first
 		NodeID    string          `json:"node_id"`
 		ClusterID string          `json:"cluster_id"` // new
@@ -103,12 +103,12 @@ type (
 	}
 )
 
-func (r *recovery) run(compare []string) error {
+func (r *rebuild) run(compare []string) error {
 	others, err := survivors(compare)
 	if err != nil {
 		return err
 	}
-	plan, err := r.o.PlanRecovery(uuid.NewString())
+	plan, err := r.o.PlanRebuild(uuid.NewString())
 	if err != nil {
 		return err
 	}
@@ -117,10 +117,10 @@ func (r *recovery) run(compare []string) error {
 		return err
 	}
 	found, behind := r.compare(plan, next, others)
-	shown := recoveryShown{found, plan.NodeID, plan.Cluster, plan.Former, !r.dry}
+	shown := rebuildShown{found, plan.NodeID, plan.Cluster, plan.Former, !r.dry}
 	if r.format == cli.JSON {
 		if !r.dry {
-			if err := r.o.Recover(plan); err != nil {
+			if err := r.o.Rebuild(plan); err != nil {
 				return err
 			}
 		}
@@ -141,7 +141,7 @@ func (r *recovery) run(compare []string) error {
 			return err
 		}
 	}
-	if err := r.o.Recover(plan); err != nil {
+	if err := r.o.Rebuild(plan); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(r.env.Stdout, "==> Recovered: %s is cluster %s now.\n    Start it. Then wipe the data directories of the other nodes, and start them: they join it. Restart the proxies.\n",
@@ -188,7 +188,7 @@ func survivor(dir string) (inspection, error) {
 
 // compare describes the data of each survivor, this one first. behind is true if another one has
 // more.
-func (r *recovery) compare(plan *datadir.Task, next offline.NextStart, others []inspection) (found []survivorShown, behind bool) {
+func (r *rebuild) compare(plan *datadir.Task, next offline.NextStart, others []inspection) (found []survivorShown, behind bool) {
 	self := listing(r.dir, r.o, next)
 	best := self
 	for _, d := range others {
@@ -214,7 +214,7 @@ func (r *recovery) compare(plan *datadir.Task, next offline.NextStart, others []
 }
 
 // show prints the survivors and what the command would do.
-func (r *recovery) show(plan *datadir.Task, found []survivorShown) error {
+func (r *rebuild) show(plan *datadir.Task, found []survivorShown) error {
 	hasTopics := slices.ContainsFunc(found, func(s survivorShown) bool { return s.Position != s.NextOffset })
 	rows := cli.NewRows("SURVIVOR", "CLUSTER", "LAST TERM", "LAST INDEX", "COMMIT KNOWN", nextColumn(hasTopics), "")
 	for i, s := range found {
@@ -251,7 +251,7 @@ func confirm(env cli.Env, id string) error {
 	fmt.Fprintf(env.Stdout, "\nType %s to continue: ", id)
 	line, err := bufio.NewReader(env.Stdin).ReadString('\n')
 	if strings.TrimSpace(line) != id {
-		return errors.Join(errors.New("nothing was changed: the answer did not match (with -yes, there is no question)"), ignoreEOF(err))
+		return errors.Join(errors.New("nothing was changed: the answer did not match (-yes skips the question)"), ignoreEOF(err))
 	}
 	return nil
 }

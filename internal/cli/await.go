@@ -15,15 +15,15 @@ const (
 	lookIn  = 10 * time.Second // limit for one lookup, so that a silent name server is reported soon
 )
 
-// Looker looks up the addresses of a host, as [net.Resolver] does.
-type Looker interface {
+// Resolver looks up the addresses of a host, as [net.Resolver] does.
+type Resolver interface {
 	LookupHost(ctx context.Context, host string) ([]string, error)
 }
 
 // AwaitHost blocks until host, which a setting names, has an address: a name is often published
 // some time after its process has started. It reports the reason to say and to the service
 // manager, at once, when it changes, and now and then. It returns an error only if ctx ends.
-func AwaitHost(ctx context.Context, env Env, with Looker, setting, host string, say func(msg string, args ...any)) error {
+func AwaitHost(ctx context.Context, env Env, with Resolver, setting, host string, say func(msg string, args ...any)) error {
 	if host == "" || net.ParseIP(host) != nil {
 		return nil
 	}

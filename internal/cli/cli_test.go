@@ -238,10 +238,7 @@ func TestNegativeFlagsAreMistakes(t *testing.T) {
 }
 
 func TestExplainNamesTheAddress(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	address := lis.Addr().String()
-	require.NoError(t, lis.Close())
+	address := testutil.UnusedAddr(t)
 
 	fs := flag.NewFlagSet("x", flag.ContinueOnError)
 	connect := cli.ConnectFlags(fs, cli.Env{}, address)
@@ -303,10 +300,7 @@ func TestExplainKnowsWhoHangsUpOnTLS(t *testing.T) {
 }
 
 func TestAnAdminServerThatIsNotThere(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	require.NoError(t, lis.Close())
-	a, err := cli.NewAdmin(lis.Addr().String())
+	a, err := cli.NewAdmin(testutil.UnusedAddr(t))
 	require.NoError(t, err)
 	require.ErrorContains(t, a.Ready(t.Context()), "is it running, and is this its -admin address?")
 	require.NoError(t, a.WaitEnded(t.Context()))

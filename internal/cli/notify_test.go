@@ -66,7 +66,7 @@ type fakeProcess struct {
 	reasons []string
 }
 
-func newStanding(reasons ...string) *fakeProcess {
+func newReadinessReporter(reasons ...string) *fakeProcess {
 	return &fakeProcess{changed: make(chan struct{}), stop: make(chan struct{}), reasons: reasons}
 }
 
@@ -113,7 +113,7 @@ func served(t *testing.T, env cli.Env, s cli.Service) (end func(), ended <-chan 
 
 func TestNotifyTheServiceManager(t *testing.T) {
 	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
-	p := newStanding("in no cluster yet: waiting for 3 nodes")
+	p := newReadinessReporter("in no cluster yet: waiting for 3 nodes")
 	end, ended := served(t, m.env(), cli.Service{Process: p, Reload: p.reload, DrainTimeout: 30 * time.Second})
 
 	// The process counts as started once it listens, since the cluster may take long to form.
@@ -150,7 +150,7 @@ func TestNotifyTheServiceManager(t *testing.T) {
 
 func TestNotifyOfAProcessThatOthersWaitFor(t *testing.T) {
 	m := newManager(t, "@logd-test-"+strconv.Itoa(os.Getpid())) // an abstract one
-	p := newStanding("no node has been found")
+	p := newReadinessReporter("no node has been found")
 	_, ended := served(t, m.env(), cli.Service{Process: p, Reload: p.reload, Useful: true})
 	require.Equal(t, map[string]string{"STATUS": "no node has been found"}, m.next())
 
@@ -178,7 +178,7 @@ func TestNotifyWhileOpening(t *testing.T) {
 func TestNotifyTheWatchdog(t *testing.T) {
 	m := newManager(t, filepath.Join(t.TempDir(), "notify"))
 	for _, pid := range []int{os.Getpid(), os.Getpid() + 1} {
-		p := newStanding()
+		p := newReadinessReporter()
 		end, ended := served(t, m.env("WATCHDOG_USEC=2000", "WATCHDOG_PID="+strconv.Itoa(pid)), cli.Service{Process: p})
 		require.Equal(t, "1", m.next()["READY"])
 		if pid == os.Getpid() {
@@ -204,7 +204,7 @@ func TestNotifyNobody(t *testing.T) {
 		cli.Opening(env, "reading the log")()
 		complained := strings.Count(errs.String(), "Cannot notify the service manager")
 		require.Equal(t, complaints, complained, socket)
-		p := newStanding()
+		p := newReadinessReporter()
 		end, ended := served(t, env, cli.Service{Process: p})
 		end()
 		close(p.stop)

@@ -17,8 +17,8 @@ type Process interface {
 	Close() error
 }
 
-// Standing is a Process that knows whether it can serve.
-type Standing interface {
+// ReadinessReporter is a Process that knows whether it can serve.
+type ReadinessReporter interface {
 	NotReady() []string // the reasons why it cannot serve, if any. It does not block
 	// Follow calls f at once, and again whenever NotReady may have changed. It blocks until ctx
 	// ends.
@@ -42,7 +42,7 @@ type Service struct {
 
 // Serve prints the facts, runs the process until it ends, and closes it. SIGHUP makes the process
 // reload. If there is a service manager, Serve tells it about the start, reloads and the end, and
-// about the state of a Standing process.
+// about the state of a ReadinessReporter process.
 func Serve(ctx context.Context, env Env, s Service) error {
 	n := newNotifier(env)
 	defer onHangup(env, n, s.Reload)()
@@ -52,7 +52,7 @@ func Serve(ctx context.Context, env Env, s Service) error {
 	unfollow := follow(n, s)
 	defer unfollow()
 	defer n.watchdog(watchdogEvery(env), func() {
-		if p, ok := s.Process.(Standing); ok {
+		if p, ok := s.Process.(ReadinessReporter); ok {
 			p.NotReady()
 		}
 	})()
@@ -75,7 +75,7 @@ func Serve(ctx context.Context, env Env, s Service) error {
 // follow tells the service manager about the state of the process until the caller calls the
 // returned function.
 func follow(n *notifier, s Service) (stop func()) {
-	p, ok := s.Process.(Standing)
+	p, ok := s.Process.(ReadinessReporter)
 	if !ok {
 		n.setState(true, nil)
 		return func() {}

@@ -62,8 +62,8 @@ func (l *Log) cutAt(n int, from uint64, end durableEnd) error {
 	l.damage.forget(l.start.Index, from)
 	l.segments = slices.Clone(l.segments[:keep])
 	if keep > n && s != nil {
-		// This comes in one step with the new shape. A reader that begins after it reads no
-		// further than the file will reach. One that began before looks again.
+		// Cut the segment in the same step that shortens l.segments. A reader that begins after it
+		// reads no further than the file will reach. One that began before looks again.
 		s.cut(from, end.place)
 	}
 	l.shape++

@@ -57,7 +57,7 @@ func (s *segment) find(index uint64) (point, frameHeader, error) {
 			return p, h, err
 		}
 		if !ok || h.index != p.index {
-			// This frame is damaged. Unless it is the one to find, go on behind it.
+			// This frame is damaged. Skip it, unless it is the requested frame.
 			damaged := p
 			h, p.place, ok, err = w.search(s.id, p.place+frameAlign)
 			if err != nil {

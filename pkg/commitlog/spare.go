@@ -58,7 +58,7 @@ func (s *spares) noteID(id uint64) {
 }
 
 // allocate makes spare number nth at least size bytes long, and creates it if it
-// is the first one missing. *NoSpaceError if the disk is full.
+// is the first one missing. It returns a *NoSpaceError if the disk is full.
 func (s *spares) allocate(nth int, size int64) error {
 	if nth == len(s.list) {
 		id := s.nextID()

@@ -47,15 +47,15 @@ func (e *engine) announceState(ctx context.Context) {
 	}
 }
 
-// diverged stops this node permanently. If it leads, it first hands leadership to heir, unless that is "".
-func (r *Replica) diverged(ctx context.Context, err *datadir.DivergenceError, heir string) {
+// diverged stops this node permanently. If it leads, it first hands leadership to successor, unless that is "".
+func (r *Replica) diverged(ctx context.Context, err *datadir.DivergenceError, successor string) {
 	if err := err.Mark(r.cfg.FS, r.cfg.Dir); err != nil {
 		r.logger.Error("this node diverged, which could not be noted: do not start it again with this data", "err", err)
 	}
-	if heir != "" && r.View().IsLeader {
+	if successor != "" && r.View().IsLeader {
 		// Wait at most as long as an election takes: by then the others elect a leader themselves.
 		ctx, cancel := context.WithTimeout(ctx, max(5*r.cfg.Heartbeat, time.Second))
-		if err := r.Transfer(ctx, heir); err != nil {
+		if err := r.Transfer(ctx, successor); err != nil {
 			r.logger.Warn("leadership was not handed over; an election will follow", "node", r.cfg.ID, "err", err)
 		}
 		cancel()

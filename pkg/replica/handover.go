@@ -17,7 +17,7 @@ func (e *engine) handover() {
 	for {
 		select {
 		case <-tick.C:
-			e.handOn("this node leads, and its disk is below its reserve; leadership is handed on", e.heirs())
+			e.handOn("this node leads, and its disk is below its reserve; leadership is handed on", e.successors())
 			e.leaveUnreached()
 		case req := <-e.voters.requests:
 			e.handOnFor(req)
@@ -27,10 +27,10 @@ func (e *engine) handover() {
 	}
 }
 
-// handOn transfers leadership to the first of heirs that takes it, and reports whether one did.
-func (e *engine) handOn(why string, heirs []string) bool {
-	for _, id := range heirs {
-		// Wait at most as long as an election takes: a slower heir would be no better.
+// handOn transfers leadership to the first of successors that takes it, and reports whether one did.
+func (e *engine) handOn(why string, successors []string) bool {
+	for _, id := range successors {
+		// Wait at most as long as an election takes: a slower successor would be no better.
 		ctx, cancel := context.WithTimeout(context.Background(), max(5*e.r.cfg.Heartbeat, time.Second))
 		err := e.r.Transfer(ctx, id)
 		cancel()
@@ -42,9 +42,9 @@ func (e *engine) handOn(why string, heirs []string) bool {
 	return false
 }
 
-// heirs returns the voters above their reserve, if this node leads, is below its own reserve, and those
+// successors returns the voters above their reserve, if this node leads, is below its own reserve, and those
 // voters are a majority.
-func (e *engine) heirs() (ids []string) {
+func (e *engine) successors() (ids []string) {
 	if !e.r.rules.reserve || !e.r.reserve.IsLow() {
 		return nil
 	}

@@ -65,9 +65,9 @@ func alone(t testing.TB, fs *memfs.FS, id string) (*cluster, *node) {
 
 func recoverNode(t testing.TB, fs *memfs.FS) {
 	o := inspect(t, fs)
-	task, err := o.PlanRecovery(otherCluster)
+	task, err := o.PlanRebuild(otherCluster)
 	require.NoError(t, err)
-	require.NoError(t, o.Recover(task))
+	require.NoError(t, o.Rebuild(task))
 	require.NoError(t, o.Close())
 }
 
@@ -77,13 +77,13 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 	fs, id, want := survivor(t)
 	ops := fs.Ops()
 	o := inspect(t, fs)
-	plan, err := o.PlanRecovery(otherCluster)
+	plan, err := o.PlanRebuild(otherCluster)
 	require.NoError(t, err)
 	require.Equal(t, ops, fs.Ops(), "planning changes nothing")
 	require.Equal(t, testCluster, plan.Former)
 	require.Equal(t, id, plan.NodeID)
 	require.Greater(t, plan.Term, o.Store.Term)
-	_, err = o.PlanRecovery(testCluster)
+	_, err = o.PlanRebuild(testCluster)
 	require.Error(t, err, "the old uuid again")
 	require.NoError(t, o.Close())
 
@@ -177,7 +177,7 @@ func TestRecoverRefusesADamagedLog(t *testing.T) {
 	fs, _, _ := survivor(t)
 	require.NoError(t, fs.Corrupt("/data/raft-state", 10, 1))
 	o := inspect(t, fs)
-	_, err := o.PlanRecovery(otherCluster)
+	_, err := o.PlanRebuild(otherCluster)
 	require.ErrorContains(t, err, "would not start")
 	require.NoError(t, o.Close())
 }
@@ -292,7 +292,7 @@ func TestImportRefusesADamagedExport(t *testing.T) {
 	_, err = im.Run(bytes.NewReader(whole))
 	require.ErrorContains(t, err, "not empty")
 	o := inspect(t, made)
-	_, err = o.PlanRecovery(testCluster)
+	_, err = o.PlanRebuild(testCluster)
 	require.ErrorAs(t, err, &unfinished)
 	require.NoError(t, o.Close())
 }

@@ -126,27 +126,27 @@ func (e *engine) leaveUnreached() {
 	if now.UnixNano() < e.r.stays.Load() {
 		return
 	}
-	heirs, complaints := e.betterReached()
+	successors, complaints := e.betterReached()
 	if said := strings.Join(complaints, ", "); said != e.complained {
 		if e.complained = said; said != "" {
 			e.r.logger.Warn("this node leads, and other nodes cannot connect to it; clients may not be able to either",
-				"node", e.r.cfg.ID, "others", said, "better", strings.Join(heirs, ", "))
+				"node", e.r.cfg.ID, "others", said, "better", strings.Join(successors, ", "))
 		}
 	}
-	if len(heirs) == 0 {
+	if len(successors) == 0 {
 		return
 	}
 	pause := leaveRetry
-	if e.handOn("other nodes cannot connect to this one, which leads; leadership is handed on", heirs) {
+	if e.handOn("other nodes cannot connect to this one, which leads; leadership is handed on", successors) {
 		pause = leavePause
 	}
 	e.r.stays.Store(now.Add(pause).UnixNano())
 }
 
-// betterReached returns the voters that are better connected than this leader (heirs), and those that
-// cannot connect to it (complaints). A voter below its reserve is no heir. While this node repairs its log,
+// betterReached returns the voters that are better connected than this leader (successors), and those that
+// cannot connect to it (complaints). A voter below its reserve is no successor. While this node repairs its log,
 // both lists are empty.
-func (e *engine) betterReached() (heirs, complaints []string) {
+func (e *engine) betterReached() (successors, complaints []string) {
 	v := e.r.View()
 	if !v.IsLeader || v.Draining || e.r.WaitsFor() != "" {
 		return nil, nil
@@ -171,14 +171,14 @@ func (e *engine) betterReached() (heirs, complaints []string) {
 		return nil, nil
 	}
 	slices.Sort(complaints)
-	heirs = better(e.r.cfg.ID, voters, unreached)
-	return slices.DeleteFunc(heirs, func(id string) bool { return low[id] }), complaints
+	successors = better(e.r.cfg.ID, voters, unreached)
+	return slices.DeleteFunc(successors, func(id string) bool { return low[id] }), complaints
 }
 
 // better returns, sorted, the voters that can connect to a majority and that a majority can connect to. It
 // returns none while a majority can connect to the leader. unreached maps each voter that answers to the
 // voters that it cannot connect to.
-func better(leader string, voters int, unreached map[string][]string) (heirs []string) {
+func better(leader string, voters int, unreached map[string][]string) (successors []string) {
 	reached := func(id string) (by, to int) {
 		for other, cannot := range unreached {
 			if !slices.Contains(cannot, id) {
@@ -195,11 +195,11 @@ func better(leader string, voters int, unreached map[string][]string) (heirs []s
 	}
 	for id := range unreached {
 		if by, to := reached(id); id != leader && 2*by > voters && 2*to > voters {
-			heirs = append(heirs, id)
+			successors = append(successors, id)
 		}
 	}
-	slices.Sort(heirs)
-	return heirs
+	slices.Sort(successors)
+	return successors
 }
 
 // PassTransfer asks the leader to hand leadership to target, or to any suitable voter if target is "", and

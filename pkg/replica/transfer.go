@@ -24,15 +24,15 @@ import (
 func (r *Replica) Transfer(ctx context.Context, target string) error {
 	for giveUp := time.Now().Add(election.Patience); ; {
 		err := r.transfer(ctx, target)
-		again := election.IsJustStarted(err) || target == "" && isHeirGone(err)
+		again := election.IsJustStarted(err) || target == "" && isSuccessorGone(err)
 		if !again || time.Now().After(giveUp) || wait.Sleep(ctx, r.cfg.Heartbeat/4) != nil {
 			return err
 		}
 	}
 }
 
-// isHeirGone reports whether Raft could not tell the chosen voter to take over.
-func isHeirGone(err error) bool {
+// isSuccessorGone reports whether Raft could not tell the chosen voter to take over.
+func isSuccessorGone(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "failed to make TimeoutNow RPC")
 }
 
@@ -61,11 +61,11 @@ func (r *Replica) transfer(ctx context.Context, target string) error {
 	if since.Before(asked) {
 		since = asked
 	}
-	heir, err := e.heir(ctx, target, since)
+	successor, err := e.successor(ctx, target, since)
 	if err != nil {
 		return err
 	}
-	f := e.raft.LeadershipTransferToServer(raft.ServerID(heir), raft.ServerAddress(heir))
+	f := e.raft.LeadershipTransferToServer(raft.ServerID(successor), raft.ServerAddress(successor))
 	if err = future.Await(ctx, f, e.done); err == nil {
 		e.awaitDeposed(ctx, v.Term)
 	}
@@ -95,14 +95,14 @@ func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
 	}
 }
 
-// heir waits, at most a heartbeat timeout, until target has answered after since and has the whole log. If
+// successor waits, at most a heartbeat timeout, until target has answered after since and has the whole log. If
 // target is "", any voter will do. The error is a *NotLeaderError if this node has stopped leading, which
 // the caller's View may not have shown yet.
 //
 // Raft's own wait has a bug in v1.8.0. If the target is behind and accepts nothing, the second attempt
 // hangs, and Raft refuses every record until the target is back. Also, when Raft chooses the target, it
 // does not check which voters are alive.
-func (e *engine) heir(ctx context.Context, target string, since time.Time) (string, error) {
+func (e *engine) successor(ctx context.Context, target string, since time.Time) (string, error) {
 	timer := time.NewTimer(e.r.cfg.Heartbeat)
 	defer timer.Stop()
 	e.raft.VerifyLeader() // makes every follower answer at once
@@ -111,9 +111,9 @@ func (e *engine) heir(ctx context.Context, target string, since time.Time) (stri
 		if e.raft.State() != raft.Leader {
 			return "", e.notLeader()
 		}
-		heir, why := e.fit(target, since)
+		successor, why := e.fit(target, since)
 		if why == nil {
-			return heir, nil
+			return successor, nil
 		}
 		select {
 		case <-news:
@@ -130,13 +130,13 @@ func (e *engine) heir(ctx context.Context, target string, since time.Time) (stri
 
 // fit returns target if it has answered after since and has the whole log. If target is "", it returns any
 // such voter, and prefers one above its disk reserve. Otherwise why gives the reason.
-func (e *engine) fit(target string, since time.Time) (heir string, why error) {
+func (e *engine) fit(target string, since time.Time) (successor string, why error) {
 	last := e.raft.LastIndex()
 	why = errors.New("no other voter answers")
 	if target != "" {
 		why = fmt.Errorf("%s does not answer", target)
 	}
-	low := false // the heir is below its reserve
+	low := false // the successor is below its reserve
 	for _, p := range e.peers() {
 		if !p.Voter || p.ID == e.r.cfg.ID || target != "" && p.ID != target {
 			continue
@@ -145,12 +145,12 @@ func (e *engine) fit(target string, since time.Time) (heir string, why error) {
 		switch {
 		case !v.last.After(since):
 		case v.log.end() < last:
-			if heir == "" {
+			if successor == "" {
 				why = fmt.Errorf("%s is behind by %d entries", p.ID, last-v.log.end())
 			}
-		case heir == "" || low && !v.low:
-			heir, low, why = p.ID, v.low, nil
+		case successor == "" || low && !v.low:
+			successor, low, why = p.ID, v.low, nil
 		}
 	}
-	return heir, why
+	return successor, why
 }

@@ -23,7 +23,7 @@ const (
 
 // PlanBackup returns the topics at one position, after everything acknowledged before the call. The log shows
 // whole entries only, so that position cuts no atomic batch. The cursors and queues come from the same entry.
-// So the backup has the output or the dead letter of a record if and only if they have finished that record.
+// So the backup has the output or the dead letter of a record exactly if its consumer has finished that record.
 func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
 	by, name := callerOf(ctx), req.GetTopic()
 	if name != "" { // first, so that only a caller with the right learns whether the topic exists

@@ -238,5 +238,5 @@ func (p *pipeline) refuse(b submission, refusal error) error {
 	if p.count == b.number {
 		return refusal
 	}
-	return fmt.Errorf("a record was refused (%s); for the records after it %w", refusal.Error(), apierr.OutcomeUnknown{})
+	return fmt.Errorf("a record was refused (%s); the records after it: %w", refusal.Error(), apierr.OutcomeUnknown{})
 }

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -240,13 +241,11 @@ func TestNothingIsRecordedThatNobodyAskedFor(t *testing.T) {
 
 // An unreachable collector costs only spans.
 func TestACollectorThatIsNotThereHarmsNothing(t *testing.T) {
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and says nothing
 	require.NoError(t, err)
 	defer silent.Close()
-	require.NoError(t, gone.Close())
-	for name, url := range map[string]string{"refuses": "http://" + gone.Addr().String(), "silent": "http://" + silent.Addr().String()} {
+	gone := testutil.UnusedAddr(t)
+	for name, url := range map[string]string{"refuses": "http://" + gone, "silent": "http://" + silent.Addr().String()} {
 		t.Run(name, func(t *testing.T) {
 			c := start(t, url, 1)
 			client := traced(t, "client", url, 1)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/dial"
+	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
@@ -86,14 +87,7 @@ func pause(ctx context.Context, d time.Duration) error {
 	if d == 0 {
 		return nil
 	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.Sleep(ctx, d)
 }
 
 type place struct {

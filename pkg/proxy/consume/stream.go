@@ -68,8 +68,8 @@ func (svc *Service) stream(of topic, offset record.Offset, h *hold, linear bool,
 	if err != nil {
 		return err
 	}
-	// A stream waits for each offset to exist, so it cannot show an older log. That is why,
-	// unlike a unary read, it need not ask for the position of an unknown session.
+	// A stream waits for each offset to exist, so it cannot show an older log. So only unary
+	// reads must ask for an unknown session's position.
 	if svc.cfg.AskAhead && s == svc.sessions.Shared() && !s.IsKnown() {
 		svc.learnShared(of, principal)
 	}

@@ -3,7 +3,6 @@ package control_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"testing"
 	"time"
 
@@ -348,11 +347,9 @@ func TestASeedThatIsReplacedByAnotherNode(t *testing.T) {
 }
 
 func TestNothingIsThere(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	require.NoError(t, lis.Close())
+	address := testutil.UnusedAddr(t)
 	r := newRig(t, 1, nil)
-	r.send([]discovery.Node{{ID: "x.00000001", RPCAddr: lis.Addr().String()}, {RPCAddr: lis.Addr().String()}})
+	r.send([]discovery.Node{{ID: "x.00000001", RPCAddr: address}, {RPCAddr: address}})
 	r.eventually(func() error {
 		if st := r.c.Status(); len(st.Nodes) != 1 || st.Nodes[0].Connection != "TRANSIENT_FAILURE" {
 			return fmt.Errorf("%+v", st)

@@ -270,7 +270,7 @@ func (l *loop) failed(id string, err error) {
 	if m.fail(time.Now(), m.node.Answers(), l.c.cfg.EjectBase) {
 		l.c.metrics.ejections.Inc()
 		m.failure = err.Error()
-		l.log.Warn("requests fail on a node; the proxy ejects it for a while", "node", id, "failures", m.inARow, "until", m.restsUntil, "err", err)
+		l.log.Warn("requests fail on a node; the proxy ejects it for a while", "node", id, "failures", m.inARow, "until", m.ejectedUntil, "err", err)
 	}
 }
 
@@ -329,7 +329,7 @@ func (l *loop) settle(now time.Time) (next time.Time) {
 			}
 		}
 		sooner(m.retryAt)
-		sooner(m.restsUntil)
+		sooner(m.ejectedUntil)
 		if m.isBroken() {
 			sooner(m.nextSwing())
 		}

@@ -157,7 +157,7 @@ func followers(members []*member, leader string, haveLeader bool, maxLag uint64,
 	case len(good) > 0:
 	case len(suspects) > 0:
 		good = append(good, slices.MinFunc(suspects, func(a, b *member) int {
-			return cmp.Or(a.restsUntil.Compare(b.restsUntil), cmp.Compare(a.lag(top), b.lag(top)))
+			return cmp.Or(a.ejectedUntil.Compare(b.ejectedUntil), cmp.Compare(a.lag(top), b.lag(top)))
 		}).node)
 	case len(laggards) > 0 && !haveLeader:
 		good = append(good, slices.MinFunc(laggards, func(a, b *member) int {

@@ -9,8 +9,8 @@ const (
 	// restMax is the longest ejection. It bounds how long a healthy follower stays idle, and how often a
 	// faulty one makes requests fail.
 	restMax = 10 * time.Second
-	// restsForget is how long after its last failure a follower's failures are forgotten.
-	restsForget = 30 * time.Second
+	// forgetFailuresAfter is how long after its last failure a follower's failures are forgotten.
+	forgetFailuresAfter = 30 * time.Second
 )
 
 // trust tracks the failed requests of a node. The zero value trusts the node.
@@ -18,11 +18,11 @@ const (
 // An ejected (resting) node is tried again when its time is up. Until it answers a request, each further
 // failure ejects it again for twice as long.
 type trust struct {
-	answers    int64 // the node's count of answers at the last failure
-	inARow     int   // consecutive failures with no answer between them
-	rests      int   // ejections in close succession
-	failedAt   time.Time
-	restsUntil time.Time
+	answers      int64 // the node's count of answers at the last failure
+	inARow       int   // consecutive failures with no answer between them
+	rests        int   // ejections in close succession
+	failedAt     time.Time
+	ejectedUntil time.Time
 }
 
 // fail records a failed request and reports whether it ejects the node. The first ejection lasts base.
@@ -36,16 +36,16 @@ func (t *trust) fail(now time.Time, answers int64, base time.Duration) bool {
 	if t.isResting(now) {
 		return false // the request was sent before the ejection
 	}
-	if now.Sub(t.failedAt) > restsForget {
+	if now.Sub(t.failedAt) > forgetFailuresAfter {
 		t.inARow, t.rests = 0, 0
 	}
 	t.failedAt = now
 	if t.inARow++; t.inARow < failuresInARow {
 		return false
 	}
-	t.restsUntil = now.Add(min(base<<min(t.rests, 10), max(base, restMax)))
+	t.ejectedUntil = now.Add(min(base<<min(t.rests, 10), max(base, restMax)))
 	t.rests++
 	return true
 }
 
-func (t *trust) isResting(now time.Time) bool { return now.Before(t.restsUntil) }
+func (t *trust) isResting(now time.Time) bool { return now.Before(t.ejectedUntil) }

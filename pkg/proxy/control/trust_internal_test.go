@@ -59,7 +59,7 @@ func TestTrust(t *testing.T) {
 				answers += int64(step.answers)
 				require.Equal(t, step.rests > 0, tr.isResting(now), "step %d: %+v", i, tr)
 				if step.rests > 0 {
-					require.Equal(t, step.rests, tr.restsUntil.Sub(now), "step %d", i)
+					require.Equal(t, step.rests, tr.ejectedUntil.Sub(now), "step %d", i)
 				}
 			}
 		})

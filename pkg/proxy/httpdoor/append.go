@@ -14,6 +14,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -127,7 +128,7 @@ func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBat
 		if i == 0 || info.Reason != apierr.ReasonOverloaded || info.RetryAfter() > time.Until(giveUp) {
 			return 0, err
 		}
-		if err := pause(waiting, max(info.RetryAfter(), time.Millisecond)); err != nil {
+		if err := wait.Sleep(waiting, max(info.RetryAfter(), time.Millisecond)); err != nil {
 			return 0, err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -151,15 +150,4 @@ func showAll[T, S any](items []T, show func(T) S) []S {
 		shown[i] = show(item)
 	}
 	return shown
-}
-
-// pause waits for d. It returns the cause if ctx ends first.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-	return context.Cause(ctx)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/startat"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -95,7 +96,7 @@ func (x *exchange) tail(ctx context.Context, sel selection) error {
 
 // run delivers the selection and retries after errors. It returns an error that a retry cannot fix.
 func (t *liveTail) run(ctx context.Context) error {
-	for wait := shortestPause; ; wait = min(2*wait, longestPause) {
+	for pause := shortestPause; ; pause = min(2*pause, longestPause) {
 		err := t.deliver(ctx)
 		switch {
 		case err == nil:
@@ -106,7 +107,7 @@ func (t *liveTail) run(ctx context.Context) error {
 		if err := t.prepareRetry(err); err != nil {
 			return err
 		}
-		if err := pause(ctx, wait); err != nil {
+		if err := wait.Sleep(ctx, pause); err != nil {
 			return err
 		}
 	}

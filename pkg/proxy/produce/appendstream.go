@@ -172,8 +172,8 @@ func (s *appendStream) recv(cs grpc.ClientStream) error {
 			return err
 		}
 		if err := s.a.acknowledge(&r, s.up.ID()); err != nil {
-			s.a.svc.relay.Logger.Error("the append stream to the leader failed", "node", s.up.ID(), "err", err,
-				"first_sequence", r.GetFirstSequence(), "count", r.GetCount())
+			s.a.svc.relay.Logger.Error("the proxy closes the append stream: it cannot accept the leader's acknowledgement",
+				"node", s.up.ID(), "err", err, "first_sequence", r.GetFirstSequence(), "count", r.GetCount())
 			return err
 		}
 	}

@@ -4,7 +4,7 @@
 //	node-id          last part of the node's id
 //	raft/cluster-id  uuid of its cluster
 //	raft/raft.lock   locked while a process uses the directory
-//	raft/unfinished  a recovery or an import that is under way
+//	raft/unfinished  a rebuild or an import that is under way
 //	raft/diverged    the node's state was wrong, or its cluster lost records: it must not start
 //	raft/scrubbed    how far the search for damage is
 //

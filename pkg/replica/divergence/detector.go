@@ -30,8 +30,8 @@ type Config struct {
 	// Compare sends another node this node's digest at an entry, and returns that node's digest. It may be
 	// nil.
 	Compare func(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error)
-	// Diverged ends this node. heir is a voter of the majority, or "".
-	Diverged func(ctx context.Context, err *datadir.DivergenceError, heir string)
+	// Diverged ends this node. successor is a voter of the majority, or "".
+	Diverged func(ctx context.Context, err *datadir.DivergenceError, successor string)
 	Voters   func() []string
 	Leader   func() string
 	Changed  chan struct{}   // woken when a doubt begins or ends
@@ -253,10 +253,10 @@ func (d *Detector) judge(ctx context.Context, index uint64) bool {
 	}
 	ruling, majority, votes := rule(d.cfg.ID, d.doubt.own, voters, d.doubt.answers)
 	err := &datadir.DivergenceError{Node: d.cfg.ID, Index: d.doubt.index, Own: d.doubt.own, Majority: majority, Votes: votes, Voters: len(voters)}
-	var heir string // a voter that is right
+	var successor string // a voter that is right
 	for _, id := range voters {
 		if a := d.doubt.answers[id]; a.known && a.digest == majority && votes > 0 {
-			heir = id
+			successor = id
 			break
 		}
 	}
@@ -271,6 +271,6 @@ func (d *Detector) judge(ctx context.Context, index uint64) bool {
 	if ruling != rulingGuilty && ruling != rulingNobody {
 		return false
 	}
-	d.cfg.Diverged(ctx, err, heir)
+	d.cfg.Diverged(ctx, err, successor)
 	return true
 }

@@ -28,7 +28,7 @@ func Narrow(topics []Topic, from, to uint64) error {
 		return nil
 	}
 	if len(topics) != 1 {
-		return fmt.Errorf("offsets belong to one topic, and there are %d: name one with -topic", len(topics))
+		return fmt.Errorf("offsets need one topic, but there are %d topics: name one with -topic", len(topics))
 	}
 	t := &topics[0]
 	first, next, asked := from, to, fmt.Sprintf("[%d, %d)", from, to)

@@ -65,7 +65,7 @@ func (x *exporter) plan(name string, from, to uint64) error {
 		x.Consumers = append(x.Consumers, t.Consumers...)
 	}
 	if err := export.Narrow(x.Topics, from, to); err != nil {
-		return errors.Join(fmt.Errorf("of the records that this node knows to be committed: %w", err), damage)
+		return errors.Join(fmt.Errorf("select from this node's committed records: %w", err), damage)
 	}
 	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(p entry.Progress) bool { return p.Queue }) {
 		x.dead = []export.Topic{{Name: t.Name, First: uint64(t.Next), Next: uint64(t.Next), Age: t.Age, ID: t.ID}}

@@ -2,7 +2,7 @@
 // import an export into a new node, and rebuild a cluster that has lost its majority.
 //
 // Open locks the directory, so that no node starts in it, and reads everything through an overlay:
-// only Recover, Unbind and Import write. Not promised to importers outside this repository.
+// only Rebuild, Unbind and Import write. Not promised to importers outside this repository.
 package offline
 
 import (

@@ -13,14 +13,14 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// PlanRecovery returns the plan for Recover, and changes nothing. The plan is for a node whose cluster has
+// PlanRebuild returns the plan for Rebuild, and changes nothing. The plan is for a node whose cluster has
 // lost its majority for good. The node becomes the only voter of a new cluster, which has the uuid cluster
-// and begins with all of this node's data. If a rebuild is unfinished, PlanRecovery returns its original
+// and begins with all of this node's data. If a rebuild is unfinished, PlanRebuild returns its original
 // plan.
 //
 // The new uuid keeps the old cluster out if its nodes come back. They do not talk to this node, and a proxy
 // that follows one cluster does not switch to the other.
-func (o *Node) PlanRecovery(cluster string) (*datadir.Task, error) {
+func (o *Node) PlanRebuild(cluster string) (*datadir.Task, error) {
 	if o.Task != nil && o.Task.Kind == datadir.TaskRecover {
 		return o.Task, nil
 	}
@@ -53,11 +53,11 @@ func (o *Node) PlanRecovery(cluster string) (*datadir.Task, error) {
 	}, nil
 }
 
-// Recover carries out the plan of PlanRecovery. It may be interrupted at any point and repeated. No node
+// Rebuild carries out the plan of PlanRebuild. It may be interrupted at any point and repeated. No node
 // starts in the directory until it has finished.
 //
 // raft.RecoverCluster is not used: it takes a snapshot and deletes the log.
-func (o *Node) Recover(t *datadir.Task) error {
+func (o *Node) Rebuild(t *datadir.Task) error {
 	if err := t.Begin(o.below, o.dir); err != nil {
 		return err
 	}
@@ -70,9 +70,9 @@ func (o *Node) Recover(t *datadir.Task) error {
 	return t.End(o.below, o.dir)
 }
 
-// recoveryEntries returns the entries that a rebuild appends: a configuration of one voter, and the log's new
+// rebuildEntries returns the entries that a rebuild appends: a configuration of one voter, and the log's new
 // cluster.
-func recoveryEntries(t *datadir.Task) []*raft.Log {
+func rebuildEntries(t *datadir.Task) []*raft.Log {
 	config := raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter, ID: raft.ServerID(t.NodeID), Address: raft.ServerAddress(t.NodeID),
 	}}}
@@ -98,7 +98,7 @@ func extendLog(s *raftstore.Store, t *datadir.Task) error {
 	if err := s.SetUint64([]byte("CurrentTerm"), t.Term); err != nil {
 		return err
 	}
-	missing := recoveryEntries(t)[last+1-t.Index:]
+	missing := rebuildEntries(t)[last+1-t.Index:]
 	if len(missing) == 0 {
 		return nil
 	}

@@ -257,7 +257,7 @@ func (v *Verdict) Consequence(f commitlog.Finding) string {
 	}
 	switch {
 	case v.Next.Refused == nil && f.Index > v.Next.Last:
-		return "it is cut: a crash interrupted this write, and the node never acknowledged it"
+		return "it is cut as an interrupted write; if it was committed, the node gets it back from the others"
 	case v.Next.Refused == nil:
 		return "the node starts and does not serve it until a peer has repaired it"
 	}
