@@ -122,7 +122,7 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 	lease := fs.Duration("lease", 0, "`duration` after which a silent worker loses its record, 100ms to 12h. A new queue has 30s")
 	attempts := fs.Int("max-attempts", 0, "`number` of attempts before a record becomes a dead letter, 1 to 255. A new queue has 5")
 	inFlight := fs.Int("max-in-flight", 0, "`number` of records that may be with workers or wait for a retry, 1 to 10000.\nYou cannot lower it later. A new queue has 500")
-	byKey := fs.Bool("by-key", false, "hand out the records of a key one after the other")
+	byKey := fs.Bool("by-key", false, "hand out the records of a key one after the other; after a change of leader they wait for one lease")
 	given := func(name string, n int64) *uint32 {
 		if !isSet(fs, name) {
 			return nil

@@ -84,12 +84,19 @@ func (c *Catalog) seek(t *Topic, position record.Position) (record.Offset, uint6
 
 // Lowest returns the lowest readable offset of t, or t.Next if it has no records.
 func (c *Catalog) Lowest(t Topic) (record.Offset, error) {
-	offset, _, err := c.seek(&t, 0)
-	return offset, err
+	return c.OffsetFrom(t, 0)
 }
 
 // OffsetAt returns the lowest readable offset of t that was appended at or after unixNano, or t.Next.
 func (c *Catalog) OffsetAt(t Topic, unixNano int64) (record.Offset, error) {
-	offset, _, err := c.seek(&t, record.Position(c.log.OffsetAt(unixNano)))
+	return c.OffsetFrom(t, record.Position(c.log.OffsetAt(unixNano)))
+}
+
+// NextPosition returns the position below which this node's records are readable. It takes no lock.
+func (c *Catalog) NextPosition() record.Position { return record.Position(c.log.Visible()) }
+
+// OffsetFrom returns the lowest readable offset of t whose record is at or after position, or t.Next.
+func (c *Catalog) OffsetFrom(t Topic, position record.Position) (record.Offset, error) {
+	offset, _, err := c.seek(&t, position)
 	return offset, err
 }

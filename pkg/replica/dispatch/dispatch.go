@@ -74,6 +74,7 @@ type term struct {
 	*Dispatcher
 	number uint64
 	began  time.Time
+	first  record.Position // earlier leaders know no record from there on
 	ended  chan struct{}
 
 	creating sync.Map // for each record.Consumer being created, a channel that is closed after the attempt
@@ -96,7 +97,7 @@ func (d *Dispatcher) Lead(number uint64) {
 	var t *term
 	if number != 0 {
 		t = &term{
-			Dispatcher: d, number: number, began: time.Now(), ended: make(chan struct{}),
+			Dispatcher: d, number: number, began: time.Now(), first: d.topics.NextPosition(), ended: make(chan struct{}),
 			shares: make(map[string]int), handled: make(map[record.Consumer]record.Mark),
 		}
 	}

@@ -70,7 +70,11 @@ func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Re
 	}
 	c := r.Consumer
 	if q.state == nil || q.state.Epoch != c.Epoch {
-		q.slots, q.end, q.former = nil, 0, min(c.WindowEnd(), r.Topic.Next)
+		first, err := t.topics.OffsetFrom(r.Topic, t.first)
+		if err != nil {
+			first = r.Topic.Next // more records wait than have to
+		}
+		q.slots, q.end, q.former = nil, 0, min(c.WindowEnd(), first)
 	}
 	if q.state != c {
 		q.state = c

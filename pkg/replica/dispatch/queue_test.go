@@ -258,6 +258,20 @@ func TestRecordsOfOneKeyGoInOrder(t *testing.T) {
 	})
 }
 
+// A record that the new leader appended does not wait for earlier leases, also if it comes before the first
+// receiver.
+func TestANewKeyDoesNotWaitForAnEarlierLeader(t *testing.T) {
+	lead(t, func(_ *testing.T, l *leader) {
+		l.set(entry.SetsByKey, entry.Settings{ByKey: true})
+		l.write(keyed("a"))
+		l.receive(all, "0/1")
+		l.elect()
+		l.write(keyed("a"), keyed("b"))
+		l.ack(dispatch.Done, l.receive(all, "2/1")[0], machine.Accepted)
+		l.receiveAfter(lease, "0/1")
+	})
+}
+
 func TestRetentionOvertakesAQueue(t *testing.T) {
 	lead(t, func(t *testing.T, l *leader) {
 		l.fill(4)
