@@ -1,7 +1,9 @@
 package agent_test
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -52,9 +54,16 @@ func TestANodeIsRegisteredWhileItIsReady(t *testing.T) {
 	n := w.start(registers(w.config("n1", 1), s.Addr()))
 	n.until("ready", isReady)
 	isMember(t, s, n.Addr())
+	before := s.Children(serverset)
 	s.Cut()
+	testutil.Eventually(t, patience, func() error {
+		if maps.Equal(before, s.Children(serverset)) {
+			return errors.New("the member of the lost session is still there")
+		}
+		return nil
+	})
 	isMember(t, s, n.Addr())
-	require.NotEmpty(t, waiting.NotReady(), "who is not ready is no member")
+	require.NotEmpty(t, waiting.NotReady(), "a node that is not ready is no member")
 	n.drain()
 	require.Empty(t, s.Children(serverset), "an orderly end leaves no member")
 }

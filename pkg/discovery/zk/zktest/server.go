@@ -143,6 +143,11 @@ func (s *Server) leave(v *visitor) {
 	defer s.mu.Unlock()
 	_ = v.conn.Close()
 	delete(s.visitors, v)
+	s.endSession(v)
+}
+
+// endSession removes the ephemeral znodes of v. The caller holds mu.
+func (s *Server) endSession(v *visitor) {
 	for p, n := range s.nodes {
 		if n.owner == v {
 			s.remove(p)
@@ -154,6 +159,9 @@ const noNode, noAuth, nodeExists = -101, -102, -110
 
 // do carries out one request. The caller holds mu.
 func (s *Server) do(v *visitor, op int32, body []byte) (code int32, answer []byte) {
+	if op == -11 {
+		s.endSession(v) // before the answer, as ZooKeeper does
+	}
 	if op == 11 || op == 100 || op == -11 {
 		return 0, nil
 	}
