@@ -1,6 +1,7 @@
 package control_test
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -97,12 +98,15 @@ func TestFailed(t *testing.T) {
 		r := newRig(t, 3, func(c *control.Config) { c.EjectBase = time.Millisecond })
 		r.known()
 		tab := r.sees(id(0), id(1), id(2))
-		r.fails(1)
-		select {
-		case <-tab.Superseded():
-		case <-time.After(bound):
-			t.Fatal("it is not rested")
-		}
+		r.eventually(func() error { // an ejection can end before the next table, but each is twice as long
+			select {
+			case <-tab.Superseded():
+				return nil
+			default:
+				r.fails(1)
+				return errors.New("the follower is not ejected")
+			}
+		})
 		r.sees(id(0), id(1), id(2))
 	})
 	t.Run("never the last one", func(t *testing.T) {

@@ -90,7 +90,13 @@ func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
 			go func() { _, _ = unary.Produce(context.Background(), forwardtest.Request(strings.Repeat("u", 100))) }()
 		}
 		synctest.Wait()
+		// The flood takes two places of the window, and more if its clients are still light at their first batch.
 		const window = 5
+		for range window - batches(p) {
+			filler := p.NewClient()
+			go func() { _, _ = filler.Produce(context.Background(), forwardtest.Request("filler")) }()
+			synctest.Wait()
+		}
 		require.Equal(t, window, batches(p))
 
 		light, other := p.NewClient(), p.NewClient()
