@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/json"
@@ -19,7 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -47,10 +46,8 @@ func logd(t *testing.T, stdin string, args ...string) result {
 // logdIn runs logd with the given environment.
 func logdIn(t *testing.T, environ []string, stdin string, args ...string) result {
 	t.Helper()
-	var out, errs bytes.Buffer
-	env := cli.Env{Stdin: strings.NewReader(stdin), Stdout: &out, Stderr: &errs, Environ: environ}
-	code := cli.Main(t.Context(), "logd", "1.2.3", commands(telemetry.ReadBuild("1.2.3")), env, args)
-	return result{code, out.String(), errs.String()}
+	code, stdout, stderr := clitest.Run(t, "logd", commands(telemetry.ReadBuild(clitest.Version)), environ, stdin, args...)
+	return result{code, stdout, stderr}
 }
 
 // inTime calls try with a time that doubles, until try returns true. On a busy machine, a short timeout may

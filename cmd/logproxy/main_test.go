@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/record"
@@ -43,10 +43,8 @@ func logproxy(t *testing.T, args ...string) result {
 // logproxyIn runs logproxy with the given environment.
 func logproxyIn(t *testing.T, environ []string, args ...string) result {
 	t.Helper()
-	var out, errs bytes.Buffer
-	env := cli.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs, Environ: environ}
-	code := cli.Main(t.Context(), "logproxy", "1.2.3", commands(telemetry.ReadBuild("1.2.3")), env, args)
-	return result{code, out.String(), errs.String()}
+	code, stdout, stderr := clitest.Run(t, "logproxy", commands(telemetry.ReadBuild(clitest.Version)), environ, "", args...)
+	return result{code, stdout, stderr}
 }
 
 func startAdmin(t *testing.T, o telemetry.AdminOptions) string {

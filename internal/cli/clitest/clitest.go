@@ -1,4 +1,4 @@
-// Package clitest checks the rules that the commands of all programs follow.
+// Package clitest runs commands for tests, and checks the rules that all commands follow.
 package clitest
 
 import (
