@@ -126,7 +126,7 @@ func TestADamagedRangeIsReadElsewhere(t *testing.T) {
 		require.NoError(t, err)
 		forwardtest.Expect(t, s, 0, 10)
 		_, failed := p.Hints.All()
-		require.Empty(t, failed, "the nodes need not rest")
+		require.Empty(t, failed, "no node is ejected")
 	})
 }
 

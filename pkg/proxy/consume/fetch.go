@@ -41,7 +41,7 @@ func (p *fetch) run(ctx context.Context) error {
 	for opened := false; ; {
 		up, isLeader, err := r.next()
 		if err != nil {
-			if err := r.rest(ctx); err != nil {
+			if err := r.backOff(ctx); err != nil {
 				return endOf(ctx, err)
 			}
 			continue

@@ -78,8 +78,8 @@ func (r *reader) next() (up route.Upstream, isLeader bool, err error) {
 	return up, lead != nil && up.ID() == lead.ID(), nil
 }
 
-// rest waits for a newer table or a pause. After it all nodes may be tried again.
-func (r *reader) rest(ctx context.Context) error {
+// backOff waits for a newer table or a pause. After it all nodes may be tried again.
+func (r *reader) backOff(ctx context.Context) error {
 	if err := relay.OtherCluster(r.table); err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 	for tries := 0; ; {
 		up, isLeader, err := r.next()
 		if err != nil {
-			if err := r.rest(ctx); err != nil {
+			if err := r.backOff(ctx); err != nil {
 				return r.failed(err, last)
 			}
 			continue

@@ -87,7 +87,7 @@ func (r *rig) fails(i int) {
 
 func TestFailed(t *testing.T) {
 	forLong := func(c *control.Config) { c.EjectBase = time.Hour }
-	t.Run("rests a follower", func(t *testing.T) {
+	t.Run("ejects a follower", func(t *testing.T) {
 		r := newRig(t, 3, forLong)
 		r.known()
 		r.sees(id(0), id(1), id(2))
@@ -116,7 +116,7 @@ func TestFailed(t *testing.T) {
 		r.fails(1)
 		r.sees(id(0), id(2))
 		r.fails(2)
-		r.sees(id(0), id(1)) // it has rested longer
+		r.sees(id(0), id(1)) // its ejection ends first
 	})
 	t.Run("does not move the leader", func(t *testing.T) {
 		r := newRig(t, 3, forLong)

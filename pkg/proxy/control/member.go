@@ -113,7 +113,7 @@ func (m *member) mayHear(now time.Time) {
 
 // isTrusted reports whether m is not ejected and, if it should be watched, has a live watch.
 func (m *member) isTrusted(now time.Time) bool {
-	return (m.live || !m.chosen) && !m.isResting(now)
+	return (m.live || !m.chosen) && !m.isEjected(now)
 }
 
 // isCutOff reports whether m has known no leader for at least after. The delay excludes a node that has just voted.

@@ -6,21 +6,21 @@ const (
 	// failuresInARow is how many requests must fail on a follower, with no answer between them, before it is
 	// ejected. One failure may be the fault of the request, which then fails on every follower.
 	failuresInARow = 3
-	// restMax is the longest ejection. It bounds how long a healthy follower stays idle, and how often a
+	// maxEjection is the longest ejection. It bounds how long a healthy follower stays idle, and how often a
 	// faulty one makes requests fail.
-	restMax = 10 * time.Second
+	maxEjection = 10 * time.Second
 	// forgetFailuresAfter is how long after its last failure a follower's failures are forgotten.
 	forgetFailuresAfter = 30 * time.Second
 )
 
 // trust tracks the failed requests of a node. The zero value trusts the node.
 //
-// An ejected (resting) node is tried again when its time is up. Until it answers a request, each further
+// An ejected node is tried again when its time is up. Until it answers a request, each further
 // failure ejects it again for twice as long.
 type trust struct {
 	answers      int64 // the node's count of answers at the last failure
 	inARow       int   // consecutive failures with no answer between them
-	rests        int   // ejections in close succession
+	ejections    int   // in close succession
 	failedAt     time.Time
 	ejectedUntil time.Time
 }
@@ -33,19 +33,19 @@ func (t *trust) fail(now time.Time, answers int64, base time.Duration) bool {
 		t.inARow = 0
 	}
 	t.answers = answers
-	if t.isResting(now) {
+	if t.isEjected(now) {
 		return false // the request was sent before the ejection
 	}
 	if now.Sub(t.failedAt) > forgetFailuresAfter {
-		t.inARow, t.rests = 0, 0
+		t.inARow, t.ejections = 0, 0
 	}
 	t.failedAt = now
 	if t.inARow++; t.inARow < failuresInARow {
 		return false
 	}
-	t.ejectedUntil = now.Add(min(base<<min(t.rests, 10), max(base, restMax)))
-	t.rests++
+	t.ejectedUntil = now.Add(min(base<<min(t.ejections, 10), max(base, maxEjection)))
+	t.ejections++
 	return true
 }
 
-func (t *trust) isResting(now time.Time) bool { return now.Before(t.ejectedUntil) }
+func (t *trust) isEjected(now time.Time) bool { return now.Before(t.ejectedUntil) }

@@ -104,7 +104,7 @@ func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error 
 				since, round = time.Now(), 1
 			}
 		}
-		if !c.rest(ctx, table, round, since) {
+		if !c.backOff(ctx, table, round, since) {
 			break
 		}
 	}
@@ -178,9 +178,9 @@ func (c *Call) awaitsRepair(err error, began time.Time) bool {
 	return time.Since(c.damaged) < c.Relay.HoldTimeout/2
 }
 
-// rest waits for a newer table, or only for a backoff if table has a leader. It returns false if the call has
+// backOff waits for a newer table, or only for a backoff if table has a leader. It returns false if the call has
 // waited too long for a leader, counted from since.
-func (c *Call) rest(ctx context.Context, table *route.Table, round int, since time.Time) bool {
+func (c *Call) backOff(ctx context.Context, table *route.Table, round int, since time.Time) bool {
 	var pause, over <-chan time.Time
 	if table.Leader != nil {
 		timer := time.NewTimer(relay.Backoff(round))
