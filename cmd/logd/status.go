@@ -50,7 +50,7 @@ func writeStatus(env cli.Env, st agent.Status) error {
 	facts.Add("Leader", st.LeaderID)
 	facts.Add("Term", st.Term)
 	facts.Add("Cluster", st.ClusterID)
-	offsets := fmt.Sprintf("%d to %d", st.Lowest, st.Visible)
+	offsets := fmt.Sprintf("%d to %d", st.Lowest, st.Next)
 	if st.Topics.Enabled {
 		facts.Add("Position", st.Position)
 		facts.Add("Topics", fmt.Sprintf("%d besides default", st.Topics.Count))

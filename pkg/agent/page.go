@@ -36,7 +36,7 @@ func (a *Agent) pageView() *adminpage.View {
 			{Name: "Cluster", Value: dash(v.ClusterID)},
 			{Name: "RPC", Value: st.Addrs.RPC},
 			{Name: "Gossip", Value: st.Addrs.Gossip},
-			{Name: "Readable " + numbering(st.Topics.Enabled) + "s", Value: fmt.Sprintf("from %d to before %d", rs.Lowest, rs.Visible)},
+			{Name: "Readable " + numbering(st.Topics.Enabled) + "s", Value: fmt.Sprintf("from %d to before %d", rs.Lowest, rs.Next)},
 			{Name: "Log on disk", Value: fmt.Sprintf("%s in %d segments", adminpage.Bytes(uint64(max(st.LogBytes, 0))), rs.Segments)},
 			{Name: "Disk", Value: fmt.Sprintf("%s free, %s of them kept in reserve", adminpage.Bytes(rs.DiskFree), adminpage.Bytes(rs.DiskReserve))},
 			{Name: "Raft index", Value: fmt.Sprintf("last %d, committed %d, applied %d", rs.LastIndex, rs.CommitIndex, rs.AppliedIndex)},

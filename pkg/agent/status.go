@@ -21,7 +21,7 @@ type Status struct {
 	Unreached []string `json:"unreached_ids,omitempty"` // nodes that this one cannot connect to, its leader among them
 	Ready     bool     `json:"ready"`
 	Reasons   []string `json:"reasons"`     // why not ready
-	Visible   uint64   `json:"next_offset"` // the readable range of the topic "default" is [lowest, next)
+	Next      uint64   `json:"next_offset"` // the readable range of the topic "default" is [lowest, next)
 	Lowest    uint64   `json:"lowest_offset"`
 	Position  uint64   `json:"position"` // records that all topics ever got
 	Topics    Topics   `json:"topics"`
@@ -82,11 +82,11 @@ func (a *Agent) status() Status {
 	}
 	s := Status{
 		ID: a.id, Version: a.deps.Version, ClusterID: v.ClusterID, State: string(v.State), Term: v.Term, LeaderID: v.LeaderID, Unreached: v.Unreached,
-		Reasons: append([]string{}, a.NotReady()...), Position: uint64(st.Visible), Topics: a.topicsStatus(), LogBytes: st.LogBytes,
+		Reasons: append([]string{}, a.NotReady()...), Position: uint64(st.Next), Topics: a.topicsStatus(), LogBytes: st.LogBytes,
 		Damaged: st.Damaged, Repairs: a.replica.WaitsFor(), Scrubbed: st.Scrub.Bytes, Scrubs: st.Scrub.Passes,
 		DiskFree: st.DiskFree, DiskLow: st.DiskLow, Addrs: a.addrs, Member: a.member(), Members: []Member{},
 	}
-	s.Lowest, s.Visible = a.defaultOffsets()
+	s.Lowest, s.Next = a.defaultOffsets()
 	s.Ready = len(s.Reasons) == 0
 	for _, m := range a.gossip.Members() {
 		addr := m.RPCAddr

@@ -10,7 +10,7 @@ import (
 // Field numbers of node.v1.FetchResponse and Batch.
 const (
 	fetchBatches = 1
-	fetchVisible = 2
+	fetchNext    = 2 // visible
 	fetchLowest  = 3
 	fetchCluster = 4
 	fetchTopicID = 5
@@ -60,7 +60,7 @@ func fetchResponse(batches []Batch, next Position, field protowire.Number, value
 		head = protowire.AppendVarint(head, uint64(len(inner)+len(b.Records)))
 		out = append(out, append(head, inner...), b.Records)
 	}
-	tail := protowire.AppendTag(nil, fetchVisible, protowire.VarintType)
+	tail := protowire.AppendTag(nil, fetchNext, protowire.VarintType)
 	tail = protowire.AppendVarint(tail, uint64(next))
 	tail = protowire.AppendTag(tail, field, protowire.VarintType)
 	tail = protowire.AppendVarint(tail, value)
@@ -103,16 +103,16 @@ func EachBatch(resp []byte, fn func(Batch) error) error {
 	return nil
 }
 
-// Visible returns the position up to which the answering node shows the log, from a
+// NextPosition returns the position up to which the answering node shows the log, from a
 // FetchResponse that EachBatch accepted, or 0 if the response does not say.
-func Visible(resp []byte) (next Position) {
+func NextPosition(resp []byte) (next Position) {
 	for len(resp) > 0 {
 		num, typ, n := protowire.ConsumeTag(resp)
 		if n < 0 {
 			return next
 		}
 		resp = resp[n:]
-		if num == fetchVisible && typ == protowire.VarintType {
+		if num == fetchNext && typ == protowire.VarintType {
 			v, _ := protowire.ConsumeVarint(resp)
 			next = Position(v)
 		}

@@ -159,7 +159,7 @@ func FuzzFetchResponse(f *testing.F) {
 		for i, w := range m.GetBatches() {
 			require.Equal(t, []any{w.GetFirstOffset(), w.GetCount(), string(w.GetRecords()), w.GetTimestamp()}, []any{uint64(got[i].First), got[i].Count, string(got[i].Records), got[i].Timestamp})
 		}
-		require.Equal(t, record.Position(m.GetVisible()), record.Visible(b))
+		require.Equal(t, record.Position(m.GetVisible()), record.NextPosition(b))
 
 		var back nodev1.FetchResponse
 		require.NoError(t, proto.Unmarshal(bytes.Join(record.TopicFetchResponse(got, 1, m.GetTopicId(), ""), nil), &back))

@@ -139,7 +139,7 @@ type Stats struct {
 	CommitIndex  uint64
 	AppliedIndex uint64          // by the state machine; Raft's no-ops count
 	LastContact  time.Duration   // since the leader was last heard from; 0 on the leader, -1 never
-	Visible      record.Position // that the next record gets
+	Next         record.Position // that the next record gets
 	Lowest       record.Position // lowest that any topic keeps
 	FirstIndex   uint64
 	LogBytes     int64

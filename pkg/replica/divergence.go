@@ -85,7 +85,7 @@ func (r *Replica) CompareHash(name string, index, digest uint64) (known bool, ow
 	}
 	own, known, applied := e.fsm.noted(index)
 	if applied < index {
-		return false, 0, &BehindError{Visible: r.nextPosition()}
+		return false, 0, &BehindError{Next: r.nextPosition()}
 	}
 	if !machine.Comparable(digest) {
 		return false, own, nil // fingerprints of different versions cannot be compared

@@ -271,7 +271,7 @@ func TestANodeRestoredPastAnAnnouncementSkipsIt(t *testing.T) {
 
 		require.NoError(s.t, n.stop())
 		s.work(10 * unit)
-		require.NoError(s.t, s.leader().r.SetLowest(s.t.Context(), s.leader().r.Log().Visible()))
+		require.NoError(s.t, s.leader().r.SetLowest(s.t.Context(), s.leader().r.Stats().Next))
 		s.work(5 * unit)
 		n.start()
 		s.work(11 * unit)

@@ -80,19 +80,19 @@ func (e *DiskLowError) Error() string {
 }
 
 // BehindError reports that this node's log is not readable up to the asked
-// position yet. Visible is the position that its next record gets.
-type BehindError struct{ Visible record.Position }
+// position yet. Next is the position that its next record gets.
+type BehindError struct{ Next record.Position }
 
 func (e *BehindError) Error() string {
-	return fmt.Sprintf("this node is behind the requested position; its next position is %d", e.Visible)
+	return fmt.Sprintf("this node is behind the requested position; its next position is %d", e.Next)
 }
 
 // PositionUnknownError is a leader's answer to a position beyond every record of this cluster. Waiting for
 // it would be pointless.
-type PositionUnknownError struct{ Visible record.Position }
+type PositionUnknownError struct{ Next record.Position }
 
 func (e *PositionUnknownError) Error() string {
-	return fmt.Sprintf("the requested position lies beyond the log; the next position is %d", e.Visible)
+	return fmt.Sprintf("the requested position lies beyond the log; the next position is %d", e.Next)
 }
 
 // NameTakenError refuses a new node whose certificate name already has another

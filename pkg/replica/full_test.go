@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
@@ -108,7 +109,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 			c.produce(p, uint64(i), fmt.Sprintf("record %d", i))
 			if i%40 == 0 {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-				_ = c.leader().r.SetLowest(ctx, uint64(i-30)) // it may meet a change of leader
+				_ = c.leader().r.SetLowest(ctx, record.Position(i-30)) // it may meet a change of leader
 				cancel()
 			}
 			time.Sleep(20 * time.Millisecond)

@@ -384,7 +384,7 @@ func (c *cluster) equal() {
 			if s.AppliedIndex != want.AppliedIndex {
 				return false
 			}
-			if s.Hash != want.Hash || s.Visible != want.Visible || s.Lowest != want.Lowest {
+			if s.Hash != want.Hash || s.Next != want.Next || s.Lowest != want.Lowest {
 				return false
 			}
 		}

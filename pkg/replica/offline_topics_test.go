@@ -103,7 +103,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 		}
 		require.NoError(t, n.r.CreateTopic(t.Context(), "back", 0, 0))
 	}
-	require.NoError(t, n.r.SetLowest(t.Context(), uint64(floor)))
+	require.NoError(t, n.r.SetLowest(t.Context(), record.Position(floor)))
 	if err := n.r.Checkpoint(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		require.NoError(t, err)
 	}

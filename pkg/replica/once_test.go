@@ -212,7 +212,7 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 	require.Greater(t, lowest, h.keyedAt)
 	put(1)
 	checkpoint()
-	require.NoError(t, c.leader().r.SetLowest(ctx, lowest))
+	require.NoError(t, c.leader().r.SetLowest(ctx, record.Position(lowest)))
 	for _, n := range c.up() {
 		c.eventually(func() bool { return n.r.Log().Lowest() == lowest && n.r.Log().Start().Offset > h.keyedAt }, "%s: start of the log moves", n.id)
 	}

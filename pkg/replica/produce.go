@@ -77,7 +77,7 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bo
 		case position <= r.nextPosition():
 			return nil
 		case err == nil:
-			return &PositionUnknownError{Visible: next}
+			return &PositionUnknownError{Next: next}
 		}
 	}
 	bounded, cancel := context.WithTimeout(ctx, bound)
@@ -89,7 +89,7 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bo
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case bounded.Err() != nil:
-		return &BehindError{Visible: r.nextPosition()}
+		return &BehindError{Next: r.nextPosition()}
 	default:
 		return err
 	}
@@ -107,15 +107,15 @@ func (r *Replica) Drain(ctx context.Context) error {
 	return e.batch.Drained(ctx)
 }
 
-// SetLowest makes all topics without an age of their own give up their records below the position off. Each
+// SetLowest makes all topics without an age of their own give up their records below position. Each
 // node then removes what it can of its log. Only the leader may call it. retention.go proposes the same entry
 // according to Config.Retain.
-func (r *Replica) SetLowest(ctx context.Context, off uint64) error {
+func (r *Replica) SetLowest(ctx context.Context, position record.Position) error {
 	e := r.engine.Load()
 	if e == nil {
 		return ErrNotRunning
 	}
-	return e.result(future.Await(ctx, e.raft.Apply(entry.SetLowest(record.Position(off)), 0), e.done), "set lowest offset")
+	return e.result(future.Await(ctx, e.raft.Apply(entry.SetLowest(position), 0), e.done), "set lowest offset")
 }
 
 // result translates an error of Raft into one of this package.

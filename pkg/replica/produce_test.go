@@ -321,7 +321,7 @@ func TestWaitPosition(t *testing.T) {
 	require.NoError(t, l.r.WaitPosition(ctx, 0, 0))
 	require.NoError(t, l.r.WaitPosition(ctx, 2, 0))
 	require.ErrorAs(t, l.r.WaitPosition(ctx, 3, time.Millisecond), &unknown)
-	require.EqualValues(t, 2, unknown.Visible)
+	require.EqualValues(t, 2, unknown.Next)
 	require.ErrorAs(t, l.r.WaitPosition(ctx, ^record.Position(0), time.Millisecond), &unknown)
 	for _, n := range c.up() {
 		if n == l {
@@ -329,7 +329,7 @@ func TestWaitPosition(t *testing.T) {
 		}
 		require.NoError(t, n.r.WaitPosition(ctx, 2, testPatience))
 		require.ErrorAs(t, n.r.WaitPosition(ctx, 3, time.Millisecond), &behind)
-		require.EqualValues(t, 2, behind.Visible)
+		require.EqualValues(t, 2, behind.Next)
 		waiting := make(chan error, 1)
 		go func() { waiting <- n.r.WaitPosition(ctx, 3, testPatience) }()
 		gone, cancel := context.WithCancelCause(ctx)

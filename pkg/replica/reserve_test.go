@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
@@ -264,7 +265,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 				var low *replica.DiskLowError
 				if errors.As(err, &low) {
 					refusals++
-					require.NoError(t, l.r.SetLowest(t.Context(), uint64(next-10)))
+					require.NoError(t, l.r.SetLowest(t.Context(), record.Position(next-10)))
 					d.settle()
 					continue
 				}
@@ -404,7 +405,7 @@ func TestALowNodeLivesOnRetention(t *testing.T) {
 			}
 			require.Less(t, i, 80, "it takes no records though retention makes room")
 			put(7) // a segment
-			require.NoError(t, d.leader().r.SetLowest(t.Context(), uint64(next-60)))
+			require.NoError(t, d.leader().r.SetLowest(t.Context(), record.Position(next-60)))
 			d.settle()
 		}
 		require.Greater(t, low, 20, "its disk is low most of the time")

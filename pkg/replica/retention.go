@@ -56,8 +56,8 @@ func (r *Replica) Loss(to Retain) (Loss, error) {
 		return Loss{From: from, To: from}, err
 	}
 	l := Loss{From: from, To: below, Bytes: log.BytesBelow(below) - log.BytesBelow(from)}
-	if visible := log.Visible(); visible > below {
-		l.Left = visible - below
+	if next := log.Visible(); next > below {
+		l.Left = next - below
 	}
 	return l, err
 }

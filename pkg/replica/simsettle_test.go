@@ -75,9 +75,9 @@ func (w *world) together() string {
 		if e := l.r.engine.Load(); e != nil {
 			lowest = max(lowest, uint64(e.fsm.lowest()))
 		}
-		if s.AppliedIndex != want.AppliedIndex || s.Hash != want.Hash || s.Visible != want.Visible || uint64(s.Lowest) != lowest {
+		if s.AppliedIndex != want.AppliedIndex || s.Hash != want.Hash || s.Next != want.Next || uint64(s.Lowest) != lowest {
 			return fmt.Sprintf("%s has applied %d and shows [%d, %d), its leader %s %d and [%d, %d)",
-				id, s.AppliedIndex, s.Lowest, s.Visible, l.id, want.AppliedIndex, want.Lowest, want.Visible)
+				id, s.AppliedIndex, s.Lowest, s.Next, l.id, want.AppliedIndex, want.Lowest, want.Next)
 		}
 		if !s.Ready {
 			return id + " is not ready"

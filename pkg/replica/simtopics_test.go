@@ -155,8 +155,8 @@ func (w *world) readTopic(n *simNode, t catalog.Topic, offset record.Offset, max
 		return t.Next
 	}
 	model := o.model.topics[t.ID-1]
-	if below := sort.Search(len(model.records), func(i int) bool { return model.records[i].position >= t.Visible }); below != int(t.Next) {
-		o.violated("visible", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Visible, below)
+	if below := sort.Search(len(model.records), func(i int) bool { return model.records[i].position >= t.Position }); below != int(t.Next) {
+		o.violated("visible", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Position, below)
 		return t.Next
 	}
 	var outside *commitlog.OutOfRangeError

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // run runs f in a bubble.
@@ -319,7 +321,7 @@ func (w *world) retention(rng *rand.Rand) {
 		visible := l.r.Log().Visible()
 		keep := uint64(1) << rng.IntN(9)
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		if l.r.SetLowest(ctx, max(visible, keep)-keep) == nil {
+		if l.r.SetLowest(ctx, record.Position(max(visible, keep)-keep)) == nil {
 			w.o.count(func(c *counts) { c.Retained++ })
 		}
 		cancel()

@@ -16,7 +16,7 @@ func (r *Replica) Stats() Stats {
 		State: v.State, Term: v.Term, LeaderID: v.LeaderID, Ready: v.Ready, Draining: v.Draining,
 		LastIndex: log.Last(), FirstIndex: log.First(), LastContact: -1,
 		DiskFree: free, DiskReserve: reserved, DiskLow: low,
-		Visible: record.Position(log.Visible()), Lowest: record.Position(log.Lowest()), LogBytes: ls.Bytes, Segments: ls.Segments,
+		Next: record.Position(log.Visible()), Lowest: record.Position(log.Lowest()), LogBytes: ls.Bytes, Segments: ls.Segments,
 		Damaged: ls.Damaged, Scrub: ls.Scrub,
 	}
 	if start := log.Start(); s.LastIndex == start.Index {

@@ -69,7 +69,7 @@ func (s *Server) ackStream(stream grpc.ServerStream) error {
 		func() error { return lockstep.Serve(stop, stream, s.helpers.Go, answer) })
 }
 
-// answerAck carries out a request. If the answer has records, position is this node's visible position.
+// answerAck carries out a request. If the answer has records, position is this node's next position.
 func (s *Server) answerAck(ctx context.Context, in *frame) (_ *frame, position record.Position, _ error) {
 	by, c := callerOf(ctx), new(ackCall)
 	if err := s.openAck(ctx, in, c); err != nil {

@@ -39,7 +39,7 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 	if err != nil {
 		return nil, err
 	}
-	end := uint64(topics[0].Visible)
+	end := uint64(topics[0].Position)
 	plan := &nodev1.BackupPlan{ClusterId: s.view().ClusterID, Begin: end, End: end}
 	for _, t := range topics {
 		if name != "" && t.Name != name {

@@ -63,8 +63,8 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 				select {
 				case <-grown:
 					grown = s.growth.next(s)
-					_, visible := s.bounds(req.GetPositions())
-					due = visible-v.Visible >= step
+					_, next := s.bounds(req.GetPositions())
+					due = next-v.Visible >= step
 				case <-enabling:
 					due = true
 				case <-changed:
@@ -138,7 +138,7 @@ func (g *growth) follow(s *Server, told uint64) {
 
 // bounds returns where this node's log begins and ends: as positions, or else as offsets of the topic
 // "default". An offset that the node cannot determine is 0.
-func (s *Server) bounds(positions bool) (lowest, visible uint64) {
+func (s *Server) bounds(positions bool) (lowest, next uint64) {
 	if positions {
 		return s.log.Lowest(), s.log.Visible()
 	}
@@ -152,10 +152,10 @@ func (s *Server) bounds(positions bool) (lowest, visible uint64) {
 
 func (s *Server) clusterView(positions bool) *nodev1.ClusterView {
 	v := s.view()
-	lowest, visible := s.bounds(positions)
+	lowest, next := s.bounds(positions)
 	return &nodev1.ClusterView{
 		ClusterId: v.ClusterID, Term: v.Term, LeaderId: v.LeaderID, Peers: s.peers(v),
-		Visible: visible, Lowest: lowest, Topics: s.topics.IsEnabled(),
+		Visible: next, Lowest: lowest, Topics: s.topics.IsEnabled(),
 		NodeId: s.cfg.NodeID, Ready: v.Ready, Draining: v.Draining,
 	}
 }
@@ -251,7 +251,7 @@ func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 	return &nodev1.StatsResponse{
 		NodeId: s.cfg.NodeID, ClusterId: v.ClusterID, State: string(st.State), Term: st.Term, LeaderId: st.LeaderID,
 		LastIndex: st.LastIndex, LastTerm: st.LastTerm, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex,
-		LastContactMs: contact, Visible: uint64(st.Visible), Lowest: uint64(st.Lowest), Ready: v.Ready, Draining: v.Draining,
+		LastContactMs: contact, Visible: uint64(st.Next), Lowest: uint64(st.Lowest), Ready: v.Ready, Draining: v.Draining,
 		LogBytes: uint64(max(st.LogBytes, 0)), Segments: uint32(st.Segments), Version: s.cfg.Version, Peers: s.peers(v),
 		DiskFreeBytes: st.DiskFree, DiskLow: st.DiskLow,
 		ClockUnixNano: s.cfg.Clock().UnixNano(), DamagedEntries: st.Damaged,

@@ -53,7 +53,7 @@ func (s *Server) holdCursor(stream grpc.ServerStream) error {
 	}
 	return s.holding(stream, &req, func(ctx context.Context, snd *sender, h *dispatch.Hold) error {
 		err := snd.send(&nodev1.HoldCursorResponse{
-			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Visible),
+			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
 		})
 		if err == nil {
 			<-ctx.Done()

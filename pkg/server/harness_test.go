@@ -231,10 +231,10 @@ func (n *node) WaitPosition(ctx context.Context, pos record.Position, bound time
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
 	if v := n.View(); v.IsLeader && pos > record.Position(n.Visible()) {
-		return &replica.PositionUnknownError{Visible: record.Position(n.Visible())}
+		return &replica.PositionUnknownError{Next: record.Position(n.Visible())}
 	}
 	if pos > 0 && n.Wait(ctx, uint64(pos-1)) != nil {
-		return &replica.BehindError{Visible: record.Position(n.Visible())}
+		return &replica.BehindError{Next: record.Position(n.Visible())}
 	}
 	return nil
 }
@@ -253,7 +253,7 @@ func (n *node) Changes() <-chan struct{} {
 
 func (n *node) Stats() replica.Stats {
 	v := n.View()
-	return replica.Stats{State: v.State, Term: v.Term, LeaderID: v.LeaderID, Visible: record.Position(n.Visible()), LastContact: -1}
+	return replica.Stats{State: v.State, Term: v.Term, LeaderID: v.LeaderID, Next: record.Position(n.Visible()), LastContact: -1}
 }
 
 // Peers returns the peers of View, and those that the test has added but View does not show yet.

@@ -26,7 +26,7 @@ type mirrorStream struct {
 // wantedTopic is a topic that a stream sends.
 type wantedTopic struct {
 	name     string
-	next     uint64              // the first offset to send
+	next     record.Offset       // the first offset to send
 	announce *nodev1.MirrorTopic // set while the caller does not know the topic
 }
 
@@ -60,15 +60,16 @@ func (r *mirrorStream) open(offsets map[uint64]uint64) error {
 		return err
 	}
 	for _, t := range topics {
-		next, ok := offsets[t.ID]
+		asked, ok := offsets[t.ID]
 		if !ok {
 			continue
 		}
+		next := record.Offset(asked)
 		if err := r.permitMatch(r.by, t.Name); err != nil {
 			return err
 		}
-		if r.wanted[t.ID] = (&wantedTopic{name: t.Name, next: next}); record.Offset(next) < t.Next {
-			position, _, err := r.s.topics.Locate(t, record.Offset(next))
+		if r.wanted[t.ID] = (&wantedTopic{name: t.Name, next: next}); next < t.Next {
+			position, _, err := r.s.topics.Locate(t, next)
 			if err != nil {
 				return err
 			}
@@ -134,10 +135,11 @@ func (r *mirrorStream) fill(resp *nodev1.ReadResponse, memory *room) error {
 
 // take moves past a batch, and adds its wanted records to resp.
 func (r *mirrorStream) take(resp *nodev1.ReadResponse, b *commitlog.RecordBatch) error {
-	id, first, count := b.Topic, b.TopicOffset, uint64(b.Count)
+	id, first, count := b.Topic, record.Offset(b.TopicOffset), uint64(b.Count)
 	if id == 0 { // from before topics were enabled
-		id, first = record.DefaultTopicID, b.FirstOffset
+		id, first = record.DefaultTopicID, record.Offset(b.FirstOffset)
 	}
+	next := first + record.Offset(count)
 	r.at = record.Position(b.FirstOffset + count)
 	if id >= r.nextID {
 		if err := r.discover(id); err != nil {
@@ -145,7 +147,7 @@ func (r *mirrorStream) take(resp *nodev1.ReadResponse, b *commitlog.RecordBatch)
 		}
 	}
 	t := r.wanted[id]
-	if t == nil || t.next >= first+count {
+	if t == nil || t.next >= next {
 		return nil
 	}
 	if n := len(resp.Batches); n == 0 || resp.Batches[n-1].GetTopicId() != id {
@@ -156,16 +158,16 @@ func (r *mirrorStream) take(resp *nodev1.ReadResponse, b *commitlog.RecordBatch)
 	records := b.Records
 	switch {
 	case t.next < first:
-		return &commitlog.OutOfRangeError{Offset: t.next, Lowest: first, Next: first + count}
+		return &commitlog.OutOfRangeError{Offset: uint64(t.next), Lowest: uint64(first), Next: uint64(next)}
 	case t.next > first:
-		records = record.Slice(records, t.next-first, count)
+		records = record.Slice(records, uint64(t.next-first), count)
 	}
 	if t.announce != nil {
 		resp.Topics, t.announce = append(resp.Topics, t.announce), nil
 	}
 	resp.Batches = append(resp.Batches, &nodev1.MirrorBatch{
-		Topic: t.name, TopicId: id, FirstOffset: t.next, Count: uint32(first + count - t.next), Records: records, Timestamp: b.Timestamp,
+		Topic: t.name, TopicId: id, FirstOffset: uint64(t.next), Count: uint32(next - t.next), Records: records, Timestamp: b.Timestamp,
 	})
-	t.next = first + count
+	t.next = next
 	return nil
 }

@@ -70,7 +70,7 @@ func (s *Server) readForProxy(by caller, req proxyRequest, named bool) (q readCa
 // otherwise the topic's next offset. It can be either, so it is a plain uint64.
 func (q *readCall) shown() uint64 {
 	if q.positions {
-		return uint64(q.topic.Visible)
+		return uint64(q.topic.Position)
 	}
 	return uint64(q.topic.Next)
 }

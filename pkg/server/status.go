@@ -103,9 +103,9 @@ func (s *Server) kind(err error) error {
 	case errors.As(err, &unknown):
 		return apierr.UnknownProducer{}
 	case errors.As(err, &behind):
-		return apierr.Behind{Visible: uint64(behind.Visible)}
+		return apierr.Behind{Visible: uint64(behind.Next)}
 	case errors.As(err, &position):
-		return apierr.PositionUnknown{Visible: uint64(position.Visible)}
+		return apierr.PositionUnknown{Visible: uint64(position.Next)}
 	case errors.As(err, &mismatch):
 		return apierr.Invalid{Field: "cluster_id", Why: mismatch.Error()}
 	case errors.As(err, &taken):

@@ -59,7 +59,7 @@ func (t *batchTrace) refused(err error) {
 }
 
 // settled ends the trace with the batch's outcome. The commit's span lasts from Raft's Apply until the
-// records are visible.
+// records are readable.
 func (t *batchTrace) settled(r replica.Result, err error) {
 	if t == nil {
 		return
@@ -76,7 +76,7 @@ func (t *batchTrace) settled(r replica.Result, err error) {
 			attrs = append(attrs, attribute.Int("logd.parts", len(r.Parts)))
 		}
 		_, span := t.tracer.Start(t.ctx, "commit", trace.WithTimestamp(c.Proposed), trace.WithAttributes(attrs...))
-		span.End(trace.WithTimestamp(c.Visible))
+		span.End(trace.WithTimestamp(c.Applied))
 	}
 	if t.span == nil {
 		return

@@ -140,5 +140,5 @@ func (r *reader) oneFrom(ctx context.Context, up route.Upstream, req *nodev1.Fet
 		return answer{}, err
 	}
 	reply := record.AppendConsumeResponse(make([]byte, 0, record.ConsumeResponseSize(len(rec), offset)), rec, offset)
-	return answer{reply: reply, shown: end, next: record.Visible(m.Bytes())}, nil
+	return answer{reply: reply, shown: end, next: record.NextPosition(m.Bytes())}, nil
 }

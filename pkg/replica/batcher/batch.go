@@ -44,7 +44,7 @@ type Batch struct {
 // Commit has the times and the entry of a batch that was applied, for traces.
 type Commit struct {
 	Proposed time.Time // when Raft was given its entry
-	Visible  time.Time // when the state machine had applied the entry, and readers saw it
+	Applied  time.Time // when the state machine had applied the entry, and readers saw it
 	Index    uint64    // of the entry; 0: it was not applied
 	Term     uint64
 	Batches  int // in the entry

@@ -104,7 +104,7 @@ func (pr *proposal) proposing() {
 func (pr *proposal) committed(index, term uint64) {
 	for _, p := range pr.waiting {
 		if c := p.batch.Commit; c != nil {
-			c.Visible, c.Index, c.Term, c.Batches = time.Now(), index, term, len(pr.waiting)
+			c.Applied, c.Index, c.Term, c.Batches = time.Now(), index, term, len(pr.waiting)
 		}
 	}
 }

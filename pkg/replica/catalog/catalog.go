@@ -47,10 +47,10 @@ type Log interface {
 	BytesBelow(position uint64) int64
 }
 
-// Topic is a topic at the moment when the node showed the log up to Visible.
+// Topic is a topic at the moment when the node showed the log up to Position.
 type Topic struct {
 	machine.Topic
-	Visible record.Position
+	Position record.Position
 
 	// The topic's records below split are from before topics were enabled, and take about splitBytes.
 	split      record.Position
@@ -123,33 +123,33 @@ func (c *Catalog) Find(name string) (Topic, error) {
 
 // find is Find with mu held.
 func (c *Catalog) find(name string) (Topic, error) {
-	visible, err := c.nextPosition()
+	position, err := c.nextPosition()
 	if err != nil {
 		return Topic{}, err
 	}
-	return c.at(name, visible)
+	return c.at(name, position)
 }
 
 // nextPosition returns how much the log shows, or ErrRestoring if the slots do not describe that; mu is held.
 func (c *Catalog) nextPosition() (record.Position, error) {
-	visible := record.Position(c.log.Visible())
-	if visible == c.published || visible == c.staged {
-		return visible, nil
+	position := record.Position(c.log.Visible())
+	if position == c.published || position == c.staged {
+		return position, nil
 	}
 	if !c.enabled.Load() {
 		// A log without topics needs no description, and is read even while Raft waits for a repair.
-		if newest, err := c.log.BatchAt(uint64(visible) - 1); err == nil && newest.Link.Topic == 0 {
-			return visible, nil
+		if newest, err := c.log.BatchAt(uint64(position) - 1); err == nil && newest.Link.Topic == 0 {
+			return position, nil
 		}
 	}
 	return 0, ErrRestoring
 }
 
-// at returns a topic of the log that ends at visible; mu is held.
-func (c *Catalog) at(name string, visible record.Position) (Topic, error) {
-	t := Topic{Visible: visible}
+// at returns a topic of the log that ends at position; mu is held.
+func (c *Catalog) at(name string, position record.Position) (Topic, error) {
+	t := Topic{Position: position}
 	if s := c.slots[name]; s != nil {
-		if t.Topic = s.staged; t.End > visible {
+		if t.Topic = s.staged; t.End > position {
 			t.Topic = s.published
 		}
 	}
@@ -158,10 +158,10 @@ func (c *Catalog) at(name string, visible record.Position) (Topic, error) {
 		t.split, t.splitBytes = c.summary.Split, c.summary.SplitBytes
 	case name == record.DefaultTopic: // it is the whole log
 		t.Topic = machine.Topic{
-			ID: record.DefaultTopicID, Name: name, Next: record.Offset(visible), End: visible,
+			ID: record.DefaultTopicID, Name: name, Next: record.Offset(position), End: position,
 			Floor: record.Position(c.log.Lowest()), Bytes: c.bytes,
 		}
-		t.split, t.splitBytes = visible, c.bytes
+		t.split, t.splitBytes = position, c.bytes
 	case t.ID == 0:
 		return Topic{}, ErrNotFound
 	}
@@ -178,14 +178,14 @@ func (c *Catalog) List() ([]Topic, error) {
 
 // list returns the topics for complete; mu is held.
 func (c *Catalog) list() ([]Topic, error) {
-	visible, err := c.nextPosition()
+	position, err := c.nextPosition()
 	if err != nil {
 		return nil, err
 	}
 	list := make([]Topic, 1, len(c.slots)+1)
-	list[0], _ = c.at(record.DefaultTopic, visible)
+	list[0], _ = c.at(record.DefaultTopic, position)
 	for name := range c.slots {
-		if t, err := c.at(name, visible); err == nil && name != record.DefaultTopic {
+		if t, err := c.at(name, position); err == nil && name != record.DefaultTopic {
 			list = append(list, t)
 		}
 	}

@@ -33,7 +33,7 @@ func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(in
 	}
 	switch {
 	case err == nil:
-	case record.Position(c.log.Visible()) < t.Visible:
+	case record.Position(c.log.Visible()) < t.Position:
 		return nil, ErrRestoring
 	case errors.As(err, new(*commitlog.OutOfRangeError)):
 		return nil, c.outOfRange(t, offset)
@@ -76,7 +76,7 @@ func (c *Catalog) seek(t *Topic, position record.Position) (record.Offset, uint6
 		return record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split)), nil
 	}
 	offset, bytes, err := c.log.SeekChain(t.chain(), uint64(position))
-	if err != nil && record.Position(c.log.Visible()) < t.Visible {
+	if err != nil && record.Position(c.log.Visible()) < t.Position {
 		err = ErrRestoring
 	}
 	return record.Offset(offset), bytes, err

@@ -106,7 +106,7 @@ func (t *term) standing(c *machine.Consumer) (*cursor, record.Offset) {
 // step moves s over the next readable record, if there is one.
 func (t *term) step(r catalog.Reading, s *Step) error {
 	cur, next := t.standing(r.Consumer)
-	s.Done.Offset, s.Position = max(s.Done.Offset, next), r.Topic.Visible
+	s.Done.Offset, s.Position = max(s.Done.Offset, next), r.Topic.Position
 	for s.Done.Offset < r.Topic.Next {
 		rec, err := cur.read(t.topics, r.Topic, s.Done.Offset)
 		if lowest, gone := overtaken(err); gone {

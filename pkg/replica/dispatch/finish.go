@@ -54,7 +54,7 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 	for _, f := range all {
 		if f.Err == nil && f.Next > 0 && room > 0 && t != nil {
 			p := t.next(ctx, principal, f, room)
-			f.Got, room, position = p.got, room-p.bytes, max(position, p.Topic.Visible)
+			f.Got, room, position = p.got, room-p.bytes, max(position, p.Topic.Position)
 		}
 	}
 	return position

@@ -69,11 +69,11 @@ func (d *Dispatcher) Receive(ctx context.Context, by Caller, name record.Consume
 	}
 	switch {
 	case errors.Is(err, errNothing):
-		return nil, r.Topic.Visible, nil
+		return nil, r.Topic.Position, nil
 	case err == nil && len(p.got) == 0:
 		err = p.limit()
 	}
-	return p.got, p.Topic.Visible, err
+	return p.got, p.Topic.Position, err
 }
 
 // check returns the refusal of a, or nil. maxField is the request's name for Max.

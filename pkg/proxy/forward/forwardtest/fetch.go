@@ -19,7 +19,7 @@ type view struct {
 	topic        *topic
 	id           uint64 // of the topic, if the caller named it
 	lowest, next uint64 // offsets
-	visible      uint64 // a position if positions is set, else next
+	position     uint64 // a position if positions is set, else next
 	positions    bool   // the caller knows positions, and the cluster has enabled topics
 	leads, lags  bool
 	leaderless   error // the refusal while no node leads
@@ -41,16 +41,16 @@ func (n *Node) look(name string, id uint64, positions bool) (view, error) {
 	all := uint64(len(c.Records))
 	t := c.topics[cmp.Or(name, defaultTopic)]
 	v := view{
-		c: c, topic: t, visible: all - min(all, lag), positions: (positions || name != "") && c.Enabled && !old,
+		c: c, topic: t, position: all - min(all, lag), positions: (positions || name != "") && c.Enabled && !old,
 		leads: c.Leader == n.id, lags: min(all, lag) > 0, grew: c.Grew,
 	}
 	switch missing := t == nil || id != 0 && id != t.id; {
 	case missing && v.leads:
 		return v, apierr.TopicNotFound{Topic: name}
-	case missing, t.id != defaultTopicID && lag > 0 && v.visible <= t.created:
-		return v, apierr.Behind{Visible: v.visible}
+	case missing, t.id != defaultTopicID && lag > 0 && v.position <= t.created:
+		return v, apierr.Behind{Visible: v.position}
 	}
-	v.lowest, v.next = t.lowest, c.nextAt(t, v.visible)
+	v.lowest, v.next = t.lowest, c.nextAt(t, v.position)
 	if t.id == defaultTopicID {
 		v.lowest = max(v.lowest, c.Lowest, lowest)
 	}
@@ -58,7 +58,7 @@ func (n *Node) look(name string, id uint64, positions bool) (view, error) {
 		v.id = t.id
 	}
 	if !v.positions {
-		v.visible = v.next
+		v.position = v.next
 	}
 	if c.Leader == "" {
 		v.leaderless = c.notLeader()
@@ -72,11 +72,11 @@ func (v view) check(r *nodev1.FetchRequest) error {
 	case r.Linearizable && v.leaderless != nil:
 		return v.leaderless
 	case r.Linearizable && v.lags:
-		return apierr.Behind{Visible: v.visible}
+		return apierr.Behind{Visible: v.position}
 	case r.Linearizable && r.Offset >= v.next:
 		return v.outOfRange(r.Offset)
-	case r.MinPosition > v.visible, !v.leads && r.Offset > v.next:
-		return apierr.Behind{Visible: v.visible}
+	case r.MinPosition > v.position, !v.leads && r.Offset > v.next:
+		return apierr.Behind{Visible: v.position}
 	case r.Offset > v.next, r.Offset < v.lowest:
 		return v.outOfRange(r.Offset)
 	}
@@ -88,7 +88,7 @@ func (v view) outOfRange(offset uint64) error {
 	if !v.positions {
 		return e
 	}
-	return e.At(v.visible)
+	return e.At(v.position)
 }
 
 // batchStart returns the offset at which the batch with the record at offset begins. Nodes send
@@ -119,7 +119,7 @@ func (v view) batch(first, most uint64) *nodev1.Batch {
 }
 
 func (v view) response(batches ...*nodev1.Batch) *nodev1.FetchResponse {
-	return &nodev1.FetchResponse{Batches: batches, Visible: v.visible, TopicId: v.id}
+	return &nodev1.FetchResponse{Batches: batches, Visible: v.position, TopicId: v.id}
 }
 
 func (n *Node) began(ctx context.Context, r *nodev1.FetchRequest) error {
@@ -144,8 +144,8 @@ func (n *Node) open(ctx context.Context, r *nodev1.FetchRequest, name string, id
 		return view{}, err
 	}
 	v, err := n.look(name, id, r.Positions)
-	if v.leads && r.MinPosition > v.visible { // a node looks at the position before the topic
-		return v, apierr.PositionUnknown{Visible: v.visible}
+	if v.leads && r.MinPosition > v.position { // a node looks at the position before the topic
+		return v, apierr.PositionUnknown{Visible: v.position}
 	}
 	if err != nil {
 		return v, err
@@ -171,7 +171,7 @@ func (n *Node) fetch(ctx context.Context, r *nodev1.FetchRequest, name string, i
 	case v.leads:
 		return nil, v.outOfRange(r.Offset)
 	}
-	return nil, apierr.Behind{Visible: v.visible}
+	return nil, apierr.Behind{Visible: v.position}
 }
 
 func (n *Node) FetchStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
@@ -258,8 +258,8 @@ func (n *Node) offsets(ctx context.Context, r *nodev1.OffsetsRequest, name strin
 	if err != nil {
 		return nil, err
 	}
-	resp := &nodev1.OffsetsResponse{Lowest: v.lowest, Visible: v.visible, TopicId: v.id}
-	if v.next != v.visible {
+	resp := &nodev1.OffsetsResponse{Lowest: v.lowest, Visible: v.position, TopicId: v.id}
+	if v.next != v.position {
 		resp.Next = &v.next
 	}
 	if r.Time != nil {
