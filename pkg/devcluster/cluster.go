@@ -194,23 +194,6 @@ func (c *Cluster) Node(name string) *Node {
 	return nil
 }
 
-// Leader returns the running node that leads in the highest term. It returns nil if there is none
-// or if it is partitioned.
-func (c *Cluster) Leader() *Node {
-	var leader *Node
-	var term uint64
-	for _, n := range c.nodes {
-		a := n.running()
-		if a == nil || n.link.isDown() {
-			continue
-		}
-		if v := a.View(); v.IsLeader && v.Term >= term {
-			leader, term = n, v.Term
-		}
-	}
-	return leader
-}
-
 // Proxy returns the host:port for simple clients.
 func (c *Cluster) Proxy() string { return c.proxy.Addr() }
 
