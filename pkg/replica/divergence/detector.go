@@ -268,7 +268,7 @@ func (d *Detector) judge(ctx context.Context, index uint64) bool {
 		d.doubt.settled = true // the next announcement decides it, or starts new questions
 	}
 	d.mu.Unlock()
-	if ruling != rulingGuilty && ruling != rulingNobody {
+	if ruling != rulingGuilty && ruling != rulingNoMajority {
 		return false
 	}
 	d.cfg.Diverged(ctx, err, successor)

@@ -24,18 +24,18 @@ func TestRule(t *testing.T) {
 		"the others agree with each other":          {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": is(x)}, rulingGuilty, 2},
 		"one other differs, one is silent":          {[]string{"me", "b", "c"}, map[string]answer{"b": is(x)}, rulingWait, 0},
 		"nobody has answered":                       {[]string{"me", "b", "c"}, nil, rulingWait, 0},
-		"all three differ":                          {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": is(y)}, rulingNobody, 0},
+		"all three differ":                          {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": is(y)}, rulingNoMajority, 0},
 		"one differs, one does not remember":        {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": vague}, rulingUndecided, 0},
 		"one agrees, one does not remember":         {[]string{"me", "b", "c"}, map[string]answer{"b": is(own), "c": vague}, rulingInnocent, 2},
 		"two do not remember":                       {[]string{"me", "b", "c"}, map[string]answer{"b": vague, "c": vague}, rulingUndecided, 0},
-		"two voters that differ":                    {[]string{"me", "b"}, map[string]answer{"b": is(x)}, rulingNobody, 0},
+		"two voters that differ":                    {[]string{"me", "b"}, map[string]answer{"b": is(x)}, rulingNoMajority, 0},
 		"a non-voter against two":                   {[]string{"b", "c"}, map[string]answer{"b": is(x), "c": is(x)}, rulingGuilty, 2},
 		"a non-voter's word is none":                {[]string{"b", "c", "d"}, map[string]answer{"b": is(own), "c": is(x)}, rulingWait, 0},
 		"strangers do not count":                    {[]string{"me", "b", "c"}, map[string]answer{"z": is(own)}, rulingWait, 0},
 		"five, two and two and silence":             {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(own), "c": is(x), "d": is(x)}, rulingWait, 0},
-		"five, two and two and one":                 {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(own), "c": is(x), "d": is(x), "e": is(y)}, rulingNobody, 0},
+		"five, two and two and one":                 {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(own), "c": is(x), "d": is(x), "e": is(y)}, rulingNoMajority, 0},
 		"five, three against us":                    {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(x), "c": is(x), "d": is(x)}, rulingGuilty, 3},
-		"five, all apart: the silent one is no use": {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(7), "c": is(8), "d": is(9)}, rulingNobody, 0},
+		"five, all apart: the silent one is no use": {[]string{"me", "b", "c", "d", "e"}, map[string]answer{"b": is(7), "c": is(8), "d": is(9)}, rulingNoMajority, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, _, votes := rule("me", own, tc.voters, tc.answers)

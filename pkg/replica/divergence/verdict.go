@@ -11,11 +11,11 @@ type answer struct {
 type ruling int
 
 const (
-	rulingWait      ruling = iota // the missing answers may decide it
-	rulingInnocent                // a majority of voters agrees with this node
-	rulingGuilty                  // a majority of voters agrees on a different state
-	rulingNobody                  // no state can have a majority of voters
-	rulingUndecided               // all answered, and too few remember
+	rulingWait       ruling = iota // the missing answers may decide it
+	rulingInnocent                 // a majority of voters agrees with this node
+	rulingGuilty                   // a majority of voters agrees on a different state
+	rulingNoMajority               // no state can have a majority of voters
+	rulingUndecided                // all answered, and too few remember
 )
 
 // rule derives a ruling from the answers and this node's own digest, which counts only if self is a voter.
@@ -49,7 +49,7 @@ func rule(self string, own uint64, voters []string, answers map[string]answer) (
 	case most >= need:
 		return rulingGuilty, majority, most
 	case most+open+vague < need:
-		return rulingNobody, 0, 0
+		return rulingNoMajority, 0, 0
 	case open > 0:
 		return rulingWait, 0, 0
 	}
