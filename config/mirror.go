@@ -21,7 +21,7 @@ type MirrorFile struct {
 
 // Mirror is what the process copies, from the source to the target.
 type Mirror struct {
-	// Names of topics, with * for any text. The target adds them to those that it remembers.
+	// Names of topics, with * for any text. The target adds them to its remembered names.
 	// Empty: the remembered names, or all topics if the target has none.
 	Topics []string `hcl:"topics,optional"`
 	// Bytes of records a second. 0: no limit.

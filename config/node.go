@@ -153,7 +153,7 @@ type Register struct {
 	// The path under which the node registers. The node creates it if needed.
 	Path string `hcl:"path,optional"`
 	// The node's user in the digest scheme. Only that user can change what the node creates.
-	// Empty: anybody can.
+	// Empty: any user can.
 	User string `hcl:"user,optional"`
 	// The password of user. Use tls, or others can read it on the way.
 	Password string `hcl:"password,optional"`

@@ -256,7 +256,7 @@ func (c *Proxy) Sources() []Discovery {
 // client without a certificate would, or otherwise under its own name.
 //
 // By default, it shows them only beside a plaintext TCP listener, if the page has no TLS. Then
-// both are on loopback, and whoever can open the page can also read the records. A unix socket is
+// both are on loopback, and any user who can open the page can read the records. A unix socket is
 // protected by its owner and mode, and a TLS listener by certificates, which the page would
 // bypass.
 func (c *Proxy) ShowsTail() bool {
