@@ -116,7 +116,7 @@ queue set -topic orders -by-key=false mail`,
 	}
 }
 
-// settingsFlags adds the settings of a queue. Its result returns those that the command line has set. The
+// settingsFlags adds the settings of a queue. Its result returns the settings given on the command line. The
 // leader checks their ranges.
 func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 	lease := fs.Duration("lease", 0, "`duration` after which a silent worker loses its record, 100ms to 12h. A new queue has 30s")

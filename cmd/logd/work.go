@@ -161,7 +161,7 @@ func (w *worker) untilSecondSignal(conn io.Closer) (_ context.Context, release f
 	}
 }
 
-// awaitFirstSignal takes a signal and those that follow within cli.EchoTime. It returns false if signals is closed first.
+// awaitFirstSignal takes a signal and any more within cli.EchoTime. It returns false if signals is closed first.
 func awaitFirstSignal(signals <-chan os.Signal) bool {
 	_, ok := <-signals
 	over := time.NewTimer(cli.EchoTime)

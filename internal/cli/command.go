@@ -45,7 +45,7 @@ type FatalError struct{ Err error }
 func (e *FatalError) Error() string { return e.Err.Error() }
 func (e *FatalError) Unwrap() error { return e.Err }
 
-// ErrReported ends a command that has already told the user what is wrong.
+// ErrReported ends a command that has already reported its error to the user.
 var ErrReported = errors.New("failed")
 
 // Env is the environment of a command.

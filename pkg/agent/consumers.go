@@ -125,8 +125,8 @@ func (v *survey) add(f *figures) {
 	t.dead, t.skipped = t.dead+f.dead, t.skipped+f.skipped
 }
 
-// count sets the unfinished and the skipped records of the consumers of one topic, and sorts those that are
-// furthest behind to the front.
+// count sets the unfinished and the skipped records of the consumers of one topic, and sorts the consumers
+// that are furthest behind to the front.
 func (s *surveyor) count(consumers []*surveyedConsumer) {
 	t, err := s.catalog.Find(consumers[0].Topic)
 	if err != nil || !slices.ContainsFunc(consumers, func(c *surveyedConsumer) bool { return c.FirstOpen() < t.Next }) {

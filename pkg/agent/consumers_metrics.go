@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// consumerMetrics has the totals of all cursors and queues, and series for those that a survey names.
+// consumerMetrics has the totals of all cursors and queues, and series for each one that a survey names.
 type consumerMetrics struct {
 	descs
 	a *Agent

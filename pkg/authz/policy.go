@@ -8,7 +8,7 @@ import (
 	"github.com/casbin/casbin/v3"
 )
 
-// maxKnown limits the decisions that are remembered. Anybody with a certificate can choose names,
+// maxKnown limits the decisions that are remembered. Any caller with a certificate can choose names,
 // and so can proxies.
 const maxKnown = 4096
 

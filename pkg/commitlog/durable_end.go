@@ -25,7 +25,7 @@ const (
 	durableFile  = "durable-end"
 )
 
-// durableEnd is the end of what is known to be synced.
+// durableEnd is the end of the entries that are known to be synced.
 type durableEnd struct {
 	index, term uint64 // of the newest entry
 	id          uint64 // of its segment

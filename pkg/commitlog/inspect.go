@@ -63,7 +63,7 @@ type OffsetFileInfo struct {
 	Bytes int64
 }
 
-// FindingKind says what is damaged.
+// FindingKind names the damaged part.
 type FindingKind string
 
 // The kinds of findings.

@@ -123,7 +123,7 @@ func (l *Log) placeOf(index uint64) (int64, error) {
 	}
 }
 
-// misplacement returns what is wrong with the place of b, for the offset index: the frame
+// misplacement describes the error in the place of b, for the offset index: the frame
 // there verifies and is another one. It returns "" if the frame itself is damaged.
 func (l *Log) misplacement(b *batch) string {
 	l.mu.RLock()

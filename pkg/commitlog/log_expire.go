@@ -48,7 +48,7 @@ func (l *Log) setStart(s Start) error {
 // Sweep removes the oldest segment file below the start of the log, and the offset files that
 // go with it. more reports whether others are left. The caller sets the pace: a filesystem
 // that frees many large files at once keeps writers waiting. Sweep holds no lock that a writer
-// or reader needs, and readers that hold such a file read on. Open removes what is left when
+// or reader needs, and readers that hold such a file read on. Open removes the files left when
 // the process ends.
 func (l *Log) Sweep() (more bool, err error) {
 	more, err = l.sweep()

@@ -14,8 +14,8 @@ import (
 // openAtOnce is how many segments Open opens at the same time.
 const openAtOnce = 16
 
-// recover restores the entries: all that Append acknowledged, and a prefix of those that it was writing when
-// the process ended.
+// recover restores the entries: all that Append acknowledged, and a prefix of the entries that it was writing
+// when the process ended.
 func (l *Log) recover() error {
 	var err error
 	if l.start, err = l.starts.read(); err != nil {

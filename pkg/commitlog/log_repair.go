@@ -34,7 +34,7 @@ func (l *Log) Quarantined() bool {
 //
 // Scrub calls pace before it reads that many bytes, and holds no lock meanwhile: pace
 // sets the speed by blocking. Scrub may run beside everything else. It fills no cache,
-// and skips what is truncated, expired or reset meanwhile. One pass runs at a time.
+// and skips entries truncated, expired or reset meanwhile. One pass runs at a time.
 func (l *Log) Scrub(ctx context.Context, from uint64, pace func(ctx context.Context, bytes int64) error) error {
 	return l.disk.report(l.scrubber.scrub(ctx, from, pace))
 }

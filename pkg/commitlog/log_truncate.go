@@ -38,7 +38,7 @@ func (l *Log) truncateSuffix(from uint64) error {
 	if err != nil {
 		return err
 	}
-	end.cut = 1 // a crash inside the cut may leave any part of what is cut
+	end.cut = 1 // a crash inside the cut may leave any part of the removed entries
 	return l.cutAt(n, from, end)
 }
 

@@ -203,7 +203,7 @@ func (v *view) follow(c Chain, offset uint64, maxBytes int, dst []batch) ([]batc
 	return v.extend(dst, &head, maxBytes), nil
 }
 
-// extend appends to the one batch in dst those that follow it, up to b at most, which it changes.
+// extend appends to the one batch in dst the batches after it, up to b at most, which it changes.
 // Pointers lead only back, so it searches for the last batch and walks back from there. After an
 // error it appends nothing: a later read meets the error if it needs that record.
 func (v *view) extend(dst []batch, b *batch, maxBytes int) []batch {

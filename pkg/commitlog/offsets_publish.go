@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// publish makes batches readable, in offset order, and skips those that are
+// publish makes batches readable, in offset order, and skips the batches that are
 // readable already. It returns the highest entry among all of them. An
 // *OffsetGapError changes nothing. Nothing is synced.
 func (x *offsetIndex) publish(batches []Applied) (applied uint64, err error) {

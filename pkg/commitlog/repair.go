@@ -88,7 +88,7 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 	}
 	last := min(d.Last, end)
 	if d.Open {
-		last = end // Last is only what is known for sure
+		last = end // the damage may reach beyond Last
 	}
 	part := entries[d.First-head : last+1-head]
 	if len(part) == 0 {
@@ -97,7 +97,7 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 	refuse := func(format string, args ...any) (uint64, error) {
 		return 0, &ProofError{Damage: d.Damage, Reason: fmt.Sprintf(format, args...)}
 	}
-	// First: do the entries contradict what is readable before and behind the damage?
+	// First: do the entries contradict the readable entries before and behind the damage?
 	before, known := r.log.termOf(d.First - 1)
 	if known && part[0].Term < before {
 		return refuse("entry %d has term %d, below its predecessor's %d", d.First, part[0].Term, before)

@@ -36,7 +36,7 @@ type startRecord struct {
 // startFiles reads and writes the start record and its copy.
 type startFiles struct{ disk *disk }
 
-// startState says what is in one of the two files.
+// startState is the state of one of the two files.
 type startState int
 
 const (

@@ -27,7 +27,7 @@ func (g *Gossip) Refused() error {
 
 // guard refuses members whose tags are not ours, and members of another cluster that happens to
 // use the same label and key. Serf calls it for every message that a member is alive, including
-// those that other members pass on.
+// the messages that other members pass on.
 type guard struct{ g *Gossip }
 
 func (d guard) NotifyMerge(members []*serf.Member) error {

@@ -15,7 +15,7 @@ const (
 )
 
 // pacedWriter passes lines of Serf and memberlist to the log, but limits the complaints of
-// memberlist. Anybody can send a packet that causes one, and the log may be on the same disk as
+// memberlist. Any host can send a packet that causes one, and the log may be on the same disk as
 // the records.
 type pacedWriter struct {
 	w io.Writer

@@ -51,7 +51,7 @@ func checkRoom(role Role, t Tags) error {
 // uuidBytes is the length of a cluster's uuid.
 const uuidBytes = 36
 
-// encodeTags returns the tags for Serf, without those that are zero.
+// encodeTags returns the tags for Serf, and omits tags whose value is zero.
 func encodeTags(role Role, t Tags) (map[string]string, error) {
 	if role != RoleStorage && role != RoleProxy {
 		return nil, &TagsError{fmt.Sprintf("role %q is neither %s nor %s", role, RoleStorage, RoleProxy)}

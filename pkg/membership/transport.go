@@ -93,7 +93,7 @@ func portOf(l *net.TCPListener) int {
 }
 
 // passStreams passes accepted connections on to memberlist. It bounds their number by closing the
-// oldest ones, since anybody can open a connection and needs the key only to send.
+// oldest ones, since any host can open a connection and needs the key only to send.
 func (t *transport) passStreams() {
 	fresh := netlimit.NewNewest(netlimit.Aside(netlimit.Files()), nil)
 	for {

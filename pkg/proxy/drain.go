@@ -127,7 +127,7 @@ func (u *openCalls) wait(ctx context.Context, abort <-chan struct{}) bool {
 // once. Passed-through calls end when the drain stops waiting. Package forward ends its own streams.
 type endings struct {
 	open                   openCalls       // excludes the streams that end at once
-	watchers, passed       context.Context //nolint:containedctx // events, not anybody's request
+	watchers, passed       context.Context //nolint:containedctx // events, not request contexts
 	endWatchers, endPassed context.CancelCauseFunc
 }
 

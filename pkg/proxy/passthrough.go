@@ -61,7 +61,7 @@ func (p *passthrough) direct(ctx context.Context, method string, down *downstrea
 	return metadata.NewOutgoingContext(ctx, onward(in, principal, t.ClusterID)), &passthroughConn{leader, down}, nil
 }
 
-// allowed refuses the methods that clients must not call on a node, and those that only the proxy answers.
+// allowed refuses methods that clients must not call on a node, and methods that only the proxy answers.
 func allowed(method string) error {
 	m := methodPattern.FindStringSubmatch(method)
 	if m == nil {

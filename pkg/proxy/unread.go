@@ -14,7 +14,7 @@ import (
 
 // unreadStreams bounds the streams whose clients do not read. Each makes the proxy hold a call's flow-control
 // windows for as long as its client likes. A few are allowed, since a consumer may be busy with a record.
-// When there are more than most, it ends those that have been stuck longest.
+// When there are more than most, it ends the streams that have been stuck longest.
 //
 // A send blocks inside gRPC, and only the end of the stream interrupts it. So each handler runs on its own
 // goroutine, and the stream can end while the handler is blocked. gRPC keeps the queued data until the client

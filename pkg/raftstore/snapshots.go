@@ -110,7 +110,7 @@ func (k *Sink) Write(p []byte) (int, error) {
 // Cancel implements raft.SnapshotSink.
 func (k *Sink) Cancel() error { return nil }
 
-// Close writes the checkpoint durably and removes those that are no longer needed. A full disk is
+// Close writes the checkpoint durably and removes the checkpoints no longer needed. A full disk is
 // an error; any other failure is fatal.
 func (k *Sink) Close() error {
 	s := k.s

@@ -4,8 +4,8 @@ package record
 type Offset uint64
 
 // Position counts the records of all topics of a cluster, in the order in which it accepted them.
-// Sessions, reads that must see what is committed, and checkpoints go by it. It equals an offset only
-// while the cluster has no topic but "default".
+// Sessions, reads that must see all committed records, and checkpoints go by it. It equals an offset
+// only while the cluster has no topic but "default".
 type Position uint64
 
 // PositionOf returns the position of the record at offset, which is in the batch or right behind it.

@@ -58,7 +58,7 @@ func (r *Registrar) gauge() float64 {
 	return 1
 }
 
-// CheckFiles returns what is wrong with the files that the blocks name. A process serves without them, but an
+// CheckFiles returns the problems of the files that the blocks name. A process serves without them, but an
 // operator who checks the files wants to know.
 func CheckFiles(blocks []config.Register) (found config.Findings) {
 	for _, r := range blocks {

@@ -18,7 +18,7 @@ import (
 const (
 	backoffMin = 500 * time.Millisecond // after a failure; doubles each time
 	backoffMax = 30 * time.Second
-	againAfter = time.Second // before a member is made again that somebody removed
+	againAfter = time.Second // before the registrar recreates a member that was removed
 
 	// A member that lasts for a whole session timeout proves that registration works.
 	steadyAfter = zk.DefaultSessionTimeout

@@ -29,7 +29,7 @@ func (r *Replica) isRepairable(err error) bool {
 	return true
 }
 
-// canStart reports whether Raft may be started over what is on disk.
+// canStart reports whether Raft may be started over the data on disk.
 func (r *Replica) canStart() bool {
 	d := r.store.Damage()
 	if d.Blocked {

@@ -17,7 +17,7 @@ const idlePeriod = 5 * time.Second
 // disk.
 const maintenanceRetry = time.Second
 
-// maintenance takes checkpoints, moves the start of the log and removes what is
+// maintenance takes checkpoints, moves the start of the log and removes the data
 // below it. A fatal fault of the store ends it.
 func (e *engine) maintenance() {
 	tick := time.NewTimer(retention.SweepPeriod)

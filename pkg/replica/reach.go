@@ -65,7 +65,7 @@ func (s *reach) unreached() []string {
 }
 
 // tryLeader periodically tries to connect to the leader. A leader that accepts no connections keeps leading
-// over those that it opened itself, so only its clients would notice.
+// over the connections that it opened itself, so only its clients would notice.
 func (e *engine) tryLeader() {
 	if e.r.cfg.Dial == nil {
 		return
@@ -143,8 +143,8 @@ func (e *engine) leaveUnreached() {
 	e.r.stays.Store(now.Add(pause).UnixNano())
 }
 
-// betterReached returns the voters that are better connected than this leader (successors), and those that
-// cannot connect to it (complaints). A voter below its reserve is no successor. While this node repairs its log,
+// betterReached returns the voters that are better connected than this leader (successors), and the voters
+// that cannot connect to it (complaints). A voter below its reserve is no successor. While this node repairs its log,
 // both lists are empty.
 func (e *engine) betterReached() (successors, complaints []string) {
 	v := e.r.View()

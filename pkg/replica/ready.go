@@ -31,8 +31,8 @@ type goal struct {
 	position atomic.Pointer[record.Position]
 }
 
-// follow sets this node's goal. It asks the leader what is committed and catches up with that, until one
-// such round takes no longer than nearEnough.
+// follow sets this node's goal. It asks the leader for its committed position and catches up with that,
+// until one such round takes no longer than nearEnough.
 func (e *engine) follow() {
 	if e.r.cfg.ReadIndex == nil || e.r.goal.position.Load() != nil {
 		return

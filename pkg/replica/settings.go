@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftConfig returns the settings every node runs with. What is not obvious:
+// raftConfig returns the settings every node runs with. Some need explaining:
 //
 //   - CommitTimeout is how often the library repeats the log's end and the commit index to
 //     each follower. raftnet's pusher sends both at once, so the repetition matters

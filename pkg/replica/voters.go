@@ -112,7 +112,7 @@ func (p peerLog) after(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesR
 	return p
 }
 
-// of returns what is known of a peer.
+// of returns the recorded state of a peer.
 func (v *voters) of(id string) voter {
 	v.mu.Lock()
 	defer v.mu.Unlock()

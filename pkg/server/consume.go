@@ -131,7 +131,7 @@ func (s *Server) sendSome(ctx context.Context, snd *sender, q *readCall, respond
 		return err
 	}
 	var r room
-	defer r.free() // what is sent is a copy
+	defer r.free() // the responses hold copies
 	batches, err := s.read(q.topic, q.offset, consumeBytes, &r)
 	if err != nil {
 		return err

@@ -46,7 +46,7 @@ func (r *nodeProgress) nextPosition() record.Position { return record.Position(r
 // behind returns the error of a node that has not come far enough.
 func (r *nodeProgress) behind() error { return apierr.Behind{Visible: uint64(r.nextPosition())} }
 
-// reach waits until this node shows everything below position. It returns what is left of the bound.
+// reach waits until this node shows everything below position. It returns the rest of the bound.
 func (r *nodeProgress) reach(ctx context.Context, position record.Position, bound time.Duration) (time.Duration, error) {
 	if position <= r.nextPosition() {
 		return bound, nil

@@ -76,7 +76,7 @@ func (q *readCall) shown() uint64 {
 }
 
 // open waits until this node shows what the caller has seen, and then looks the topic up. It returns
-// what is left of the bound. seen is a position if q.positions, and otherwise an offset.
+// the rest of the bound. seen is a position if q.positions, and otherwise an offset.
 func (q *readCall) open(ctx context.Context, seen uint64, bound time.Duration) (left time.Duration, err error) {
 	if q.linear {
 		if err := q.catchUp(ctx, bound); err != nil {

@@ -55,8 +55,8 @@ func newWatched(o *hclog.LoggerOptions) *Logger {
 // sees returns whether a watcher sees lines of that level.
 func (w *watch) sees(level hclog.Level) bool { return int32(level) >= w.level.Load() }
 
-// IsTrace and the similar methods return whether anybody sees such lines, in the log itself or as
-// a watcher.
+// IsTrace and the similar methods return whether the log itself or a watcher receives such
+// lines.
 func (l *Logger) IsTrace() bool { return l.InterceptLogger.IsTrace() || l.watch.sees(hclog.Trace) }
 func (l *Logger) IsDebug() bool { return l.InterceptLogger.IsDebug() || l.watch.sees(hclog.Debug) }
 func (l *Logger) IsInfo() bool  { return l.InterceptLogger.IsInfo() || l.watch.sees(hclog.Info) }

@@ -167,7 +167,7 @@ func (t *Tracing) Close() error {
 	return nil
 }
 
-// countingProcessor counts the spans that end, including those that the queue drops.
+// countingProcessor counts the spans that end, including the spans that the queue drops.
 type countingProcessor struct {
 	ended prometheus.Counter
 	sdktrace.SpanProcessor

@@ -148,8 +148,8 @@ func (s *Source) Client(alpn string, wantRole Role, wantName string) *tls.Config
 		// This only turns off the library's check, which needs a DNS name. VerifyConnection below
 		// always verifies the chain.
 		InsecureSkipVerify: true,
-		// Show the certificate to every server, so that one with other CAs can report what is
-		// wrong with it.
+		// Show the certificate to every server, so that one with other CAs can report why it
+		// refuses the certificate.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return &s.current.Load().cert, nil
 		},

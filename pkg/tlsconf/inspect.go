@@ -13,7 +13,7 @@ type Report struct {
 	Cert     *x509.Certificate
 	CA       bool
 	Identity Identity // for a CA only the cluster, which may be empty
-	// Problems are the reasons why peers would refuse the certificate, or those that it signed.
+	// Problems are the reasons why peers would refuse the certificate, or the certificates that it signed.
 	Problems []string
 }
 

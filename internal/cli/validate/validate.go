@@ -1,7 +1,7 @@
 // Package validate is the validate command of both programs. It also shows the problems of a
 // configuration with which an agent cannot start.
 //
-// The caller's Check decides what is valid.
+// The caller's Check decides whether a configuration is valid.
 package validate
 
 import (

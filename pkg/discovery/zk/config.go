@@ -34,7 +34,7 @@ type Config struct {
 	SessionTimeout time.Duration // 0: DefaultSessionTimeout; the server may choose another
 
 	// CAFile, CertFile and KeyFile are PEM files. They are read at each connection. The key and
-	// the file of the password are refused if anybody but their owner may write them, or if
+	// the file of the password are refused if any user but their owner may write them, or if
 	// others than owner and group may read them. Without CAFile, there is no TLS.
 	CAFile, CertFile, KeyFile string
 

@@ -28,8 +28,8 @@ type pool struct {
 	sizes [maxBits - minBits + 1]sync.Pool // of *[]byte with that capacity
 }
 
-// Get returns a buffer of n bytes with arbitrary content. The caller fills it before anybody
-// reads it, and may give it back to Put.
+// Get returns a buffer of n bytes with arbitrary content. The caller fills it before the first
+// read, and may give it back to Put.
 func (p *pool) Get(n int) *[]byte {
 	if n <= MinPooled/2 || n > 1<<maxBits {
 		b := make([]byte, n)

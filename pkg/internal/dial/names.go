@@ -58,7 +58,7 @@ type Names struct {
 	hosts  map[string]*host // by name; guarded by mu
 }
 
-// host is what is known about a name. It is guarded by the mu of Names.
+// host holds the known addresses of a name. It is guarded by the mu of Names.
 type host struct {
 	used   uint64         // value of Names.uses at the last use
 	answer []netip.Addr   // the result of the newest successful lookup; never changed in place
@@ -176,7 +176,7 @@ func (h *host) known() []netip.Addr {
 	return append(slices.Clone(h.answer), h.hint)
 }
 
-// host returns what is known about a name. If there are too many names, it forgets another one.
+// host returns the entry for a name. If there are too many names, it forgets another one.
 // The caller holds mu.
 func (n *Names) host(name string) *host {
 	n.uses++

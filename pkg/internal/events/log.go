@@ -35,7 +35,7 @@ const (
 	kept     = 256                    // how many events are kept
 	textMost = 512                    // bytes of a text
 	nameMost = 128                    // bytes of a kind or node
-	window   = 900 * time.Millisecond // events of one kind and node within this time are combined. It is below a second, so that what is reported once a second is not combined
+	window   = 900 * time.Millisecond // events of one kind and node within this time are combined. It is below a second, so that events reported once a second are not combined
 	keysMost = 256                    // pairs of kind and node that are distinguished within the window
 )
 

@@ -1,6 +1,6 @@
 // Package netlimit limits how many connections others can make a process hold.
 //
-// A process without free file descriptors cannot open a segment either, and anybody can connect
+// A process without free file descriptors cannot open a segment either, and any host can connect
 // without a certificate. So connections are counted in two groups. While a connection has not
 // finished its handshake, it may be closed for a newer one. So silent connections give way, and a
 // real client gets in even during a flood. After the handshake, a connection is never closed for

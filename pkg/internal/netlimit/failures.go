@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// tellEvery is the time between two warnings about failed handshakes, since anybody who can
+// tellEvery is the time between two warnings about failed handshakes, since any host that can
 // connect can cause them.
 const tellEvery = time.Minute
 

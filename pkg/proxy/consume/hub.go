@@ -81,7 +81,7 @@ type hub struct {
 	turn  chan struct{} // full while a tail asks for the id of the topic
 
 	mu    sync.Mutex
-	feeds []*feed // those that have readers and have not ended; guarded by mu
+	feeds []*feed // the feeds that have readers and have not ended; guarded by mu
 }
 
 // next waits for the chunk at t's cursor. The caller releases it.

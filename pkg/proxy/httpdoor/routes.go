@@ -68,7 +68,7 @@ func (d *Door) newMux() *http.ServeMux {
 	return mux
 }
 
-// dispatch runs the route that has the request's method, out of those that have its path.
+// dispatch runs the route that has the request's method, out of the routes that have its path.
 func (x *exchange) dispatch(ctx context.Context, same []route) error {
 	var allowed []string
 	for _, r := range same {

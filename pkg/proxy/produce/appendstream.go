@@ -107,7 +107,7 @@ func (s *appendStream) sendNext() (sent bool, err error) {
 }
 
 // sendNow is sendNext for a caller that has locked the turn, and unlocks it. The sender takes
-// care of what is left. If sending fails, recv has the reason.
+// care of the remaining records. If sending fails, recv has the reason.
 func (s *appendStream) sendNow() {
 	defer s.turn.Unlock()
 	if m := s.next(); m != nil {

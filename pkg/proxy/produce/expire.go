@@ -78,8 +78,8 @@ func (a *appender) expire(now int64) (next int64) {
 	return next
 }
 
-// notSent returns the error for a record that was never sent, with what is known about the
-// reason. mu is held.
+// notSent returns the error for a record that was never sent, with the reason if it is
+// known. mu is held.
 func (a *appender) notSent() error {
 	if err := relay.OtherCluster(a.svc.relay.Tables.Load()); err != nil {
 		return err

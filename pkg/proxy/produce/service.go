@@ -49,7 +49,7 @@ func orDefault[T int | int64 | time.Duration](v *T, def T) {
 const pushback = 250 * time.Millisecond
 
 // lastChance is how long calls still wait for their outcome after streams were ended. Then
-// clients are told what is known.
+// each call ends, if necessary with an unknown outcome.
 const lastChance = time.Second
 
 // Service answers the produces of clients.

@@ -40,7 +40,7 @@ type Spec struct {
 	// Followers may be read from now: ready, not draining, not too far behind, not
 	// failed. The leader is not among them.
 	Followers []Upstream
-	// Nodes are all storage nodes by id, including those that cannot be read from.
+	// Nodes are all storage nodes by id, including nodes that cannot be read from.
 	Nodes map[string]Upstream
 	// Policy spreads reads over Followers; nil is policy "leader".
 	Policy balance.Policy

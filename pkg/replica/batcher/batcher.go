@@ -272,7 +272,7 @@ func (b *Batcher) collect() {
 	}
 }
 
-// close refuses further batches and ends those that wait: none was proposed.
+// close refuses further batches and ends the waiting batches: none was proposed.
 func (b *Batcher) close() {
 	b.mu.Lock()
 	b.closed = true

@@ -59,7 +59,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Error says what is wrong with an export, and where.
+// Error describes a defect in an export, and where it is.
 type Error struct {
 	Place  int64 // bytes into it
 	Reason string

@@ -237,7 +237,7 @@ func (i *importer) entry() error {
 	return i.append(data)
 }
 
-// append adds an entry to those that the next flush stores.
+// append adds an entry to the entries that the next flush stores.
 func (i *importer) append(data []byte) error {
 	i.index++
 	i.logs = append(i.logs, &raft.Log{Index: i.index, Term: importTerm, Type: raft.LogCommand, Data: data, AppendedAt: time.Now()})

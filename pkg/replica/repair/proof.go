@@ -78,7 +78,7 @@ func atLeast(said []witness, own uint64) (ids []string) {
 	return ids
 }
 
-// holders counts the voters that may hold an entry: all but those that lack it.
+// holders counts the voters that may hold an entry: all voters except the ones in lack.
 // This node counts, whether it is in the configuration or not.
 func holders(self string, voters, lack []string) int {
 	n := 1

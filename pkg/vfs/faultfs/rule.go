@@ -111,7 +111,7 @@ func (h *Hang) Act(Op) (int, error) {
 // Entered returns a channel that receives a value when an operation hangs.
 func (h *Hang) Entered() <-chan struct{} { return h.entered }
 
-// Release lets all operations continue, those that hang and later ones.
+// Release lets the hanging operations and all later ones continue.
 func (h *Hang) Release(err error) {
 	h.once.Do(func() {
 		h.err = err

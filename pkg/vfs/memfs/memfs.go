@@ -93,7 +93,7 @@ func (f *FS) CrashWith(n int, ch Chooser) *FS {
 }
 
 // KillAt returns the state after the process was killed after the first n recorded operations.
-// All of them are there, but a later crash may lose those that were not synced.
+// All of them are there, but a later crash may lose the operations that were not synced.
 func (f *FS) KillAt(n int) *FS {
 	f.mu.Lock()
 	defer f.mu.Unlock()

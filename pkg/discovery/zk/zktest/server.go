@@ -32,7 +32,7 @@ type znode struct {
 	data     []byte
 	owner    *visitor // of an ephemeral znode
 	children int      // how many were ever made, for sequential names
-	locked   bool     // nobody may read it or remove its children
+	locked   bool     // no client may read it or remove its children
 }
 
 // visitor is a connection and its session.
