@@ -182,7 +182,7 @@ func hasSettings(v reflect.Value) bool {
 // ofKind begins the comment of a setting that only blocks with one label have.
 var ofKind = regexp.MustCompile(`^Of ("\w+"): `)
 
-// settings writes a line for each setting in v. Those that logd has too share one line.
+// settings writes a line for each setting in v. Settings that logd has too share one line.
 func (r *reference) settings(path string, v reflect.Value) {
 	var same []string
 	group := ""

@@ -96,7 +96,7 @@ func TestTruncateSuffix(t *testing.T) {
 			require.NoError(t, l.TruncateSuffix(from))
 			want = want[:from-1]
 			requireEntries(t, l, want)
-			// I5: the log returns the entries that replaced those that were cut.
+			// I5: the log returns the entries that replaced the truncated entries.
 			again := []commitlog.Entry{entry(from, 2, 100, 7), entry(from+1, 2, 100, 7)}
 			if from <= 30 {
 				require.NoError(t, l.Append(again))

@@ -13,7 +13,7 @@ import (
 )
 
 // I7: Open reads a fixed part of a sealed offset file, however long that is. Of the other
-// files it reads what is above the checkpoint.
+// files it reads the part above the checkpoint.
 func TestOpenReadsAFixedPart(t *testing.T) {
 	for _, perFile := range []int{8, 64} {
 		t.Run(fmt.Sprintf("%d batches a file", perFile), func(t *testing.T) {

@@ -208,7 +208,7 @@ func TestScrubBesideEverything(t *testing.T) {
 	require.ErrorIs(t, l.Scrub(t.Context(), 0, free), commitlog.ErrClosed)
 }
 
-// A pass that begins with an entry reads what is behind it. If the log has no such entry,
+// A pass that begins with an entry reads the log from there on. If the log has no such entry,
 // the pass begins at the start.
 func TestScrubGoesOn(t *testing.T) {
 	l, err := commitlog.Open(small(memfs.New()))

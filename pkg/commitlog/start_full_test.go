@@ -15,7 +15,7 @@ import (
 )
 
 // A disk has room for the start record and none for its copy. What the call returns has to
-// be what is on the disk: if Reset answered "full" and the record counted all the same, the
+// match the state on the disk: if Reset answered "full" and the record counted all the same, the
 // next Open would drop every entry acknowledged since.
 func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
 	to := commitlog.Start{Index: 20, Term: 1, Offset: 20}

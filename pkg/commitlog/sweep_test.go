@@ -126,7 +126,7 @@ func TestReadersOutliveTheirFiles(t *testing.T) {
 	require.Equal(t, commitlog.OutOfRangeError{Offset: 8, Lowest: 100, Next: 120}, *outOf)
 }
 
-// After a failed removal the log fails, since it is not known what is durable.
+// After a failed removal the log fails, since the state on disk is unknown.
 func TestFailedSweepIsFatal(t *testing.T) {
 	fs := faultfs.Wrap(memfs.New(), faultfs.When(faultfs.All(faultfs.Is(faultfs.Remove), faultfs.Name("*.seg")), faultfs.Fail(syscall.EIO)))
 	l := open(t, small(fs))

@@ -124,7 +124,7 @@ func policed(t *testing.T, rules string) (*site, *client.Client) {
 	return s, clustertest.Dial(t, s.cluster)
 }
 
-// The rules are those that docs/ops/mirror.md names.
+// The test uses the rules that docs/ops/mirror.md names.
 func TestTheLeastRightsCopyCursorsAndQueues(t *testing.T) {
 	t.Parallel()
 	ctx := testutil.Context(t, bound)

@@ -22,7 +22,7 @@ type model struct {
 	checks           map[uint64]string // by index: the state in it
 	newest           uint64            // index of the newest checkpoint
 	commit           uint64
-	term             uint64 // of what is stored next
+	term             uint64 // of the next entry to be stored
 	current          uint64 // Raft's
 }
 
@@ -45,7 +45,7 @@ func drive(t *testing.T, script []byte) {
 				m.entries[e.Index], m.last = e, e.Index
 			}
 		case 2:
-			// Raft cuts what conflicts, never what is committed.
+			// Raft cuts conflicting entries, never committed ones.
 			m.term++
 			from := max(m.commit, m.start) + 1 + arg%8
 			if from <= m.last {

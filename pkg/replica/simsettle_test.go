@@ -45,7 +45,7 @@ func (w *world) settle() {
 	w.drain()
 }
 
-// together returns "" if the cluster has recovered, and otherwise describes what is missing.
+// together returns "" if the cluster has recovered, and otherwise describes the problem.
 func (w *world) together() string {
 	l := w.leader()
 	if l == nil || !l.r.View().IsLeader {

@@ -251,7 +251,7 @@ func (s *simRun) progress() string {
 		s.virtual.Hours(), s.seeds, s.virtual.Hours()/time.Since(s.begin).Minutes(), s.counts)
 }
 
-// tailBuffer keeps the beginning and the end of what is written to it.
+// tailBuffer keeps the beginning and the end of the bytes written to it.
 type tailBuffer struct {
 	mu sync.Mutex
 	b  []byte

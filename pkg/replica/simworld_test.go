@@ -52,7 +52,7 @@ type world struct {
 	commit    time.Duration
 
 	mu    sync.Mutex
-	hosts map[string]*simHost // by id; those that are away too; guarded by mu
+	hosts map[string]*simHost // by id; includes hosts that are away; guarded by mu
 	ids   []string            // oldest first; guarded by mu
 }
 

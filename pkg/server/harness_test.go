@@ -256,7 +256,7 @@ func (n *node) Stats() replica.Stats {
 	return replica.Stats{State: v.State, Term: v.Term, LeaderID: v.LeaderID, Next: record.Position(n.Visible()), LastContact: -1}
 }
 
-// Peers returns the peers of View, and those that the test has added but View does not show yet.
+// Peers returns the peers of View, and the peers that the test has added but View does not show yet.
 func (n *node) Peers() []replica.Peer {
 	v := n.View()
 	n.mu.Lock()

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// taken is a connection that keeps what is written.
+// taken is a connection that keeps the bytes written to it.
 type taken struct {
 	net.Conn
 	bytes.Buffer

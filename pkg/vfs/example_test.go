@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// A test writes to a filesystem in memory, cuts its power, and looks at what is left.
+// A test writes to a filesystem in memory, cuts its power, and reads the files.
 func Example() {
 	disk := memfs.New()
 	if err := disk.MkdirAll("data"); err != nil {

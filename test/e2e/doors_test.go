@@ -65,7 +65,7 @@ func TestReleasedDoors(t *testing.T) {
 			return nil
 		})
 		if err != nil {
-			t.Log(err) // Hold says what is missing
+			t.Log(err) // Hold reports the missing lines
 		}
 		promises.Hold(t, "json", slices.Collect(maps.Keys(seen)))
 	})
@@ -93,7 +93,7 @@ func paths(t *testing.T, released []string) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// routes asks an admin server for each path, and returns those that it has.
+// routes asks an admin server for each path, and returns the paths that it serves.
 func routes(t *testing.T, ctx context.Context, program, address string, paths []string) (lines []string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)

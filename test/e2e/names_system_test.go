@@ -39,7 +39,7 @@ func (n *names) set(name, addr string) {
 	n.write()
 }
 
-// write keeps the file's inode, which is what is mounted.
+// write keeps the file's inode, because the mount refers to the inode.
 func (n *names) write() {
 	n.t.Helper()
 	var b strings.Builder

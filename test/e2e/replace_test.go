@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/test/harness"
 )
 
-// join starts a new node beside those that run, and waits until it votes.
+// join starts a new node beside the running nodes, and waits until it votes.
 func (w *world) join() *harness.Node {
 	w.t.Helper()
 	n, err := w.AddNode(0)
@@ -51,7 +51,7 @@ func (w *world) retire(n *harness.Node) {
 	require.NoError(w.t, n.Stop(ctx))
 }
 
-// Every node is replaced in turn, including those that the proxy is configured to contact. Naive clients notice
+// Every node is replaced in turn, including the nodes in the proxy's configuration. Naive clients notice
 // nothing.
 func TestEveryNodeIsReplaced(t *testing.T) {
 	slow(t)

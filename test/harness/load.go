@@ -221,7 +221,7 @@ func ReadAll(ctx context.Context, conn grpc.ClientConnInterface) ([]*logv1.Recor
 	return ReadTo(ctx, conn, off.GetLowest(), off.GetNext())
 }
 
-// ReadTo reads the records in [from, next). It waits for those that do not exist yet.
+// ReadTo reads the records in [from, next). It waits for records that do not exist yet.
 func ReadTo(ctx context.Context, conn grpc.ClientConnInterface, from, next uint64) ([]*logv1.Record, error) {
 	if from >= next {
 		return nil, nil

@@ -8,7 +8,7 @@
 // after its answer has arrived. The nodes' logs are read and added when everything is over. Two sends are the
 // same send only when they share a request id.
 //
-// # What is checked
+// # The checks
 //
 // Every record in the log is matched to the send it came from: acknowledged records by their offset, the others
 // by their content, in the order they were sent. Then

@@ -64,7 +64,7 @@ var units = map[string][]string{
 	"free": {"bytes"}, "lag": {"records"}, "held": {"produces", "bytes"}, "commit": {"index"},
 }
 
-// problems returns what is wrong with the keys of a struct. A struct without keys has no problems.
+// problems returns the defects in the keys of a struct. A struct without keys has no problems.
 func problems(s *ast.StructType) (wrong []string) {
 	var keys, bare []string
 	for _, f := range s.Fields.List {

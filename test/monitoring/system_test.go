@@ -416,7 +416,7 @@ func (p *server) values(expr string) (n int, err error) {
 	return n, nil
 }
 
-// lacking runs the queries and removes those that have data. It returns an error that lists the rest.
+// lacking runs each query and removes it if it has data. It returns an error that lists the rest.
 func (p *server) lacking(queries map[asked]bool) error {
 	var missing []string
 	for a := range queries {

@@ -224,7 +224,7 @@ func TestSlowTailGoesOnAlone(t *testing.T) {
 			quick = append(quick, tailFrom(t, p, ctx, 0))
 		}
 		until(t, p, "tails_sharing", 6)
-		const rounds, n = 50, 5 // a round fits into what is kept
+		const rounds, n = 50, 5 // a round fits into the ring
 		for round := range rounds {
 			c.FillBig(n, size)
 			for _, s := range quick {
@@ -316,7 +316,7 @@ func TestSharedFetchResumes(t *testing.T) {
 	require.EqualValues(t, 1, p.Metric("stream_resume_failed_total"))
 }
 
-// If a principal may no longer read, all its streams end, including those that are behind and
+// If a principal may no longer read, all its streams end, including streams that are behind and
 // could still be given fetched records.
 func TestRevokedTailsEnd(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")

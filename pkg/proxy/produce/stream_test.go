@@ -202,7 +202,7 @@ func TestEndStreams(t *testing.T) {
 	forwardtest.RequireReason(t, apierr.ReasonDraining, err)
 }
 
-// Records that are still held when streams are ended get what is known as their outcome.
+// Records that are still held when streams are ended get the outcome that the proxy knows.
 func TestEndStreamsEndsWhatIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
