@@ -89,42 +89,25 @@ func markFatal(err error) error {
 }
 
 func openAgent(ctx context.Context, conf config.Node, load func() (config.Node, error), build telemetry.Build, env cli.Env) (*agent.Agent, error) {
-	registry := telemetry.NewRegistry("logd", build)
-	logger, err := telemetry.NewLogger(telemetry.LogOptions{
-		Name: "logd", Level: conf.LogLevel, Format: conf.LogFormat, Output: env.Stderr, Registerer: registry,
-	})
+	tel, err := cli.StartTelemetry(env, "logd", build, conf.LogLevel, conf.LogFormat)
 	if err != nil {
 		return nil, err
 	}
 	for _, typo := range config.NodeTypos(env.Environ) {
-		logger.Warn("ignoring a variable in the environment that is no setting", "variable", typo.Name, "did_you_mean", typo.Meant)
+		tel.WarnOfTypo(typo.Name, typo.Meant)
 	}
 	for _, doubt := range agent.Doubts(conf) {
-		logger.Warn("the policy is valid, but probably not what you mean", "policy", doubt)
+		tel.Logger.Warn("the policy is valid, but probably not what you mean", "policy", doubt)
 	}
-	sink, err := telemetry.NewSink("logd", registry)
-	if err != nil {
+	if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "advertise_addr", conf.AdvertiseAddr, tel.Logger.Warn); err != nil {
 		return nil, err
 	}
-	if err := sink.InstallGlobal(); err != nil {
-		return nil, err
-	}
-	if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "advertise_addr", conf.AdvertiseAddr, logger.Warn); err != nil {
-		return nil, err
-	}
-	collector, err := telemetry.TraceCollector(conf.Telemetry.OTLPEndpoint, env.Getenv)
-	if err != nil {
-		logger.Warn("traces are off: a variable of OpenTelemetry has a value that is not supported", "err", err)
-	}
-	tracing, err := telemetry.OpenTracing(telemetry.TraceOptions{
-		Program: "logd", Version: build.Version, SampleRatio: conf.Telemetry.SampleRatio,
-		Collector: collector, Logger: logger.Named("tracing"), Registerer: registry,
-	})
+	tracing, err := tel.OpenTracing(conf.Telemetry.OTLPEndpoint, conf.Telemetry.SampleRatio)
 	if err != nil {
 		return nil, err
 	}
 	defer cli.Opening(env, "reading the log in "+conf.DataDir)()
-	return agent.Open(conf, agent.Deps{Logger: logger, Registry: registry, Tracing: tracing, Version: build.Version, Load: load})
+	return agent.Open(conf, agent.Deps{Logger: tel.Logger, Registry: tel.Registry, Tracing: tracing, Version: build.Version, Load: load})
 }
 
 func facts(conf config.Node, build telemetry.Build, a *agent.Agent) []cli.Fact {

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"context"
 	"flag"
-	"fmt"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -16,14 +14,7 @@ func versionCommand(build telemetry.Build) cli.Command {
 		Examples: `version
 version -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			format := cli.FormatFlag(fs)
-			return func(context.Context, []string) error {
-				if *format == cli.JSON {
-					return cli.WriteJSON(env.Stdout, build)
-				}
-				_, err := fmt.Fprintln(env.Stdout, "logd", build)
-				return err
-			}
+			return cli.VersionAction(fs, env, "logd", build)
 		},
 	}
 }

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"context"
 	"flag"
-	"time"
 
 	"github.com/logd-io/logd/internal/cli"
 )
@@ -24,17 +22,7 @@ func waitCommand() cli.Command {
 why and ends with 1. It is meant for health checks, and for restarting one node after another.`,
 		Examples: "wait -timeout 1m",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			admin := adminFlags(fs, env)
-			timeout := fs.Duration("timeout", time.Minute, "longest `duration` to wait; 0 asks only once. Default: 1m")
-			return func(ctx context.Context, _ []string) error {
-				a, err := admin.Open()
-				if err != nil {
-					return err
-				}
-				bound, cancel := context.WithTimeout(ctx, *timeout)
-				defer cancel()
-				return a.WaitReady(bound)
-			}
+			return cli.WaitAction(fs, adminFlags(fs, env))
 		},
 	}
 }

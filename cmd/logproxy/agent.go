@@ -72,44 +72,27 @@ agent -listener-address unix:///run/logproxy.sock -gossip-retry-join node1:8401`
 }
 
 func openProxy(ctx context.Context, conf config.Proxy, load func() (config.Proxy, error), build telemetry.Build, env cli.Env) (*proxy.Proxy, error) {
-	registry := telemetry.NewRegistry("logproxy", build)
-	logger, err := telemetry.NewLogger(telemetry.LogOptions{
-		Name: "logproxy", Level: conf.LogLevel, Format: conf.LogFormat, Output: env.Stderr, Registerer: registry,
-	})
+	tel, err := cli.StartTelemetry(env, "logproxy", build, conf.LogLevel, conf.LogFormat)
 	if err != nil {
 		return nil, err
 	}
 	for _, typo := range config.ProxyTypos(env.Environ) {
-		logger.Warn("ignoring a variable in the environment that is no setting", "variable", typo.Name, "did_you_mean", typo.Meant)
-	}
-	sink, err := telemetry.NewSink("logproxy", registry)
-	if err != nil {
-		return nil, err
-	}
-	if err := sink.InstallGlobal(); err != nil {
-		return nil, err
+		tel.WarnOfTypo(typo.Name, typo.Meant)
 	}
 	if conf.UsesGossip() && conf.Gossip.AdvertiseAddress != "" {
 		host, err := conf.AdvertiseHost()
 		if err != nil {
 			return nil, err
 		}
-		if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "gossip.advertise_address", host, logger.Warn); err != nil {
+		if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "gossip.advertise_address", host, tel.Logger.Warn); err != nil {
 			return nil, err
 		}
 	}
-	collector, err := telemetry.TraceCollector(conf.Telemetry.OTLPEndpoint, env.Getenv)
-	if err != nil {
-		logger.Warn("traces are off: a variable of OpenTelemetry has a value that is not supported", "err", err)
-	}
-	tracing, err := telemetry.OpenTracing(telemetry.TraceOptions{
-		Program: "logproxy", Version: build.Version, SampleRatio: conf.Telemetry.SampleRatio,
-		Collector: collector, Logger: logger.Named("tracing"), Registerer: registry,
-	})
+	tracing, err := tel.OpenTracing(conf.Telemetry.OTLPEndpoint, conf.Telemetry.SampleRatio)
 	if err != nil {
 		return nil, err
 	}
-	return proxy.Open(conf, proxy.Deps{Logger: logger, Registry: registry, Tracing: tracing, Version: build.Version, Load: load})
+	return proxy.Open(conf, proxy.Deps{Logger: tel.Logger, Registry: tel.Registry, Tracing: tracing, Version: build.Version, Load: load})
 }
 
 func facts(conf config.Proxy, build telemetry.Build, p *proxy.Proxy) []cli.Fact {

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"context"
 	"flag"
-	"fmt"
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -15,14 +13,7 @@ func versionCommand(build telemetry.Build) cli.Command {
 		Synopsis: "Print the version",
 		Examples: "version",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			format := cli.FormatFlag(fs)
-			return func(context.Context, []string) error {
-				if *format == cli.JSON {
-					return cli.WriteJSON(env.Stdout, build)
-				}
-				_, err := fmt.Fprintln(env.Stdout, "logproxy", build)
-				return err
-			}
+			return cli.VersionAction(fs, env, "logproxy", build)
 		},
 	}
 }

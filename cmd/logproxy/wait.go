@@ -1,9 +1,7 @@
 package main
 
 import (
-	"context"
 	"flag"
-	"time"
 
 	"github.com/logd-io/logd/internal/cli"
 )
@@ -25,17 +23,7 @@ func waitCommand() cli.Command {
 shows why and ends with 1. It is meant for startup probes and for scripts that start a proxy.`,
 		Examples: "wait -timeout 1m",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			admin := adminFlags(fs, env)
-			timeout := fs.Duration("timeout", time.Minute, "longest `duration` to wait; 0 asks only once. Default: 1m")
-			return func(ctx context.Context, _ []string) error {
-				a, err := admin.Open()
-				if err != nil {
-					return err
-				}
-				bound, cancel := context.WithTimeout(ctx, *timeout)
-				defer cancel()
-				return a.WaitReady(bound)
-			}
+			return cli.WaitAction(fs, adminFlags(fs, env))
 		},
 	}
 }

@@ -1,0 +1,22 @@
+package cli
+
+import (
+	"context"
+	"flag"
+	"time"
+)
+
+// WaitAction adds -timeout, and returns the action of the wait command. The action blocks until
+// the process behind admin is ready or the timeout has passed.
+func WaitAction(fs *flag.FlagSet, admin *AdminConnect) Action {
+	timeout := fs.Duration("timeout", time.Minute, "longest `duration` to wait; 0 asks only once. Default: 1m")
+	return func(ctx context.Context, _ []string) error {
+		a, err := admin.Open()
+		if err != nil {
+			return err
+		}
+		bound, cancel := context.WithTimeout(ctx, *timeout)
+		defer cancel()
+		return a.WaitReady(bound)
+	}
+}
