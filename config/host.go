@@ -61,15 +61,6 @@ func gossipKeys(inline, file string) ([][]byte, error) {
 	return keys, nil
 }
 
-// isLoopback returns whether only this machine can reach a host. Of names, it accepts only
-// localhost, since others may resolve differently later.
-func isLoopback(host string) bool {
-	if ip := net.ParseIP(host); ip != nil {
-		return ip.IsLoopback()
-	}
-	return host == "localhost"
-}
-
 // checkHostPort returns an error if addr is no valid host:port. The host may be empty only if
 // bind is set.
 func checkHostPort(addr string, bind bool) error {

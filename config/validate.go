@@ -12,6 +12,8 @@ import (
 	"time"
 
 	hclog "github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/internal/lookup"
 )
 
 // verdict collects the problems that Validate finds.
@@ -263,7 +265,7 @@ func (v *verdict) listener(l Listener) {
 		v.add(path, "%v", err)
 		return
 	}
-	if host, _, _ := net.SplitHostPort(address); l.TLS.IsZero() && !isLoopback(host) {
+	if host, _, _ := net.SplitHostPort(address); l.TLS.IsZero() && !lookup.IsLoopback(host) {
 		v.add(path, "%q can be reached from outside this machine, where plaintext is not served: bind a loopback address or a unix socket, or add a tls block to listener", l.Address)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"syscall"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/lookup"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -252,10 +253,10 @@ func parseMachine(word string, inPlace bool) (machine, error) {
 	} else {
 		m.Host = ip.String()
 	}
-	switch loopback := m.Host == "localhost" || ip.IsLoopback(); {
+	switch {
 	case ip != nil && ip.IsUnspecified():
 		return m, fmt.Errorf("%q cannot be reached by others", word)
-	case loopback && !inPlace:
+	case lookup.IsLoopback(m.Host) && !inPlace:
 		return m, fmt.Errorf("%q is a local address: write a name that others can reach, or run everything on this machine with -in-place", word)
 	case m.Host == "localhost":
 		m.Host = "127.0.0.1"

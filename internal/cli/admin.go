@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/logd-io/logd/internal/lookup"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
@@ -159,8 +160,7 @@ func (a *Admin) other(program string) error {
 // isLocal returns whether the server is certainly on this machine.
 func (a *Admin) isLocal() bool {
 	host, _, _ := net.SplitHostPort(a.address)
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return lookup.IsLoopback(host)
 }
 
 // Ready returns nil if the process can serve, and otherwise the reasons why not.

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/logd-io/logd/internal/lookup"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -265,7 +266,7 @@ func guard(next http.Handler, own *tlsconf.Source) http.Handler {
 		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 		if !isOpen(r.URL.Path) {
 			remote, _, err := net.SplitHostPort(r.RemoteAddr)
-			here := err == nil && isPlainLoopback(remote) && isLocal(hostOnly(r.Host))
+			here := err == nil && isPlainLoopback(remote) && lookup.IsLoopback(hostOnly(r.Host))
 			if !here && !isOperator(r, own) || isCrossSite(r.Header.Get("Sec-Fetch-Site")) {
 				why := "only from this machine"
 				if own != nil {
@@ -300,11 +301,6 @@ func hostOnly(hostport string) string {
 func isPlainLoopback(remote string) bool {
 	ip := net.ParseIP(remote)
 	return ip.Equal(net.IPv4(127, 0, 0, 1)) || ip.Equal(net.IPv6loopback)
-}
-
-func isLocal(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
 func plain(w http.ResponseWriter, code int, text string) {

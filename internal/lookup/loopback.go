@@ -1,0 +1,9 @@
+package lookup
+
+import "net"
+
+// IsLoopback reports whether host is a loopback IP address or exactly "localhost". It looks
+// nothing up: other names may resolve differently later. host has no port and no brackets.
+func IsLoopback(host string) bool {
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
