@@ -59,23 +59,11 @@ func (w *watchedAuthorizer) may(name string) bool {
 	return may(w.Authorizer, named("client", name), produce)
 }
 
-func (w *watchedAuthorizer) metric(t *testing.T, name string) (v float64) {
+func (w *watchedAuthorizer) metric(t *testing.T, name string) float64 {
 	t.Helper()
-	all, err := w.reg.Gather()
-	require.NoError(t, err)
-	for _, f := range all {
-		for _, m := range f.GetMetric() {
-			labels := ""
-			for _, l := range m.GetLabel() {
-				labels += " " + l.GetValue()
-			}
-			if f.GetName()+labels == name {
-				return m.GetGauge().GetValue() + m.GetCounter().GetValue()
-			}
-		}
-	}
-	t.Fatalf("no metric %s", name)
-	return 0
+	v, ok := testutil.Metrics(t, w.reg)[name]
+	require.True(t, ok, "no metric %s", name)
+	return v
 }
 
 func isClosed(c <-chan struct{}) bool {

@@ -122,14 +122,10 @@ func TestFilesThatChangeAreLoaded(t *testing.T) {
 		require.NotEqual(t, before, w.serial())
 		w.reloads(1, 0)
 		leaf, ca := w.src.Certificates()
-		found, err := w.reg.Gather()
+		series, err := testutil.FindSeries(w.reg, "logd_tls_not_after_seconds")
 		require.NoError(t, err)
-		for _, f := range found {
-			if f.GetName() == "logd_tls_not_after_seconds" {
-				require.Equal(t, float64(ca.NotAfter.Unix()), f.GetMetric()[0].GetGauge().GetValue())
-				require.Equal(t, float64(leaf.NotAfter.Unix()), f.GetMetric()[1].GetGauge().GetValue())
-			}
-		}
+		require.Equal(t, float64(ca.NotAfter.Unix()), series[0].GetGauge().GetValue())
+		require.Equal(t, float64(leaf.NotAfter.Unix()), series[1].GetGauge().GetValue())
 	})
 }
 

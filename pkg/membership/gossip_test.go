@@ -243,7 +243,7 @@ func TestRunJoinsWhoComesLater(t *testing.T) {
 	cfg.Registerer = reg
 	n1 := start(t, cfg)
 	testutil.Eventually(t, bound, func() error {
-		if counter(t, reg, "logd_gossip_join_failures_total") == 0 {
+		if testutil.Metric(t, reg, "logd_gossip_join_failures_total") == 0 {
 			return fmt.Errorf("no attempt yet")
 		}
 		return nil
@@ -253,19 +253,6 @@ func TestRunJoinsWhoComesLater(t *testing.T) {
 	n2 := start(t, second)
 	sees(t, n1, "n1:alive", "n2:alive")
 	sees(t, n2, "n1:alive", "n2:alive")
-}
-
-func counter(t *testing.T, reg *prometheus.Registry, name string) float64 {
-	t.Helper()
-	families, err := reg.Gather()
-	require.NoError(t, err)
-	for _, f := range families {
-		if f.GetName() == name {
-			return f.GetMetric()[0].GetCounter().GetValue()
-		}
-	}
-	t.Fatalf("no metric %s", name)
-	return 0
 }
 
 // A peer that accepts and stays silent blocks a Join. Close ends the Join.

@@ -29,19 +29,6 @@ func (l *logged) logger() hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: l})
 }
 
-func gauge(t *testing.T, reg *prometheus.Registry, name string) float64 {
-	t.Helper()
-	families, err := reg.Gather()
-	require.NoError(t, err)
-	for _, f := range families {
-		if f.GetName() == name {
-			return f.GetMetric()[0].GetGauge().GetValue()
-		}
-	}
-	t.Fatalf("no metric %s", name)
-	return 0
-}
-
 // A member takes no events until its channel is full. Once it takes them, its list matches Serf's.
 func TestEventsOverflow(t *testing.T) {
 	g, release, err := membership.OpenHeld(config("n1", membership.RoleStorage))
@@ -76,7 +63,7 @@ func TestUDPBlocked(t *testing.T) {
 	silent := func(want float64) {
 		t.Helper()
 		testutil.Eventually(t, bound, func() error {
-			if got := gauge(t, reg, "logd_gossip_udp_silent"); got != want {
+			if got := testutil.Metric(t, reg, "logd_gossip_udp_silent"); got != want {
 				return fmt.Errorf("%v", got)
 			}
 			return nil
@@ -119,7 +106,7 @@ func TestAloneIsNotSilent(t *testing.T) {
 	cfg := config("n1", membership.RoleStorage)
 	cfg.Registerer = reg
 	start(t, cfg)
-	require.Zero(t, gauge(t, reg, "logd_gossip_udp_silent"))
+	require.Zero(t, testutil.Metric(t, reg, "logd_gossip_udp_silent"))
 }
 
 // A snapshot that is cut short or damaged is used as far as it goes.

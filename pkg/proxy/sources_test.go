@@ -34,12 +34,9 @@ func TestANodeThatIsRegisteredInZooKeeper(t *testing.T) {
 	p.isReady(t)
 	s.Cut()
 	testutil.Eventually(t, bound, func() error {
-		families, err := reg.Gather()
-		require.NoError(t, err)
-		for _, f := range families {
-			if f.GetName() == "logproxy_discovery_failures_total" && f.GetMetric()[0].GetCounter().GetValue() > 0 {
-				return nil
-			}
+		series, err := testutil.FindSeries(reg, "logproxy_discovery_failures_total")
+		if err != nil || series[0].GetCounter().GetValue() > 0 {
+			return err
 		}
 		return net.ErrClosed
 	})

@@ -15,6 +15,7 @@ import (
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
@@ -114,12 +115,7 @@ func TestSpansThatNobodyTakesAreDropped(t *testing.T) {
 	}
 	require.Less(t, time.Since(begin), 30*time.Second, "ending a span does not wait")
 	require.NoError(t, tracing.Close())
-	counts := map[string]float64{}
-	families, err := reg.Gather()
-	require.NoError(t, err)
-	for _, f := range families {
-		counts[f.GetName()] = f.GetMetric()[0].GetCounter().GetValue()
-	}
+	counts := testutil.Metrics(t, reg)
 	require.InDelta(t, n, counts["logd_trace_spans_ended_total"], 0)
 	require.Zero(t, counts["logd_trace_spans_exported_total"])
 	require.LessOrEqual(t, counts["logd_trace_spans_failed_total"], 4096.0, "no more than the queue and what was taken from it was ever kept")

@@ -123,19 +123,6 @@ func (w *world) reach(t *testing.T, address string) (string, time.Duration, erro
 	return conn.(*place).address, time.Since(began), nil
 }
 
-func (w *world) counted(t *testing.T, name string) float64 {
-	t.Helper()
-	families, err := w.reg.Gather()
-	require.NoError(t, err)
-	for _, f := range families {
-		if f.GetName() == name {
-			return f.GetMetric()[0].GetCounter().GetValue()
-		}
-	}
-	t.Fatalf("there is no %s", name)
-	return 0
-}
-
 func TestADialDoesNotWaitForNameservers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -156,8 +143,8 @@ func TestADialDoesNotWaitForNameservers(t *testing.T) {
 			require.NoError(t, pause(t.Context(), 400*time.Millisecond))
 		}
 		require.InDelta(t, 5, w.lookups, 1)
-		require.EqualValues(t, 250, w.counted(t, "logd_names_remembered_total"))
-		require.EqualValues(t, w.lookups-2, w.counted(t, "logd_names_lookup_failures_total"))
+		require.EqualValues(t, 250, testutil.Metric(t, w.reg, "logd_names_remembered_total"))
+		require.EqualValues(t, w.lookups-2, testutil.Metric(t, w.reg, "logd_names_lookup_failures_total"))
 
 		w.set(func() { w.slow, w.names = 0, nil })
 		require.NoError(t, pause(t.Context(), time.Minute))

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/reload"
 )
 
@@ -16,16 +17,7 @@ func TestAllOrNothing(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	r, err := reload.New("logd", hclog.NewNullLogger(), reg)
 	require.NoError(t, err)
-	successful := func() (is float64) {
-		families, err := reg.Gather()
-		require.NoError(t, err)
-		for _, f := range families {
-			if f.GetName() == "logd_config_last_reload_successful" {
-				is = f.GetMetric()[0].GetGauge().GetValue()
-			}
-		}
-		return is
-	}
+	successful := func() float64 { return testutil.Metric(t, reg, "logd_config_last_reload_successful") }
 	require.InDelta(t, 1, successful(), 0)
 
 	used := 0

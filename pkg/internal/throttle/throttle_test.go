@@ -199,13 +199,7 @@ func TestStreamsWait(t *testing.T) {
 		require.Equal(t, 10*time.Second, time.Since(begun), "four in store, and then one a second")
 		require.NoError(t, th.Message(t.Context(), "b", 4*mib, 0))
 		require.Equal(t, 10*time.Second, time.Since(begun), "others have rates of their own")
-		m, err := reg.Gather()
-		require.NoError(t, err)
-		for _, f := range m {
-			if f.GetName() == "x_throttled_seconds_total" {
-				require.InDelta(t, 10, f.GetMetric()[0].GetCounter().GetValue(), 0.001)
-			}
-		}
+		require.InDelta(t, 10, testutil.Metric(t, reg, "x_throttled_seconds_total"), 0.001)
 		for range 1000 {
 			require.NoError(t, th.Message(t.Context(), "c", 1, 0))
 		}
@@ -256,16 +250,7 @@ func TestReads(t *testing.T) {
 func TestPrincipalsAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th, reg := made(t, throttle.Rates{Produce: mib})
-		known := func() int {
-			m, err := reg.Gather()
-			require.NoError(t, err)
-			for _, f := range m {
-				if f.GetName() == "x_throttle_principals" {
-					return int(f.GetMetric()[0].GetGauge().GetValue())
-				}
-			}
-			return -1
-		}
+		known := func() int { return int(testutil.Metric(t, reg, "x_throttle_principals")) }
 		require.NoError(t, th.Produce("greedy", 4*mib))
 		for i := range 4095 {
 			require.NoError(t, th.Produce(fmt.Sprint("p", i), mib))

@@ -379,24 +379,15 @@ func TestMetricsTellTheTable(t *testing.T) {
 	r.nodes[1].says(func(v *nodev1.ClusterView) { v.Visible = 500 })
 	r.sees(id(0), id(2))
 
-	got, err := reg.Gather()
-	require.NoError(t, err)
-	values := map[string]float64{}
-	for _, f := range got {
-		for _, m := range f.Metric {
-			name := f.GetName()
-			for _, l := range m.Label {
-				name += " " + l.GetValue()
-			}
-			values[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue()
-		}
-	}
+	values := testutil.Metrics(t, reg)
 	require.EqualValues(t, 1, values["logproxy_upstream_is_leader "+id(0)])
 	require.EqualValues(t, 0, values["logproxy_upstream_is_leader "+id(1)])
 	require.EqualValues(t, 0, values["logproxy_upstream_healthy "+id(1)])
 	require.EqualValues(t, 1, values["logproxy_upstream_healthy "+id(2)])
 	require.EqualValues(t, 500, values["logproxy_upstream_lag_records "+id(1)])
 	require.EqualValues(t, 1, values["logproxy_leader_changes_total"])
+	got, err := reg.Gather()
+	require.NoError(t, err)
 	problems, err := promlint.NewWithMetricFamilies(got).Lint()
 	require.NoError(t, err)
 	require.Empty(t, problems)

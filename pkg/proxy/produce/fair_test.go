@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -23,16 +24,11 @@ import (
 
 // batches returns how many batches the proxy has made.
 func batches(p *forwardtest.Proxy) int {
-	fams, err := p.Registry.Gather()
+	series, err := testutil.FindSeries(p.Registry, "logproxy_forward_batch_records")
 	if err != nil {
 		return -1
 	}
-	for _, fam := range fams {
-		if fam.GetName() == "logproxy_forward_batch_records" {
-			return int(fam.GetMetric()[0].GetHistogram().GetSampleCount())
-		}
-	}
-	return -1
+	return int(series[0].GetHistogram().GetSampleCount())
 }
 
 // batchOf returns the number of the batch that the record at offset came with.

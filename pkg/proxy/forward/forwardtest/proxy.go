@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
@@ -131,17 +132,11 @@ func (p *Proxy) NewClient() logv1.LogClient { return logv1.NewLogClient(p.Dial()
 
 // Metric returns the value of the counter or gauge logproxy_forward_<name>, or -1.
 func (p *Proxy) Metric(name string) float64 {
-	fams, err := p.Registry.Gather()
+	series, err := testutil.FindSeries(p.Registry, "logproxy_forward_"+name)
 	if err != nil {
 		return -1
 	}
-	for _, fam := range fams {
-		if fam.GetName() == "logproxy_forward_"+name {
-			m := fam.GetMetric()[0]
-			return m.GetCounter().GetValue() + m.GetGauge().GetValue()
-		}
-	}
-	return -1
+	return series[0].GetCounter().GetValue() + series[0].GetGauge().GetValue()
 }
 
 // Context returns a context that ends after d or with the test, and sends the metadata kv.
