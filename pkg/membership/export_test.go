@@ -8,7 +8,7 @@ func (g *Gossip) QueriesOnTheirWay() string { return g.serf.Stats()["query_queue
 // OpenHeld is like Open, but the member takes no event from Serf until release. The caller must call release.
 func OpenHeld(cfg Config) (g *Gossip, release func(), err error) {
 	held := make(chan struct{})
-	g, err = open(cfg, func(g *Gossip) { g.held = held })
+	g, err = open(cfg, switches{held: held})
 	if err != nil {
 		close(held)
 	}

@@ -95,7 +95,7 @@ type Gossip struct {
 	ring       *memberlist.Keyring // nil: not encrypted
 
 	events    chan serf.Event // from Serf; see pump
-	held      chan struct{}   // pump waits until it is closed; nil: it does not wait. For tests
+	switches  switches        // the zero value in production
 	claimed   chan Claim      // holds one: another address that others know for this id; see moved.go
 	ask       func(context.Context, Claim) Answer
 	gone      func(string) bool // as in Config
@@ -121,18 +121,23 @@ type Gossip struct {
 	worker   sync.WaitGroup  // calls and goroutines that may block on the network; Add under mu while not closed
 }
 
+// switches are the settings of a Gossip that only tests change.
+type switches struct {
+	held <-chan struct{} // pump waits until it is closed; nil: it does not wait
+}
+
 // Open binds the address and begins to answer gossip. It contacts no other member: Join does, and
 // Run, which also contacts the members in the snapshot.
 func Open(cfg Config) (*Gossip, error) {
-	g, err := open(cfg, func(*Gossip) {})
+	g, err := open(cfg, switches{})
 	if err != nil {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
 	return g, nil
 }
 
-// open is Open. For tests, tune changes the Gossip before it starts.
-func open(cfg Config, tune func(*Gossip)) (_ *Gossip, err error) {
+// open is Open with the switches of a test.
+func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	if cfg.ID == "" {
 		return nil, errors.New("no id")
 	}
@@ -192,8 +197,8 @@ func open(cfg Config, tune func(*Gossip)) (_ *Gossip, err error) {
 	g := &Gossip{
 		id: cfg.ID, role: cfg.Role, retryJoin: slices.Clone(cfg.RetryJoin), answered: make(map[string]bool), snapshot: cfg.SnapshotPath, remembered: remembered,
 		bound: net.JoinHostPort(bind.IP.String(), strconv.Itoa(port)),
-		own:   own,
-		ask:   cfg.Ask, gone: cfg.Gone, moved: moved,
+		own:   own, switches: sw,
+		ask: cfg.Ask, gone: cfg.Gone, moved: moved,
 		log: logger, lines: lines, reg: cfg.Registerer, metrics: m, transport: tr, names: cfg.Names, ring: ring,
 		events:  make(chan serf.Event, 512), // room for a burst while pump is not scheduled
 		dirty:   make(chan struct{}, 1),
@@ -205,7 +210,6 @@ func open(cfg Config, tune func(*Gossip)) (_ *Gossip, err error) {
 	g.wanted.Store(&cfg.Tags)
 	g.announced = cfg.Tags
 	g.view.Store(&view{silent: g.retryJoin, changed: make(chan struct{})})
-	tune(g)
 	go g.pump() // joined by Close
 	if g.serf, err = serf.Create(g.serfConfig(cfg, tags, std, advertise, port)); err != nil {
 		close(g.stopPump)
@@ -401,8 +405,8 @@ func (g *Gossip) begin() bool {
 // does. An event only says that something changed.
 func (g *Gossip) pump() {
 	defer close(g.pumped)
-	if g.held != nil {
-		<-g.held
+	if g.switches.held != nil {
+		<-g.switches.held
 	}
 	for {
 		select {
