@@ -38,8 +38,8 @@ func (p *Proxy) principal() string {
 	return upstream.Name(p.id)
 }
 
-func (p *Proxy) readForPage(ctx context.Context, offset uint64) (adminpage.Record, error) {
-	rec, err := p.forward.Reads.Read(ctx, p.principal(), record.Offset(offset))
+func (p *Proxy) readForPage(ctx context.Context, offset record.Offset) (adminpage.Record, error) {
+	rec, err := p.forward.Reads.Read(ctx, p.principal(), offset)
 	if apierr.ReasonOf(err) == apierr.ReasonOutOfRange {
 		return adminpage.Record{}, adminpage.ErrGone
 	}

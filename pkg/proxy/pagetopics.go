@@ -34,19 +34,19 @@ func (p *Proxy) newest() (position record.Position) {
 
 // boundsForPage returns the id and the offsets [lowest, next) of the listener's topic. In a cluster with topics
 // it asks a node, if the position has moved since it last did.
-func (p *Proxy) boundsForPage() (id, lowest, next uint64) {
+func (p *Proxy) boundsForPage() (id uint64, lowest, next record.Offset) {
 	position := p.newest()
 	if !p.control.Status().Topics {
 		if p.topic() != record.DefaultTopic {
 			return 0, 0, 0
 		}
-		return record.DefaultTopicID, 0, uint64(position) // all records belong to "default"
+		return record.DefaultTopicID, 0, record.Offset(position) // all records belong to "default"
 	}
 	e := &p.extent
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.at == position {
-		return e.id, uint64(e.lowest), uint64(e.next)
+		return e.id, e.lowest, e.next
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), extentWait)
 	defer cancel()
@@ -56,7 +56,7 @@ func (p *Proxy) boundsForPage() (id, lowest, next uint64) {
 	case errors.As(err, new(apierr.PermissionDenied)):
 		e.at, e.next = position, max(e.next, 1) // the page then tries a read, and shows the refusal
 	}
-	return e.id, uint64(e.lowest), uint64(e.next)
+	return e.id, e.lowest, e.next
 }
 
 // topic returns the topic that log.v1.Log means on the listener.

@@ -22,6 +22,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/internal/adminpage"
 	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -226,7 +227,7 @@ func TestEventsCarryTheStatusAndResume(t *testing.T) {
 }
 
 func TestListenersAreBounded(t *testing.T) {
-	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{Bounds: func() (_, _, _ uint64) { return 1, 0, 0 }}})
+	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{Bounds: func() (_ uint64, _, _ record.Offset) { return 1, 0, 0 }}})
 	for range 16 {
 		next(t, listen(t, s.URL+"/api/events"), "status")
 	}
@@ -276,7 +277,7 @@ func TestStreamsOutliveTheServersLimits(t *testing.T) {
 }
 
 func TestCloseEndsStreams(t *testing.T) {
-	p, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{Bounds: func() (_, _, _ uint64) { return 1, 0, 0 }}})
+	p, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{Bounds: func() (_ uint64, _, _ record.Offset) { return 1, 0, 0 }}})
 	ms, tail := listen(t, s.URL+"/api/events"), listen(t, s.URL+"/api/tail")
 	next(t, ms, "status")
 	require.NoError(t, p.Close())

@@ -8,6 +8,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 const (
@@ -26,14 +28,14 @@ var ErrGone = errors.New("the record is gone")
 // Tail reads the newest records.
 type Tail struct {
 	// Bounds returns the id of the topic, or 0 if that is unknown, and its range [lowest, next).
-	Bounds func() (id, lowest, next uint64)
+	Bounds func() (id uint64, lowest, next record.Offset)
 	// Read reads one record. An error other than ErrGone is shown to the viewer.
-	Read func(ctx context.Context, offset uint64) (Record, error)
+	Read func(ctx context.Context, offset record.Offset) (Record, error)
 }
 
 // Record is a record to show.
 type Record struct {
-	Offset  uint64
+	Offset  record.Offset
 	Time    time.Time
 	Key     []byte
 	Value   []byte
@@ -42,11 +44,11 @@ type Record struct {
 
 // tailRecord is a Record as the stream contains it.
 type tailRecord struct {
-	Offset  uint64    `json:"offset"`
-	Time    time.Time `json:"time"`
-	Key     *content  `json:"key,omitempty"`
-	Value   content   `json:"value"`
-	Headers int       `json:"headers,omitempty"`
+	Offset  record.Offset `json:"offset"`
+	Time    time.Time     `json:"time"`
+	Key     *content      `json:"key,omitempty"`
+	Value   content       `json:"value"`
+	Headers int           `json:"headers,omitempty"`
 }
 
 // content is a key or value: as text if it is text, otherwise in base64.
@@ -145,11 +147,11 @@ func (p *Page) tail(w http.ResponseWriter, r *http.Request) {
 type tailer struct {
 	*Tail
 	begun  bool
-	id     uint64    // of the topic that cursor belongs to
-	cursor uint64    // the next offset to show
-	tokens float64   // records that may be sent now
-	filled time.Time // when tokens was last increased
-	rests  time.Time // do not read before this time
+	id     uint64        // of the topic that cursor belongs to
+	cursor record.Offset // the next offset to show
+	tokens float64       // records that may be sent now
+	filled time.Time     // when tokens was last increased
+	rests  time.Time     // do not read before this time
 }
 
 // next returns the messages to send now.
@@ -168,10 +170,10 @@ func (t *tailer) next(ctx context.Context) (b []byte, err error) {
 		t.begun, t.id, t.cursor = true, id, max(lowest, next-min(next, tailFirst))
 	}
 	from := max(t.cursor, lowest)
-	if n := uint64(t.tokens); next > from && next-from > n {
+	if n := record.Offset(t.tokens); next > from && next-from > n {
 		from = next - n
 	}
-	if skipped := from - t.cursor; skipped > 0 {
+	if skipped := uint64(from - t.cursor); skipped > 0 {
 		if b, err = message(b, "skipped", 0, map[string]uint64{"count": skipped}); err != nil {
 			return nil, err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/internal/adminpage"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 type shown struct {
@@ -45,8 +46,8 @@ func TestTailBeginsWithTheNewestAndFollows(t *testing.T) {
 	end.Store(15)
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
-		Bounds: func() (_, _, _ uint64) { return 1, 0, end.Load() },
-		Read: func(_ context.Context, o uint64) (adminpage.Record, error) {
+		Bounds: func() (_ uint64, _, _ record.Offset) { return 1, 0, record.Offset(end.Load()) },
+		Read: func(_ context.Context, o record.Offset) (adminpage.Record, error) {
 			return adminpage.Record{Offset: o, Time: at, Key: []byte("k"), Value: []byte(nasty), Headers: 2}, nil
 		},
 	}})
@@ -71,8 +72,8 @@ func TestValuesAreTextOrBase64AndCut(t *testing.T) {
 	people := "10\u00a0km　日本 می\u200cخواهم 👨\u200d👩\u200d👧"
 	values = append(values, people)
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
-		Bounds: func() (_, _, _ uint64) { return 1, 0, uint64(len(values)) },
-		Read: func(_ context.Context, o uint64) (adminpage.Record, error) {
+		Bounds: func() (_ uint64, _, _ record.Offset) { return 1, 0, record.Offset(len(values)) },
+		Read: func(_ context.Context, o record.Offset) (adminpage.Record, error) {
 			return adminpage.Record{Offset: o, Value: []byte(values[o])}, nil
 		},
 	}})
@@ -98,8 +99,10 @@ func TestTailIsPaced(t *testing.T) {
 		begin := time.Now()
 		var reads atomic.Int64
 		p, err := adminpage.New(adminpage.Config{Tail: &adminpage.Tail{
-			Bounds: func() (_, _, _ uint64) { return 1, 0, 1000 + uint64(time.Since(begin).Milliseconds()) },
-			Read: func(_ context.Context, o uint64) (adminpage.Record, error) {
+			Bounds: func() (_ uint64, _, _ record.Offset) {
+				return 1, 0, 1000 + record.Offset(time.Since(begin).Milliseconds())
+			},
+			Read: func(_ context.Context, o record.Offset) (adminpage.Record, error) {
 				reads.Add(1)
 				return adminpage.Record{Offset: o, Value: []byte("v")}, nil
 			},
@@ -152,8 +155,8 @@ func TestWhatCannotBeReadIsSaid(t *testing.T) {
 	var refused atomic.Bool
 	refused.Store(true)
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
-		Bounds: func() (_, _, _ uint64) { return 1, 0, 3 },
-		Read: func(_ context.Context, o uint64) (adminpage.Record, error) {
+		Bounds: func() (_ uint64, _, _ record.Offset) { return 1, 0, 3 },
+		Read: func(_ context.Context, o record.Offset) (adminpage.Record, error) {
 			switch {
 			case o == 0:
 				return adminpage.Record{}, adminpage.ErrGone
@@ -182,10 +185,12 @@ func TestNoTail(t *testing.T) {
 func TestTailBeginsAgainWithANewTopicOfTheName(t *testing.T) {
 	var topic atomic.Uint64
 	topic.Store(1)
-	ends := []uint64{1: 100, 2: 2, 3: 5}
+	ends := []record.Offset{1: 100, 2: 2, 3: 5}
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{
-		Bounds: func() (id, _, _ uint64) { id = topic.Load(); return id, 0, ends[id] },
-		Read:   func(_ context.Context, o uint64) (adminpage.Record, error) { return adminpage.Record{Offset: o}, nil },
+		Bounds: func() (id uint64, _, _ record.Offset) { id = topic.Load(); return id, 0, ends[id] },
+		Read: func(_ context.Context, o record.Offset) (adminpage.Record, error) {
+			return adminpage.Record{Offset: o}, nil
+		},
 	}})
 	ms := listen(t, s.URL+"/api/tail")
 	for i, end := range ends[1:] {

@@ -95,7 +95,7 @@ var may = deptest.May{
 	{Package: "pkg/proxy/consumer", Imports: []string{"pkg/record", "pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr"}},
 	{Package: "pkg/proxy/manage", Imports: []string{"pkg/proxy/leader", "pkg/proxy/relay", "pkg/api/...", "pkg/apierr"}},
 	{Package: "pkg/proxy/forward", Imports: []string{"pkg/proxy/consumer", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/relay", "pkg/proxy/session", "pkg/api/..."}},
-	{Package: "pkg/proxy/forward/forwardtest", Imports: []string{"pkg/proxy/forward", "pkg/proxy/relay", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/balance"}},
+	{Package: "pkg/proxy/forward/forwardtest", Imports: []string{"pkg/proxy/forward", "pkg/proxy/relay", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record"}},
 	{Package: "pkg/proxy/inproc"},
 	{Package: "pkg/proxy/tokens"},
 	{Package: "pkg/proxy/httpdoor", Imports: []string{"pkg/proxy/inproc", "pkg/proxy/tokens", "pkg/api/...", "pkg/apierr", "pkg/record"}},
@@ -107,6 +107,7 @@ var may = deptest.May{
 	{Package: "pkg/devcluster/clustertest", Imports: []string{"pkg/devcluster", "pkg/client"}},
 	{Package: "pkg/devcluster", Imports: []string{"config", "pkg/agent", "pkg/proxy", "pkg/replica", "pkg/client/...", "pkg/api/...", "pkg/vfs/..."}},
 	{Package: "pkg/internal/named", Imports: []string{"config"}},
+	{Package: "pkg/internal/adminpage", Imports: []string{"pkg/record"}},
 	{Package: "pkg/internal/..."},
 
 	{Package: "examples/...", Imports: []string{"config", "pkg/authz", "pkg/api/..."}},

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Call is an open call of log.v1.Topics, HoldCursor or Finish, which the test answers by hand.
@@ -40,7 +41,7 @@ func (c *Call) End(err error) { c.end <- err }
 
 // Answer ends the call with resp, as a node that shows position.
 func (c *Call) Answer(resp proto.Message, position int) {
-	c.SetTrailer(metadata.Pairs("logd-position", fmt.Sprint(ClusterID, ":", position)))
+	c.SetTrailer(metadata.Pairs(record.MetadataPosition, fmt.Sprint(ClusterID, ":", position)))
 	c.End(c.SendMsg(resp))
 }
 

@@ -14,6 +14,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // append is the state machine.
@@ -122,10 +123,10 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 		n.Metadata = append(n.Metadata, md)
 		n.Streams++
 		if n.MaxRecord > 0 {
-			_ = s.SendHeader(metadata.Pairs("logd-max-record-size", strconv.Itoa(n.MaxRecord)))
+			_ = s.SendHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(n.MaxRecord)))
 		}
 		if n.OnStream != nil {
-			refused = n.OnStream(md.Get("logd-original-principal")[0])
+			refused = n.OnStream(md.Get(record.MetadataPrincipal)[0])
 		}
 	})
 	select {
