@@ -32,13 +32,13 @@ upstream {
 	require.NoError(t, err)
 	require.Nil(t, c.Admin.Tail)
 	require.False(t, c.Admin.PProf)
-	require.True(t, c.ShowsTail())
+	require.True(t, c.IsTailShown())
 
 	c, err = load("admin {\n  tail  = false\n  pprof = true\n}\n")
 	require.NoError(t, err)
 	require.False(t, *c.Admin.Tail)
 	require.True(t, c.Admin.PProf)
-	require.False(t, c.ShowsTail())
+	require.False(t, c.IsTailShown())
 
 	c, err = load("admin {\n  tail = false\n}\n", "LOGPROXY_ADMIN_TAIL=true", "LOGPROXY_ADMIN_PPROF=false")
 	require.NoError(t, err)

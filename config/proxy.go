@@ -252,14 +252,14 @@ func (c *Proxy) Sources() []Discovery {
 	return c.Discovery
 }
 
-// ShowsTail returns whether the admin page shows the newest records. The proxy reads them as a
+// IsTailShown returns whether the admin page shows the newest records. The proxy reads them as a
 // client without a certificate would, or otherwise under its own name.
 //
 // By default, it shows them only beside a plaintext TCP listener, if the page has no TLS. Then
 // both are on loopback, and any user who can open the page can read the records. A unix socket is
 // protected by its owner and mode, and a TLS listener by certificates, which the page would
 // bypass.
-func (c *Proxy) ShowsTail() bool {
+func (c *Proxy) IsTailShown() bool {
 	if c.Admin.Tail != nil {
 		return *c.Admin.Tail
 	}

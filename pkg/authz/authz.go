@@ -17,8 +17,8 @@ type Caller struct {
 	Proxied   bool
 }
 
-// subject returns the name that a policy decides about: the principal of the call.
-func (c Caller) subject() string {
+// principal returns the identity that the call is for. A policy decides about this name.
+func (c Caller) principal() string {
 	if c.Proxied {
 		return c.Principal
 	}
@@ -162,17 +162,17 @@ func (v *version) canAny(c Caller, object string, actions []Action) bool {
 	if !c.Proxied {
 		may, has = possible[c.Role], granted[c.Role]
 	}
-	return slices.ContainsFunc(actions, func(a Action) bool { return v.can(c.subject(), object, may, has, a) })
+	return slices.ContainsFunc(actions, func(a Action) bool { return v.can(c.principal(), object, may, has, a) })
 }
 
-// can returns whether the subject is allowed an action. Without a policy, that is an action in
+// can returns whether the principal is allowed an action. Without a policy, that is an action in
 // granted. A policy decides otherwise, but only about the actions in possible.
-func (v *version) can(subject, object string, possible, granted actionSet, a Action) bool {
+func (v *version) can(principal, object string, possible, granted actionSet, a Action) bool {
 	switch {
 	case !possible.has(a.whole()):
 		return false
 	case v.policy == nil:
 		return granted.has(a.whole())
 	}
-	return v.policy.allows(subject, object, a)
+	return v.policy.isAllowed(principal, object, a)
 }

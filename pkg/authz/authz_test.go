@@ -32,7 +32,7 @@ func through(proxy, principal string) authz.Caller {
 	return authz.Caller{Role: string(tlsconf.RoleProxy), Name: proxy, Principal: principal, Proxied: true}
 }
 
-func may(a *authz.Authorizer, c authz.Caller, method string) bool {
+func canCall(a *authz.Authorizer, c authz.Caller, method string) bool {
 	_, err := a.Check(c, method)
 	return err == nil
 }
@@ -41,7 +41,7 @@ func may(a *authz.Authorizer, c authz.Caller, method string) bool {
 func TestEveryMethodHasARule(t *testing.T) {
 	a := authz.ByRole()
 	for _, m := range methods() {
-		require.True(t, may(a, role(tlsconf.RoleAdmin), m) || may(a, role(tlsconf.RoleStorage), m), m)
+		require.True(t, canCall(a, role(tlsconf.RoleAdmin), m) || canCall(a, role(tlsconf.RoleStorage), m), m)
 		require.False(t, authz.Public(m), m)
 	}
 }
@@ -74,24 +74,24 @@ func TestRoles(t *testing.T) {
 		"an admin calls what nobody has ever": {tlsconf.RoleAdmin, "/log.v1.Log/Compact", false},
 		"no role":                             {"", "/log.v1.Log/Produce", false},
 	} {
-		t.Run(name, func(t *testing.T) { require.Equal(t, tc.want, may(a, role(tc.role), tc.method)) })
+		t.Run(name, func(t *testing.T) { require.Equal(t, tc.want, canCall(a, role(tc.role), tc.method)) })
 	}
 }
 
 func TestProxySaysForWhom(t *testing.T) {
 	a := authz.ByRole()
 	for _, m := range []string{"/log.v1.Log/Produce", "/node.v1.Node/Append", "/node.v1.Node/FetchStream"} {
-		require.False(t, may(a, role(tlsconf.RoleProxy), m), m)
-		require.True(t, may(a, through("p1", "alice"), m), m)
+		require.False(t, canCall(a, role(tlsconf.RoleProxy), m), m)
+		require.True(t, canCall(a, through("p1", "alice"), m), m)
 	}
 	for _, m := range []string{"/node.v1.Node/WatchCluster", "/log.v1.Log/GetServers", "/node.v1.Node/Offsets"} {
-		require.True(t, may(a, role(tlsconf.RoleProxy), m), m)
+		require.True(t, canCall(a, role(tlsconf.RoleProxy), m), m)
 	}
 	for _, r := range []tlsconf.Role{tlsconf.RoleClient, tlsconf.RoleStorage, tlsconf.RoleAdmin} {
 		for _, m := range []string{"/log.v1.Log/Produce", "/node.v1.Node/Stats", "/grpc.health.v1.Health/Check"} {
 			c := role(r)
 			c.Principal, c.Proxied = "x", true
-			require.False(t, may(a, c, m), "%s speaks for itself by another's means: %s", r, m)
+			require.False(t, canCall(a, c, m), "%s speaks for itself by another's means: %s", r, m)
 		}
 	}
 }

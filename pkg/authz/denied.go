@@ -17,7 +17,7 @@ type DeniedError struct {
 type reason uint8
 
 const (
-	notAllowed  reason = iota // the subject may not do the action
+	notAllowed  reason = iota // the principal may not do the action
 	wrongRole                 // the method is not for the caller's role
 	notAProxy                 // the caller names a principal and is no proxy
 	noPrincipal               // a proxy has not named the principal

@@ -17,7 +17,7 @@ func Doubts(f Files, node string) (doubts []string) {
 		doubts = append(doubts, fmt.Sprintf("%s: a rule for the subject * allows nothing: only the object may be *; "+
 			"name each principal, or a group of them (g, <name>, <group>)", f.Policy))
 	}
-	if !p.allows(node, everything, Join) {
+	if !p.isAllowed(node, everything, Join) {
 		doubts = append(doubts, fmt.Sprintf("%s: no rule lets this node, %s, join: the other nodes refuse it; add p, %s, *, join", f.Policy, node, node))
 	}
 	if pattern := idlePattern(p.enforcer.GetModel()); pattern != "" {

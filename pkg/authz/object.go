@@ -25,7 +25,7 @@ type right struct {
 	action  Action
 }
 
-func (r right) covers(object string, a Action) bool {
+func (r right) isFor(object string, a Action) bool {
 	return (r.action == a || r.action == a.whole()) && (object == anyTopic || util.KeyMatch(object, r.pattern))
 }
 

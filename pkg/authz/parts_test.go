@@ -39,12 +39,12 @@ func TestThePartsOfConsume(t *testing.T) {
 			a, alice := open(t, tc.model, tc.policy), named("client", "alice")
 			var got []string
 			for method := range strings.FieldsSeq(all) {
-				if mayOn(a, alice, "/log.v1.Topics/"+method, "t") {
+				if canCallOn(a, alice, "/log.v1.Topics/"+method, "t") {
 					got = append(got, method)
 				}
 			}
 			require.Equal(t, tc.want, strings.Join(got, " "))
-			require.Equal(t, tc.want != "", mayOn(a, alice, "/log.v1.Topics/GetOffsets", "t"))
+			require.Equal(t, tc.want != "", canCallOn(a, alice, "/log.v1.Topics/GetOffsets", "t"))
 		})
 	}
 }

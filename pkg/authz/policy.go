@@ -14,9 +14,9 @@ const maxKnown = 4096
 
 // question is what a policy decides about.
 type question struct {
-	subject string
-	object  string
-	action  Action
+	principal string
+	object    string
+	action    Action
 }
 
 // policy decides by one version of the files, and remembers its decisions.
@@ -33,16 +33,16 @@ type policy struct {
 	// streams ask the same.
 	asking   sync.Mutex
 	enforcer *casbin.Enforcer   // guarded by asking
-	index    map[string][]right // under DefaultModel: the rights by subject; otherwise nil
+	index    map[string][]right // under DefaultModel: the rights by principal; otherwise nil
 }
 
-// allows returns whether the policy allows the action on the object to the subject. If casbin
+// isAllowed returns whether the policy allows the action on the object to the principal. If casbin
 // fails, it does not. A right on everything takes one remembered decision for all topics.
-func (p *policy) allows(subject, object string, a Action) bool {
+func (p *policy) isAllowed(principal, object string, a Action) bool {
 	if !p.parts.has(a) {
 		a = a.whole()
 	}
-	return !p.canDeny && p.answer(question{subject, everything, a}) || p.answer(question{subject, object, a})
+	return !p.canDeny && p.answer(question{principal, everything, a}) || p.answer(question{principal, object, a})
 }
 
 // answer returns the decision about q, from memory if it is there.
@@ -60,12 +60,12 @@ func (p *policy) answer(q question) bool {
 		ok = false
 		p.failed(err)
 	}
-	q.subject, q.object = strings.Clone(q.subject), strings.Clone(q.object) // a string may be part of a larger one, which would stay in memory
+	q.principal, q.object = strings.Clone(q.principal), strings.Clone(q.object) // a string may be part of a larger one, which would stay in memory
 	p.remember(q, ok)
 	return ok
 }
 
-// decide asks casbin. Under DefaultModel, it only asks for the subject's groups, and looks the
+// decide asks casbin. Under DefaultModel, it only asks for the principal's groups, and looks the
 // rules up itself. Casbin would run its matcher for every rule, which takes milliseconds for a
 // thousand rules.
 func (p *policy) decide(q question) (bool, error) {
@@ -77,12 +77,12 @@ func (p *policy) decide(q question) (bool, error) {
 		return ok, err
 	}
 	has := func(name string) bool {
-		return slices.ContainsFunc(p.index[name], func(r right) bool { return r.covers(q.object, q.action) })
+		return slices.ContainsFunc(p.index[name], func(r right) bool { return r.isFor(q.object, q.action) })
 	}
-	if has(q.subject) {
+	if has(q.principal) {
 		return true, nil
 	}
-	groups, err := p.enforcer.GetImplicitRolesForUser(q.subject)
+	groups, err := p.enforcer.GetImplicitRolesForUser(q.principal)
 	return slices.ContainsFunc(groups, has), err
 }
 
@@ -90,15 +90,15 @@ func (p *policy) decide(q question) (bool, error) {
 // that a rule for * covers every topic even if the matcher compares objects with ==. A rule that
 // denies either of them wins, and sets denied.
 func (p *policy) enforce(q question) (ok, denied bool, err error) {
-	all, rule, err := p.enforcer.EnforceEx(q.subject, everything, q.action.String())
+	all, rule, err := p.enforcer.EnforceEx(q.principal, everything, q.action.String())
 	switch {
 	case err != nil, q.object == everything, !all && len(rule) > 0, all && q.object == anyTopic:
 		return all, !all && len(rule) > 0, err
 	case q.object == anyTopic:
-		ok, err = p.enforcer.EnforceWithMatcher(p.anyMatcher, q.subject, everything, q.action.String())
+		ok, err = p.enforcer.EnforceWithMatcher(p.anyMatcher, q.principal, everything, q.action.String())
 		return ok, false, err
 	}
-	one, rule, err := p.enforcer.EnforceEx(q.subject, q.object, q.action.String())
+	one, rule, err := p.enforcer.EnforceEx(q.principal, q.object, q.action.String())
 	return one || all && len(rule) == 0, !one && len(rule) > 0, err
 }
 

@@ -78,8 +78,8 @@ func TestTheBooksFilesWorkUnchanged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a := open(t, model, bookPolicy)
 			for _, m := range []string{produce, consume, "/log.v1.Log/GetServers", "/log.v1.Log/GetOffsets"} {
-				require.True(t, may(a, named("client", "root"), m), m)
-				require.False(t, may(a, named("client", "nobody"), m), m)
+				require.True(t, canCall(a, named("client", "root"), m), m)
+				require.False(t, canCall(a, named("client", "nobody"), m), m)
 			}
 		})
 	}
@@ -154,7 +154,7 @@ p, gateway, *, join
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 { // the second time from memory
-				require.Equal(t, tc.want, may(a, tc.caller, tc.method))
+				require.Equal(t, tc.want, canCall(a, tc.caller, tc.method))
 			}
 		})
 	}
@@ -184,10 +184,10 @@ func TestADenialSaysWhoMayNotWhat(t *testing.T) {
 func TestAnotherModel(t *testing.T) {
 	a := open(t, strings.Replace(bookModel, "m = r.sub == p.sub && r.obj == p.obj && r.act == p.act",
 		"m = keyMatch(r.sub, p.sub) && regexMatch(r.act, p.act)", 1), "p, team-*, log, (produce)|(consume)\n")
-	require.True(t, may(a, named("client", "team-a"), produce))
-	require.True(t, may(a, named("client", "team-b"), consume))
-	require.False(t, may(a, named("client", "a-team"), consume))
-	require.False(t, may(a, named("client", "team-a"), "/node.v1.Node/RemovePeer"))
+	require.True(t, canCall(a, named("client", "team-a"), produce))
+	require.True(t, canCall(a, named("client", "team-b"), consume))
+	require.False(t, canCall(a, named("client", "a-team"), consume))
+	require.False(t, canCall(a, named("client", "team-a"), "/node.v1.Node/RemovePeer"))
 }
 
 // The index decides as casbin would.
@@ -207,8 +207,8 @@ func TestTheIndexDecidesAsTheModel(t *testing.T) {
 		for c := 'a'; c < 'j'; c++ {
 			for _, m := range []string{produce, consume} {
 				caller := named("client", string(c))
-				want := may(theirs, caller, m)
-				require.Equal(t, want, may(ours, caller, m), "%s: %s by\n%s", m, caller.Name, text.String())
+				want := canCall(theirs, caller, m)
+				require.Equal(t, want, canCall(ours, caller, m), "%s: %s by\n%s", m, caller.Name, text.String())
 				if want {
 					allowed++
 				}
@@ -223,7 +223,7 @@ func TestTheIndexDecidesAsTheModel(t *testing.T) {
 	}
 	for deep, want := range map[string]bool{"g0": true, "more": false} {
 		for _, model := range []string{"", authz.DefaultModel} {
-			require.Equal(t, want, may(open(t, model, text+"g, more, g0\n"), named("client", deep), produce), deep)
+			require.Equal(t, want, canCall(open(t, model, text+"g, more, g0\n"), named("client", deep), produce), deep)
 		}
 	}
 }
@@ -284,7 +284,7 @@ func FuzzFiles(f *testing.F) {
 			}
 			return
 		}
-		may(a, named("client", "root"), produce)
+		canCall(a, named("client", "root"), produce)
 	})
 }
 
@@ -293,7 +293,7 @@ func TestManyNames(t *testing.T) {
 	a := open(t, "", "p, gateway, *, impersonate\np, u7, *, produce\n")
 	for range 2 {
 		for i := range 10_000 {
-			require.Equal(t, i == 7, may(a, through("gateway", fmt.Sprintf("u%d", i)), "/node.v1.Node/Append"), i)
+			require.Equal(t, i == 7, canCall(a, through("gateway", fmt.Sprintf("u%d", i)), "/node.v1.Node/Append"), i)
 		}
 	}
 	require.LessOrEqual(t, authz.Known(a), 4096)
@@ -305,7 +305,7 @@ func TestADecisionThatIsKnownCostsNoMemory(t *testing.T) {
 			caller authz.Caller
 			method string
 		}{{named("client", "root"), produce}, {through("gateway", "root"), "/node.v1.Node/Append"}} {
-			require.True(t, may(a, call.caller, call.method))
+			require.True(t, canCall(a, call.caller, call.method))
 			require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = a.Check(call.caller, call.method) }), name)
 		}
 	}

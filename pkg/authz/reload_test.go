@@ -55,8 +55,8 @@ func (w *watchedAuthorizer) later(n int) {
 	synctest.Wait()
 }
 
-func (w *watchedAuthorizer) may(name string) bool {
-	return may(w.Authorizer, named("client", name), produce)
+func (w *watchedAuthorizer) canCall(name string) bool {
+	return canCall(w.Authorizer, named("client", name), produce)
 }
 
 func (w *watchedAuthorizer) metric(t *testing.T, name string) float64 {
@@ -79,14 +79,14 @@ func TestNewFilesComeInForce(t *testing.T) {
 	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
 		grant, err := w.Check(named("client", "alice"), produce)
 		require.NoError(t, err)
-		require.False(t, w.may("bob"))
+		require.False(t, w.canCall("bob"))
 		w.later(3)
 		require.False(t, isClosed(grant.Changed()), "nothing has changed")
 
 		w.policy(alone("bob"))
 		w.later(3)
-		require.True(t, w.may("bob"), "the old decision is remembered")
-		require.False(t, w.may("alice"), "the old decision is remembered")
+		require.True(t, w.canCall("bob"), "the old decision is remembered")
+		require.False(t, w.canCall("alice"), "the old decision is remembered")
 		require.True(t, isClosed(grant.Changed()))
 		_, err = w.Renew(grant)
 		require.EqualError(t, err, "/log.v1.Log/Produce: alice may not produce")
@@ -103,15 +103,15 @@ func TestABadFileKeepsTheOldRules(t *testing.T) {
 		for i, bad := range []string{"", alone("bob") + "p, carol, *, pro", "p, bob\n"} {
 			w.policy(bad)
 			w.later(5)
-			require.True(t, w.may("alice"), "%q", bad)
-			require.False(t, w.may("bob"), "%q", bad)
+			require.True(t, w.canCall("alice"), "%q", bad)
+			require.False(t, w.canCall("bob"), "%q", bad)
 			require.InDelta(t, 1, w.metric(t, "logd_acl_reload_failing"), 0)
 			require.InDelta(t, i+1, w.metric(t, "logd_acl_reloads_total failed"), 0, "told once")
 			require.Equal(t, i+1, strings.Count(w.log.String(), "[ERROR]"), "told once")
 		}
 		require.NoError(t, os.Remove(w.Policy))
 		w.later(5)
-		require.True(t, w.may("alice"))
+		require.True(t, w.canCall("alice"))
 		require.InDelta(t, 4, w.metric(t, "logd_acl_reloads_total failed"), 0)
 		require.ErrorIs(t, w.Reload(), os.ErrNotExist, "an order is answered")
 		require.InDelta(t, 5, w.metric(t, "logd_acl_reloads_total failed"), 0)
@@ -123,11 +123,11 @@ func TestABadFileKeepsTheOldRules(t *testing.T) {
 		require.False(t, isClosed(grant.Changed()))
 		w.policy(alone("bob"))
 		w.later(5)
-		require.True(t, w.may("bob"))
+		require.True(t, w.canCall("bob"))
 	})
 }
 
-// A file that is being written in place is not used half-written. It would load, and shut out the subjects in
+// A file that is being written in place is not used half-written. It would load, and shut out the principals in
 // the other half.
 func TestAFileIsLeftUntilItIsWritten(t *testing.T) {
 	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
@@ -135,13 +135,13 @@ func TestAFileIsLeftUntilItIsWritten(t *testing.T) {
 		for range 10 {
 			w.policy(text)
 			w.later(1)
-			require.False(t, w.may("bob"), "the file was not whole yet")
+			require.False(t, w.canCall("bob"), "the file was not whole yet")
 			text += alone("carol")
 		}
 		w.policy(text + alone("alice"))
 		w.later(3)
-		require.True(t, w.may("bob"))
-		require.True(t, w.may("alice"))
+		require.True(t, w.canCall("bob"))
+		require.True(t, w.canCall("alice"))
 		require.InDelta(t, 1, w.metric(t, "logd_acl_reloads_total ok"), 0)
 	})
 }
@@ -150,7 +150,7 @@ func TestAnOrderIsAtOnce(t *testing.T) {
 	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
 		w.policy(alone("bob"))
 		require.NoError(t, w.Reload())
-		require.True(t, w.may("bob"))
+		require.True(t, w.canCall("bob"))
 	})
 	require.NoError(t, authz.ByRole().Reload(), "there is nothing to reload")
 }
@@ -175,8 +175,8 @@ func TestLinksThatAreTurned(t *testing.T) {
 		require.NoError(t, os.Rename(filepath.Join(dir, "..tmp"), filepath.Join(dir, "..data")))
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
-		require.True(t, may(a, named("client", "bob"), produce))
-		require.False(t, may(a, named("client", "alice"), produce))
+		require.True(t, canCall(a, named("client", "bob"), produce))
+		require.False(t, canCall(a, named("client", "alice"), produce))
 	})
 }
 
@@ -211,7 +211,7 @@ func TestReloadsRaceCalls(t *testing.T) {
 			f.policy(alone("alice"))
 		}
 		require.NoError(t, a.Reload())
-		require.Equal(t, i%2 == 1, may(a, named("client", "alice"), produce), "the old rules were in force after Reload")
+		require.Equal(t, i%2 == 1, canCall(a, named("client", "alice"), produce), "the old rules were in force after Reload")
 	}
 	close(stop)
 	wg.Wait()
@@ -222,8 +222,8 @@ func TestWithoutFilesItIsSaidOnce(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	a, err := authz.Open(authz.Options{Registerer: reg, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
 	require.NoError(t, err)
-	require.True(t, may(a, named("client", "anybody"), produce))
-	require.False(t, may(a, named("client", "anybody"), "/node.v1.Node/Join"))
+	require.True(t, canCall(a, named("client", "anybody"), produce))
+	require.False(t, canCall(a, named("client", "anybody"), "/node.v1.Node/Join"))
 	require.Equal(t, 1, strings.Count(log.String(), "[WARN]"), log.String())
 	problems, err := promtest.GatherAndLint(reg)
 	require.NoError(t, err)

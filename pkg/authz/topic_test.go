@@ -17,7 +17,7 @@ const (
 	appends     = "/node.v1.Node/Append"
 )
 
-func mayOn(a *authz.Authorizer, c authz.Caller, method, topic string) bool {
+func canCallOn(a *authz.Authorizer, c authz.Caller, method, topic string) bool {
 	g, err := a.Check(c, method)
 	if err == nil {
 		_, err = a.CheckTopic(g, topic)
@@ -56,10 +56,10 @@ func TestFilesThatNameNoTopicAnswerAlikeForEveryTopic(t *testing.T) {
 			for user, want := range map[string]bool{"root": true, "bob": false} {
 				c := named("admin", user)
 				for _, m := range []string{produce, appends} {
-					require.Equal(t, want, may(a, c, m), "%s: %s", m, user)
+					require.Equal(t, want, canCall(a, c, m), "%s: %s", m, user)
 				}
 				for _, topic := range []string{"default", "orders"} {
-					require.Equal(t, want, mayOn(a, c, produceTo, topic), "%s: %s", topic, user)
+					require.Equal(t, want, canCallOn(a, c, produceTo, topic), "%s: %s", topic, user)
 				}
 			}
 		})
@@ -77,23 +77,23 @@ p, gateway, *, impersonate
 `)
 		for _, alice := range []authz.Caller{named("client", "alice"), through("gateway", "alice")} {
 			for topic, want := range map[string]bool{"orders.eu": true, "orders": false, "orders-eu": false, "audit": false, "default": false} {
-				require.Equal(t, want, mayOn(a, alice, produceTo, topic), topic)
-				require.Equal(t, topic == "audit", mayOn(a, alice, consumeFrom, topic), topic)
+				require.Equal(t, want, canCallOn(a, alice, produceTo, topic), topic)
+				require.Equal(t, topic == "audit", canCallOn(a, alice, consumeFrom, topic), topic)
 			}
-			require.False(t, mayOn(a, alice, consumeFrom, "audit2"))
-			require.False(t, may(a, alice, produce))
-			require.False(t, may(a, alice, consume))
-			require.True(t, may(a, alice, "/log.v1.Log/GetServers"))
+			require.False(t, canCallOn(a, alice, consumeFrom, "audit2"))
+			require.False(t, canCall(a, alice, produce))
+			require.False(t, canCall(a, alice, consume))
+			require.True(t, canCall(a, alice, "/log.v1.Log/GetServers"))
 		}
-		require.True(t, may(a, through("gateway", "alice"), appends))
-		require.False(t, may(a, through("gateway", "alice"), "/node.v1.Node/Fetch"))
-		require.False(t, may(a, through("gateway", "carol"), appends))
-		require.True(t, may(a, named("client", "bob"), produce))
+		require.True(t, canCall(a, through("gateway", "alice"), appends))
+		require.False(t, canCall(a, through("gateway", "alice"), "/node.v1.Node/Fetch"))
+		require.False(t, canCall(a, through("gateway", "carol"), appends))
+		require.True(t, canCall(a, named("client", "bob"), produce))
 
-		require.True(t, mayOn(a, named("admin", "ops"), deleteTopic, "orders.eu"))
-		require.False(t, mayOn(a, named("admin", "ops"), deleteTopic, "audit"))
-		require.False(t, mayOn(a, through("gateway", "ops"), deleteTopic, "orders.eu"))
-		require.False(t, may(a, named("admin", "ops"), "/node.v1.Node/RemovePeer"))
+		require.True(t, canCallOn(a, named("admin", "ops"), deleteTopic, "orders.eu"))
+		require.False(t, canCallOn(a, named("admin", "ops"), deleteTopic, "audit"))
+		require.False(t, canCallOn(a, through("gateway", "ops"), deleteTopic, "orders.eu"))
+		require.False(t, canCall(a, named("admin", "ops"), "/node.v1.Node/RemovePeer"))
 	}
 }
 
@@ -107,9 +107,9 @@ func TestOtherModelsDecideAboutTopics(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := open(t, tc.model, tc.policy)
-			require.True(t, mayOn(a, named("admin", "alice"), appends, "alice.1"))
-			require.False(t, mayOn(a, named("admin", "alice"), appends, "audit"))
-			require.False(t, may(a, named("admin", "bob"), appends))
+			require.True(t, canCallOn(a, named("admin", "alice"), appends, "alice.1"))
+			require.False(t, canCallOn(a, named("admin", "alice"), appends, "audit"))
+			require.False(t, canCall(a, named("admin", "bob"), appends))
 		})
 	}
 }
@@ -117,12 +117,12 @@ func TestOtherModelsDecideAboutTopics(t *testing.T) {
 func TestDecisionsAboutTopicsAreBounded(t *testing.T) {
 	a := open(t, "", bookPolicy+"p, alice, t7*, produce\n")
 	for i := range 10_000 {
-		require.True(t, mayOn(a, named("client", "root"), produceTo, fmt.Sprint("t", i)))
+		require.True(t, canCallOn(a, named("client", "root"), produceTo, fmt.Sprint("t", i)))
 	}
 	require.Equal(t, 1, authz.Known(a))
 	for i := range 10_000 {
 		topic := fmt.Sprint("t", i)
-		require.Equal(t, topic[1] == '7', mayOn(a, named("client", "alice"), produceTo, topic))
+		require.Equal(t, topic[1] == '7', canCallOn(a, named("client", "alice"), produceTo, topic))
 	}
 	require.LessOrEqual(t, authz.Known(a), 4096)
 }

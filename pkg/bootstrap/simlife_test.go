@@ -55,7 +55,7 @@ func (l *life) die() {
 	}
 }
 
-func (l *life) alive() bool {
+func (l *life) isAlive() bool {
 	l.n.w.mu.Lock()
 	defer l.n.w.mu.Unlock()
 	return !l.dead
@@ -135,7 +135,7 @@ func (l *life) Bind(uuid string) error {
 }
 
 func (l *life) Bootstrap(_ context.Context, uuid string, servers []string) error {
-	if !l.alive() {
+	if !l.isAlive() {
 		return errDead
 	}
 	if l.HasState() {
@@ -158,13 +158,13 @@ func (l *life) Bootstrap(_ context.Context, uuid string, servers []string) error
 func (l *life) Promise(ctx context.Context, id string, p bootstrap.Promise) error {
 	w := l.n.w
 	w.pause(ctx, 300*time.Millisecond)
-	if l.alive() {
+	if l.isAlive() {
 		w.again(id, p)
 	}
 	if w.bug == believes && w.chance(0.3) {
 		return nil
 	}
-	if !l.alive() || w.chance(0.3) {
+	if !l.isAlive() || w.chance(0.3) {
 		return errLost
 	}
 	peer := w.reach(id)
@@ -173,7 +173,7 @@ func (l *life) Promise(ctx context.Context, id string, p bootstrap.Promise) erro
 	}
 	err := peer.b.Grant(ctx, p.Cluster, p.Initiator, p.Servers)
 	w.pause(ctx, 300*time.Millisecond)
-	if !peer.alive() || w.chance(0.3) {
+	if !peer.isAlive() || w.chance(0.3) {
 		return errLost
 	}
 	if err != nil {

@@ -154,8 +154,8 @@ func (p *pair) checkGap() {
 // isFlowing reports whether the mirror reads the topic.
 func (p *pair) isFlowing() bool { return p.state == Copying && p.source != nil }
 
-// needsBinding reports whether the target lacks the copy, or has outdated facts about its origin.
-func (p *pair) needsBinding() bool {
+// isBindingNeeded reports whether the target lacks the copy, or has outdated facts about its origin.
+func (p *pair) isBindingNeeded() bool {
 	o := p.target.GetOrigin()
 	return p.state == New || (p.isFlowing() || p.state == Gap) && (p.source.GetNext() > o.GetSeen() || p.source.GetRetainNanos() != o.GetRetainNanos())
 }

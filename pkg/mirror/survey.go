@@ -113,7 +113,7 @@ func (s *session) bind(ctx context.Context, c *comparison) error {
 	var bindings []entry.Binding
 	fresh := map[string]*pair{}
 	for _, p := range c.pairs {
-		if p.needsBinding() {
+		if p.isBindingNeeded() {
 			bindings = append(bindings, p.binding())
 		}
 		if p.state == New {

@@ -73,7 +73,7 @@ func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	}
 	secure := tls.Server(raw, conf)
 	if err := secure.Handshake(); err != nil {
-		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && g.http && plain.Conn != nil && beginsMethod(plain.RecordHeader[:]) && !strings.HasPrefix(preface, string(plain.RecordHeader[:])) {
+		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && g.http && plain.Conn != nil && canBeginMethod(plain.RecordHeader[:]) && !strings.HasPrefix(preface, string(plain.RecordHeader[:])) {
 			_, _ = io.WriteString(raw, useHTTPS) // the handshake has failed anyway
 		}
 		return nil, nil, err
@@ -108,14 +108,14 @@ func (g greeting) expectPreface(conn net.Conn) (net.Conn, error) {
 	switch {
 	case string(said) == preface:
 		return &replayConn{conn, said}, nil
-	case g.http && beginsMethod(said):
+	case g.http && canBeginMethod(said):
 		return nil, &httpHandoff{conn: &replayConn{conn, said}}
 	}
 	return nil, fmt.Errorf("this is not HTTP/2: %q", said)
 }
 
-// beginsMethod returns whether the first bytes of a connection can be those of an HTTP method.
-func beginsMethod(said []byte) bool { return 'A' <= said[0] && said[0] <= 'Z' }
+// canBeginMethod returns whether the first bytes of a connection can be those of an HTTP method.
+func canBeginMethod(said []byte) bool { return 'A' <= said[0] && said[0] <= 'Z' }
 
 // replayConn is a connection whose first bytes are read twice.
 type replayConn struct {

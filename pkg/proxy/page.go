@@ -20,7 +20,7 @@ func (p *Proxy) newPage() (*adminpage.Page, error) {
 		View: p.view, Status: func() any { return p.Status() }, Events: p.events, Logger: p.log.Named("page"),
 		NoTail: "Records are not shown: a viewer of this page may lack the right to consume. The setting tail of the block admin shows them.",
 	}
-	if p.cfg.ShowsTail() {
+	if p.cfg.IsTailShown() {
 		conf.Tail = &adminpage.Tail{
 			Bounds: p.boundsForPage,
 			Read:   p.readForPage,

@@ -98,24 +98,24 @@ func TestTailIsShownWhereEverybodyMayRead(t *testing.T) {
 	n := startNode(t, ca)
 	c := conf(t, ca, n)
 	yes, no := true, false
-	require.True(t, c.ShowsTail())
+	require.True(t, c.IsTailShown())
 	c.Admin.Tail = &no
-	require.False(t, c.ShowsTail())
+	require.False(t, c.IsTailShown())
 	c.Admin.Tail = nil
 	c.Admin.TLS = true
-	require.False(t, c.ShowsTail(), "others see the page than reach the listener")
+	require.False(t, c.IsTailShown(), "others see the page than reach the listener")
 	c.Admin.TLS = false
 	c.Listener.Address = "unix:///somewhere"
-	require.False(t, c.ShowsTail(), "a socket has an owner and a mode")
+	require.False(t, c.IsTailShown(), "a socket has an owner and a mode")
 	c.Listener.Address = "127.0.0.1:0"
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
 	c.Listener.TLS.CAFile, c.Listener.TLS.CertFile, c.Listener.TLS.KeyFile = f.CA, f.Cert, f.Key
-	require.False(t, c.ShowsTail(), "TLS asks who somebody is")
+	require.False(t, c.IsTailShown(), "TLS asks who somebody is")
 	p := run(t, c)
 	p.isReady(t)
 	code, body := get(t, p.AdminAddr(), "/api/tail")
 	require.Equal(t, http.StatusNotFound, code)
 	require.Contains(t, body, "tail")
 	c.Admin.Tail = &yes
-	require.True(t, c.ShowsTail())
+	require.True(t, c.IsTailShown())
 }

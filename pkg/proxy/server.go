@@ -113,7 +113,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 		},
 	}
 	if tls != nil {
-		door.Who = func(info credentials.AuthInfo) string {
+		door.Caller = func(info credentials.AuthInfo) string {
 			name, _ := nameOf(info) // a call without a name is refused
 			return name
 		}

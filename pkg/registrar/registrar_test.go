@@ -107,7 +107,7 @@ func (z *zoo) paths() []string {
 	return slices.Sorted(maps.Keys(z.members))
 }
 
-func (v *visit) over() bool {
+func (v *visit) isOver() bool {
 	select {
 	case <-v.lost:
 		return true
@@ -120,7 +120,7 @@ func (v *visit) Add(_ context.Context, path, prefix string, data []byte) (string
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
-	case v.over():
+	case v.isOver():
 		return "", zk.ErrLost
 	case v.deny != nil:
 		return "", v.deny
@@ -138,7 +138,7 @@ func (v *visit) Add(_ context.Context, path, prefix string, data []byte) (string
 func (v *visit) Exists(_ context.Context, path string) (bool, <-chan struct{}, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.over() {
+	if v.isOver() {
 		return false, nil, zk.ErrLost
 	}
 	_, ok := v.members[path]
@@ -173,7 +173,7 @@ func (v *visit) Err() error            { return zk.ErrLost }
 // Close ends the session at the server, when there is still a connection to it.
 func (v *visit) Close() error {
 	v.do(func() {
-		if v.over() {
+		if v.isOver() {
 			return
 		}
 		close(v.lost)

@@ -52,16 +52,16 @@ func newWatched(o *hclog.LoggerOptions) *Logger {
 	return &Logger{root, w}
 }
 
-// sees returns whether a watcher sees lines of that level.
-func (w *watch) sees(level hclog.Level) bool { return int32(level) >= w.level.Load() }
+// isWatched returns whether a watcher sees lines of that level.
+func (w *watch) isWatched(level hclog.Level) bool { return int32(level) >= w.level.Load() }
 
 // IsTrace and the similar methods return whether the log itself or a watcher receives such
 // lines.
-func (l *Logger) IsTrace() bool { return l.InterceptLogger.IsTrace() || l.watch.sees(hclog.Trace) }
-func (l *Logger) IsDebug() bool { return l.InterceptLogger.IsDebug() || l.watch.sees(hclog.Debug) }
-func (l *Logger) IsInfo() bool  { return l.InterceptLogger.IsInfo() || l.watch.sees(hclog.Info) }
-func (l *Logger) IsWarn() bool  { return l.InterceptLogger.IsWarn() || l.watch.sees(hclog.Warn) }
-func (l *Logger) IsError() bool { return l.InterceptLogger.IsError() || l.watch.sees(hclog.Error) }
+func (l *Logger) IsTrace() bool { return l.InterceptLogger.IsTrace() || l.watch.isWatched(hclog.Trace) }
+func (l *Logger) IsDebug() bool { return l.InterceptLogger.IsDebug() || l.watch.isWatched(hclog.Debug) }
+func (l *Logger) IsInfo() bool  { return l.InterceptLogger.IsInfo() || l.watch.isWatched(hclog.Info) }
+func (l *Logger) IsWarn() bool  { return l.InterceptLogger.IsWarn() || l.watch.isWatched(hclog.Warn) }
+func (l *Logger) IsError() bool { return l.InterceptLogger.IsError() || l.watch.isWatched(hclog.Error) }
 
 // Trace and the similar methods are those of hclog, with one difference: in JSON, they write a
 // value with a String method as that string, not as a struct. Raft logs whole nodes.

@@ -91,8 +91,8 @@ func (r *race) run(ctx context.Context, name string) (net.Conn, error) {
 				start = r.running == 0
 				break
 			}
-			r.queue = alternate(slices.DeleteFunc(slices.Clone(l.likely), r.wasTried))
-			start = !slices.ContainsFunc(l.addrs, r.wasTried) // the remembered address is wrong
+			r.queue = alternate(slices.DeleteFunc(slices.Clone(l.likely), r.hasTried))
+			start = !slices.ContainsFunc(l.addrs, r.hasTried) // the remembered address is wrong
 		case <-next.C:
 		case got := <-r.results:
 			if got.err == nil {
@@ -121,7 +121,7 @@ func (r *race) run(ctx context.Context, name string) (net.Conn, error) {
 	}
 }
 
-func (r *race) wasTried(a netip.Addr) bool { return slices.Contains(r.tried, a) }
+func (r *race) hasTried(a netip.Addr) bool { return slices.Contains(r.tried, a) }
 
 // try starts an attempt to connect to the next address.
 func (r *race) try(ctx context.Context) {

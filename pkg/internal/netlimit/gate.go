@@ -81,8 +81,8 @@ func (g *Gate) Most() int { return g.most }
 // Door says how a server admits connections.
 type Door struct {
 	Gate *Gate
-	// Who returns the client of a connection; nil: clients are not distinguished.
-	Who func(credentials.AuthInfo) string
+	// Caller returns the identity on a connection; nil: callers are not distinguished.
+	Caller func(credentials.AuthInfo) string
 	// Refused is called for each connection above a limit; may be nil.
 	Refused func(*FullError)
 	// Failed is called for each handshake that failed; may be nil.
@@ -112,11 +112,11 @@ func (g *gatedCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.
 		return nil, nil, err
 	}
 	if c, ok := raw.(*Conn); ok {
-		var client string
-		if g.door.Who != nil {
-			client = g.door.Who(info)
+		var caller string
+		if g.door.Caller != nil {
+			caller = g.door.Caller(info)
 		}
-		if err := c.KeepFor(g.door.Gate, client); err != nil {
+		if err := c.KeepFor(g.door.Gate, caller); err != nil {
 			var full *FullError
 			if errors.As(err, &full) && g.door.Refused != nil {
 				g.door.Refused(full)

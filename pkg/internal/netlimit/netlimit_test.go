@@ -41,8 +41,8 @@ func listen(t *testing.T, n *netlimit.Newest) net.Listener {
 	return netlimit.Listener{Listener: lis, Newest: n}
 }
 
-// talks reports whether data written at the server's end arrives at the client's.
-func talks(server, client net.Conn) bool {
+// canTalk reports whether data written at the server's end arrives at the client's.
+func canTalk(server, client net.Conn) bool {
 	if _, err := server.Write([]byte("x")); err != nil {
 		return false
 	}
@@ -62,10 +62,10 @@ func TestTheOldestGivesWay(t *testing.T) {
 	s4, c4 := pair(t, lis)
 	require.Equal(t, 1, gone)
 	require.Equal(t, 2, n.Len())
-	require.True(t, talks(s1, c1), "what is kept stays")
-	require.False(t, talks(s2, c2))
-	require.True(t, talks(s3, c3))
-	require.True(t, talks(s4, c4))
+	require.True(t, canTalk(s1, c1), "what is kept stays")
+	require.False(t, canTalk(s2, c2))
+	require.True(t, canTalk(s3, c3))
+	require.True(t, canTalk(s4, c4))
 	require.ErrorIs(t, s2.Keep(nil), net.ErrClosed)
 	require.NoError(t, s3.Close())
 	_ = s3.Close() // harmless
@@ -116,7 +116,7 @@ func TestCredentialsKeepWhoGotThrough(t *testing.T) {
 	var full *netlimit.FullError
 	require.ErrorAs(t, err, &full)
 	require.Equal(t, 1, refused)
-	require.True(t, talks(conn, c1))
+	require.True(t, canTalk(conn, c1))
 	require.NoError(t, conn.Close())
 	_, _, err = netlimit.Credentials(refusing{}, door).ServerHandshake(s2)
 	require.EqualError(t, err, "no")

@@ -58,7 +58,7 @@ x_throttle_principals 0
 	}))
 	var none *throttle.Throttle
 	require.NoError(t, none.Call("a"))
-	require.False(t, none.Reads())
+	require.False(t, none.HasReadLimit())
 }
 
 func BenchmarkNoRates(b *testing.B) {

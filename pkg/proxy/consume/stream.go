@@ -117,7 +117,7 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 			}
 			return t.endOf(ctx, err)
 		}
-		if rates.Reads() {
+		if rates.HasReadLimit() {
 			rates.HasRead(principal, c.bytesFrom(t.cursor))
 		}
 		if err := t.deliver(ctx, c); err != nil {

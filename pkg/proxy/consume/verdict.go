@@ -49,14 +49,14 @@ func isBeyondEnd(err error) bool {
 	return errors.As(err, &outside) && outside.Next < outside.Offset
 }
 
-// lacksTopics returns whether err comes from a node that is too old for r's topic.
-func (r *reader) lacksTopics(err error) bool {
+// isTooOldForTopic returns whether err comes from a node that is too old for r's topic.
+func (r *reader) isTooOldForTopic(err error) bool {
 	return r.topic.isNamed() && status.Code(err) == codes.Unimplemented
 }
 
 // refusal returns err of node up, whose verdict is tellClient, as the client gets it.
 func (r *reader) refusal(up route.Upstream, err error) error {
-	if r.lacksTopics(err) {
+	if r.isTooOldForTopic(err) {
 		return relay.NoTopics(up.ID())
 	}
 	return relay.Refusal(err)
@@ -95,7 +95,7 @@ func (r *reader) judge(up route.Upstream, isLeader bool, err error) verdict {
 	case apierr.ReasonDraining, apierr.ReasonOverloaded:
 		return tryAnother
 	}
-	if r.lacksTopics(err) && !isLeader {
+	if r.isTooOldForTopic(err) && !isLeader {
 		return tryAnother
 	}
 	if info.Reason == "" && info.Code == codes.DataLoss {

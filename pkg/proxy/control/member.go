@@ -82,8 +82,8 @@ func (m *member) lag(newest record.Position) uint64 {
 	return uint64(newest - m.position())
 }
 
-// serves reports whether m, by its own description, answers reads. It may still be behind.
-func (m *member) serves() bool {
+// canServeReads reports whether m, by its own description, answers reads. It may still be behind.
+func (m *member) canServeReads() bool {
 	if m.alien != "" || m.isBroken() {
 		return false
 	}
@@ -121,8 +121,8 @@ func (m *member) isCutOff(now time.Time, after time.Duration) bool {
 	return !m.leaderless.IsZero() && now.Sub(m.leaderless) >= after
 }
 
-// leads reports whether m, the reported leader, can be sent produces.
-func (m *member) leads() bool {
+// canTakeProduces reports whether m, the reported leader, can be sent produces.
+func (m *member) canTakeProduces() bool {
 	return m.alien == "" && !m.isBroken() && (!m.live || m.view == nil || !m.view.Draining && m.view.ClusterId != "")
 }
 
@@ -144,7 +144,7 @@ func followers(members []*member, leader string, haveLeader bool, maxLag uint64,
 	var suspects, laggards []*member
 	for _, m := range members {
 		switch {
-		case m.id == leader || !m.serves():
+		case m.id == leader || !m.canServeReads():
 		case maxLag > 0 && m.lag(top) > maxLag:
 			laggards = append(laggards, m)
 		case !m.isTrusted(now) || haveLeader && m.isCutOff(now, patience):

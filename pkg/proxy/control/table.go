@@ -18,7 +18,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	for _, m := range ms {
 		spec.Nodes[m.id] = m.node
 		spec.Topics = spec.Topics || m.view.GetTopics()
-		if m.id == leader && m.leads() {
+		if m.id == leader && m.canTakeProduces() {
 			spec.Leader = m.node
 		}
 	}
@@ -32,7 +32,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	}
 	l.tell(l.c.status.Swap(l.describe(ms, &spec, now)), l.c.status.Load())
 
-	if routesAlike(&old.Spec, &spec) {
+	if hasSameRoutes(&old.Spec, &spec) {
 		return
 	}
 	l.c.cfg.Holder.Publish(route.New(spec))
@@ -55,8 +55,8 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	}
 }
 
-// routesAlike reports whether two tables would route alike.
-func routesAlike(a, b *route.Spec) bool {
+// hasSameRoutes reports whether two tables would route alike.
+func hasSameRoutes(a, b *route.Spec) bool {
 	if a.ClusterID != b.ClusterID || a.OtherID != b.OtherID || a.Term != b.Term || a.Leader != b.Leader ||
 		a.Topics != b.Topics || !slices.Equal(a.Followers, b.Followers) || len(a.Nodes) != len(b.Nodes) {
 		return false

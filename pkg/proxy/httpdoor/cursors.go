@@ -56,7 +56,7 @@ func (x *exchange) nextRecord(ctx context.Context) error {
 	if err := x.call(ctx, logv1.Topics_Consume_FullMethodName, req, &resp); err != nil {
 		return err
 	}
-	if x.wantsValue() {
+	if x.isValueWanted() {
 		x.w.Header().Set("Logd-Done", resp.GetDone())
 		x.w.Header().Set("Logd-Skipped", strconv.FormatUint(resp.GetSkipped(), 10))
 		return x.sendValue(resp.GetRecord())

@@ -138,8 +138,8 @@ func writeJSON(w io.Writer, v any) error {
 	return enc.Encode(v)
 }
 
-// accepts returns whether the client asks for mediaType by name.
-func (x *exchange) accepts(mediaType string) bool {
+// isAccepted returns whether the client asks for mediaType by name.
+func (x *exchange) isAccepted(mediaType string) bool {
 	return strings.Contains(strings.ToLower(strings.Join(x.r.Header["Accept"], ",")), mediaType)
 }
 

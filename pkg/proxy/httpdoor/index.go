@@ -29,7 +29,7 @@ func (x *exchange) getRoot(ctx context.Context) error {
 	switch {
 	case !x.isForIndex():
 		return x.bookConsume(ctx)
-	case x.accepts("text/html"):
+	case x.isAccepted("text/html"):
 		return x.showPage()
 	}
 	var text bytes.Buffer

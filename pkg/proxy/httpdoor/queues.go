@@ -66,7 +66,7 @@ func (x *exchange) getQueues(ctx context.Context) error {
 func (x *exchange) receive(ctx context.Context) error {
 	p := &x.params
 	req := &logv1.ReceiveRequest{Topic: x.topic, Queue: x.name(), Worker: p.Get("worker"), MaxRecords: or(p.count("n"), 1), WaitMs: or(p.millis("wait"), 0)}
-	if x.wantsValue() && req.GetMaxRecords() > 1 {
+	if x.isValueWanted() && req.GetMaxRecords() > 1 {
 		p.refuse("n", "an answer in %s has one record", valueType)
 	}
 	var resp logv1.ReceiveResponse
@@ -74,7 +74,7 @@ func (x *exchange) receive(ctx context.Context) error {
 		return err
 	}
 	switch {
-	case !x.wantsValue():
+	case !x.isValueWanted():
 		return x.answer(http.StatusOK, map[string]any{"deliveries": showAll(resp.GetDeliveries(), showDelivery)})
 	case len(resp.GetDeliveries()) == 0:
 		return x.sendValue(nil)

@@ -33,8 +33,10 @@ func (x *exchange) readRecord(ctx context.Context) error {
 
 const valueType = "application/octet-stream"
 
-// wantsValue returns whether the client asks for a bare value in place of JSON.
-func (x *exchange) wantsValue() bool { return x.accepts(valueType) && !x.accepts("application/json") }
+// isValueWanted returns whether the client asks for a bare value in place of JSON.
+func (x *exchange) isValueWanted() bool {
+	return x.isAccepted(valueType) && !x.isAccepted("application/json")
+}
 
 // sendValue answers with the value of r, or with 204 if r is nil.
 func (x *exchange) sendValue(r *logv1.Record) error {

@@ -58,7 +58,7 @@ func (sel *selection) resume(id string) error {
 
 // isTail returns whether the client asks for events. A generated client accepts both forms, and wants the list.
 func (x *exchange) isTail() bool {
-	return x.r.Method == http.MethodGet && x.accepts(eventsType) && !x.accepts(linesType)
+	return x.r.Method == http.MethodGet && x.isAccepted(eventsType) && !x.isAccepted(linesType)
 }
 
 // liveTail is the state of a live tail.

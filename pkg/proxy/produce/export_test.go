@@ -1,8 +1,8 @@
 package produce
 
-// Stalled returns whether an appender has noted that its leader makes no progress. A test that
+// IsStalled returns whether an appender has noted that its leader makes no progress. A test that
 // breaks a leader and then produces waits for it, since earlier records may still be sent.
-func (svc *Service) Stalled() bool {
+func (svc *Service) IsStalled() bool {
 	svc.mu.RLock()
 	defer svc.mu.RUnlock()
 	for _, a := range svc.appenders {
@@ -16,9 +16,9 @@ func (svc *Service) Stalled() bool {
 	return false
 }
 
-// FirstInDoubt returns whether the first batch of an epoch has no outcome yet. If a log forgets
+// IsFirstInDoubt returns whether the first batch of an epoch has no outcome yet. If a log forgets
 // the producer then, it takes the batch for new when it comes again.
-func (svc *Service) FirstInDoubt() bool {
+func (svc *Service) IsFirstInDoubt() bool {
 	svc.mu.RLock()
 	defer svc.mu.RUnlock()
 	for _, a := range svc.appenders {

@@ -85,7 +85,7 @@ func TestHoldEnds(t *testing.T) {
 		first := forwardtest.ProduceAsync(t, p, "first")
 		<-sent
 		c.Holder.Publish(route.New(route.Spec{ClusterID: forwardtest.ClusterID, Term: 2}))
-		require.Eventually(t, p.Forwarder.Produces.Stalled, 10*time.Second, time.Millisecond)
+		require.Eventually(t, p.Forwarder.Produces.IsStalled, 10*time.Second, time.Millisecond)
 		second := forwardtest.ProduceAsync(t, p, "second")
 		require.Eventually(t, func() bool { return p.Metric("held_records_total") == 1 }, 10*time.Second, time.Millisecond)
 		close(answer)

@@ -248,7 +248,7 @@ func disturb(c *forwardtest.Cluster, p *forwardtest.Proxy, rng *rand.Rand) {
 		case 6:
 			c.Lead("")
 		case 7:
-			forgetUnless(c, p.Forwarder.Produces.FirstInDoubt)
+			forgetUnless(c, p.Forwarder.Produces.IsFirstInDoubt)
 		case 8:
 			c.Elect(ids[rng.IntN(3)])
 		}
