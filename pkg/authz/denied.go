@@ -34,14 +34,14 @@ func (e *DeniedError) Error() string {
 	case notAProxy:
 		return fmt.Sprintf("logd-original-principal: only a proxy speaks for others, %s is of role %s", c.Name, c.Role)
 	case noPrincipal:
-		return fmt.Sprintf("%s: %s has to say for whom (logd-original-principal)", e.Method, c.Name)
+		return fmt.Sprintf("%s: %s must name the principal of the call (logd-original-principal)", e.Method, c.Name)
 	}
 	what := e.Action.String()
 	if e.Topic != "" && e.Action != Impersonate {
 		what += fmt.Sprintf(" on topic %q", e.Topic)
 	}
 	if c.Proxied && e.Action != Impersonate {
-		return fmt.Sprintf("%s: %s, for whom %s speaks, may not %s", e.Method, c.Principal, c.Name, what)
+		return fmt.Sprintf("%s: %s, calling through %s, may not %s", e.Method, c.Principal, c.Name, what)
 	}
 	return fmt.Sprintf("%s: %s may not %s", e.Method, c.Name, what)
 }

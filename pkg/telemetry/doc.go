@@ -6,7 +6,6 @@
 //   - Nothing here is global. Registry, sink and server are values, so that a test process can have twenty nodes. Only a main passes a Sink to go-metrics, since raft and serf write to its default instance.
 //   - A reader that hangs never blocks the process. An Output drops log lines, and the admin server ends requests.
 //
-// cmd/logd, cmd/logproxy, the agent and the proxy use the package. It does not depend on the log,
-// Raft or proxies: readiness and status are functions that it gets. It is importable, but not
-// promised.
+// The package does not depend on the log, Raft or proxies: readiness and status are functions that
+// it gets. It is importable, but not promised.
 package telemetry

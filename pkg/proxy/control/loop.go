@@ -148,7 +148,7 @@ func (l *loop) viewed(k *link, v *nodev1.ClusterView) {
 		if why := l.alien(m.id, v); why != "" {
 			l.c.metrics.aliens.Inc()
 			if m.alien != why {
-				l.log.Error("a node is not what it should be, and gets no request", "node", m.id, "addr", m.node.Addr(), "err", why)
+				l.log.Error("a node reports an unexpected identity; the proxy sends it no requests", "node", m.id, "addr", m.node.Addr(), "err", why)
 			}
 			m.alien = why
 			m.saw(nil, time.Time{})
