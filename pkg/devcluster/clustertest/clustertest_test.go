@@ -48,6 +48,3 @@ func TestOneNode(t *testing.T) {
 	_, err := clustertest.Dial(t, cluster).Produce(t.Context(), &logv1.Record{Value: []byte("x")})
 	require.NoError(t, err)
 }
-
-// TestExample runs the body of the example.
-func TestExample(t *testing.T) { writeAndRead(t) }

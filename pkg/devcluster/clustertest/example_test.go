@@ -1,15 +1,18 @@
 package clustertest_test
 
 import (
-	"testing"
+	"fmt"
 
+	"github.com/logd-io/logd/internal/exampletb"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
 
-// writeAndRead is the body of a test. The cluster and the client end with the test.
-func writeAndRead(t testing.TB) {
-	t.Helper()
+// A test starts a cluster, writes a record and reads it back. The cluster and the client end with
+// the test.
+func Example() {
+	t := exampletb.New() // a test uses its *testing.T
+	defer t.Close()
 	cluster := clustertest.Start(t)
 	log := clustertest.Dial(t, cluster)
 
@@ -21,15 +24,6 @@ func writeAndRead(t testing.TB) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := string(record.GetValue()); got != "hello" {
-		t.Errorf("offset %d has %q, want hello", offset, got)
-	}
-}
-
-// A test starts a cluster, writes a record and reads it back.
-func Example() {
-	// An example has no testing.T. In your package, write:
-	//
-	//	func TestWriteAndRead(t *testing.T) { writeAndRead(t) }
-	_ = writeAndRead
+	fmt.Println(string(record.GetValue()))
+	// Output: hello
 }
