@@ -23,8 +23,8 @@ type skewedClock struct{ atomic.Int64 }
 
 func (s *skewedClock) now() time.Time { return time.Now().Add(time.Duration(s.Load())) }
 
-// straight returns a direct connection to a node.
-func straight(t *testing.T, c *devcluster.Cluster, n *devcluster.Node, role tlsconf.Role) *grpc.ClientConn {
+// dialNode returns a direct connection to a node.
+func dialNode(t *testing.T, c *devcluster.Cluster, n *devcluster.Node, role tlsconf.Role) *grpc.ClientConn {
 	t.Helper()
 	src, err := tlsconf.Load(c.Files(role))
 	require.NoError(t, err)
@@ -46,7 +46,7 @@ func lead(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) {
 		case at == n:
 			return nil
 		}
-		_, err := nodev1.NewNodeClient(straight(t, c, at, tlsconf.RoleAdmin)).
+		_, err := nodev1.NewNodeClient(dialNode(t, c, at, tlsconf.RoleAdmin)).
 			TransferLeadership(t.Context(), &nodev1.TransferLeadershipRequest{TargetId: n.Agent().ID()})
 		if err == nil && c.Leader() != n {
 			err = fmt.Errorf("%s does not lead yet", n.Name)
@@ -93,7 +93,7 @@ func TestClockAnHourBack(t *testing.T) {
 
 	// at asks a node for the first offset at a time, once it has everything.
 	at := func(n *devcluster.Node, when time.Time) uint64 {
-		ns, log := when.UnixNano(), logv1.NewLogClient(straight(t, c, n, tlsconf.RoleClient))
+		ns, log := when.UnixNano(), logv1.NewLogClient(dialNode(t, c, n, tlsconf.RoleClient))
 		var resp *logv1.GetOffsetsResponse
 		testutil.Eventually(t, patience, func() (err error) {
 			resp, err = log.GetOffsets(ctx, &logv1.GetOffsetsRequest{Time: &ns})
@@ -112,7 +112,7 @@ func TestClockAnHourBack(t *testing.T) {
 			require.Equal(t, uint64(3*each), at(n, right), n.Name)
 			require.Equal(t, next, at(n, time.Now().Add(time.Hour)), n.Name)
 
-			stream, err := logv1.NewLogClient(straight(t, c, n, tlsconf.RoleClient)).ConsumeStream(ctx, &logv1.ConsumeRequest{})
+			stream, err := logv1.NewLogClient(dialNode(t, c, n, tlsconf.RoleClient)).ConsumeStream(ctx, &logv1.ConsumeRequest{})
 			require.NoError(t, err)
 			for off := range next {
 				resp, err := stream.Recv()

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -18,13 +17,7 @@ import (
 // direct returns a client of one node, without a proxy and therefore without a session.
 func direct(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) logv1.LogClient {
 	t.Helper()
-	src, err := tlsconf.Load(c.Files(tlsconf.RoleClient))
-	require.NoError(t, err)
-	conn, err := grpc.NewClient(n.Addr(), grpc.WithTransportCredentials(
-		credentials.NewTLS(src.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, n.Name))))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, conn.Close()) })
-	return logv1.NewLogClient(conn)
+	return logv1.NewLogClient(dialNode(t, c, n, tlsconf.RoleClient))
 }
 
 // A linearizable read on a lagging follower sees a record as soon as it is acknowledged to another

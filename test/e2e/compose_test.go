@@ -489,7 +489,5 @@ func (c *compose) leader() string {
 
 func (c *compose) until(what string, ok func() error) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeoutCause(c.ctx, patience, fmt.Errorf("waited %s for: %s", patience, what))
-	defer cancel()
-	require.NoError(c.t, harness.Until(ctx, ok))
+	require.NoError(c.t, harness.Within(c.ctx, patience, what, ok))
 }

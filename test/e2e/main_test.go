@@ -232,9 +232,7 @@ func (w *world) follower() *harness.Node {
 
 func (w *world) until(what string, ok func() error) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeoutCause(w.ctx, patience, fmt.Errorf("waited %s for: %s", patience, what))
-	defer cancel()
-	require.NoError(w.t, harness.Until(ctx, ok))
+	require.NoError(w.t, harness.Within(w.ctx, patience, what, ok))
 }
 
 // logs waits until p's log has a line that matches pattern. A process's actions may be visible before it logs them.

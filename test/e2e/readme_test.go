@@ -111,9 +111,7 @@ func (m *machine) start(line string) *harness.Process {
 
 func (m *machine) until(what string, ok func() error) {
 	m.t.Helper()
-	ctx, cancel := context.WithTimeoutCause(m.ctx, patience, fmt.Errorf("waited %s for: %s", patience, what))
-	defer cancel()
-	require.NoError(m.t, harness.Until(ctx, ok))
+	require.NoError(m.t, harness.Within(m.ctx, patience, what, ok))
 }
 
 // newMachine returns this machine, with the programs in the path. Its folder looks like a checkout after make build.

@@ -223,9 +223,7 @@ func (s *site) ledWithout(id string) {
 
 func (s *site) until(what string, ok func() error) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeoutCause(s.ctx, patience, fmt.Errorf("waited %s for: %s", patience, what))
-	defer cancel()
-	require.NoError(s.t, harness.Until(ctx, ok))
+	require.NoError(s.t, harness.Within(s.ctx, patience, what, ok))
 }
 
 // shell runs a line in the machine's own shell, and returns all its output.

@@ -36,6 +36,14 @@ func Until(ctx context.Context, ok func() error) error {
 	}
 }
 
+// Within is Until with a time limit. If the limit passes, the error names it and what, the awaited
+// condition.
+func Within(ctx context.Context, limit time.Duration, what string, ok func() error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("waited %s for: %s", limit, what))
+	defer cancel()
+	return Until(ctx, ok)
+}
+
 // Sleep waits for d or until ctx ends.
 func Sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)

@@ -361,9 +361,7 @@ func (p *server) start(path string, c *harness.Cluster, proxy *harness.Proxy) {
 
 func (p *server) until(what string, ok func() error) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeoutCause(p.ctx, patience, fmt.Errorf("waited %s for: %s", patience, what))
-	defer cancel()
-	require.NoError(p.t, harness.Until(ctx, ok))
+	require.NoError(p.t, harness.Within(p.ctx, patience, what, ok))
 }
 
 // get asks Prometheus' API, and decodes the data of the answer.
