@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
+	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -31,7 +31,7 @@ func TestAllOrNothing(t *testing.T) {
 	require.NoError(t, r.All(fine, fine))
 	require.Equal(t, 2, used)
 	require.InDelta(t, 1, successful(), 0)
-	problems, err := testutil.GatherAndLint(reg)
+	problems, err := promtest.GatherAndLint(reg)
 	require.NoError(t, err)
 	require.Empty(t, problems)
 }
