@@ -1,3 +1,4 @@
 // Package lookup finds the addresses of host names as the standard library does, but asks
-// the next nameserver after half a second of silence rather than five.
+// the next nameserver after half a second of silence rather than five. It also says whether a
+// host is a loopback address.
 package lookup
