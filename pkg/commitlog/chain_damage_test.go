@@ -85,8 +85,8 @@ func (l *topicLog) refused() (n int) {
 	return n
 }
 
-// mend repairs all damage that the log knows.
-func (l *topicLog) mend() {
+// repairAll repairs all damage that the log knows.
+func (l *topicLog) repairAll() {
 	for _, d := range l.Damage() {
 		_, err := l.Repair(l.entries[d.First-1:d.Last], l.Last())
 		require.NoError(l.t, err)
@@ -118,13 +118,13 @@ func TestFlippedBitsAmongTopics(t *testing.T) {
 					restarted := whole.on(fs.Kill())
 					require.NoError(t, restarted.Publish(l.batches), what)
 					restarted.scrub()
-					restarted.mend()
+					restarted.repairAll()
 					require.Zero(t, restarted.refused(), what)
 				}
 				if l.refused() > 0 {
 					refusals++
 					require.Equal(t, 1, len(l.Damage())+len(l.DamagedOffsets()), what)
-					l.mend()
+					l.repairAll()
 					require.Zero(t, l.refused(), what)
 					require.Equal(t, get(t, mem, name), get(t, fs, name), what)
 				}
@@ -148,7 +148,7 @@ func TestAWrongSkipPointerIsCaught(t *testing.T) {
 	l.write(1, 2, 3, 4) // seals the last file with wrong pointers
 	l.scrub()
 	require.NotEmpty(t, l.DamagedOffsets())
-	l.mend()
+	l.repairAll()
 	l.requireWhole()
 }
 
@@ -173,7 +173,7 @@ func TestAWrongLinkIsDamage(t *testing.T) {
 			l.write(1, 1, 1, 1, 1)
 			require.NotZero(t, l.refused())
 			require.Len(t, l.DamagedOffsets(), 1)
-			l.mend()
+			l.repairAll()
 			l.requireWhole()
 		})
 	}
@@ -204,7 +204,7 @@ func TestPublishGoesOnBehindDamagedRecords(t *testing.T) {
 	}
 	require.NotZero(t, l.refused())
 	l.scrub()
-	l.mend()
+	l.repairAll()
 	l.requireWhole()
 }
 
@@ -220,7 +220,7 @@ func TestRepairOfAnOffsetFileThatBeginsBelowTheStart(t *testing.T) {
 		d := l.DamagedOffsets()[0]
 		require.Equal(t, l.Start().Offset, d.First)
 		require.ErrorAs(t, l.RepairOffsets(d.First, l.within(d.First, d.Next)[1:]), new(*commitlog.OffsetGapError))
-		l.mend()
+		l.repairAll()
 		l.requireWhole()
 		require.Empty(t, l.findings())
 		l.reopen()

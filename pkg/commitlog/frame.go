@@ -118,9 +118,9 @@ func decodeHeader(b []byte, id uint64, place int64) (h frameHeader, ok bool) {
 	return h, le.Uint32(b[4:]) == headerCRC(b, id, place)
 }
 
-// verifyPayload reports whether b, a whole frame with the header h, holds the payload that was
+// hasValidPayload reports whether b, a whole frame with the header h, holds the payload that was
 // written, and zeros behind it.
-func (h *frameHeader) verifyPayload(b []byte) bool {
+func (h *frameHeader) hasValidPayload(b []byte) bool {
 	end := frameHeaderBytes + int(h.length)
 	if int64(len(b)) < h.bytes() || crc(b[frameHeaderBytes:end]) != h.payloadCRC {
 		return false

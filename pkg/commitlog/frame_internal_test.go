@@ -15,7 +15,7 @@ func TestFrameVerifiesOnlyWhereItWasWritten(t *testing.T) {
 	require.Len(t, b, 56)
 	h, ok := decodeHeader(b, 1<<32|5, 640)
 	require.True(t, ok)
-	require.True(t, h.verifyPayload(b))
+	require.True(t, h.hasValidPayload(b))
 	require.Equal(t, e, h.entry(b))
 	require.Equal(t, uint16(3), h.ordinal)
 	require.Equal(t, uint64(6), h.commit)
@@ -30,6 +30,6 @@ func TestFrameVerifiesOnlyWhereItWasWritten(t *testing.T) {
 		c := bytes.Clone(b)
 		c[bit/8] ^= 1 << (bit % 8)
 		h, ok := decodeHeader(c, 1<<32|5, 640)
-		require.False(t, ok && h.verifyPayload(c), "bit %d", bit)
+		require.False(t, ok && h.hasValidPayload(c), "bit %d", bit)
 	}
 }

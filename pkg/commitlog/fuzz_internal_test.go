@@ -30,7 +30,7 @@ func FuzzFrame(f *testing.F) {
 			binary.LittleEndian.PutUint32(b[4:], headerCRC(b, id, place))
 			h, ok = decodeHeader(b, id, place)
 			require.True(t, ok)
-			if h.verifyPayload(b) {
+			if h.hasValidPayload(b) {
 				got := h.entry(b)
 				require.Equal(t, b[:h.bytes()], appendFrame(nil, &got, id, place, h.ordinal, h.commit), "one encoding only")
 			}

@@ -102,7 +102,7 @@ func (n *Inspection) walk(s *segment, active bool, each func(*Frame) error) (tai
 		if err != nil {
 			return prev, err
 		}
-		whole := h.verifyPayload(b)
+		whole := h.hasValidPayload(b)
 		if !whole {
 			n.find(FindPayload, s.name, place, h.index, "payload checksum")
 		}

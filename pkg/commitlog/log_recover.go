@@ -274,7 +274,7 @@ func (l *Log) walk(s *segment, limit uint64, d durableEnd) (verdict, error) {
 			if err != nil {
 				return v, err
 			}
-			if !h.verifyPayload(b) && !s.trust {
+			if !h.hasValidPayload(b) && !s.trust {
 				v.damage = "payload checksum"
 				break
 			}

@@ -30,7 +30,7 @@ func (s *segment) verified(b []byte, p point) (Entry, error) {
 		return Entry{}, s.corrupt(p, "frame header checksum")
 	case h.index != p.index:
 		return Entry{}, s.corrupt(p, fmt.Sprintf("frame of entry %d in its place", h.index))
-	case !h.verifyPayload(b) && !s.trust:
+	case !h.hasValidPayload(b) && !s.trust:
 		return Entry{}, s.corrupt(p, "payload checksum")
 	}
 	return h.entry(b), nil

@@ -52,7 +52,7 @@ func (s *segment) survey(limit uint64, end int64, pace func(bytes int64) error) 
 		if err != nil {
 			return v, err
 		}
-		if !h.verifyPayload(b) {
+		if !h.hasValidPayload(b) {
 			add(&damage{Damage: Damage{First: h.index, Last: h.index, Pinned: true, Term: h.term, Reason: "payload checksum",
 				After: Anchor{Index: h.index, Term: h.term, Known: true}}, header: h, end: v.next.place + h.bytes()})
 		}

@@ -62,8 +62,8 @@ func (s *session) flipSegment() error {
 	return s.mem.Corrupt(names[at], int64(s.rng.IntN(end)), 1<<s.rng.IntN(8))
 }
 
-// mend repairs the log until every entry of m can be read.
-func (s *session) mend(m *model) error {
+// repairEntries repairs the log until every entry of m can be read.
+func (s *session) repairEntries(m *model) error {
 	repair, drop := s.log.Repair, s.log.DropDamagedTail
 	if s.store != nil {
 		repair, drop = s.store.Repair, s.store.DropDamagedTail

@@ -68,7 +68,7 @@ func (s *session) open(e expect) (err error) {
 		if e.emptied && s.log.Start() == e.before.start {
 			m = e.before
 		}
-		if err := s.mend(m); err != nil {
+		if err := s.repairEntries(m); err != nil {
 			return fmt.Errorf("repair: %w", err)
 		}
 	}

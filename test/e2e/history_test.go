@@ -29,7 +29,7 @@ func ofApp(o *harness.Options) { o.ProxyConfig += "principal = \"" + app + "\"\n
 // recorded returns a recorded connection to p without its own session. All such clients of a plaintext proxy
 // share one session.
 func (w *world) recorded(r *history.Recorder, name string, p *harness.Proxy, principal string) *history.Conn {
-	return r.Conn(w.naiveTo(p), history.Who{Name: name, Session: p.Name, Principal: principal})
+	return r.Conn(w.naiveTo(p), history.Caller{Name: name, Session: p.Name, Principal: principal})
 }
 
 // naiveTo returns a connection that knows only the address of p.

@@ -44,7 +44,7 @@ func (c *crowd) newMover(i int, proxies ...*harness.Proxy) *mover {
 	m := &mover{c: c, name: fmt.Sprint("mover ", i), next: map[string]uint64{}}
 	m.steps = []func(p int) error{m.write, m.reread, m.beyond, m.ends, m.follow}
 	for _, p := range proxies {
-		identity := history.Who{Name: m.name + " at " + p.Name, Session: m.name, Principal: app}
+		identity := history.Caller{Name: m.name + " at " + p.Name, Session: m.name, Principal: app}
 		// Reconnect quickly, so that the client meets a proxy that has just started.
 		quick := grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, MaxDelay: 50 * time.Millisecond},

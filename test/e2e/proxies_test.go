@@ -91,7 +91,7 @@ func TestSeveralProxies(t *testing.T) {
 	// retries through another proxy, and the record is in the log once.
 	for round := range 4 {
 		conn, deaf := w.hardOfHearing(proxies[0].Addr)
-		lost := logv1.NewLogClient(r.Conn(conn, history.Who{Name: fmt.Sprint("unlucky ", round), Session: proxies[0].Name, Principal: "app"}))
+		lost := logv1.NewLogClient(r.Conn(conn, history.Caller{Name: fmt.Sprint("unlucky ", round), Session: proxies[0].Name, Principal: "app"}))
 		at := put(lost, "", "before") + 1
 		id, value := fmt.Sprint("id ", round), fmt.Sprint("value ", round)
 		deaf.Store(true)

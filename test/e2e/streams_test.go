@@ -74,7 +74,7 @@ func TestManyStreams(t *testing.T) {
 		conn, err := harness.Naive(w.proxy.Addr)
 		require.NoError(t, err)
 		closers = append(closers, conn)
-		conns = append(conns, r.Conn(conn, history.Who{Name: fmt.Sprint("client ", len(conns)), Session: w.proxy.Name}))
+		conns = append(conns, r.Conn(conn, history.Caller{Name: fmt.Sprint("client ", len(conns)), Session: w.proxy.Name}))
 		return conns[len(conns)-1]
 	}
 	const idle, deaf = 500, 40

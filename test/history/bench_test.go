@@ -18,7 +18,7 @@ func large(n int) *history.History {
 	const writers = 64
 	h := &history.History{}
 	for i := range writers + 4 {
-		h.Conns = append(h.Conns, history.Who{Name: fmt.Sprint("client ", i), Session: fmt.Sprint("session ", i/8)})
+		h.Conns = append(h.Conns, history.Caller{Name: fmt.Sprint("client ", i), Session: fmt.Sprint("session ", i/8)})
 	}
 	for stream := range int32(2) {
 		h.Events = append(h.Events, history.Event{Op: history.Open, Conn: writers + stream, Stream: stream + 1, End: history.Forever})
@@ -77,7 +77,7 @@ func BenchmarkRecord(b *testing.B) {
 	req := &logv1.ProduceRequest{Record: &logv1.Record{Value: make([]byte, 64)}}
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
-		c := r.Conn(instant{}, history.Who{Name: "client"})
+		c := r.Conn(instant{}, history.Caller{Name: "client"})
 		resp := &logv1.ProduceResponse{}
 		for pb.Next() {
 			if err := c.Invoke(b.Context(), logv1.Log_Produce_FullMethodName, req, resp); err != nil {

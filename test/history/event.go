@@ -82,8 +82,8 @@ func (e *Event) answersEnd() bool {
 	return e.Op == Ends && e.Outcome == OK || e.Outcome == OutOfRange || e.Outcome == PositionUnknown
 }
 
-// Who identifies the client of a connection.
-type Who struct {
+// Caller is the identity on a connection.
+type Caller struct {
 	Name      string `json:"name"`
 	Session   string `json:"session,omitempty"`   // empty: no session guarantees apply
 	Principal string `json:"principal,omitempty"` // the scope of its request ids
@@ -121,7 +121,7 @@ func (l *Log) Add(rec *logv1.Record) error {
 // History is a recording. The events of one stream are in the order in which they happened. Otherwise the order
 // means nothing. Clients' events are checked against the first log of their topic.
 type History struct {
-	Conns  []Who
+	Conns  []Caller
 	Events []Event
 	Logs   []Log
 }
@@ -129,7 +129,7 @@ type History struct {
 // Clone returns a copy that shares nothing with h.
 func (h *History) Clone() *History {
 	c := &History{
-		Conns:  append([]Who(nil), h.Conns...),
+		Conns:  append([]Caller(nil), h.Conns...),
 		Events: append([]Event(nil), h.Events...),
 	}
 	for _, l := range h.Logs {
@@ -167,13 +167,13 @@ func (o Outcome) String() string { return outcomeNames[o] }
 
 // Format returns an event as a human-readable line.
 func (h *History) Format(e *Event) string {
-	who := Who{Name: "?"}
+	caller := Caller{Name: "?"}
 	if int(e.Conn) < len(h.Conns) {
-		who = h.Conns[e.Conn]
+		caller = h.Conns[e.Conn]
 	}
-	s := who.Name
-	if who.Session != "" && who.Session != who.Name {
-		s += " (session " + who.Session + ")"
+	s := caller.Name
+	if caller.Session != "" && caller.Session != caller.Name {
+		s += " (session " + caller.Session + ")"
 	}
 	s += ": " + e.Op.String()
 	if e.Topic != "" {

@@ -12,7 +12,7 @@ import (
 // line is one line of a file: a connection, an event, the head of a log, or one of its records. Connections
 // come first, and the records of a log follow its head.
 type line struct {
-	Conn *Who `json:"conn,omitempty"`
+	Conn *Caller `json:"conn,omitempty"`
 
 	Op      string `json:"op,omitempty"`
 	Outcome string `json:"is,omitempty"`
@@ -43,8 +43,8 @@ type line struct {
 func (h *History) Write(w io.Writer) error {
 	buf := bufio.NewWriterSize(w, 1<<16)
 	enc := json.NewEncoder(buf)
-	for _, who := range h.Conns {
-		if err := enc.Encode(line{Conn: &who}); err != nil {
+	for _, caller := range h.Conns {
+		if err := enc.Encode(line{Conn: &caller}); err != nil {
 			return err
 		}
 	}

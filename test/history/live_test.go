@@ -28,40 +28,40 @@ func live(t *testing.T, what lie) *history.History {
 	r := history.NewRecorder()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	record := func(who string, i int) *logv1.ProduceRequest {
-		return &logv1.ProduceRequest{Record: &logv1.Record{Value: fmt.Appendf(nil, "%s %d", who, i), Key: []byte(who)}}
+	record := func(caller string, i int) *logv1.ProduceRequest {
+		return &logv1.ProduceRequest{Record: &logv1.Record{Value: fmt.Appendf(nil, "%s %d", caller, i), Key: []byte(caller)}}
 	}
 	const each = 60
 	var wg sync.WaitGroup
-	client := func(who string, session string, do func(who string, a, b logv1.LogClient)) {
-		w := history.Who{Name: who, Session: session, Principal: "app"}
+	client := func(caller string, session string, do func(caller string, a, b logv1.LogClient)) {
+		w := history.Caller{Name: caller, Session: session, Principal: "app"}
 		other := w
 		other.Name += ", elsewhere"
 		a, b := logv1.NewLogClient(r.Conn(first, w)), logv1.NewLogClient(r.Conn(second, other))
-		wg.Go(func() { do(who, a, b) })
+		wg.Go(func() { do(caller, a, b) })
 	}
 	for i := range 4 { // writers, which ignore errors from liars
-		client(fmt.Sprint("writer ", i), "first proxy", func(who string, a, _ logv1.LogClient) {
+		client(fmt.Sprint("writer ", i), "first proxy", func(caller string, a, _ logv1.LogClient) {
 			for i := range each {
-				_, _ = a.Produce(ctx, record(who, i))
+				_, _ = a.Produce(ctx, record(caller, i))
 			}
 		})
 	}
-	client("careful", "careful", func(who string, a, b logv1.LogClient) {
+	client("careful", "careful", func(caller string, a, b logv1.LogClient) {
 		for i := range each {
 			ctx := metadata.AppendToOutgoingContext(ctx, "logd-request-id", fmt.Sprint(i))
-			_, _ = a.Produce(ctx, record(who, i))
-			_, _ = b.Produce(ctx, record(who, i))
+			_, _ = a.Produce(ctx, record(caller, i))
+			_, _ = b.Produce(ctx, record(caller, i))
 		}
 	})
 	for i := range 2 {
-		client(fmt.Sprint("producer ", i), "first proxy", func(who string, a, _ logv1.LogClient) { produceAll(ctx, a, each, who, record) })
+		client(fmt.Sprint("producer ", i), "first proxy", func(caller string, a, _ logv1.LogClient) { produceAll(ctx, a, each, caller, record) })
 	}
 	for i := range 2 {
-		who := fmt.Sprint("reader ", i)
-		client(who, who, func(who string, a, b logv1.LogClient) {
+		caller := fmt.Sprint("reader ", i)
+		client(caller, caller, func(caller string, a, b logv1.LogClient) {
 			for i := range each {
-				resp, err := a.Produce(ctx, record(who, i))
+				resp, err := a.Produce(ctx, record(caller, i))
 				if err != nil {
 					continue
 				}
@@ -78,8 +78,8 @@ func live(t *testing.T, what lie) *history.History {
 	var tails sync.WaitGroup
 	reach := make(chan uint64) // closed without a value when the tails may end
 	for i := range 2 {
-		who := fmt.Sprint("tail ", i)
-		conn := r.Conn(first, history.Who{Name: who, Session: "first proxy"})
+		caller := fmt.Sprint("tail ", i)
+		conn := r.Conn(first, history.Caller{Name: caller, Session: "first proxy"})
 		tails.Go(func() { tail(tailing, conn, reach) })
 	}
 	wg.Wait()
@@ -125,7 +125,7 @@ func tail(ctx context.Context, conn grpc.ClientConnInterface, stop <-chan uint64
 }
 
 // produceAll sends n records on streams, with a new one where one ends early.
-func produceAll(ctx context.Context, client logv1.LogClient, n int, who string, record func(string, int) *logv1.ProduceRequest) {
+func produceAll(ctx context.Context, client logv1.LogClient, n int, caller string, record func(string, int) *logv1.ProduceRequest) {
 	for i := 0; i < n; {
 		s, err := client.ProduceStream(ctx)
 		if err != nil {
@@ -133,7 +133,7 @@ func produceAll(ctx context.Context, client logv1.LogClient, n int, who string, 
 		}
 		sent := 0
 		for ; i < n && sent < 20; i++ {
-			if s.Send(record(who, i)) != nil {
+			if s.Send(record(caller, i)) != nil {
 				break
 			}
 			sent++

@@ -33,21 +33,21 @@ func NewRecorder() *Recorder { return &Recorder{began: time.Now(), deletions: ma
 // Conn is a client's connection whose calls of log.v1 are recorded. Many goroutines may use it. Goroutines with
 // a Conn each do not contend.
 type Conn struct {
-	r     *Recorder
-	cc    grpc.ClientConnInterface
-	who   Who
-	index int32
+	r      *Recorder
+	cc     grpc.ClientConnInterface
+	caller Caller
+	index  int32
 
 	mu     sync.Mutex
 	events []Event // guarded by mu
 }
 
-// Conn returns a connection that records the calls through cc as made by who. All connections of one session
-// must have the same who.Session.
-func (r *Recorder) Conn(cc grpc.ClientConnInterface, who Who) *Conn {
+// Conn returns a connection that records the calls through cc as made by caller. All connections of one session
+// must have the same caller.Session.
+func (r *Recorder) Conn(cc grpc.ClientConnInterface, caller Caller) *Conn {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c := &Conn{r: r, cc: cc, who: who, index: int32(len(r.conns))}
+	c := &Conn{r: r, cc: cc, caller: caller, index: int32(len(r.conns))}
 	r.conns = append(r.conns, c)
 	return c
 }
@@ -73,7 +73,7 @@ func (r *Recorder) History() *History {
 	}
 	h.Events = make([]Event, 0, n)
 	for _, c := range r.conns {
-		h.Conns = append(h.Conns, c.who)
+		h.Conns = append(h.Conns, c.caller)
 		c.mu.Lock()
 		h.Events = append(h.Events, c.events...)
 		c.mu.Unlock()
@@ -279,7 +279,7 @@ func (c *Conn) key(ctx context.Context) uint64 {
 		return 0
 	}
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(c.who.Principal)) // it never fails
+	_, _ = h.Write([]byte(c.caller.Principal)) // it never fails
 	_, _ = h.Write([]byte{0})
 	_, _ = h.Write([]byte(id[0]))
 	return h.Sum64() | 1

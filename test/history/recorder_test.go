@@ -61,7 +61,7 @@ func TestWhatErrorsLeaveKnown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := history.NewRecorder()
-			client := logv1.NewLogClient(r.Conn(failing{err: tc.err}, history.Who{Name: "client"}))
+			client := logv1.NewLogClient(r.Conn(failing{err: tc.err}, history.Caller{Name: "client"}))
 			_, err := client.Produce(t.Context(), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
 			require.ErrorIs(t, err, tc.err)
 			s, err := client.ProduceStream(t.Context())
@@ -89,7 +89,7 @@ func TestWhatErrorsLeaveKnown(t *testing.T) {
 	} {
 		t.Run("a read "+name, func(t *testing.T) {
 			r := history.NewRecorder()
-			client := logv1.NewLogClient(r.Conn(failing{err: tc.err}, history.Who{Name: "client"}))
+			client := logv1.NewLogClient(r.Conn(failing{err: tc.err}, history.Caller{Name: "client"}))
 			_, err := client.Consume(t.Context(), &logv1.ConsumeRequest{Offset: 9, Linearizable: true})
 			require.ErrorIs(t, err, tc.err)
 			s, err := client.ConsumeStream(t.Context(), &logv1.ConsumeRequest{Offset: 9})
@@ -114,7 +114,7 @@ func TestRequestIDs(t *testing.T) {
 		for _, id := range ids {
 			ctx = metadata.AppendToOutgoingContext(ctx, "logd-request-id", id)
 		}
-		client := logv1.NewLogClient(r.Conn(instant{}, history.Who{Name: "client", Principal: principal}))
+		client := logv1.NewLogClient(r.Conn(instant{}, history.Caller{Name: "client", Principal: principal}))
 		_, err := client.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
 		require.NoError(t, err)
 	}

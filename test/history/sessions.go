@@ -18,11 +18,11 @@ type known struct {
 func (c *check) sessions() {
 	number := map[string]int{"": noEvent}
 	session := make([]int, len(c.h.Conns))
-	for i, who := range c.h.Conns {
-		n, ok := number[who.Session]
+	for i, caller := range c.h.Conns {
+		n, ok := number[caller.Session]
 		if !ok {
 			n = len(number) - 1
-			number[who.Session] = n
+			number[caller.Session] = n
 		}
 		session[i] = n
 	}

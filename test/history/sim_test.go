@@ -33,7 +33,7 @@ func simulate(rng *rand.Rand, clients, ops int) *history.History {
 	s := &simulated{rng: rng, h: &history.History{}, keys: map[uint64]uint64{}, floor: make([]uint64, clients)}
 	for i := range clients {
 		name := fmt.Sprint("client ", i)
-		s.h.Conns = append(s.h.Conns, history.Who{Name: name, Session: name})
+		s.h.Conns = append(s.h.Conns, history.Caller{Name: name, Session: name})
 	}
 	busy := make([]*pendingOp, clients)
 	for left := ops; ; {

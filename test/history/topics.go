@@ -149,8 +149,8 @@ func (a *across) sessions() {
 	slices.SortFunc(proofs, func(i, j int) int { return cmp.Compare(events[i].End, events[j].End) })
 	slices.SortFunc(answers, func(i, j int) int { return cmp.Compare(events[i].Start, events[j].Start) })
 	sights := map[string]*sight{}
-	for _, who := range a.h.Conns {
-		sights[who.Session] = &sight{lengths: map[string]witness{}}
+	for _, caller := range a.h.Conns {
+		sights[caller.Session] = &sight{lengths: map[string]witness{}}
 	}
 	first := map[string][]int{} // by topic and place: the first event that proved the record to exist
 	for _, i := range answers {

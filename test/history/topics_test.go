@@ -38,7 +38,7 @@ func (p *play) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.CallO
 func (p *play) client(session string, answer any) logv1.TopicsClient {
 	time.Sleep(time.Second)
 	p.answer = answer
-	return logv1.NewTopicsClient(p.Conn(p, history.Who{Name: session, Session: session}))
+	return logv1.NewTopicsClient(p.Conn(p, history.Caller{Name: session, Session: session}))
 }
 
 func letters(s string) (records []*logv1.Record) {

@@ -225,9 +225,9 @@ func (f *file) Close() error {
 	return err
 }
 
-// match applies path.Match to the base name. It panics on a bad pattern, which is a mistake in
+// isMatch applies path.Match to the base name. It panics on a bad pattern, which is a mistake in
 // the test.
-func match(pattern, name string) bool {
+func isMatch(pattern, name string) bool {
 	ok, err := path.Match(pattern, path.Base(name))
 	if err != nil {
 		panic(err)

@@ -32,7 +32,7 @@ func Is(kinds ...Kind) Predicate {
 
 // Name matches operations on files whose base name matches the pattern, as in path.Match.
 func Name(pattern string) Predicate {
-	return func(op Op) bool { return match(pattern, op.Path) }
+	return func(op Op) bool { return isMatch(pattern, op.Path) }
 }
 
 // All matches if each of ps does. It stops at the first that does not, so All(Is(Sync), Nth(3))

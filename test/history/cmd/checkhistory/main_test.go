@@ -15,7 +15,7 @@ import (
 
 // small returns a history of three records that are written in sequence and read by a stream.
 func small() *history.History {
-	h := &history.History{Conns: []history.Who{{Name: "writer", Session: "s"}, {Name: "tail"}}}
+	h := &history.History{Conns: []history.Caller{{Name: "writer", Session: "s"}, {Name: "tail"}}}
 	l := history.Log{Node: "a"}
 	h.Events = append(h.Events, history.Event{Op: history.Open, Conn: 1, Stream: 1, End: history.Forever})
 	for i := range uint64(3) {
