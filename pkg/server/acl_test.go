@@ -100,13 +100,13 @@ func TestAPolicyDecides(t *testing.T) {
 	_, err = p.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{})
 	require.NoError(t, err)
 	_, err = p.proxyFor("p1", "alice").Fetch(ctxOf(t), &nodev1.FetchRequest{})
-	requireDenied(t, err, "alice, for whom p1 speaks, may not consume")
+	requireDenied(t, err, "alice, calling through p1, may not consume")
 	_, err = p.proxyFor("p2", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{})
 	requireDenied(t, err, "p2 may not impersonate")
 	stream, err := p.proxyFor("p1", "bob").Append(ctxOf(t))
 	require.NoError(t, err)
 	_, err = stream.Recv()
-	requireDenied(t, err, "bob, for whom p1 speaks, may not produce")
+	requireDenied(t, err, "bob, calling through p1, may not produce")
 }
 
 // The rights of open streams are checked again after a reload, and only then.
@@ -192,7 +192,7 @@ func TestAReadThatWaitsIsDecidedAgain(t *testing.T) {
 	require.Eventually(t, func() bool { return p.waiting() == 1 }, 20*time.Second, 5*time.Millisecond)
 	p.reload("p, alice, *, consume\np, p1, *, impersonate\n")
 	p.put("too late for bob")
-	requireDenied(t, <-got, "bob, for whom p1 speaks, may not consume")
+	requireDenied(t, <-got, "bob, calling through p1, may not consume")
 }
 
 // Streams also end when their proxy loses the right to impersonate.
@@ -229,7 +229,7 @@ func TestWhatWasTakenIsAcknowledgedBeforeTheEnd(t *testing.T) {
 		require.Equal(t, uint64(i), ack.GetFirstSequence())
 	}
 	_, err = s.Recv()
-	requireDenied(t, err, "bob, for whom p1 speaks, may not produce")
+	requireDenied(t, err, "bob, calling through p1, may not produce")
 	require.Equal(t, 3, p.count(), "a batch was taken after the rules had changed")
 }
 

@@ -202,7 +202,7 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 	require.NoError(t, consumeUnary(p.ctx, p.naive()))
 	err := produceUnary(p.ctx, p.naive())
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
-	require.ErrorContains(t, err, "proxy1, for whom proxy1 speaks, may not produce")
+	require.ErrorContains(t, err, "proxy1, calling through proxy1, may not produce")
 	// Carol has no permissions.
 	for way, conn := range p.conns("carol", 0) {
 		if way == "sidecar" {
@@ -214,7 +214,7 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 	// She cannot claim another principal: a node refuses the claim, and a proxy does not pass it on.
 	as := metadata.AppendToOutgoingContext(p.ctx, "logd-original-principal", "alice")
 	carol := p.conns("carol", 0)
-	for way, want := range map[string]string{"gateway": "carol, for whom", "leader": "only a proxy speaks for others"} {
+	for way, want := range map[string]string{"gateway": "carol, calling through", "leader": "only a proxy speaks for others"} {
 		err := produceUnary(as, carol[way])
 		require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", way, err)
 		require.ErrorContains(t, err, want)
@@ -222,7 +222,7 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 	// A proxy that names no principal is refused, whatever the policy lets it do.
 	err = consumeUnary(p.ctx, p.dial("proxy1", p.leader()))
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
-	require.ErrorContains(t, err, "has to say for whom")
+	require.ErrorContains(t, err, "must name the principal of the call")
 
 	p.audited("audit: denied", "method=/log.v1.Log/Produce ", "/client/bob", "principal=bob")
 	p.audited("audit: denied", "method=/node.v1.Node/Append", "/proxy/"+p.gateway.Name, "principal=bob", "may not produce")

@@ -111,7 +111,7 @@ func refusedByRole(w *world, n *harness.Node) {
 	denied(err, "role client")
 
 	proxy := nodev1.NewNodeClient(w.dial(w.proxy.Name, n))
-	denied(appended(w.ctx, proxy), "has to say for whom")
+	denied(appended(w.ctx, proxy), "must name the principal of the call")
 	_, err = proxy.Join(w.ctx, &nodev1.JoinRequest{Id: w.proxy.Name + ".00000001"})
 	denied(err, "role proxy")
 	_, err = proxy.RemovePeer(as, &nodev1.RemovePeerRequest{Id: "node1.00000001"})

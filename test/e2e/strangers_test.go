@@ -139,7 +139,7 @@ func TestMetadataOfStrangers(t *testing.T) {
 		err := read(w.dial(cert, leader), "logd-original-principal", "root")
 		require.Equal(t, codes.PermissionDenied, status.Code(err), "%s: %v", cert, err)
 	}
-	require.Equal(t, codes.PermissionDenied, status.Code(read(w.dial("proxy1", leader))), "a proxy says for whom")
+	require.Equal(t, codes.PermissionDenied, status.Code(read(w.dial("proxy1", leader))), "a proxy names the principal")
 
 	// No caller can join or promise under another's name, and a proxy cannot do so at all.
 	for _, cert := range []string{"client", "admin", "proxy1", w.follower().Name} {
