@@ -250,7 +250,7 @@ func (a *Agent) openReplica() (err error) {
 		ReadIndex:        a.readIndex,
 		TopicLimits:      topicLimits(a.cfg.Topics),
 		FormatOf:         a.formatOf,
-		HasReaders:       a.readers.Any,
+		HasReaders:       a.readers.HasAny,
 		Clock:            a.deps.Clock,
 		Dial:             a.dialRaft,
 		Source:           source{a},

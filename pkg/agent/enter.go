@@ -161,9 +161,9 @@ type refusal struct {
 	err     error
 }
 
-// tellsMore reports whether r is more informative than was. A leader's decision is more informative than
+// isMoreInformative reports whether r is more informative than was. A leader's decision is more informative than
 // the answer of a node that knows no leader.
-func (r refusal) tellsMore(was refusal) bool {
+func (r refusal) isMoreInformative(was refusal) bool {
 	return was.err == nil || r.isDecision() && !was.isDecision()
 }
 
@@ -213,7 +213,7 @@ func (a *Agent) joinUntilTaken(ctx context.Context) error {
 			if taken = err == nil; taken {
 				break
 			}
-			if r := (refusal{m.ID, err}); r.tellsMore(why) {
+			if r := (refusal{m.ID, err}); r.isMoreInformative(why) {
 				why = r
 			}
 		}

@@ -22,13 +22,13 @@ func TestWhatTellsMostIsSaid(t *testing.T) {
 		reads(apierr.NotLeader{}), {"n2", status.Error(codes.Unavailable, "connection refused")}, {"n2", errors.New("no address")},
 	}
 	for _, said := range []refusal{reads(apierr.Invalid{Why: "node1 is in the configuration as another"}), reads(apierr.PermissionDenied{Why: "no join"})} {
-		require.True(t, said.tellsMore(refusal{}))
-		require.False(t, said.tellsMore(said), "the first stays")
+		require.True(t, said.isMoreInformative(refusal{}))
+		require.False(t, said.isMoreInformative(said), "the first stays")
 		for _, v := range vague {
-			require.True(t, v.tellsMore(refusal{}))
-			require.True(t, said.tellsMore(v))
-			require.False(t, v.tellsMore(said))
-			require.False(t, v.tellsMore(vague[0]))
+			require.True(t, v.isMoreInformative(refusal{}))
+			require.True(t, said.isMoreInformative(v))
+			require.False(t, v.isMoreInformative(said))
+			require.False(t, v.isMoreInformative(vague[0]))
 		}
 	}
 }

@@ -64,9 +64,9 @@ func (h *hold) settle() {
 	h.settled = true
 }
 
-// yields returns whether this process has to end because the other one has the stronger hold.
+// hasToYield returns whether this process has to end because the other one has the stronger hold.
 // Once it is true, it stays true.
-func (h *hold) yields(other *nodev1.Hold, process string) bool {
+func (h *hold) hasToYield(other *nodev1.Hold, process string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if own := h.renew(); isFirmer(other, own, h.process, process) {
@@ -171,7 +171,7 @@ func (a *Agent) compareTo(st *nodev1.StatsResponse) membership.Answer {
 		return membership.NoAnswer
 	case st.GetProcess() == a.process:
 		return membership.Myself
-	case a.hold.yields(st.GetHold(), st.GetProcess()):
+	case a.hold.hasToYield(st.GetHold(), st.GetProcess()):
 		return membership.Stronger
 	}
 	return membership.Weaker

@@ -40,7 +40,7 @@ func TestOneOfTwoGoesOn(t *testing.T) {
 		var ended [2]bool
 		decide := func(i int) {
 			if read[i] != nil && !ended[i] {
-				ended[i] = h[i].yields(read[i], h[1-i].process)
+				ended[i] = h[i].hasToYield(read[i], h[1-i].process)
 			}
 		}
 		for rest := order; rest > 0; rest /= steps {
@@ -100,8 +100,8 @@ func TestAHoldNeverShrinks(t *testing.T) {
 	next = &nodev1.Hold{} // for example, Raft stops
 	require.Equal(t, uint64(3), h.tell().GetTerm())
 	require.Equal(t, uint64(9), h.tell().GetIndex())
-	require.True(t, h.yields(&nodev1.Hold{Term: 4}, "b"))
+	require.True(t, h.hasToYield(&nodev1.Hold{Term: 4}, "b"))
 	next = &nodev1.Hold{Term: 5} // it learns more before it has ended
 	require.Equal(t, uint64(3), h.tell().GetTerm(), "it has given way")
-	require.True(t, h.yields(&nodev1.Hold{}, "b"))
+	require.True(t, h.hasToYield(&nodev1.Hold{}, "b"))
 }

@@ -98,13 +98,13 @@ func (a *Agent) status() Status {
 			Voter: voter[m.ID], Draining: m.Draining, Version: m.Version,
 		})
 	}
-	markReturned(s.Members, v.Peers)
+	setOldIDs(s.Members, v.Peers)
 	return s
 }
 
-// markReturned sets OldID of the members that are not in the configuration, if a peer with the
+// setOldIDs sets OldID of the members that are not in the configuration, if a peer with the
 // same name is. It skips peers that are alive: then two processes have one name.
-func markReturned(members []Member, configured []replica.Peer) {
+func setOldIDs(members []Member, configured []replica.Peer) {
 	alive := map[string]bool{}
 	for _, m := range members {
 		alive[m.ID] = m.State == membership.Alive.String()

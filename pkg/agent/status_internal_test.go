@@ -11,7 +11,7 @@ import (
 
 // Every other node distinguishes a node that came back without its data from one that joins for the
 // first time, even if gossip has forgotten the old id.
-func TestMarkReturned(t *testing.T) {
+func TestSetOldIDs(t *testing.T) {
 	const was, is = "n2.00000002", "n2.aaaaaaaa"
 	peers := []replica.Peer{{ID: "n1.00000001", Voter: true}, {ID: was, Voter: true}}
 	n := func(id, state string) Member { return Member{ID: id, Role: "storage", State: state} }
@@ -27,7 +27,7 @@ func TestMarkReturned(t *testing.T) {
 		"a proxy of that name":     {[]Member{{ID: is, Role: "proxy", State: "alive"}}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			markReturned(tt.members, peers)
+			setOldIDs(tt.members, peers)
 			require.Equal(t, tt.want, tt.members[0].OldID)
 			for _, m := range tt.members[1:] {
 				require.Empty(t, m.OldID)

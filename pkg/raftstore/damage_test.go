@@ -55,7 +55,7 @@ func whole(t *testing.T) *memfs.FS {
 	s, err = quarantine(fs) // removes the files below the start
 	require.NoError(t, err)
 	d := s.Damage()
-	require.False(t, d.Any())
+	require.False(t, d.HasAny())
 	require.NoError(t, s.Close())
 	return fs
 }
@@ -68,8 +68,8 @@ func stored(from, to uint64) (out []commitlog.Entry) {
 	return out
 }
 
-// heal repairs the store as a replica does with its peers' help, and reports what was damaged.
-func heal(t *testing.T, s *raftstore.Store, what string) (stable, base bool) {
+// repairStore repairs the store as a replica does with its peers' help, and reports what was damaged.
+func repairStore(t *testing.T, s *raftstore.Store, what string) (stable, base bool) {
 	t.Helper()
 	d := s.Damage()
 	if d.Stable != nil {
@@ -216,11 +216,11 @@ func TestEveryKindOfDamage(t *testing.T) {
 		require.NoError(t, err, what)
 		bad := reads(t, s, what)
 		d := s.Damage()
-		if d.Any() || bad > 0 {
+		if d.HasAny() || bad > 0 {
 			require.NotEqual(t, "data/log/durable-end", name, what)
 			seen[kind+" "+path.Ext(strings.TrimSuffix(name, ".copy"))]++
 		}
-		stable, _ := heal(t, s, what)
+		stable, _ := repairStore(t, s, what)
 		starts(t, s, stable, what)
 		require.Zero(t, reads(t, s, what), what)
 		require.NoError(t, s.Scrub(t.Context(), 0, func(context.Context, int64) error { return nil }), what)

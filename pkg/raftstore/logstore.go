@@ -90,8 +90,8 @@ func (s *Store) entry(index uint64) (commitlog.Entry, error) {
 	// between.
 	fixed := index <= s.log.Applied()
 	e, err := s.log.Entry(index)
-	if s.read != nil {
-		s.read()
+	if s.switches.afterRead != nil {
+		s.switches.afterRead()
 	}
 	if err == nil && fixed {
 		s.cold.put(e)
@@ -117,16 +117,16 @@ func (s *Store) dummy(index uint64, out *raft.Log) bool {
 	return true
 }
 
-// markOf returns the mark of an entry, without its term if it cannot be read.
-func (s *Store) markOf(index uint64) Mark {
+// idOf returns the id of an entry, without its term if it cannot be read.
+func (s *Store) idOf(index uint64) EntryID {
 	if start := s.log.Start(); index == start.Index {
-		return Mark{Index: index, Term: start.Term}
+		return EntryID{Index: index, Term: start.Term}
 	}
 	e, err := s.log.Entry(index)
 	if err != nil {
-		return Mark{Index: index}
+		return EntryID{Index: index}
 	}
-	return Mark{Index: index, Term: e.Term}
+	return EntryID{Index: index, Term: e.Term}
 }
 
 // StoreLog appends one entry, as StoreLogs does.
@@ -153,7 +153,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		// Nothing was written, so Raft may get the error: a leader steps down, and a follower
 		// replies that it does not have the entries.
 		s.full.Add(1)
-		if s.leads != nil && slices.ContainsFunc(logs, isConfiguration) && s.leads() {
+		if s.isLeader != nil && slices.ContainsFunc(logs, isConfiguration) && s.isLeader() {
 			s.onRefused()
 			runtime.Goexit()
 		}
@@ -168,7 +168,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	s.cut = false
 	for _, l := range logs {
 		if l.Type == raft.LogNoop {
-			s.noop.Store(&Mark{Index: l.Index, Term: l.Term})
+			s.noop.Store(&EntryID{Index: l.Index, Term: l.Term})
 		}
 	}
 	return nil
@@ -186,7 +186,7 @@ func (s *Store) DeleteRange(first, last uint64) error {
 		return fmt.Errorf("delete entries %d to %d of %d: %w", first, last, s.log.Last(), ErrPrefix)
 	}
 	if s.onCut != nil {
-		s.onCut(s.markOf(first - 1))
+		s.onCut(s.idOf(first - 1))
 	}
 	var full *commitlog.NoSpaceError
 	switch err := s.log.TruncateSuffix(first); {

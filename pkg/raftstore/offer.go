@@ -51,10 +51,10 @@ func (s *Store) Term() uint64 {
 // make Raft panic, so the store ends Raft's goroutine instead.
 func (s *Store) Starting(yes bool) { s.starting.Store(yes) }
 
-// Failed returns whether the store has had a fatal fault. If it has not, damage has ended Raft's
+// HasFailed returns whether the store has had a fatal fault. If it has not, damage has ended Raft's
 // goroutine.
-func (s *Store) Failed() bool { return s.dead.Load() }
+func (s *Store) HasFailed() bool { return s.dead.Load() }
 
-// Interrupted returns whether damage has ended a goroutine of Raft since the last call. If so,
+// TakeInterrupted returns whether damage has ended a goroutine of Raft since the last call. If so,
 // that Raft has to be stopped.
-func (s *Store) Interrupted() bool { return s.interrupted.Swap(false) }
+func (s *Store) TakeInterrupted() bool { return s.interrupted.Swap(false) }

@@ -31,8 +31,8 @@ type Damage struct {
 	Blocked bool // Raft cannot run before a repair
 }
 
-// Any returns whether anything is damaged.
-func (d *Damage) Any() bool {
+// HasAny returns whether anything is damaged.
+func (d *Damage) HasAny() bool {
 	return d.Blocked || len(d.Log) > 0 || len(d.Offsets) > 0 || len(d.Checkpoints) > 0
 }
 

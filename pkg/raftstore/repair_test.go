@@ -376,7 +376,7 @@ func TestMisnamedCheckpoints(t *testing.T) {
 	checkpoint(t, s.Snapshots(), 70, 70)
 	require.Empty(t, s.Damage().Checkpoints)
 	d := s.Damage()
-	require.False(t, d.Any())
+	require.False(t, d.HasAny())
 }
 
 // A log that lost its end, below what a checkpoint shows to be committed, and the

@@ -45,7 +45,7 @@ func TestRetentionPassesOverADamagedCheckpoint(t *testing.T) {
 // One or both copies of the checkpoint at the log's start are damaged, whichever of them Open has read. One
 // damaged copy is rewritten from the other. If both are damaged, the checkpoint is not used any more. The
 // node keeps running.
-func TestRetentionMendsTheCheckpointAtTheStart(t *testing.T) {
+func TestRetentionRepairsTheCheckpointAtTheStart(t *testing.T) {
 	name := fmt.Sprintf("data/checkpoints/%020d-%d.ckp", 5, 2)
 	for _, reopened := range []bool{false, true} {
 		for _, rotten := range [][]string{{name}, {name + ".copy"}, {name, name + ".copy"}} {

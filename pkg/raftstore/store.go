@@ -40,15 +40,15 @@ type Options struct {
 	// during Open or later, on the goroutine that found the damage. It must not block or call the
 	// store.
 	OnDamage func()
-	// Leads returns whether Raft leads now; nil: never. If a full disk refuses a new
+	// IsLeader returns whether Raft leads now; nil: never. If a full disk refuses a new
 	// configuration, a leader continues as if it were in the log (hashicorp/raft v1.8.0,
 	// appendConfigurationEntry). So the store ends the leader's goroutine before it gets the
 	// error, and calls OnRefused, which has to start Raft again.
-	Leads     func() bool
+	IsLeader  func() bool
 	OnRefused func()
 	// OnCut is called on Raft's goroutine before a leader's entries replace those above the entry
 	// below. It may be nil.
-	OnCut func(below Mark)
+	OnCut func(below EntryID)
 
 	// OnFatal is called once, with the first fatal fault, on the goroutine that had it. It must
 	// not call the store or wait for Raft.
@@ -57,7 +57,13 @@ type Options struct {
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: no metrics
 
-	Planted planted.Storage // deliberate bugs of the log, for tests only
+	Switches Switches // zero in production
+}
+
+// Switches hold everything by which a test changes a store.
+type Switches struct {
+	Planted   planted.Storage // deliberate bugs of the log
+	afterRead func()          // called when an entry has been read from disk; may be nil
 }
 
 // CorruptError reports damage to a file that no crash explains.
@@ -78,10 +84,12 @@ type Store struct {
 	checks *checkpoints
 	logger hclog.Logger
 
+	switches Switches
+
 	onDamage    func()      // nil: damage that Raft must not see is fatal
-	leads       func() bool // nil: never
+	isLeader    func() bool // nil: never
 	onRefused   func()
-	onCut       func(below Mark)
+	onCut       func(below EntryID)
 	interrupted atomic.Bool // damage has ended a goroutine of Raft
 	starting    atomic.Bool // see Starting
 
@@ -93,15 +101,14 @@ type Store struct {
 	gate   sync.RWMutex
 	closed bool
 
-	cold coldCache            // entries read from disk last
-	read func()               // called when an entry has been read from disk; only for tests, otherwise nil
-	noop atomic.Pointer[Mark] // the newest no-op that Raft has stored
-	full atomic.Uint64        // calls of Raft that failed because of a full disk
-	cut  bool                 // the end was cut and nothing was stored since; used only by Raft's main goroutine
+	cold coldCache               // entries read from disk last
+	noop atomic.Pointer[EntryID] // the newest no-op that Raft has stored
+	full atomic.Uint64           // calls of Raft that failed because of a full disk
+	cut  bool                    // the end was cut and nothing was stored since; used only by Raft's main goroutine
 }
 
-// Mark identifies an entry.
-type Mark struct{ Index, Term uint64 }
+// EntryID identifies an entry by its index and term.
+type EntryID struct{ Index, Term uint64 }
 
 var (
 	_ raft.LogStore          = (*Store)(nil)
@@ -112,8 +119,8 @@ var (
 // Open opens the store in o.Dir, or makes one. It completes an Install that a crash interrupted.
 // If files are damaged, it fails with a CorruptError of this package or of commitlog.
 func Open(o Options) (_ *Store, err error) {
-	s := &Store{fs: o.FS, logger: o.Logger, onFatal: o.OnFatal, onDamage: o.OnDamage,
-		leads: o.Leads, onRefused: o.OnRefused, onCut: o.OnCut}
+	s := &Store{fs: o.FS, switches: o.Switches, logger: o.Logger, onFatal: o.OnFatal, onDamage: o.OnDamage,
+		isLeader: o.IsLeader, onRefused: o.OnRefused, onCut: o.OnCut}
 	if s.logger == nil {
 		s.logger = hclog.NewNullLogger()
 	}
@@ -156,7 +163,7 @@ func Open(o Options) (_ *Store, err error) {
 	lo := commitlog.Options{
 		FS: o.FS, Dir: path.Join(o.Dir, logDir),
 		SegmentBytes: o.SegmentBytes, CacheBytes: o.CacheBytes,
-		AllowDamage: o.AllowDamage, OnFatal: s.failed, Logger: s.logger.Named("log"), Registerer: o.Registerer, Planted: o.Planted,
+		AllowDamage: o.AllowDamage, OnFatal: s.failed, Logger: s.logger.Named("log"), Registerer: o.Registerer, Planted: s.switches.Planted,
 	}
 	if o.OnDamage != nil {
 		lo.OnDamage = func(commitlog.Damage) { o.OnDamage() }
@@ -250,13 +257,13 @@ func removeTemps(fsys vfs.FS, dirs ...string) error {
 // Log returns the commit log, for readers and the state machine.
 func (s *Store) Log() *commitlog.Log { return s.log }
 
-// Noop returns the newest no-op that was stored since Open, or the zero Mark. A leader begins its
+// Noop returns the newest no-op that was stored since Open, or the zero EntryID. A leader begins its
 // term with a no-op.
-func (s *Store) Noop() Mark {
+func (s *Store) Noop() EntryID {
 	if m := s.noop.Load(); m != nil {
 		return *m
 	}
-	return Mark{}
+	return EntryID{}
 }
 
 // Full returns how many calls failed because the disk was full.

@@ -421,7 +421,7 @@ func TestCommittedEntriesAreNotCut(t *testing.T) {
 			var fatal error
 			s, err := raftstore.Open(raftstore.Options{
 				FS: memfs.New(), Dir: "data", SegmentBytes: 1 << 16, OnFatal: func(err error) { fatal = err },
-				Planted: planted.Storage{CutCommitted: bug},
+				Switches: raftstore.Switches{Planted: planted.Storage{CutCommitted: bug}},
 			})
 			require.NoError(t, err)
 			require.NoError(t, s.StoreLogs(entries(1, 10, 1)))

@@ -68,7 +68,7 @@ func TestLeaderDiesMidProduce(t *testing.T) {
 	var pending []*replica.Pending
 	for i := range 5 { // the window: at most five batches may be in flight
 		x, err := old.r.Submit(replica.Batch{Producer: p, Owner: 1, FirstSeq: uint64(1 + i), Count: 1,
-			Records: framed(fmt.Sprintf("record %d", 1+i))})
+			Records: replica.Framed(fmt.Sprintf("record %d", 1+i))})
 		require.NoError(t, err)
 		pending = append(pending, x)
 	}

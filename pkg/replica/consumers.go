@@ -26,7 +26,7 @@ func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machi
 		return 0, err
 	}
 	e := r.engine.Load()
-	if e == nil || e.detector.Doubted() {
+	if e == nil || e.detector.IsInDoubt() {
 		return 0, r.Refusal()
 	}
 	if err := e.room(); err != nil && r.reserve.IsSpent() {
@@ -70,7 +70,7 @@ func (r dispatchRaft) Refusal() error {
 	switch e := r.engine.Load(); {
 	case e == nil:
 		return &NotLeaderError{}
-	case e.leads(e.raft.CurrentTerm()):
+	case e.isLeaderIn(e.raft.CurrentTerm()):
 		return ErrDraining
 	default:
 		return e.notLeader()

@@ -92,7 +92,7 @@ func entries(from, to, term uint64, msg string) (out []*raft.Log) {
 
 // data is the payload of an entry with one anonymous record, built by hand.
 func data(msg string) []byte {
-	records := framed(msg)
+	records := replica.Framed(msg)
 	b := append([]byte{1, 1}, make([]byte, 36)...)
 	b = append(b, 1, 0, 0, 0, 0)
 	b = append(b, make([]byte, 8)...)

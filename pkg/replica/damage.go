@@ -88,8 +88,8 @@ var _ repair.Node = (*damagedNode)(nil)
 // Guard implements repair.Node.
 func (n *damagedNode) Guard(f func() error) error { return n.guard(f) }
 
-// RaftRuns implements repair.Node.
-func (n *damagedNode) RaftRuns() bool { return n.engine.Load() != nil }
+// IsRaftRunning implements repair.Node.
+func (n *damagedNode) IsRaftRunning() bool { return n.engine.Load() != nil }
 
 // Committed implements repair.Node.
 func (n *damagedNode) Committed() uint64 { return n.committed() }
@@ -126,7 +126,7 @@ func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interru
 	}
 	applied := e.fsm.applied.Load()
 	n.interrupted = n.interrupted || interrupted
-	isUnread := func(l commitlog.Damage) bool { return l.Last > applied && !e.appliedTo(l.Last) }
+	isUnread := func(l commitlog.Damage) bool { return l.Last > applied && !e.hasAppliedTo(l.Last) }
 	if !d.Blocked && !n.interrupted && !slices.ContainsFunc(d.Log, isUnread) {
 		return true
 	}

@@ -36,7 +36,7 @@ func (e *engine) announceState(ctx context.Context) {
 		return
 	}
 	at, due := e.fsm.announcement()
-	if !due && !e.detector.Doubted() {
+	if !due && !e.detector.IsInDoubt() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
@@ -49,7 +49,7 @@ func (e *engine) announceState(ctx context.Context) {
 
 // diverged stops this node permanently. If it leads, it first hands leadership to successor, unless that is "".
 func (r *Replica) diverged(ctx context.Context, err *datadir.DivergenceError, successor string) {
-	if err := err.Mark(r.cfg.FS, r.cfg.Dir); err != nil {
+	if err := err.Save(r.cfg.FS, r.cfg.Dir); err != nil {
 		r.logger.Error("this node diverged, which could not be noted: do not start it again with this data", "err", err)
 	}
 	if successor != "" && r.View().IsLeader {
@@ -87,7 +87,7 @@ func (r *Replica) CompareHash(name string, index, digest uint64) (known bool, ow
 	if applied < index {
 		return false, 0, &BehindError{Next: r.nextPosition()}
 	}
-	if !machine.Comparable(digest) {
+	if !machine.IsComparable(digest) {
 		return false, own, nil // fingerprints of different versions cannot be compared
 	}
 	peers := e.peers()

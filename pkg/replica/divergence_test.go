@@ -41,7 +41,7 @@ func diverging(t *testing.T, conf func(*replica.Config), f func(*sim)) {
 
 // key puts a record with a request key.
 func (s *sim) key(k byte) {
-	x, err := s.leader().r.Submit(replica.Batch{Count: 1, Key: [16]byte{k}, Records: framed("keyed")})
+	x, err := s.leader().r.Submit(replica.Batch{Count: 1, Key: [16]byte{k}, Records: replica.Framed("keyed")})
 	require.NoError(s.t, err)
 	_, err = x.Result()
 	require.NoError(s.t, err)
@@ -195,7 +195,7 @@ func TestThreeThatDifferAllStop(t *testing.T) {
 func (s *sim) offer(d time.Duration) (taken, refused int) {
 	for until := time.Now().Add(d); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
 		for _, n := range s.ordered() {
-			x, err := n.r.Submit(replica.Batch{Count: 1, Records: framed("offered")})
+			x, err := n.r.Submit(replica.Batch{Count: 1, Records: replica.Framed("offered")})
 			if err == nil {
 				var res replica.Result
 				if res, err = x.Wait(s.t.Context()); err == nil {
@@ -228,8 +228,8 @@ func TestAPartitionDelaysTheVerdict(t *testing.T) {
 		wrong.r.Flip("sequence")
 		s.offer(11 * unit)
 		require.Equal(s.t, l, s.leader())
-		require.True(s.t, l.r.Doubted())
-		require.True(s.t, wrong.r.Doubted())
+		require.True(s.t, l.r.IsInDoubt())
+		require.True(s.t, wrong.r.IsInDoubt())
 		taken, refused := s.offer(30 * unit)
 		require.Zero(s.t, taken)
 		require.Positive(s.t, refused)
@@ -240,7 +240,7 @@ func TestAPartitionDelaysTheVerdict(t *testing.T) {
 		s.heal()
 		s.offer(10 * unit)
 		s.requireDiverged(wrong, 2)
-		require.False(s.t, s.leader().r.Doubted())
+		require.False(s.t, s.leader().r.IsInDoubt())
 		s.work(5 * unit)
 		for _, n := range s.ordered() {
 			n.await("ready again", func(v replica.View) bool { return v.Ready })
@@ -279,7 +279,7 @@ func TestANodeRestoredPastAnAnnouncementSkipsIt(t *testing.T) {
 		agree, differ, _ = n.r.Compared()
 		require.Positive(s.t, agree)
 		require.Zero(s.t, differ)
-		require.False(s.t, n.r.Doubted())
+		require.False(s.t, n.r.IsInDoubt())
 		s.check()
 	})
 }
@@ -321,21 +321,21 @@ func TestCompareHash(t *testing.T) {
 			}
 		}
 		require.NotZero(s.t, at)
-		require.False(s.t, l.r.Doubted(), "a stranger to the configuration")
+		require.False(s.t, l.r.IsInDoubt(), "a stranger to the configuration")
 		known, same, err := l.r.CompareHash(identity.NameOf(other.id), at, digest)
 		require.NoError(s.t, err)
 		require.True(s.t, known)
 		require.Equal(s.t, digest, same)
-		require.False(s.t, l.r.Doubted())
+		require.False(s.t, l.r.IsInDoubt())
 
 		known, _, err = l.r.CompareHash(identity.NameOf(other.id), at, digest+1)
 		require.NoError(s.t, err)
 		require.False(s.t, known, "a fingerprint of another version")
-		require.False(s.t, l.r.Doubted())
+		require.False(s.t, l.r.IsInDoubt())
 		_, _, err = l.r.CompareHash(identity.NameOf(other.id), at, digest+1<<20)
 		require.NoError(s.t, err)
 		s.work(5 * unit)
-		require.False(s.t, l.r.Doubted(), "the third agrees")
+		require.False(s.t, l.r.IsInDoubt(), "the third agrees")
 		require.Len(s.t, s.ordered(), 3)
 	})
 }
@@ -374,9 +374,9 @@ func TestADoubtThatNobodyRemembersEnds(t *testing.T) {
 		require.NoError(t, err)
 		require.True(t, known)
 		require.NotEqual(t, uint64(1<<20|1), own)
-		require.True(t, l.r.Doubted())
+		require.True(t, l.r.IsInDoubt())
 		time.Sleep(2*replica.DefaultAnnounce + 5*time.Second)
-		require.False(t, l.r.Doubted())
+		require.False(t, l.r.IsInDoubt())
 		require.True(t, l.r.View().Ready)
 		s.work(time.Second)
 	})
@@ -396,12 +396,12 @@ func TestADoubtEndsWithItsCause(t *testing.T) {
 		s.work(5 * unit)
 		wrong.r.Flip("owner")
 		s.offer(11 * unit)
-		require.True(s.t, l.r.Doubted())
-		require.True(s.t, wrong.r.Doubted())
+		require.True(s.t, l.r.IsInDoubt())
+		require.True(s.t, wrong.r.IsInDoubt())
 		wrong.r.Flip("owner")
 		for _, n := range []*node{l, wrong} {
 			n.await("ready again", func(v replica.View) bool { return v.Ready })
-			require.False(s.t, n.r.Doubted(), n.id)
+			require.False(s.t, n.r.IsInDoubt(), n.id)
 		}
 		require.Equal(s.t, l, s.leader())
 		s.heal()
@@ -421,7 +421,7 @@ func TestADoubtEndsOnAnIdleLog(t *testing.T) {
 		n.r.Doubt()
 		n.await("in doubt", func(v replica.View) bool { return !v.Ready })
 		n.await("ready again", func(v replica.View) bool { return v.Ready })
-		require.False(s.t, n.r.Doubted())
+		require.False(s.t, n.r.IsInDoubt())
 		time.Sleep(40 * unit)
 		require.LessOrEqual(s.t, n.r.Log().Last(), last+4, "and then the log is idle again")
 	})

@@ -91,7 +91,7 @@ func (r *Replica) startEngine() (err error) {
 			}
 			r.topics.Load(e.fsm.m)
 		}
-		r.store.Interrupted() // clears the flag of the previous Raft, which has ended
+		r.store.TakeInterrupted() // clears the flag of the previous Raft, which has ended
 		e.raft, err = r.newRaft(conf, e, snaps)
 		return err
 	})
@@ -130,7 +130,7 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 	opt := raftnet.Options{
 		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Rules: r.rules.net,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
-		Restored: snaps.Flip, Heard: e.heard, Replicates: e.replicates, Install: e.install, Answers: e.reads.answers,
+		Restored: snaps.Flip, Heard: e.heard, Replicates: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
 		Low: r.reserve.IsLow, Full: r.store.Full, Answered: e.voters.heard, Remarks: e.remarks,
 	}
 	if r.rules.reserve {
@@ -238,8 +238,8 @@ func (e *engine) notLeader() error {
 	}
 }
 
-// replicates reports whether this node leads in that term and has that peer.
-func (e *engine) replicates(id string, term uint64) bool {
+// isReplicatingTo reports whether this node leads in that term and has that peer.
+func (e *engine) isReplicatingTo(id string, term uint64) bool {
 	if e.r.engine.Load() != e || e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
 		return false // e.raft is not set before engine is
 	}

@@ -189,10 +189,10 @@ func (r *Replica) Compared() (agree, differ, unknown int) {
 	return value(r.metrics.compared.Agree), value(r.metrics.compared.Differ), value(r.metrics.compared.Unknown)
 }
 
-// Doubted reports whether the node's state is in doubt.
-func (r *Replica) Doubted() bool {
+// IsInDoubt reports whether the node's state is in doubt.
+func (r *Replica) IsInDoubt() bool {
 	e := r.engine.Load()
-	return e != nil && e.detector.Doubted()
+	return e != nil && e.detector.IsInDoubt()
 }
 
 // Doubt begins a doubt about an entry that no node remembers.

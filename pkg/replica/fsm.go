@@ -145,7 +145,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 func (f *fsm) announcement() (newest divergence.Note, due bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.notes.Newest(), f.notes.Due()
+	return f.notes.Newest(), f.notes.IsDue()
 }
 
 // want makes an announcement due, and also the following one, which compares the states at it.

@@ -34,7 +34,7 @@ func TestNothingIsAppliedAgain(t *testing.T) {
 			f.m.Plant(planted.Machine{ApplyAgain: off})
 			var logs []*raft.Log
 			for i := range uint64(6) {
-				records := simFramed(fmt.Sprint(i))
+				records := Framed(fmt.Sprint(i))
 				e := append(entry.AppendHeader(entry.BeginData(nil, 1), &entry.Batch{Count: 1}, len(records)), records...)
 				logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Type: raft.LogCommand, Data: e})
 				require.NoError(t, log.Append([]commitlog.Entry{{Index: i + 1, Term: 1, Data: e}}))

@@ -298,20 +298,11 @@ func (n *node) visible(off uint64) {
 	require.NoError(n.c.t, n.r.Log().Wait(ctx, off-1), "%s shows %d of %d", n.id, n.r.Log().Visible(), off)
 }
 
-// framed frames messages as producers do.
-func framed(msgs ...string) []byte {
-	var b []byte
-	for _, m := range msgs {
-		b = append(binary.AppendUvarint(b, uint64(len(m))), m...)
-	}
-	return b
-}
-
 // produce appends messages through the current leader. It retries with the same sequence until the outcome is
 // known.
 func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result {
 	c.t.Helper()
-	b := replica.Batch{Producer: p, Owner: 1, FirstSeq: seq, Count: uint32(len(msgs)), Records: framed(msgs...), Timestamp: 1}
+	b := replica.Batch{Producer: p, Owner: 1, FirstSeq: seq, Count: uint32(len(msgs)), Records: replica.Framed(msgs...), Timestamp: 1}
 	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
 	defer cancel()
 	for {

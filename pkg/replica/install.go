@@ -94,7 +94,7 @@ func (r *Replica) reinstall(in raftstore.Installed) error {
 			&commitlog.CommittedError{From: in.Index, Committed: committed})
 	default:
 		switch err := r.guard(func() error {
-			r.replaces(raftstore.Mark{Index: in.Index, Term: in.Term})
+			r.replaces(raftstore.EntryID{Index: in.Index, Term: in.Term})
 			return r.store.Install(in)
 		}); {
 		case raftstore.IsFull(err):

@@ -12,7 +12,7 @@ import (
 )
 
 // learn asks the other voters, once per process, how far this node had acknowledged. Then it watches for
-// marks that no voter can reach. If every machine of a cluster was restored, the entries at some marks are
+// frontiers that no voter can reach. If every machine of a cluster was restored, the entries at some frontiers are
 // on no disk, and no node would ever be elected.
 func (e *engine) learn() {
 	r := e.r
@@ -37,9 +37,9 @@ func (e *engine) learn() {
 			return
 		}
 		if e.isLeaderless() {
-			marks := r.votes.Marks.All() // read before asking: a later answer then covers these marks, unless their entries are lost
+			frontiers := r.votes.Frontiers.All() // read before asking: a later answer then covers these frontiers, unless their entries are lost
 			if said, everyone := e.askVoters(); everyone && e.isLeaderless() {
-				r.votes.GiveUp(marks, said)
+				r.votes.GiveUp(frontiers, said)
 			}
 		}
 	}
@@ -99,26 +99,26 @@ func votersOf(peers []Peer) (ids []string) {
 	return ids
 }
 
-// newest returns the newest entry of this node's log, the zero Mark if the log is
+// newest returns the newest entry of this node's log, the zero EntryID if the log is
 // empty or that entry cannot be read.
-func (r *Replica) newest() raftstore.Mark {
+func (r *Replica) newest() raftstore.EntryID {
 	log := r.store.Log()
 	for {
 		last := log.Last()
 		if start := log.Start(); last <= start.Index {
-			return raftstore.Mark{Index: start.Index, Term: start.Term}
+			return raftstore.EntryID{Index: start.Index, Term: start.Term}
 		}
 		e, err := log.Entry(last)
 		if err == nil {
-			return raftstore.Mark{Index: e.Index, Term: e.Term}
+			return raftstore.EntryID{Index: e.Index, Term: e.Term}
 		}
 		if log.Last() == last {
-			return raftstore.Mark{}
+			return raftstore.EntryID{}
 		}
 	}
 }
 
 // replaces notes that a leader's entries replace this node's entries after below.
-func (r *Replica) replaces(below raftstore.Mark) {
-	r.votes.Marks.Replaced(r.newest(), r.store.Term(), below)
+func (r *Replica) replaces(below raftstore.EntryID) {
+	r.votes.Frontiers.Replaced(r.newest(), r.store.Term(), below)
 }

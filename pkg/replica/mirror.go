@@ -74,7 +74,7 @@ func (r *Replica) writer() (*engine, error) {
 	if e == nil {
 		return nil, &NotLeaderError{}
 	}
-	if r.draining.Load() || r.transfers.Load() > 0 || e.detector.Doubted() {
+	if r.draining.Load() || r.transfers.Load() > 0 || e.detector.IsInDoubt() {
 		return nil, ErrDraining
 	}
 	return e, nil

@@ -55,7 +55,7 @@ func TestANodeFromBeforeAPromotion(t *testing.T) {
 		old.start()
 		late.start()
 		young.start()
-		require.True(t, c.leads(time.Minute))
+		require.True(t, c.hasLeaderWithin(time.Minute))
 		for _, n := range c.up() {
 			n.visible(40)
 		}

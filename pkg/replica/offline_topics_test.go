@@ -68,7 +68,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 			log = append(log, savedRecord{topic, next[topic], now, v})
 			next[topic]++
 		}
-		return record.Part{Topic: topic, Count: 2, Records: framed(values...)}
+		return record.Part{Topic: topic, Count: 2, Records: replica.Framed(values...)}
 	}
 	submit := func(b replica.Batch) {
 		b.Count, b.Timestamp = uint32(2*max(1, len(b.Parts))), now
@@ -86,7 +86,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 		require.NoError(t, n.r.CreateTopic(t.Context(), name, age, 0))
 	}
 	submit(replica.Batch{Parts: []record.Part{part("early"), part("gone")}})
-	conflict := record.Part{Topic: "orders", Count: 2, Records: framed("no", "no"), Conditional: true, Expected: 999}
+	conflict := record.Part{Topic: "orders", Count: 2, Records: replica.Framed("no", "no"), Conditional: true, Expected: 999}
 	for i := range 20 {
 		submit(replica.Batch{Parts: []record.Part{part("aged"), conflict, part("orders"), {Count: 2, Refused: true}, part("back")}})
 		submit(replica.Batch{Records: part("default").Records})

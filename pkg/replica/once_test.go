@@ -23,7 +23,7 @@ func (n *node) decided(b replica.Batch) (replica.Result, error) {
 }
 
 func sequenced(p byte, epoch uint32, seq uint64, msgs ...string) replica.Batch {
-	return replica.Batch{Producer: [16]byte{p}, Owner: 1, Epoch: epoch, FirstSeq: seq, Count: uint32(len(msgs)), Records: framed(msgs...), Timestamp: 1}
+	return replica.Batch{Producer: [16]byte{p}, Owner: 1, Epoch: epoch, FirstSeq: seq, Count: uint32(len(msgs)), Records: replica.Framed(msgs...), Timestamp: 1}
 }
 
 // I4: a window of five batches is sent again while the first copies are still passing through Raft. It is

@@ -34,7 +34,7 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if err := e.room(); err != nil && (b.Marks == nil || r.reserve.IsSpent()) {
 		return nil, err
 	}
-	if e.detector.Doubted() {
+	if e.detector.IsInDoubt() {
 		return nil, ErrDraining // this node's state may be the wrong one
 	}
 	if (b.Parts != nil || b.Marks != nil) && !r.topics.IsEnabled() {

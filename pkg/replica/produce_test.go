@@ -17,7 +17,7 @@ import (
 )
 
 func one(msg string) replica.Batch {
-	return replica.Batch{Count: 1, Records: framed(msg), Timestamp: 1}
+	return replica.Batch{Count: 1, Records: replica.Framed(msg), Timestamp: 1}
 }
 
 func TestSubmitRefusals(t *testing.T) {
@@ -27,10 +27,10 @@ func TestSubmitRefusals(t *testing.T) {
 	var invalid *record.InvalidError
 	for name, b := range map[string]replica.Batch{
 		"no records":        {},
-		"cut short":         {Count: 2, Records: framed("a")},
-		"too large":         {Count: 1, Records: framed(string(make([]byte, entry.MaxBatchBytes)))},
-		"keyed pair":        {Count: 2, Key: [16]byte{1}, Records: framed("a", "b")},
-		"sequence overflow": {Count: 1, FirstSeq: ^uint64(0), Records: framed("a")},
+		"cut short":         {Count: 2, Records: replica.Framed("a")},
+		"too large":         {Count: 1, Records: replica.Framed(string(make([]byte, entry.MaxBatchBytes)))},
+		"keyed pair":        {Count: 2, Key: [16]byte{1}, Records: replica.Framed("a", "b")},
+		"sequence overflow": {Count: 1, FirstSeq: ^uint64(0), Records: replica.Framed("a")},
 	} {
 		_, err := l.r.Submit(b)
 		require.ErrorAs(t, err, &invalid, name)

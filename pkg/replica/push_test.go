@@ -186,7 +186,7 @@ func TestWhatTheLeaderDidNotStoreBindsNobody(t *testing.T) {
 		l.fs, f.fs = died, before
 		l.start()
 		f.start()
-		require.True(t, s.leads(10*time.Minute))
+		require.True(t, s.hasLeaderWithin(10*time.Minute))
 		s.close()
 	})
 }

@@ -20,7 +20,7 @@ import (
 // ends. The error is a *NotLeaderError if this node does not lead, or stops leading.
 //
 // The leader reads its commit index, and then confirms with a majority, itself included, that it still
-// leads. Only successful AppendEntries of its term that *started after* the read count: the answer to an
+// isLeaderIn. Only successful AppendEntries of its term that *started after* the read count: the answer to an
 // older one may have been in transit while the others elected a new leader. raft.VerifyLeader counts older
 // ones too, so it serves only to make Raft send heartbeats at once.
 func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err error) {
@@ -31,7 +31,7 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 	if e.raft.State() != raft.Leader {
 		return 0, e.notLeader()
 	}
-	if e.detector.Doubted() {
+	if e.detector.IsInDoubt() {
 		return 0, ErrDraining // this node's state may be the wrong one
 	}
 	index, err := e.reads.rounds.Do(ctx)
@@ -66,7 +66,7 @@ func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err er
 	for {
 		changed := e.r.Changes()
 		switch {
-		case !e.leads(term):
+		case !e.isLeaderIn(term):
 			// The majority includes this node, so it must still lead.
 			return 0, e.notLeader()
 		case e.hasMajority(e.reads.answers.Of()):
@@ -85,8 +85,8 @@ func (e *engine) readRound(ctx context.Context, calls int) (index uint64, err er
 	}
 }
 
-// leads reports whether this node leads in that term.
-func (e *engine) leads(term uint64) bool {
+// isLeaderIn reports whether this node leads in that term.
+func (e *engine) isLeaderIn(term uint64) bool {
 	return e.raft.CurrentTerm() == term && e.raft.State() == raft.Leader && e.raft.CurrentTerm() == term
 }
 
@@ -97,9 +97,9 @@ func (e *engine) ledTerm(ctx context.Context) (uint64, error) {
 		changed := e.r.Changes()
 		term := e.raft.CurrentTerm()
 		switch {
-		case !e.leads(term) && term == e.raft.CurrentTerm():
+		case !e.isLeaderIn(term) && term == e.raft.CurrentTerm():
 			return 0, e.notLeader()
-		case e.leads(term) && e.lead.Load() == term:
+		case e.isLeaderIn(term) && e.lead.Load() == term:
 			return term, nil
 		}
 		select {
@@ -129,9 +129,9 @@ func (e *engine) hasMajority(answered map[string]bool) bool {
 
 // awaitApplied waits until the state machine has applied everything up to index.
 func (e *engine) awaitApplied(ctx context.Context, index uint64) error {
-	for !e.appliedTo(index) {
+	for !e.hasAppliedTo(index) {
 		moved := e.reads.moved()
-		if e.appliedTo(index) {
+		if e.hasAppliedTo(index) {
 			return nil
 		}
 		select {

@@ -130,7 +130,7 @@ func (e *engine) isReady(leads bool) bool {
 	if e.ready.Load() {
 		return true
 	}
-	if !leads && !e.reachedGoal() {
+	if !leads && !e.hasReachedGoal() {
 		return false
 	}
 	e.fsm.mu.Lock() // ApplyBatch does this check for later entries
@@ -146,10 +146,10 @@ func (e *engine) isReady(leads bool) bool {
 	return true
 }
 
-// reachedGoal reports whether a follower has applied its goal.
-func (e *engine) reachedGoal() bool {
+// hasReachedGoal reports whether a follower has applied its goal.
+func (e *engine) hasReachedGoal() bool {
 	committed := e.r.goal.committed.Load()
-	if committed == 0 || e.raft.CommitIndex() < committed || !e.appliedTo(committed) {
+	if committed == 0 || e.raft.CommitIndex() < committed || !e.hasAppliedTo(committed) {
 		return false
 	}
 	if e.r.cfg.ReadIndex == nil || e.r.probe.planted().readyEarly {
@@ -159,9 +159,9 @@ func (e *engine) reachedGoal() bool {
 	return position != nil && e.r.nextPosition() >= *position
 }
 
-// appliedTo reports whether the state machine has applied everything up to index, which is committed.
+// hasAppliedTo reports whether the state machine has applied everything up to index, which is committed.
 // Raft's own entries, such as no-ops, count as applied.
-func (e *engine) appliedTo(index uint64) bool {
+func (e *engine) hasAppliedTo(index uint64) bool {
 	log := e.r.store.Log()
 	for i := index; i > e.fsm.applied.Load() && i > log.Start().Index; i-- {
 		entry, err := log.Entry(i)

@@ -37,8 +37,8 @@ func (n *node) raw() (all []commitlog.Entry) {
 	return all
 }
 
-// healed waits until nothing is damaged on n, and it follows or leads.
-func (n *node) healed() {
+// awaitRepair waits until nothing is damaged on n, and it follows or leads.
+func (n *node) awaitRepair() {
 	n.c.t.Helper()
 	var s replica.Stats
 	for end := time.Now().Add(2 * testPatience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
@@ -81,14 +81,14 @@ func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 					}
 					n.start()
 					n.provoke()
-					n.healed()
+					n.awaitRepair()
 					for range 20 {
 						s.put([16]byte{1})
 					}
 					s.check()
 					want := s.leader().raw()
 					for _, x := range s.ordered() {
-						x.healed()
+						x.awaitRepair()
 						require.Equal(t, want, x.raw(), x.id)
 					}
 					c.close()

@@ -71,7 +71,7 @@ func (s *ruiner) windowed(id byte, batches int, rng *rand.Rand) {
 			for i := range uint64(count) {
 				msgs = append(msgs, name(seq+i))
 			}
-			b := replica.Batch{Producer: p, Owner: 7, FirstSeq: seq, Count: count, Records: framed(msgs...), Timestamp: time.Now().UnixNano()}
+			b := replica.Batch{Producer: p, Owner: 7, FirstSeq: seq, Count: count, Records: replica.Framed(msgs...), Timestamp: time.Now().UnixNano()}
 			open = append(open, b)
 			seq += uint64(count)
 			made++
@@ -151,7 +151,7 @@ func (s *ruiner) round(t *testing.T) {
 		n.start()
 	}
 	n.provoke()
-	n.healed()
+	n.awaitRepair()
 }
 
 // reader reads random records and compares them with the acknowledged ones. A node may refuse or be away, but
@@ -227,7 +227,7 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 		c.produce([16]byte{42}, 0, "the end")
 		for _, n := range c.up() {
 			n.provoke() // entries that were last read from memory may be damaged on disk
-			n.healed()
+			n.awaitRepair()
 		}
 		want := c.leader().raw()
 		for _, n := range c.up() {

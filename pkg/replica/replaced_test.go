@@ -21,8 +21,8 @@ func (c *cluster) others(n *node) (rest []*node) {
 	return rest
 }
 
-// leads reports whether one of the running nodes leads before d is over.
-func (c *cluster) leads(d time.Duration) bool {
+// hasLeaderWithin reports whether one of the running nodes leads before d is over.
+func (c *cluster) hasLeaderWithin(d time.Duration) bool {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		for _, n := range c.up() {
 			if n.r.View().IsLeader {
@@ -49,7 +49,7 @@ func TestAnOldTailIsReplaced(t *testing.T) {
 		rest := c.others(old)
 		c.partition(old)
 		common := old.r.Log().Last()
-		_, err := old.r.Submit(replica.Batch{Producer: [16]byte{9}, Owner: 1, Count: 1, Records: framed("never committed"), Timestamp: 1})
+		_, err := old.r.Submit(replica.Batch{Producer: [16]byte{9}, Owner: 1, Count: 1, Records: replica.Framed("never committed"), Timestamp: 1})
 		require.NoError(t, err)
 		c.eventually(func() bool { return old.r.Log().Last() > common }, "it is stored")
 		before := old.fs.Kill()
@@ -120,9 +120,9 @@ func (c *cluster) goesBackAndGetsSome(net *paths, old *node, before *memfs.FS, w
 	c.eventually(enough, "the leader's entries take the place of old ones")
 	_ = whole.stop()
 	late.start()
-	require.False(c.t, c.leads(time.Minute), "a node leads without acknowledged records")
+	require.False(c.t, c.hasLeaderWithin(time.Minute), "a node leads without acknowledged records")
 	net.lose(whole, old, nil)
 	whole.start()
-	require.True(c.t, c.leads(time.Minute), "with the whole one there is a leader")
+	require.True(c.t, c.hasLeaderWithin(time.Minute), "with the whole one there is a leader")
 	c.close()
 }

@@ -127,7 +127,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 		r.store, err = raftstore.Open(raftstore.Options{
 			FS: cfg.FS, Dir: cfg.Dir, SegmentBytes: cfg.SegmentBytes, CacheBytes: cfg.CacheBytes,
 			AllowDamage: cfg.Source != nil, OnDamage: r.damageFound,
-			Leads: r.leads, OnRefused: func() { wait.Wake(r.again) }, OnCut: r.replaces,
+			IsLeader: r.isRaftLeader, OnRefused: func() { wait.Wake(r.again) }, OnCut: r.replaces,
 			OnFatal: r.fail, Logger: r.logger.Named("store"), Registerer: cfg.Registerer,
 		})
 		return err
@@ -204,9 +204,9 @@ func (r *Replica) bound() string {
 func (r *Replica) fail(err error) {
 	if r.fatalOnce.CompareAndSwap(false, true) {
 		if lost := lostRecords(r.cfg.ID, err); lost != nil {
-			// Mark the directory: after a restart, the node would serve these records until it hears the
+			// Save the error: after a restart, the node would serve these records until it hears the
 			// leader.
-			err = errors.Join(lost, lost.Mark(r.cfg.FS, r.cfg.Dir))
+			err = errors.Join(lost, lost.Save(r.cfg.FS, r.cfg.Dir))
 		}
 		r.fatalErr = err
 		close(r.fatal)
@@ -249,7 +249,7 @@ func (r *Replica) guard(f func() error) error {
 		}
 	case <-r.hung:
 	}
-	if r.store != nil && !r.store.Failed() {
+	if r.store != nil && !r.store.HasFailed() {
 		return errInterrupted
 	}
 	<-r.fatal
@@ -273,7 +273,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	var watches sync.WaitGroup
 	watches.Go(func() { r.reserve.Run(stop) })
 	watches.Go(func() { r.watchDisk(stop) })
-	watches.Go(func() { r.votes.Marks.Keep(stop) })
+	watches.Go(func() { r.votes.Frontiers.Keep(stop) })
 	var err error
 	if r.cluster != "" {
 		err = r.begin()
@@ -327,8 +327,8 @@ func (r *Replica) serve(ctx context.Context) error {
 	}
 }
 
-// leads reports whether this node's Raft leads. On Raft's main goroutine, the answer cannot go stale.
-func (r *Replica) leads() bool {
+// isRaftLeader reports whether this node's Raft leads. On Raft's main goroutine, the answer cannot go stale.
+func (r *Replica) isRaftLeader() bool {
 	e := r.engine.Load()
 	return e != nil && e.raft.State() == raft.Leader && r.rules.forget
 }

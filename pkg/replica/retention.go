@@ -137,7 +137,7 @@ func (e *engine) retain() {
 		}
 		now := r.cfg.Clock()
 		floors := r.topics.Floors()
-		clock := p.Age <= 0 && len(floors) == 1 || !r.rules.clocks || r.clocks.Agree(r.cfg.ID, votersOf(v.Peers), now)
+		clock := p.Age <= 0 && len(floors) == 1 || !r.rules.clocks || r.clocks.IsInAgreement(r.cfg.ID, votersOf(v.Peers), now)
 		switch {
 		case clock:
 			if paused {

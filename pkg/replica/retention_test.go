@@ -435,7 +435,7 @@ func testSkewedLeader(t *testing.T, off ...replica.Switch) (lowest uint64) {
 // putAs is like put, but takes the timestamp from n's clock.
 func (s *retaining) putAs(n *node, p [16]byte) {
 	pending, err := n.r.Submit(replica.Batch{Producer: p, Owner: 1, FirstSeq: s.seq[p], Count: 1,
-		Records: framed("stamped"), Timestamp: s.clock(n.id).UnixNano()})
+		Records: replica.Framed("stamped"), Timestamp: s.clock(n.id).UnixNano()})
 	require.NoError(s.t, err)
 	res, err := pending.Result()
 	require.NoError(s.t, err)

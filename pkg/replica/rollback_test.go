@@ -135,14 +135,14 @@ func TestAWholeClusterFromThePast(t *testing.T) {
 		}
 		for i := 3; i < 6; i++ {
 			c.produce(p, uint64(i*10), numbered(i*10, i*10+10)...)
-			time.Sleep(time.Second) // every disk gets the marks of all nodes
+			time.Sleep(time.Second) // every disk gets the frontiers of all nodes
 		}
-		marks := c.node(nodeID(1)).fs
+		frontiers := c.node(nodeID(1)).fs
 		for i, fs := range before {
 			n := c.node(nodeID(i + 1))
 			_ = n.stop()
 			if i == 0 { // a newer file, as a careless copy may include
-				b, err := vfs.ReadFile(marks, "data/acknowledged")
+				b, err := vfs.ReadFile(frontiers, "data/acknowledged")
 				require.NoError(t, err)
 				require.NoError(t, vfs.WriteFileAtomic(fs, "data/acknowledged", b))
 			}
@@ -198,8 +198,8 @@ func TestANodeKeepsWhatTheClusterLost(t *testing.T) {
 	})
 }
 
-// Nodes of a version without marks can elect leaders together with nodes that have marks.
-func TestMarksBesideAnOlderVersion(t *testing.T) {
+// Nodes of a version without frontiers can elect leaders together with nodes that have frontiers.
+func TestFrontiersBesideAnOlderVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		p := [16]byte{1}
@@ -219,8 +219,8 @@ func TestMarksBesideAnOlderVersion(t *testing.T) {
 	})
 }
 
-// The file of marks is only a safeguard: the node starts even if the file is damaged or missing.
-func TestADamagedFileOfMarks(t *testing.T) {
+// The file of frontiers is only a safeguard: the node starts even if the file is damaged or missing.
+func TestADamagedFileOfFrontiers(t *testing.T) {
 	for name, damage := range map[string]func(fsys *memfs.FS, file string) error{
 		"gone":  func(fsys *memfs.FS, file string) error { return fsys.Remove(file) },
 		"cut":   func(fsys *memfs.FS, file string) error { return truncate(fsys, file, 100) },

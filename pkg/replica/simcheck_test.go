@@ -187,7 +187,7 @@ func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub
 			}
 			pub = pub[1:]
 			for _, msg := range texts(p.Records) {
-				if group.Keyed() && o.first[msg] < uint64(o.model.topic(p.Topic).records[0].position) {
+				if group.HasKey() && o.first[msg] < uint64(o.model.topic(p.Topic).records[0].position) {
 					delete(o.first, msg) // a request key does not count for a later topic of the same name
 				}
 				if p.Done != nil && p.Done.Action == record.GiveUp {
@@ -207,7 +207,7 @@ func (o *oracle) records(id string, l *raft.Log, outcomes []machine.Outcome, pub
 func (o *oracle) born(id string, h *entry.Batch, index uint64, msg string) {
 	if off, ok := o.first[msg]; ok {
 		since := o.births[off]
-		forgotten := o.model.gone[h.Producer] > since || h.Keyed() && o.model.lost[h.Key] > since
+		forgotten := o.model.gone[h.Producer] > since || h.HasKey() && o.model.lost[h.Key] > since
 		if !forgotten && o.unknown[msg] == 0 {
 			o.violated("once", "%s appends %.20q at offset %d, entry %d, it is at %d already, entry %d; producer %x forgotten at %d, key %x at %d", id, msg, len(o.content), index, off, since,
 				h.Producer[8:], o.model.gone[h.Producer], h.Key, o.model.lost[h.Key])
@@ -264,8 +264,8 @@ func (o *oracle) unsure(msg string) {
 	o.unknown[msg]++
 }
 
-// evicted reports whether the model has forgotten a producer.
-func (o *oracle) evicted(id [16]byte) bool {
+// hasEvicted reports whether the model has forgotten a producer.
+func (o *oracle) hasEvicted(id [16]byte) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.model.gone[id] > 0

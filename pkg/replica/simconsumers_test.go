@@ -186,8 +186,8 @@ func (c *simClient) handle(done record.Mark) bool {
 func (c *simClient) output(ctx context.Context, n *simNode, done record.Mark) {
 	text := fmt.Sprintf("output %x/%d", done.Epoch, done.Offset)
 	b := Batch{Count: 2, Timestamp: time.Now().UnixNano(), Parts: []record.Part{
-		{Topic: record.DefaultTopic, Count: 1, Records: simFramed(text), Done: &done},
-		{Topic: simName(c.rng), Count: 1, Records: simFramed(text + "'"), Joined: true},
+		{Topic: record.DefaultTopic, Count: 1, Records: Framed(text), Done: &done},
+		{Topic: simName(c.rng), Count: 1, Records: Framed(text + "'"), Joined: true},
 	}}
 	p, err := n.r.Submit(b)
 	if err != nil {
@@ -288,7 +288,7 @@ func (c *simClient) finish(ctx context.Context, n *simNode, receipt record.Mark)
 
 // drain checks that a cluster without trouble delivers every record of simJobs that is still unfinished.
 func (w *world) drain() {
-	for late := time.Now().Add(2 * time.Minute); !w.o.failed(); time.Sleep(10 * time.Millisecond) {
+	for late := time.Now().Add(2 * time.Minute); !w.o.hasFailed(); time.Sleep(10 * time.Millisecond) {
 		in, found := w.o.unfinished()
 		switch c := (&simClient{world: w, rng: w.rng, id: "the last client", isCalm: true}); {
 		case !found:

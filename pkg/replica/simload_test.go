@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// simFramed frames messages as producers do.
-func simFramed(msgs ...string) []byte {
+// Framed frames messages as producers do.
+func Framed(msgs ...string) []byte {
 	var b []byte
 	for _, m := range msgs {
 		b = append(binary.AppendUvarint(b, uint64(len(m))), m...)
@@ -112,7 +112,7 @@ func (p *simProxy) make(n *simNode) {
 
 func (p *simProxy) submit(n *simNode, b *openBatch) (*Pending, error) {
 	batch := b.batch
-	batch.Records = simFramed(b.msgs...)
+	batch.Records = Framed(b.msgs...)
 	return n.r.Submit(batch)
 }
 
@@ -182,7 +182,7 @@ func (p *simProxy) hear() bool {
 		p.open, p.flight = p.open[1:], p.flight[1:]
 		return true
 	case errors.As(err, &unknown):
-		if !p.w.o.evicted(p.id) {
+		if !p.w.o.hasEvicted(p.id) {
 			p.w.o.violate("once", "producer %x, sequence %d: %v", p.id[8:], first.batch.FirstSeq, err)
 		}
 		p.fresh() // this producer never learns the outcome of its open batches
@@ -190,7 +190,7 @@ func (p *simProxy) hear() bool {
 	case errors.As(err, &fence):
 		p.w.o.violate("once", "producer %x in epoch %d: %v", p.id[8:], p.epoch, err)
 	case errors.As(err, &gap) && gap.Want > first.batch.FirstSeq:
-		if !p.w.o.evicted(p.id) {
+		if !p.w.o.hasEvicted(p.id) {
 			p.w.o.violate("once", "producer %x, sequence %d, the oldest it has not heard of: %v", p.id[8:], first.batch.FirstSeq, err)
 		}
 		p.fresh()
@@ -264,7 +264,7 @@ func (p *simProxy) mischief(n *simNode) {
 	if err != nil {
 		return
 	}
-	if res, err := within(x, 2*time.Second); err == nil && n.alive.Load() && (heard || kind == 1) && !p.w.o.evicted(p.id) {
+	if res, err := within(x, 2*time.Second); err == nil && n.alive.Load() && (heard || kind == 1) && !p.w.o.hasEvicted(p.id) {
 		p.w.o.violate("once", "%s takes mischief of kind %d by producer %x at offset %d", n.id, kind, p.id[8:], res.FirstOffset)
 	}
 }
@@ -283,7 +283,7 @@ func (w *world) anonymous(rng *rand.Rand) {
 			if n == nil {
 				continue
 			}
-			x, err := n.r.Submit(Batch{Count: 1, Records: simFramed(msg), Timestamp: time.Now().UnixNano()})
+			x, err := n.r.Submit(Batch{Count: 1, Records: Framed(msg), Timestamp: time.Now().UnixNano()})
 			if err != nil {
 				continue
 			}

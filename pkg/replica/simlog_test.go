@@ -235,7 +235,7 @@ func (o *oracle) compare(id string, s *shadow, now []place) {
 		if was, ok := s.at(p.index); ok && was != p {
 			o.violated("durable", "%s opens with entry %d of term %d, it had stored term %d", id, p.index, p.term, was.term)
 			return
-		} else if !ok && !holds(s.inflight, p) {
+		} else if !ok && !hasPlace(s.inflight, p) {
 			o.violated("durable", "%s opens with entry %d of term %d, which it never stored", id, p.index, p.term)
 			return
 		}
@@ -245,7 +245,7 @@ func (o *oracle) compare(id string, s *shadow, now []place) {
 	}
 }
 
-func holds(list []place, p place) bool {
+func hasPlace(list []place, p place) bool {
 	for _, x := range list {
 		if x == p {
 			return true

@@ -95,8 +95,8 @@ func (m *simModel) randomEntry(rng *rand.Rand) []byte {
 		return entry.AppendMarks(entry.BeginData(nil, 1), mark, m.randomMark(rng))
 	}
 	parts := []record.Part{
-		{Topic: record.DefaultTopic, Count: 1, Records: simFramed("x"), Key: record.Key{byte(rng.IntN(2) * rng.IntN(100))}},
-		{Topic: simNames[rng.IntN(2)], Count: 1, Records: simFramed("y"), Joined: true, Conditional: rng.IntN(10) == 0},
+		{Topic: record.DefaultTopic, Count: 1, Records: Framed("x"), Key: record.Key{byte(rng.IntN(2) * rng.IntN(100))}},
+		{Topic: simNames[rng.IntN(2)], Count: 1, Records: Framed("y"), Joined: true, Conditional: rng.IntN(10) == 0},
 	}
 	if rng.IntN(2) == 0 {
 		parts[0].Done = &mark

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// belongs reports whether a node is in the newest committed configuration.
-func (w *world) belongs(id string) bool {
+// isMember reports whether a node is in the newest committed configuration.
+func (w *world) isMember(id string) bool {
 	voters, others := w.members()
 	return slices.Contains(voters, id) || slices.Contains(others, id)
 }
@@ -115,7 +115,7 @@ func (w *world) retire() {
 		return
 	}
 	for _, h := range w.all() {
-		if time.Since(h.born) > time.Minute && !w.belongs(h.id) {
+		if time.Since(h.born) > time.Minute && !w.isMember(h.id) {
 			h.kill()
 		}
 	}

@@ -53,7 +53,7 @@ var errSimRefused = errors.New("connection refused")
 func (n *simNet) dial(ctx context.Context, from *simNode, to string) (net.Conn, error) {
 	n.mu.Lock()
 	peer := n.accept[to]
-	blocked := n.blocked(from.id, to)
+	blocked := n.isBlocked(from.id, to)
 	lat := n.latency()
 	n.counts.dials++
 	n.mu.Unlock()
@@ -74,7 +74,7 @@ func (n *simNet) dial(ctx context.Context, from *simNode, to string) (net.Conn, 
 func (n *simNet) readIndex(ctx context.Context, from *simNode, to string) (record.Position, error) {
 	n.mu.Lock()
 	peer := n.accept[to]
-	blocked := n.blocked(from.id, to)
+	blocked := n.isBlocked(from.id, to)
 	lat := n.latency()
 	n.mu.Unlock()
 	if blocked {
@@ -103,8 +103,8 @@ func (n *simNet) connect(a, b *simNode, from, to string) *simConn {
 	return near
 }
 
-// blocked reports whether new connections between the two nodes are blocked; mu is held.
-func (n *simNet) blocked(from, to string) bool {
+// isBlocked reports whether new connections between the two nodes are blocked; mu is held.
+func (n *simNet) isBlocked(from, to string) bool {
 	return n.held[[2]string{from, to}] || n.held[[2]string{to, from}] || n.closed[[2]string{from, to}]
 }
 

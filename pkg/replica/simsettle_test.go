@@ -16,7 +16,7 @@ func (w *world) settle() {
 	late := time.Now().Add(2 * time.Minute)
 	var what string
 	for ; ; time.Sleep(250 * time.Millisecond) {
-		if w.o.failed() {
+		if w.o.hasFailed() {
 			return
 		}
 		for _, h := range w.all() {
@@ -29,7 +29,7 @@ func (w *world) settle() {
 				n.disk.slow = h.slow
 				n.disk.mu.Unlock()
 			}
-			if n == nil && w.belongs(h.id) {
+			if n == nil && w.isMember(h.id) {
 				h.start()
 			}
 		}
@@ -51,7 +51,7 @@ func (w *world) together() string {
 	if l == nil || !l.r.View().IsLeader {
 		return "no leader"
 	}
-	x, err := l.r.Submit(Batch{Count: 1, Records: simFramed(fmt.Sprintf("end/%d", time.Now().UnixNano()))})
+	x, err := l.r.Submit(Batch{Count: 1, Records: Framed(fmt.Sprintf("end/%d", time.Now().UnixNano()))})
 	if err != nil {
 		return fmt.Sprintf("the leader %s takes nothing: %v", l.id, err)
 	}

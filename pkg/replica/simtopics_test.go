@@ -76,7 +76,7 @@ func (p *simProxy) makeGroup(n *simNode, seq uint64) []record.Part {
 		part := &group[i]
 		*part = record.Part{Topic: simName(p.rng), Count: uint32(1 + p.rng.IntN(3)), Joined: i > 0, Refused: p.rng.IntN(40) == 0}
 		for range part.Count {
-			part.Records = append(part.Records, simFramed(fmt.Sprintf("%d.%d/%d", p.number, p.epoch, seq))...)
+			part.Records = append(part.Records, Framed(fmt.Sprintf("%d.%d/%d", p.number, p.epoch, seq))...)
 			seq++
 		}
 		if p.rng.IntN(6) == 0 {

@@ -57,7 +57,7 @@ func (o *oracle) violate(check, format string, args ...any) {
 	o.violated(check, format, args...)
 }
 
-func (o *oracle) failed() bool {
+func (o *oracle) hasFailed() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.found != nil

@@ -203,7 +203,7 @@ func (w *world) disks(rng *rand.Rand) {
 			w.mu.Lock()
 			long := h.node == nil && time.Since(h.away) > time.Minute
 			w.mu.Unlock()
-			if long && w.belongs(h.id) {
+			if long && w.isMember(h.id) {
 				h.start()
 			}
 		}

@@ -163,7 +163,7 @@ func (w *world) running(h *simHost) *simNode {
 // start begins a new life of a node, from the data on its disk.
 func (h *simHost) start() {
 	w := h.w
-	if w.running(h) != nil || w.o.failed() {
+	if w.running(h) != nil || w.o.hasFailed() {
 		return
 	}
 	n := &simNode{id: h.id, host: h, ended: make(chan struct{})}

@@ -33,7 +33,7 @@ func (r *Replica) Stats() Stats {
 	s.Term = e.raft.CurrentTerm()
 	s.CommitIndex = e.raft.CommitIndex()
 	s.AppliedIndex = e.fsm.applied.Load()
-	if e.appliedTo(s.CommitIndex) {
+	if e.hasAppliedTo(s.CommitIndex) {
 		s.AppliedIndex = max(s.AppliedIndex, s.CommitIndex)
 	}
 	if v.State == StateLeader {

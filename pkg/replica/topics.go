@@ -146,7 +146,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 			return err
 		}
 	}
-	if e.detector.Doubted() {
+	if e.detector.IsInDoubt() {
 		return ErrDraining
 	}
 	if c.Op == entry.Create { // the other changes free disk space

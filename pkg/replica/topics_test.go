@@ -17,7 +17,7 @@ import (
 )
 
 func forTopic(name, text string) replica.Batch {
-	return replica.Batch{Count: 1, Timestamp: time.Now().UnixNano(), Parts: []record.Part{{Topic: name, Count: 1, Records: framed(text)}}}
+	return replica.Batch{Count: 1, Timestamp: time.Now().UnixNano(), Parts: []record.Part{{Topic: name, Count: 1, Records: replica.Framed(text)}}}
 }
 
 // part submits a batch of one part to the leader, and returns the part's result.
@@ -158,7 +158,7 @@ func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
 			got, err := r.Topics().Read(topic, res.Parts[0].Offset, 1, nil)
 			require.NoError(s.t, err)
 			at := uint64(res.Parts[0].Offset - got[0].First)
-			require.Equal(s.t, framed(strconv.Itoa(i)), record.Slice(got[0].Records, at, at+1))
+			require.Equal(s.t, replica.Framed(strconv.Itoa(i)), record.Slice(got[0].Records, at, at+1))
 		}
 		require.Less(s.t, r.Log().Stats().OffsetBatches, uint64(len(names)))
 	})

@@ -101,7 +101,7 @@ func (e *engine) sample() View {
 		break
 	}
 	v.IsLeader = v.State == StateLeader && v.LeaderID == e.r.cfg.ID && e.lead.Load() == v.Term
-	v.Ready = e.isReady(v.IsLeader) && !e.detector.Doubted()
+	v.Ready = e.isReady(v.IsLeader) && !e.detector.IsInDoubt()
 	v.Peers, v.Unreached = e.peers(), e.reach.unreached()
 	return v
 }

@@ -92,7 +92,7 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 		// The leader is cut off with entries that take several RPCs.
 		c.partition(first)
 		for i := range byte(16) {
-			_, err := first.r.Submit(replica.Batch{Producer: [16]byte{2 + i}, Owner: 1, Count: 1, Records: framed(string(make([]byte, 1<<20-100))), Timestamp: 1})
+			_, err := first.r.Submit(replica.Batch{Producer: [16]byte{2 + i}, Owner: 1, Count: 1, Records: replica.Framed(string(make([]byte, 1<<20-100))), Timestamp: 1})
 			require.NoError(t, err)
 		}
 
@@ -105,7 +105,7 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 		if third.r.Log().Last() > common {
 			second, third = third, second
 		}
-		time.Sleep(time.Second) // its own mark reaches its file
+		time.Sleep(time.Second) // its own frontier reaches its file
 		own := second.r.Log().Last()
 		_ = second.stop()
 		net.lose(second, third, nil)

@@ -172,7 +172,7 @@ func (s *Server) peers(v replica.View) []*nodev1.Peer {
 // role, and a removed node is refused.
 func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
 	name := callerOf(ctx).identity.Name
-	if !idOf(req.GetId(), name) {
+	if !isIDOf(req.GetId(), name) {
 		return nil, apierr.Invalid{Field: "id", Why: fmt.Sprintf("the id %q does not belong to %s, the name in the certificate", req.GetId(), name)}
 	}
 	s.joins.Lock()
@@ -189,7 +189,7 @@ func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 		switch {
 		case p.ID == req.GetId():
 			return &nodev1.JoinResponse{ClusterId: v.ClusterID}, nil
-		case idOf(p.ID, name):
+		case isIDOf(p.ID, name):
 			why := fmt.Sprintf("%s is in the configuration as %s; remove that id first: logd operator raft remove-peer %s", name, p.ID, p.ID)
 			if at := s.address(s.cfg.NodeID); at != "" {
 				why += " -address " + at // the joining node cannot forward the command to the leader
@@ -216,15 +216,15 @@ func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 	return &nodev1.JoinResponse{ClusterId: v.ClusterID}, nil
 }
 
-// idOf reports whether id is `<name>.<8 hex>`.
-func idOf(id, name string) bool {
+// isIDOf reports whether id is `<name>.<8 hex>`.
+func isIDOf(id, name string) bool {
 	hex, ok := strings.CutPrefix(id, name+".")
 	return ok && len(hex) == 8 && strings.Trim(hex, "0123456789abcdef") == ""
 }
 
 // Promise binds this node to one cluster and first configuration.
 func (s *Server) Promise(ctx context.Context, req *nodev1.PromiseRequest) (*nodev1.PromiseResponse, error) {
-	if name := callerOf(ctx).identity.Name; !idOf(req.GetInitiator(), name) {
+	if name := callerOf(ctx).identity.Name; !isIDOf(req.GetInitiator(), name) {
 		return nil, apierr.Invalid{Field: "initiator", Why: fmt.Sprintf("the id %q does not belong to %s, the name in the certificate", req.GetInitiator(), name)}
 	}
 	if !slices.Contains(req.GetServers(), req.GetInitiator()) || !slices.Contains(req.GetServers(), s.cfg.NodeID) {

@@ -103,7 +103,7 @@ func TestDispatchedConnectionKeepsItsDeadline(t *testing.T) {
 	defer func() { _ = conn.Close() }()
 	select {
 	case err := <-ended:
-		require.True(t, timedOut(err), "%v", err)
+		require.True(t, isTimeout(err), "%v", err)
 	case <-ctxOf(t).Done():
 		_ = conn.Close()
 		t.Fatal("the deadline was lost")
@@ -162,14 +162,14 @@ func TestDoorRefuses(t *testing.T) {
 				}
 			}
 			require.Error(t, err)
-			require.False(t, timedOut(err), "the connection was kept")
+			require.False(t, isTimeout(err), "the connection was kept")
 			require.Empty(t, r.raft)
 		})
 	}
 	r.alive()
 }
 
-func timedOut(err error) bool {
+func isTimeout(err error) bool {
 	var ne net.Error
 	return errors.As(err, &ne) && ne.Timeout()
 }
@@ -191,7 +191,7 @@ func TestGarbageAndSilenceBeforeTheHandshake(t *testing.T) {
 			defer func() { require.NoError(t, conn.Close()) }()
 			_, _ = conn.Write(first) // the server may have closed it already
 			_, err = drainConn(conn) // until the server has closed it
-			require.False(t, timedOut(err), "the server kept a connection that never shook hands")
+			require.False(t, isTimeout(err), "the server kept a connection that never shook hands")
 		})
 	}
 	r.alive(late())
@@ -213,7 +213,7 @@ func TestGarbageAfterTheHandshake(t *testing.T) {
 			defer func() { _ = conn.Close() }()
 			_, _ = conn.Write(first) // the server may have closed it already
 			_, err := drainConn(conn)
-			require.False(t, timedOut(err), "the server kept a connection that speaks no HTTP/2")
+			require.False(t, isTimeout(err), "the server kept a connection that speaks no HTTP/2")
 		})
 	}
 	r.alive(late())

@@ -17,8 +17,8 @@ type Readers struct {
 	last  atomic.Pointer[time.Time] // when the last one ended
 }
 
-// Any reports whether a read is under way, or has ended within the last minute.
-func (r *Readers) Any() bool {
+// HasAny reports whether a read is under way, or has ended within the last minute.
+func (r *Readers) HasAny() bool {
 	if r.calls.Load() > 0 {
 		return true
 	}

@@ -13,15 +13,15 @@ func TestAReaderCountsDuringItsCallAndAMinuteLonger(t *testing.T) {
 		var r Readers
 		require.False(t, r.begin("/node.v1.Node/WatchCluster"))
 		require.False(t, r.begin("/log.v1.Log/Produce"))
-		require.False(t, r.Any())
+		require.False(t, r.HasAny())
 
 		require.True(t, r.begin("/node.v1.Node/FetchTopicStream"))
 		time.Sleep(time.Hour)
-		require.True(t, r.Any())
+		require.True(t, r.HasAny())
 		r.end()
 		time.Sleep(readersLinger - time.Second)
-		require.True(t, r.Any())
+		require.True(t, r.HasAny())
 		time.Sleep(time.Second)
-		require.False(t, r.Any())
+		require.False(t, r.HasAny())
 	})
 }

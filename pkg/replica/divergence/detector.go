@@ -62,8 +62,8 @@ type doubt struct {
 	settled    bool              // no more can be learned at this entry
 }
 
-// Doubted reports whether this node may be the one that is wrong.
-func (d *Detector) Doubted() bool {
+// IsInDoubt reports whether this node may be the one that is wrong.
+func (d *Detector) IsInDoubt() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.doubt != nil
@@ -231,7 +231,7 @@ func (d *Detector) ask(ctx context.Context, q question) {
 			}
 			d.mu.Lock()
 			defer d.mu.Unlock()
-			if known = known && machine.Comparable(digest); d.doubt == nil || d.doubt.index != q.at.Index {
+			if known = known && machine.IsComparable(digest); d.doubt == nil || d.doubt.index != q.at.Index {
 				return
 			}
 			if known || !d.doubt.answers[id].known { // an earlier digest from this voter still counts

@@ -47,10 +47,10 @@ func TestRule(t *testing.T) {
 
 func TestNotes(t *testing.T) {
 	var s Notes
-	require.False(t, s.Due())
+	require.False(t, s.IsDue())
 	require.Equal(t, Note{}, s.Newest())
 	s.fresh = true
-	require.True(t, s.Due())
+	require.True(t, s.IsDue())
 	for i := uint64(1); i <= 3*keptNotes; i++ {
 		s.add(Note{i, i * 10})
 		require.Equal(t, Note{i, i * 10}, s.Newest())
@@ -62,7 +62,7 @@ func TestNotes(t *testing.T) {
 			}
 		}
 		// The first of them still needs its own comparison. After that no announcement is due.
-		require.Equal(t, i == 1, s.Due(), i)
+		require.Equal(t, i == 1, s.IsDue(), i)
 	}
 	_, ok := s.Find(0)
 	require.False(t, ok)
@@ -79,7 +79,7 @@ func TestFingerprintsOfTwoVersionsAreNotCompared(t *testing.T) {
 	require.Empty(t, seen)
 	own, ok := s.Find(5)
 	require.True(t, ok)
-	require.True(t, machine.Comparable(own))
+	require.True(t, machine.IsComparable(own))
 	heard(6, &entry.Announcement{Index: 5, Digest: own ^ 3})
 	heard(7, &entry.Announcement{Index: 5, Digest: own ^ 1<<8})
 	heard(8, &entry.Announcement{Index: 4, Digest: own})
@@ -97,7 +97,7 @@ func TestWhatEndsADoubt(t *testing.T) {
 	d := New(Config{ID: me, Logger: hclog.NewNullLogger(), Metrics: NewMetrics(nil)})
 	said := func(index uint64, by string, announced uint64, known bool) bool {
 		d.Compared([]Comparison{{index: index, announced: announced, own: 7, by: by, known: known}})
-		return d.Doubted()
+		return d.IsInDoubt()
 	}
 	require.False(t, said(10, other, 7, true))
 	require.True(t, said(20, other, 8, true))

@@ -48,10 +48,10 @@ func (s *Notes) add(n Note) {
 	s.wanted = max(s.wanted-1, 0)
 }
 
-// Due reports whether the leader should announce: entries were applied after the newest note, or the entries
+// IsDue reports whether the leader should announce: entries were applied after the newest note, or the entries
 // before it have not been compared. On an idle log the leader announces twice and then stops, unless a node
 // is in doubt.
-func (s *Notes) Due() bool { return s.fresh || s.owed || s.wanted > 0 }
+func (s *Notes) IsDue() bool { return s.fresh || s.owed || s.wanted > 0 }
 
 // Applied notes that an entry other than an announcement was applied.
 func (s *Notes) Applied() { s.fresh = true }
@@ -71,7 +71,7 @@ type Comparison struct {
 func (s *Notes) Heard(seen []Comparison, at Note, a *entry.Announcement) []Comparison {
 	if a.Index > 0 {
 		own, known := s.Find(a.Index)
-		known = known && machine.Comparable(a.Digest)
+		known = known && machine.IsComparable(a.Digest)
 		seen = append(seen, Comparison{index: a.Index, announced: a.Digest, own: own, by: a.By, known: known})
 	}
 	s.add(at)

@@ -14,13 +14,13 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// The file of the Marks has two slots. They are written in turn, so that a crash during a write leaves the
+// The file of the Frontiers has two slots. They are written in turn, so that a crash during a write leaves the
 // other slot intact.
 //
 //	slot   magic "LOGDACK1" | crc32c u32 of what follows | length u32 | sequence u64
-//	       | marks in wire form, length bytes
+//	       | frontiers in wire form, length bytes
 //
-// A slot that does not verify is skipped. The file is a safety net: a node without it learns the marks from
+// A slot that does not verify is skipped. The file is a safety net: a node without it learns the frontiers from
 // its peers.
 const (
 	fileName  = "acknowledged"
@@ -29,14 +29,14 @@ const (
 	headBytes = 24
 
 	// writePause is the shortest time between two writes of the file, and syncPause between two syncs. A
-	// crash of the process loses no written mark. A power loss loses those of the last second.
+	// crash of the process loses no written frontier. A power loss loses those of the last second.
 	writePause = 100 * time.Millisecond
 	syncPause  = time.Second
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// file writes the marks to their file. Safe for concurrent use.
+// file writes the frontiers to their file. Safe for concurrent use.
 type file struct {
 	fs   vfs.FS
 	path string
@@ -51,9 +51,9 @@ func newFile(fsys vfs.FS, dir string, seq uint64) *file {
 	return &file{fs: fsys, path: path.Join(dir, fileName), seq: seq, turn: make(chan struct{}, 1)}
 }
 
-// readFile returns the marks in dir, none if there is no file, and the sequence of the
+// readFile returns the frontiers in dir, none if there is no file, and the sequence of the
 // newest slot.
-func readFile(fsys vfs.FS, dir string) (marks map[string]raftstore.Mark, seq uint64, err error) {
+func readFile(fsys vfs.FS, dir string) (frontiers map[string]raftstore.EntryID, seq uint64, err error) {
 	b, err := vfs.ReadFile(fsys, path.Join(dir, fileName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, nil
@@ -77,32 +77,32 @@ func readFile(fsys vfs.FS, dir string) (marks map[string]raftstore.Mark, seq uin
 		if bad != nil {
 			continue
 		}
-		marks, seq, err = m, s, nil
+		frontiers, seq, err = m, s, nil
 	}
-	return marks, seq, err
+	return frontiers, seq, err
 }
 
-// write puts marks, in wire form, into the older slot. It calls marks under the lock, so that the newest
-// write has the newest marks. first is true if all earlier writes were synced.
-func (w *file) write(marks func() []byte) (first bool, err error) {
+// write puts frontiers, in wire form, into the older slot. It calls frontiers under the lock, so that the newest
+// write has the newest frontiers. first is true if all earlier writes were synced.
+func (w *file) write(frontiers func() []byte) (first bool, err error) {
 	w.turn <- struct{}{}
 	defer func() { <-w.turn }()
 	first = !w.dirty
-	return first, w.put(marks())
+	return first, w.put(frontiers())
 }
 
 // put writes one slot. The caller holds turn.
-func (w *file) put(marks []byte) (err error) {
+func (w *file) put(frontiers []byte) (err error) {
 	if w.file == nil {
 		if w.file, err = w.open(); err != nil {
 			return err
 		}
 	}
-	b := append(make([]byte, 0, headBytes+len(marks)), fileMagic...)
+	b := append(make([]byte, 0, headBytes+len(frontiers)), fileMagic...)
 	b = append(b, 0, 0, 0, 0)
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(marks)))
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(frontiers)))
 	b = binary.LittleEndian.AppendUint64(b, w.seq+1)
-	b = append(b, marks...)
+	b = append(b, frontiers...)
 	binary.LittleEndian.PutUint32(b[8:], crc32.Checksum(b[12:], castagnoli))
 	if len(b) > slotBytes {
 		return fmt.Errorf("write %s: %d bytes are too many", w.path, len(b))
@@ -127,7 +127,7 @@ func (w *file) open() (vfs.File, error) {
 	return w.fs.OpenReadWrite(w.path)
 }
 
-// sync makes the written marks durable.
+// sync makes the written frontiers durable.
 func (w *file) sync() error {
 	w.turn <- struct{}{}
 	defer func() { <-w.turn }()
@@ -157,9 +157,9 @@ func (w *file) close() error {
 // before a leader's entries replace them. newest is the newest entry of this node's log, and term is Raft's
 // term. If the write fails and the node then crashes, it may wait for the replaced entries until all voters
 // are up.
-func (a *Marks) Replaced(newest raftstore.Mark, term uint64, below raftstore.Mark) {
+func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, below raftstore.EntryID) {
 	if IsOlder(newest, a.Of(a.self)) {
-		return // the mark is of an entry that this log does not have, and that still counts
+		return // the frontier is of an entry that this log does not have, and that still counts
 	}
 	a.replace(term, below)
 	_, err := a.file.write(a.stored)
@@ -168,9 +168,9 @@ func (a *Marks) Replaced(newest raftstore.Mark, term uint64, below raftstore.Mar
 	}
 }
 
-// Keep writes the marks to their file as they rise, until stop is closed. While the disk refuses the
-// file, the marks stay in memory and the write is tried again.
-func (a *Marks) Keep(stop <-chan struct{}) {
+// Keep writes the frontiers to their file as they rise, until stop is closed. While the disk refuses the
+// file, the frontiers stay in memory and the write is tried again.
+func (a *Frontiers) Keep(stop <-chan struct{}) {
 	w := a.file
 	failing := false
 	try := func(err error) {

@@ -1,8 +1,8 @@
-// Package election keeps a node from electing a leader that lacks acknowledged records.
+// Package election keeps a node from electing a leader that lfrontiers acknowledged records.
 //
 // Raft is safe as long as every node keeps what it acknowledged and how it voted. A node that was restored
-// from a snapshot of its machine does not. Marks records what each node had acknowledged, in memory and on
-// disk, and Votes has the rules that use the marks. Not promised to importers outside this repository.
+// from a snapshot of its machine does not. Frontiers records what each node had acknowledged, in memory and on
+// disk, and Votes has the rules that use the frontiers. Not promised to importers outside this repository.
 package election
 
 import (
@@ -19,21 +19,21 @@ import (
 )
 
 // Votes keeps a node with outdated data, such as a restored machine or a copied data directory, from
-// electing a leader that lacks records which the node helped to commit. Those records would be lost
+// electing a leader that lfrontiers records which the node helped to commit. Those records would be lost
 // silently.
 //
-// A node that starts asks every other voter how far it had acknowledged (its mark, see
-// Marks). Until all have answered, or Patience is over, it neither votes nor
+// A node that starts asks every other voter how far it had acknowledged (its frontier, see
+// Frontiers). Until all have answered, or Patience is over, it neither votes nor
 // stands. From then on:
 //
-//   - A node whose log ends before its own mark does not stand, and votes only for
-//     candidates that have the entry at the mark. One complete node is enough to go on.
-//   - No node votes for a candidate whose log ends before the candidate's mark. This
+//   - A node whose log ends before its own frontier does not stand, and votes only for
+//     candidates that have the entry at the frontier. One complete node is enough to go on.
+//   - No node votes for a candidate whose log ends before the candidate's frontier. This
 //     also stops a candidate of an older version.
 //   - For a while after its start, a node votes for no candidate whose log is behind the log that another
 //     voter reported. That voter may have been the leader at this node's last acknowledgement, and may not
-//     have stored the newest marks.
-//   - If every voter reports that its log ends before a mark, the entry at the mark is lost, and the mark
+//     have stored the newest frontiers.
+//   - If every voter reports that its log ends before a frontier, the entry at the frontier is lost, and the frontier
 //     stops counting.
 //   - A node that started with a lower term than another node neither votes nor stands in any term up to the
 //     higher one, because it may have voted in those terms. It answers a candidate of such a term with the
@@ -41,18 +41,18 @@ import (
 //
 // For a node that kept everything these rules are Raft's own.
 type Votes struct {
-	self   string
-	Marks  *Marks
-	Newest func() raftstore.Mark // newest entry of this node's log
-	logger hclog.Logger
+	self      string
+	Frontiers *Frontiers
+	Newest    func() raftstore.EntryID // newest entry of this node's log
+	logger    hclog.Logger
 
-	Blocked chan struct{} // capacity 1: a mark has blocked a candidate
+	Blocked chan struct{} // capacity 1: a frontier has blocked a candidate
 
 	mu     sync.Mutex
-	asking bool           // the other voters are being asked; guarded by mu
-	best   raftstore.Mark // newest entry of any voter that was asked; counts until ends; guarded by mu
-	ends   time.Time      // when best stops counting; guarded by mu
-	term   uint64         // the newest term in which this node may have cast a vote that it lost; guarded by mu
+	asking bool              // the other voters are being asked; guarded by mu
+	best   raftstore.EntryID // newest entry of any voter that was asked; counts until ends; guarded by mu
+	ends   time.Time         // when best stops counting; guarded by mu
+	term   uint64            // the newest term in which this node may have cast a vote that it lost; guarded by mu
 }
 
 const (
@@ -79,18 +79,18 @@ func Refuse(format string, args ...any) error {
 }
 
 // Admits returns nil if this node may vote for a candidate whose newest entry is offer.
-func (v *Votes) Admits(candidate string, offer raftstore.Mark) error {
+func (v *Votes) Admits(candidate string, offer raftstore.EntryID) error {
 	if v == nil {
 		return nil
 	}
-	if m := v.Marks.Of(candidate); IsOlder(offer, m) {
+	if m := v.Frontiers.Of(candidate); IsOlder(offer, m) {
 		wait.Wake(v.Blocked)
 		return Refuse("%s has entries up to %d of term %d and had acknowledged %d of term %d: its data is from an earlier time",
 			candidate, offer.Index, offer.Term, m.Index, m.Term)
 	}
 	if m, behind := v.behind(); behind && IsOlder(offer, m) {
 		wait.Wake(v.Blocked)
-		return Refuse("%s lacks entry %d of term %d, which %s had acknowledged", candidate, m.Index, m.Term, v.self)
+		return Refuse("%s lfrontiers entry %d of term %d, which %s had acknowledged", candidate, m.Index, m.Term, v.self)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -98,7 +98,7 @@ func (v *Votes) Admits(candidate string, offer raftstore.Mark) error {
 	case v.asking:
 		return Refuse("%s "+JustStarted, v.self)
 	case IsOlder(offer, v.best) && time.Now().Before(v.ends):
-		return Refuse("%s lacks entry %d of term %d, which another voter has", candidate, v.best.Index, v.best.Term)
+		return Refuse("%s lfrontiers entry %d of term %d, which another voter has", candidate, v.best.Index, v.best.Term)
 	}
 	return nil
 }
@@ -131,26 +131,26 @@ func (v *Votes) IsFromThePast() bool {
 	return behind
 }
 
-// behind returns this node's mark, and whether its log ends before it.
-func (v *Votes) behind() (m raftstore.Mark, behind bool) {
-	m = v.Marks.Of(v.self) // before the log is read: both rise while Raft runs
+// behind returns this node's frontier, and whether its log ends before it.
+func (v *Votes) behind() (m raftstore.EntryID, behind bool) {
+	m = v.Frontiers.Of(v.self) // before the log is read: both rise while Raft runs
 	return m, IsOlder(v.Newest(), m)
 }
 
-// New returns the rules for the node that owns the marks acks. last returns the newest entry of its log.
-func New(acks *Marks, last func() raftstore.Mark, logger hclog.Logger) *Votes {
-	return &Votes{self: acks.self, Marks: acks, Newest: last, logger: logger, Blocked: make(chan struct{}, 1)}
+// New returns the rules for the node that owns the frontiers. last returns the newest entry of its log.
+func New(frontiers *Frontiers, last func() raftstore.EntryID, logger hclog.Logger) *Votes {
+	return &Votes{self: frontiers.self, Frontiers: frontiers, Newest: last, logger: logger, Blocked: make(chan struct{}, 1)}
 }
 
-// Answer returns the reply to asker in wire form: the marks of asker and of each voter, and the end of this
+// Answer returns the reply to asker in wire form: the frontiers of asker and of each voter, and the end of this
 // node's own log.
 func (v *Votes) Answer(asker string, voters []string) []byte {
-	marks := map[string]raftstore.Mark{renewedKey: {Term: v.Marks.renewedIn()}, asker: v.Marks.Of(asker)}
+	frontiers := map[string]raftstore.EntryID{renewedKey: {Term: v.Frontiers.renewedIn()}, asker: v.Frontiers.Of(asker)}
 	for _, id := range voters {
-		marks[id] = v.Marks.Of(id)
+		frontiers[id] = v.Frontiers.Of(id)
 	}
-	marks[v.self] = v.Newest()
-	return encode(marks)
+	frontiers[v.self] = v.Newest()
+	return encode(frontiers)
 }
 
 // Start suspends voting until Started is called.
@@ -163,10 +163,10 @@ func (v *Votes) Start() {
 // Started resumes voting. said has the answers of the other voters, by id; term is the one that this node
 // started with.
 func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Duration) {
-	var best raftstore.Mark
+	var best raftstore.EntryID
 	newest := max(term, v.Newest().Term) // the file with the term may be older than the log
 	for id, a := range said {
-		m := a.Marks[id]
+		m := a.Frontiers[id]
 		if IsOlder(best, m) {
 			best = m
 		}
@@ -174,11 +174,11 @@ func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Dura
 	}
 	m, behind := v.behind()
 	if behind {
-		v.logger.Warn("this node lacks entries that it had acknowledged: its data directory is older than its last run, "+
+		v.logger.Warn("this node lfrontiers entries that it had acknowledged: its data directory is older than its last run, "+
 			"for example because it was restored or copied; the node fetches the entries, and votes only for nodes that have them",
 			"node", v.self, "acknowledged", m.Index, "term", m.Term, "has", v.Newest().Index)
 		// It may have acknowledged more than the others wrote down.
-		v.Marks.Raise(v.self, best)
+		v.Frontiers.Raise(v.self, best)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -191,7 +191,7 @@ func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Dura
 
 // Poll calls ask for each of voters and others, and for the voters that a node with a newer log names,
 // since this node's configuration may be old. It returns when all have answered or ctx ends. It raises this
-// node's mark to what they report. everyone is true if all voters of the newest log reported the end of
+// node's frontier to what they report. everyone is true if all voters of the newest log reported the end of
 // their log.
 func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(context.Context, string) (Answer, bool)) (said map[string]Answer, everyone bool) {
 	type reply struct {
@@ -231,9 +231,9 @@ func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(cont
 				continue
 			}
 			said[a.id] = a.Answer
-			last := a.Marks[a.id]
-			v.Marks.Raise(v.self, a.Marks[v.self])
-			v.Marks.correct(a.id, last, a.Marks[renewedKey].Term)
+			last := a.Frontiers[a.id]
+			v.Frontiers.Raise(v.self, a.Frontiers[v.self])
+			v.Frontiers.correct(a.id, last, a.Frontiers[renewedKey].Term)
 			if IsOlder(newest, last) {
 				newest, voters = last, a.voters()
 				begin(voters)
@@ -243,7 +243,7 @@ func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(cont
 		}
 	}
 	for _, id := range voters {
-		if id != v.self && said[id].Marks[id] == (raftstore.Mark{}) { // silent, of an older version, or damaged
+		if id != v.self && said[id].Frontiers[id] == (raftstore.EntryID{}) { // silent, of an older version, or damaged
 			return said, false
 		}
 	}
@@ -252,13 +252,13 @@ func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(cont
 
 // Answer is a voter's reply to a starting node.
 type Answer struct {
-	Term  uint64
-	Marks map[string]raftstore.Mark // see Votes.Answer; nil from an older version
+	Term      uint64
+	Frontiers map[string]raftstore.EntryID // see Votes.Answer; nil from an older version
 }
 
 // voters returns the ids that an answer names.
 func (a Answer) voters() (ids []string) {
-	for id := range a.Marks {
+	for id := range a.Frontiers {
 		if id != renewedKey {
 			ids = append(ids, id)
 		}
@@ -266,17 +266,17 @@ func (a Answer) voters() (ids []string) {
 	return ids
 }
 
-// GiveUp drops the marks that lie beyond the log of every voter. Their entries are lost, so waiting for them
+// GiveUp drops the frontiers that lie beyond the log of every voter. Their entries are lost, so waiting for them
 // is useless.
-func (v *Votes) GiveUp(marks map[string]raftstore.Mark, said map[string]Answer) {
+func (v *Votes) GiveUp(frontiers map[string]raftstore.EntryID, said map[string]Answer) {
 	best := v.Newest()
 	for id, a := range said {
-		if m := a.Marks[id]; IsOlder(best, m) {
+		if m := a.Frontiers[id]; IsOlder(best, m) {
 			best = m
 		}
 	}
-	lost := v.Marks.lower(marks, best)
-	if lost == (raftstore.Mark{}) {
+	lost := v.Frontiers.lower(frontiers, best)
+	if lost == (raftstore.EntryID{}) {
 		return
 	}
 	v.logger.Error("entries that were acknowledged are on the disk of no voter: the cluster has lost them and continues without them; "+

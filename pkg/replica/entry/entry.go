@@ -119,8 +119,8 @@ type Batch struct {
 	Marks []record.Mark // a batch with marks has nothing else
 }
 
-// Keyed reports whether the batch has a request key.
-func (h *Batch) Keyed() bool { return h.Key != [16]byte{} }
+// HasKey reports whether the batch has a request key.
+func (h *Batch) HasKey() bool { return h.Key != [16]byte{} }
 
 // HeaderSize returns how many bytes a batch takes in an entry besides its records.
 func HeaderSize(keyed bool) int {
@@ -137,7 +137,7 @@ func AppendHeader(dst []byte, h *Batch, n int) []byte {
 	dst = binary.LittleEndian.AppendUint32(dst, h.Epoch)
 	dst = binary.LittleEndian.AppendUint64(dst, h.FirstSeq)
 	dst = binary.LittleEndian.AppendUint32(dst, h.Count)
-	if h.Keyed() {
+	if h.HasKey() {
 		dst = append(dst, flagKeyed)
 		dst = append(dst, h.Key[:]...)
 	} else {
@@ -189,7 +189,7 @@ func Batches(payload []byte, each func(h *Batch)) error {
 			}
 			copy(h.Key[:], p[at:])
 			at += keyBytes
-			if !h.Keyed() || h.Count != 1 {
+			if !h.HasKey() || h.Count != 1 {
 				return fmt.Errorf("%w: keyed batch at %d", ErrMalformed, pos)
 			}
 		}

@@ -145,7 +145,7 @@ func (h *Batch) decodeParts(body []byte) error {
 		p.Records = f.Take(int(size))
 		h.Parts = append(h.Parts, p)
 	}
-	if !f.IsDone() || h.Keyed() {
+	if !f.IsDone() || h.HasKey() {
 		return fmt.Errorf("%w: parts at %d", ErrMalformed, h.Pos)
 	}
 	if err := CheckParts(h.Parts, h.Count); err != nil {

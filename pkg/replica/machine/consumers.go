@@ -74,8 +74,8 @@ func (s *topics) consumersOf(topic string) (from, to int) {
 	return from, to
 }
 
-// takesDeadLetters reports whether a queue sends its dead letters to the topic.
-func (s *topics) takesDeadLetters(topic string) bool {
+// isDeadLetterTopic reports whether a queue sends its dead letters to the topic.
+func (s *topics) isDeadLetterTopic(topic string) bool {
 	source, isDead := strings.CutSuffix(topic, record.DeadSuffix)
 	from, to := s.consumersOf(source)
 	return isDead && slices.ContainsFunc(s.consumers[from:to], func(c *Consumer) bool { return c.Queue })

@@ -6,9 +6,9 @@ import "hash/crc32"
 // fingerprint raises it, since fingerprints of two versions cannot be compared.
 const printVersion = 1
 
-// Comparable reports whether digest has the version of this package's Fingerprint, so that the two can be
+// IsComparable reports whether digest has the version of this package's Fingerprint, so that the two can be
 // compared.
-func Comparable(digest uint64) bool { return byte(digest) == printVersion }
+func IsComparable(digest uint64) bool { return byte(digest) == printVersion }
 
 // Fingerprint returns one number for the whole machine. It covers the rolling hash of the applied entries and
 // the resulting state. The request keys are many, so each fingerprint covers only a sixteenth of them, chosen

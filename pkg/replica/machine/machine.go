@@ -171,7 +171,7 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 		}
 	}
 	o.Offset = next
-	if b.Keyed() {
+	if b.HasKey() {
 		if off, ok := m.keys.find(b.Key); ok {
 			// The record arrived earlier through another proxy. The sequence advances anyway, or this
 			// producer's next batch would be a gap.

@@ -109,7 +109,7 @@ func (m *history) decide(h *entry.Batch) Outcome {
 		}
 	}
 	o := Outcome{Verdict: Accepted, Count: h.Count, Offset: m.next}
-	if h.Keyed() {
+	if h.HasKey() {
 		if off, ok := m.key(h.Key); ok {
 			o.Verdict, o.Offset = Duplicate, off
 		} else {

@@ -246,7 +246,7 @@ func (m *Machine) change(c *entry.TopicChange, made *Result) Verdict {
 	case c.Op == entry.SetAge:
 		t.Age = c.Age
 		s.Changes++
-	case s.takesDeadLetters(t.Name) && !t.IsCopy(): // the mirror makes a copy again
+	case s.isDeadLetterTopic(t.Name) && !t.IsCopy(): // the mirror makes a copy again
 		return InUse
 	default:
 		from, to := s.consumersOf(t.Name)

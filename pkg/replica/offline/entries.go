@@ -75,9 +75,9 @@ func (o *Node) replay(r *replayer, each func(*Entry) error) error {
 
 // replayer judges consecutive entries.
 type replayer struct {
-	m       *machine.Machine // nil if the state is unknown
-	at      uint64           // the entry seen last
-	spoiled bool             // the machine failed in the middle of an entry
+	m      *machine.Machine // nil if the state is unknown
+	at     uint64           // the entry seen last
+	failed bool             // the machine failed in the middle of an entry
 }
 
 // replayerBefore begins at the newest checkpoint before the entry or the position from, else at the start.
@@ -180,7 +180,7 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	}
 	var made machine.Result
 	_, e.Err = r.m.Apply(e.Index, e.Term, typ == raft.LogConfiguration, e.Data, &made)
-	if r.spoiled = e.Err != nil; r.spoiled {
+	if r.failed = e.Err != nil; r.failed {
 		return
 	}
 	batches, marks, accepted := e.Batches, e.Marks, made.Accepted

@@ -62,7 +62,7 @@ func (o *Node) stateAt(commit uint64) (*machine.Machine, error) {
 	}
 	m := r.m
 	err = o.replayCommitted(r, commit, func(*Entry) error { return nil })
-	if r.spoiled {
+	if r.failed {
 		m = nil
 	}
 	return m, err

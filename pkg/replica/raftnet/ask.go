@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// Ask asks one voter for its marks, and retries until it answers or ctx ends.
+// Ask asks one voter for its frontiers, and retries until it answers or ctx ends.
 //
 // The question is a request for a pre-vote in term 0, which changes nothing at a voter
 // of any version.
@@ -26,8 +26,8 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 			return t.out.RequestPreVote(raft.ServerID(id), raft.ServerAddress(id), req, resp)
 		})
 		if err == nil {
-			marks, _ := election.Decode(resp.Addr) // none from an older version
-			return election.Answer{Term: resp.Term, Marks: marks}, true
+			frontiers, _ := election.Decode(resp.Addr) // none from an older version
+			return election.Answer{Term: resp.Term, Frontiers: frontiers}, true
 		}
 		wait.Until(pause, ctx.Done())
 	}
@@ -62,19 +62,19 @@ func (t *Transport) sendOn(rpc raft.RPC) {
 }
 
 // newestOf returns the newest entry that a peer has after it accepted req.
-func newestOf(req *raft.AppendEntriesRequest) raftstore.Mark {
+func newestOf(req *raft.AppendEntriesRequest) raftstore.EntryID {
 	if n := len(req.Entries); n > 0 {
-		return raftstore.Mark{Index: req.Entries[n-1].Index, Term: req.Entries[n-1].Term}
+		return raftstore.EntryID{Index: req.Entries[n-1].Index, Term: req.Entries[n-1].Term}
 	}
-	return raftstore.Mark{Index: req.PrevLogEntry, Term: req.PrevLogTerm}
+	return raftstore.EntryID{Index: req.PrevLogEntry, Term: req.PrevLogTerm}
 }
 
-// inHeartbeat returns the field of a heartbeat that carries marks.
+// inHeartbeat returns the field of a heartbeat that carries frontiers.
 func inHeartbeat(req *raft.AppendEntriesRequest) *[]byte {
 	return &req.Leader //nolint:staticcheck // SA1019: free, since nothing reads it any more
 }
 
-// inVote returns the field of a request for a vote that carries marks.
+// inVote returns the field of a request for a vote that carries frontiers.
 func inVote(req *raft.RequestVoteRequest) *[]byte {
 	return &req.Candidate //nolint:staticcheck // SA1019: likewise
 }

@@ -198,7 +198,7 @@ func (p *peer) serve(rpc raft.RPC) error {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if t.opt.Votes != nil && IsHeartbeat(req) {
-			t.opt.Votes.Marks.Merge(*inHeartbeat(req))
+			t.opt.Votes.Frontiers.Merge(*inHeartbeat(req))
 		}
 		answered, err := t.harden(req)
 		if err != nil {
@@ -206,11 +206,11 @@ func (p *peer) serve(rpc raft.RPC) error {
 		}
 		if t.opt.Low != nil && t.opt.Low() {
 			full := t.opt.Full()
-			rpc = intercept(t, rpc, func(r *raft.RPCResponse) { markLow(r, t.opt.Full() != full) })
+			rpc = intercept(t, rpc, func(r *raft.RPCResponse) { addLowSuffix(r, t.opt.Full() != full) })
 		}
 		if t.opt.Remarks != nil {
 			if more := t.opt.Remarks(); len(more) > 0 {
-				rpc = intercept(t, rpc, func(r *raft.RPCResponse) { addRemarks(r, more) }) // before lowMark, which must come last
+				rpc = intercept(t, rpc, func(r *raft.RPCResponse) { addRemarks(r, more) }) // before lowSuffix, which must come last
 			}
 		}
 		if answered != nil {
@@ -220,26 +220,26 @@ func (p *peer) serve(rpc raft.RPC) error {
 		if req.Term == 0 && t.opt.Votes != nil {
 			return t.tell(rpc, p.id)
 		}
-		if err := t.opt.Votes.Admits(p.id, raftstore.Mark{Index: req.LastLogIndex, Term: req.LastLogTerm}); err != nil {
+		if err := t.opt.Votes.Admits(p.id, raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}); err != nil {
 			return err
 		}
 		if !t.opt.Votes.IsFree(req.Term) && t.opt.Leaderless() { // else Raft refuses, and disturbs no leader
 			t.sendOn(rpc)
 			return nil
 		}
-		t.introduce(&req.RPCHeader, raftstore.Mark{Index: req.LastLogIndex, Term: req.LastLogTerm})
+		t.introduce(&req.RPCHeader, raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm})
 	case *raft.RequestVoteRequest:
 		if t.opt.Votes != nil {
-			t.opt.Votes.Marks.Merge(*inVote(req))
+			t.opt.Votes.Frontiers.Merge(*inVote(req))
 		}
-		if err := t.opt.Votes.Admits(p.id, raftstore.Mark{Index: req.LastLogIndex, Term: req.LastLogTerm}); err != nil {
+		if err := t.opt.Votes.Admits(p.id, raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}); err != nil {
 			return err
 		}
 		if !t.opt.Votes.IsFree(req.Term) {
 			t.sendOn(rpc)
 			return nil
 		}
-		t.introduce(&req.RPCHeader, raftstore.Mark{Index: req.LastLogIndex, Term: req.LastLogTerm})
+		t.introduce(&req.RPCHeader, raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm})
 	case *raft.TimeoutNowRequest:
 		if t.isCandidacyDelayed() {
 			return errCandidacyDelayed
@@ -270,7 +270,7 @@ func (p *peer) serve(rpc raft.RPC) error {
 
 // introduce makes Raft accept a candidate that is not a voter in this node's configuration but has a newer
 // log, in which it may have become one. It substitutes a voter's id, which Raft reads only for that check.
-func (t *Transport) introduce(h *raft.RPCHeader, offer raftstore.Mark) {
+func (t *Transport) introduce(h *raft.RPCHeader, offer raftstore.EntryID) {
 	if t.opt.Votes == nil {
 		return
 	}

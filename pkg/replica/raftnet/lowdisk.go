@@ -19,14 +19,14 @@ const refusedPause = time.Second
 // an error text.
 var ErrRefused = errors.New("disk below its reserve: no records are taken")
 
-// lowMark ends the header's address in an answer to an AppendEntries while the node is below its reserve.
+// lowSuffix ends the header's address in an answer to an AppendEntries while the node is below its reserve.
 // The library ignores the headers of answers. Every heartbeat thus reports the disk's state, and a new
 // leader knows it at once.
-var lowMark = []byte("\x00low")
+var lowSuffix = []byte("\x00low")
 
-// markLow adds lowMark to an answer. If the node refused entries only because its disk is full, markLow
+// addLowSuffix adds lowSuffix to an answer. If the node refused entries only because its disk is full, addLowSuffix
 // returns an RPC error instead: Success=false would make the leader go back through its log for nothing.
-func markLow(resp *raft.RPCResponse, full bool) {
+func addLowSuffix(resp *raft.RPCResponse, full bool) {
 	r, ok := resp.Response.(*raft.AppendEntriesResponse)
 	if !ok || resp.Error != nil {
 		return
@@ -35,7 +35,7 @@ func markLow(resp *raft.RPCResponse, full bool) {
 		resp.Error = ErrRefused
 		return
 	}
-	r.RPCHeader.Addr = append(bytes.Clone(r.RPCHeader.Addr), lowMark...)
+	r.RPCHeader.Addr = append(bytes.Clone(r.RPCHeader.Addr), lowSuffix...)
 }
 
 // IsRefusal reports whether a peer refuses entries for its disk.
@@ -44,7 +44,7 @@ func IsRefusal(err error) bool {
 }
 
 // IsLow reports whether the node that gave an answer is below its reserve.
-func IsLow(resp *raft.AppendEntriesResponse) bool { return bytes.HasSuffix(resp.Addr, lowMark) }
+func IsLow(resp *raft.AppendEntriesResponse) bool { return bytes.HasSuffix(resp.Addr, lowSuffix) }
 
 // withoutRecords retries a request to a peer that refuses records. It sends only the entries before the
 // first record and the commit index, so that the peer applies the retention entries that it has. It pauses

@@ -20,7 +20,7 @@ import (
 //	read                        clients read from this node
 //	low                         this node is below its reserve; it comes last
 const (
-	remarkMark      = "\x00"
+	remarkSeparator = "\x00"
 	remarkUnreached = "!"
 	remarkTransfer  = "to:"
 	remarkReaders   = "read"
@@ -43,21 +43,21 @@ type TransferRequest struct {
 func (r Remarks) Encode() []byte {
 	var b []byte
 	for _, id := range r.Unreached {
-		b = append(b, remarkMark+remarkUnreached+id...)
+		b = append(b, remarkSeparator+remarkUnreached+id...)
 	}
 	if t := r.Transfer; t != nil {
-		b = fmt.Appendf(b, "%s%s%d:%d:%s", remarkMark, remarkTransfer, t.Term, t.Number, t.Target)
+		b = fmt.Appendf(b, "%s%s%d:%d:%s", remarkSeparator, remarkTransfer, t.Term, t.Number, t.Target)
 	}
 	if r.HasReaders {
-		b = append(b, remarkMark+remarkReaders...)
+		b = append(b, remarkSeparator+remarkReaders...)
 	}
 	return b
 }
 
 // ReadRemarks returns the remarks in the address of an answer's header. It skips unknown ones.
 func ReadRemarks(addr []byte) (r Remarks) {
-	_, remarks, _ := bytes.Cut(addr, []byte(remarkMark))
-	for part := range bytes.SplitSeq(remarks, []byte(remarkMark)) {
+	_, remarks, _ := bytes.Cut(addr, []byte(remarkSeparator))
+	for part := range bytes.SplitSeq(remarks, []byte(remarkSeparator)) {
 		if id, ok := bytes.CutPrefix(part, []byte(remarkUnreached)); ok && len(r.Unreached) < maxPeers {
 			r.Unreached = append(r.Unreached, string(id))
 		} else if text, ok := bytes.CutPrefix(part, []byte(remarkTransfer)); ok {

@@ -26,7 +26,7 @@ func TestRemarksInAnAnswer(t *testing.T) {
 				resp := answer()
 				addRemarks(&resp, want.Encode())
 				if low {
-					markLow(&resp, false)
+					addLowSuffix(&resp, false)
 				}
 				require.Equal(t, want, ReadRemarks(addr(resp)))
 				require.Equal(t, low, IsLow(resp.Response.(*raft.AppendEntriesResponse)))

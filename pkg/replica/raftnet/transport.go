@@ -160,7 +160,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 // election may wait for them.
 func (t *Transport) acknowledged(id string, req *raft.AppendEntriesRequest) {
 	if t.opt.Votes != nil && !IsHeartbeat(req) {
-		t.opt.Votes.Marks.Raise(id, newestOf(req))
+		t.opt.Votes.Frontiers.Raise(id, newestOf(req))
 	}
 }
 
@@ -168,8 +168,8 @@ func (t *Transport) appendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	call := func() error { return t.appendOnce(id, addr, req, resp) }
 	if IsHeartbeat(req) {
 		if t.opt.Votes != nil {
-			t.opt.Votes.Marks.Raise(t.opt.ID, t.opt.Votes.Newest())
-			*inHeartbeat(req) = t.opt.Votes.Marks.Wire()
+			t.opt.Votes.Frontiers.Raise(t.opt.ID, t.opt.Votes.Newest())
+			*inHeartbeat(req) = t.opt.Votes.Frontiers.Wire()
 		}
 		return t.again(call)
 	}
@@ -211,7 +211,7 @@ func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *
 			return err
 		}
 		with := *req // Raft asks all voters with one request
-		*inVote(&with) = t.opt.Votes.Marks.Wire()
+		*inVote(&with) = t.opt.Votes.Frontiers.Wire()
 		req = &with
 	}
 	return t.again(func() error { return t.out.RequestVote(id, addr, req, resp) })
@@ -251,7 +251,7 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, r
 	}
 	err = t.persist(id, req.Term, isDialError, func() error { return t.out.InstallSnapshot(id, addr, req, resp, bytes.NewReader(state)) })
 	if t.opt.Votes != nil && err == nil && resp.Success {
-		t.opt.Votes.Marks.Raise(string(id), raftstore.Mark{Index: req.LastLogIndex, Term: req.LastLogTerm})
+		t.opt.Votes.Frontiers.Raise(string(id), raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm})
 	}
 	return err
 }

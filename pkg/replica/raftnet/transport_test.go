@@ -312,7 +312,7 @@ func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 				require.Len(t, got, 1)
 				require.Len(t, got[0], 2)
 				require.Equal(t, []uint64{4}, commits)
-				require.Equal(t, []bool{true, true}, low, "by the refusal, and by the mark")
+				require.Equal(t, []bool{true, true}, low, "by the refusal, and by the suffix")
 			}
 			require.NoError(t, a.Close())
 			require.NoError(t, b.Close())
@@ -325,12 +325,12 @@ func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 // its leader would go back in the log.
 func TestAFullStoreIsAnError(t *testing.T) {
 	resp := &raft.RPCResponse{Response: &raft.AppendEntriesResponse{RPCHeader: rpcHeader("b.00000002")}}
-	markLow(resp, true)
+	addLowSuffix(resp, true)
 	require.True(t, IsRefusal(resp.Error))
 	resp = &raft.RPCResponse{Response: &raft.AppendEntriesResponse{RPCHeader: rpcHeader("b.00000002"), Success: true}}
-	markLow(resp, true)
+	addLowSuffix(resp, true)
 	require.NoError(t, resp.Error, "something else met the full disk")
 	resp = &raft.RPCResponse{Response: &raft.AppendEntriesResponse{RPCHeader: rpcHeader("b.00000002")}}
-	markLow(resp, false)
+	addLowSuffix(resp, false)
 	require.NoError(t, resp.Error, "a refusal of Raft's own stays one")
 }

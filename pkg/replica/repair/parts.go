@@ -38,7 +38,7 @@ func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []stri
 			r.Logger.Info("entries repaired", "node", r.ID, "from", id, "first", d.First, "entries", f.n)
 		}
 		d.First += f.n
-		if f.gone && !r.Node.RaftRuns() {
+		if f.gone && !r.Node.IsRaftRunning() {
 			return r.beyond(ctx, id)
 		}
 		if err == nil {
@@ -160,7 +160,7 @@ func (r *Repairer) put(part []commitlog.Entry, commit uint64) (n uint64, err err
 		switch {
 		case rerr == nil:
 			continue
-		case !errors.As(rerr, &proof) || !d.Before.Known || r.Node.RaftRuns():
+		case !errors.As(rerr, &proof) || !d.Before.Known || r.Node.IsRaftRunning():
 			return n, rerr
 		}
 		r.Logger.Warn("the end of the log was never committed and is cut off", "node", r.ID, "from", e.Index, "why", rerr)

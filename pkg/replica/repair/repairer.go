@@ -35,9 +35,9 @@ const (
 type Node interface {
 	// Guard runs f, which uses the store. If the store has a fatal fault, f ends and Guard returns the fault.
 	Guard(f func() error) error
-	// RaftRuns reports whether Raft runs. While it does, entries that it has yet to read are not
+	// IsRaftRunning reports whether Raft runs. While it does, entries that it has yet to read are not
 	// replaced.
-	RaftRuns() bool
+	IsRaftRunning() bool
 	// Committed returns the highest entry that the node knows to be committed.
 	Committed() uint64
 	// StandBack makes a damaged node give up leadership, and stops Raft if Raft has yet to read the damage.
@@ -134,7 +134,7 @@ func (r *Repairer) Run(ctx context.Context) {
 func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	// The order matters: a Raft that is still starting may have lost a goroutine already, and the next round
 	// must see that.
-	interrupted := r.Node.RaftRuns() && r.Store.Interrupted()
+	interrupted := r.Node.IsRaftRunning() && r.Store.TakeInterrupted()
 	d := r.Store.Damage()
 	if !interrupted && !d.Blocked && len(d.Log) == 0 && len(d.Offsets) == 0 {
 		return r.Node.Resume(), false
@@ -152,7 +152,7 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 		return true, false
 	}
 	now := r.Store.Damage()
-	if len(now.Log) > 0 && !r.Node.RaftRuns() && err == nil {
+	if len(now.Log) > 0 && !r.Node.IsRaftRunning() && err == nil {
 		err = fmt.Errorf("%s", now.Log[0])
 	}
 	r.waits(now, err)
@@ -212,7 +212,7 @@ func (r *Repairer) waits(d raftstore.Damage, err error) {
 	r.waitsFor.Store(&s)
 	if s != r.said {
 		r.said = s
-		r.Logger.Warn("repairing", "node", r.ID, "damage", s, "raft", r.Node.RaftRuns())
+		r.Logger.Warn("repairing", "node", r.ID, "damage", s, "raft", r.Node.IsRaftRunning())
 	}
 }
 
@@ -250,7 +250,7 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 // doubtful returns the first damage to entries that are not known to be committed, if Raft is
 // stopped for it.
 func (r *Repairer) doubtful() (d commitlog.Damage, ok bool) {
-	if r.Node.RaftRuns() {
+	if r.Node.IsRaftRunning() {
 		return d, false
 	}
 	committed := r.Node.Committed()
@@ -266,7 +266,7 @@ func (r *Repairer) doubtful() (d commitlog.Damage, ok bool) {
 // run with it.
 func (r *Repairer) alone(d raftstore.Damage) error {
 	err := errors.New("no other node is known to have the data; restore this node's data directory from a backup (logd inspect, logd recover)")
-	if d.Blocked && !r.Node.RaftRuns() {
+	if d.Blocked && !r.Node.IsRaftRunning() {
 		for _, e := range []error{d.Stable, d.Checkpoint} {
 			if e != nil {
 				err = fmt.Errorf("%w: %w", e, err)

@@ -27,7 +27,7 @@ type starting struct {
 }
 
 func (n *starting) Guard(f func() error) error { return f() }
-func (n *starting) RaftRuns() bool             { return n.started.Load() }
+func (n *starting) IsRaftRunning() bool        { return n.started.Load() }
 func (n *starting) Committed() uint64          { return 5 }
 func (n *starting) Fail(err error)             { panic(err) }
 

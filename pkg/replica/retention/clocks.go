@@ -43,9 +43,9 @@ func (c *Clocks) Note(id string, clock, sent, received time.Time) {
 	c.byID[id] = reading{clock, sent, received}
 }
 
-// Agree reports whether the clocks of a majority of voters, this node's own among
+// IsInAgreement reports whether the clocks of a majority of voters, this node's own among
 // them, are certainly within clockTolerance of now.
-func (c *Clocks) Agree(self string, voters []string, now time.Time) bool {
+func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	agreeing := 0

@@ -175,7 +175,7 @@ func TestClocksAgree(t *testing.T) {
 					r.Note(id, clock, sent, time.Now())
 					time.Sleep(s.ago)
 				}
-				require.Equal(t, tc.want, r.Agree(self, tc.peers, time.Now()))
+				require.Equal(t, tc.want, r.IsInAgreement(self, tc.peers, time.Now()))
 			})
 		})
 	}
@@ -184,9 +184,9 @@ func TestClocksAgree(t *testing.T) {
 		r := new(Clocks)
 		r.Note(b, time.Now(), time.Now(), time.Now())
 		time.Sleep(5 * time.Second)
-		require.True(t, r.Agree(self, three, time.Now()))
-		require.False(t, r.Agree(self, three, time.Now().Add(time.Hour)))
-		require.False(t, r.Agree(self, three, time.Now().Add(-time.Hour)))
+		require.True(t, r.IsInAgreement(self, three, time.Now()))
+		require.False(t, r.IsInAgreement(self, three, time.Now().Add(time.Hour)))
+		require.False(t, r.IsInAgreement(self, three, time.Now().Add(-time.Hour)))
 		require.Equal(t, []string{b + ": -1h0m0s", c + ": unknown"}, r.Differences(self, three, time.Now().Add(time.Hour)))
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// divergedFile marks a data directory whose state cannot be trusted any more.
+// divergedFile exists in a data directory whose state cannot be trusted any more.
 const divergedFile = "diverged"
 
 // DivergenceError reports that this node's state machine differs from the others'. Run returns it inside a
@@ -25,7 +25,7 @@ type DivergenceError struct {
 	// Lost is the first of this node's committed entries, up to Index, for which the leader has different
 	// entries. It is 0 if states were compared.
 	Lost uint64 `json:"lost,omitempty"`
-	Path string `json:"-"` // of the mark, when Open found it
+	Path string `json:"-"` // of the file, when Open found it
 }
 
 func (e *DivergenceError) Error() string {
@@ -56,8 +56,8 @@ func (e *DivergenceError) Error() string {
 		"(logd operator raft remove-peer) and start it with an empty data_dir, as a new node", e.Path, what, e.Node)
 }
 
-// Mark writes the file that marks dir as diverged. Only CheckDiverged reads it.
-func (e *DivergenceError) Mark(fsys vfs.FS, dir string) error {
+// Save writes the file that declares dir diverged. Only CheckDiverged reads it.
+func (e *DivergenceError) Save(fsys vfs.FS, dir string) error {
 	b, err := json.Marshal(e)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (e *DivergenceError) Mark(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// CheckDiverged returns an error if dir is marked as diverged. An unreadable mark counts too.
+// CheckDiverged returns an error if dir has the file that Save writes. An unreadable file counts too.
 func CheckDiverged(fsys vfs.FS, dir string) error {
 	name := path.Join(dir, divergedFile)
 	b, err := vfs.ReadFile(fsys, name)

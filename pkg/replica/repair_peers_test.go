@@ -88,7 +88,7 @@ func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 				}
 				require.Greater(t, served, int(visible-lowest)-20, "the rest is served")
 				l.await("another leads", func(v replica.View) bool { return v.LeaderID != "" && v.LeaderID != l.id })
-				l.healed()
+				l.awaitRepair()
 				s.put([16]byte{2})
 				s.check()
 				require.Equal(t, s.leader().raw(), l.raw())
@@ -115,14 +115,14 @@ func TestALeaderLacksWhatAFollowerNeeds(t *testing.T) {
 		behind.start()
 		behind.visible(l.r.Log().Visible())
 		l.provoke()
-		l.healed()
+		l.awaitRepair()
 		s.check()
 		s.close()
 	})
 }
 
 // Two nodes with damage in different places repair each other, with the third away.
-func TestDamagedNodesHealEachOther(t *testing.T) {
+func TestDamagedNodesRepairEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := filled(t, 150, func(cfg *replica.Config) {
 			small(cfg)
@@ -145,8 +145,8 @@ func TestDamagedNodesHealEachOther(t *testing.T) {
 		require.Equal(t, replica.StateIdle, first.r.View().State, "alone it takes no part")
 		require.NotEmpty(t, first.r.WaitsFor())
 		second.start()
-		first.healed()
-		second.healed()
+		first.awaitRepair()
+		second.awaitRepair()
 		s.put([16]byte{2})
 		third.start()
 		s.check()
@@ -195,7 +195,7 @@ func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
 			}
 			n.start()
 			n.provoke()
-			n.healed()
+			n.awaitRepair()
 			got := n.raw()
 			equal = true
 			for i := range want {
@@ -236,7 +236,7 @@ func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
 		last := old.r.Log().Last() + 3
 		for i := range 3 {
 			msg := fmt.Sprintf("nobody else has %d", i) + strings.Repeat(".", entry.FullBytes)
-			_, err := old.r.Submit(replica.Batch{Count: 1, Records: framed(msg), Timestamp: 1})
+			_, err := old.r.Submit(replica.Batch{Count: 1, Records: replica.Framed(msg), Timestamp: 1})
 			require.NoError(t, err)
 		}
 		s.eventually(func() bool { return old.r.Log().Last() == last }, "the old leader stores its tail")
@@ -253,7 +253,7 @@ func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
 		require.Equal(t, replica.StateIdle, old.r.View().State)
 		require.Equal(t, last, old.r.Log().Last())
 		s.heal()
-		old.healed()
+		old.awaitRepair()
 		s.put([16]byte{2})
 		s.check()
 		_, msgs := old.read()
@@ -282,7 +282,7 @@ func TestAForgottenVote(t *testing.T) {
 		require.Contains(t, n.r.WaitsFor(), "too few")
 		term := s.leader().r.Stats().Term
 		s.heal()
-		n.healed()
+		n.awaitRepair()
 		require.Greater(t, n.r.Stats().Term, term)
 		s.put([16]byte{1})
 		s.check()
@@ -324,7 +324,7 @@ func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 				if s.leader() == n {
 					damaged++
 				}
-				n.healed() // from the remaining node
+				n.awaitRepair() // from the remaining node
 				s.close()
 			})
 		}
@@ -345,7 +345,7 @@ func TestACandidacyIsDelayedOnlySoLong(t *testing.T) {
 			n.flipAt(e.Data, false)
 			_, err = n.r.Log().Entry(20)
 			require.Error(t, err)
-			n.healed()
+			n.awaitRepair()
 		}
 		_ = other.stop()
 		s.produce([16]byte{0xca}, 0, "missing on the other follower, which therefore cannot lead")

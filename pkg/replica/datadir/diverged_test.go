@@ -9,18 +9,18 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-func TestMark(t *testing.T) {
+func TestSaveDivergence(t *testing.T) {
 	fs := memfs.New()
 	require.NoError(t, fs.MkdirAll("d"))
 	require.NoError(t, CheckDiverged(fs, "d"))
 	e := &DivergenceError{Node: "n1.00000001", Index: 9, Own: 1, Majority: 2, Votes: 2, Voters: 3}
-	require.NoError(t, e.Mark(fs, "d"))
+	require.NoError(t, e.Save(fs, "d"))
 	var found *DivergenceError
 	require.ErrorAs(t, CheckDiverged(fs.Crash(1), "d"), &found)
 	e.Path = "d/" + divergedFile
 	require.Equal(t, e, found)
 	require.ErrorContains(t, found, "remove node n1.00000001")
-	require.NoError(t, (&DivergenceError{Node: "n1.00000001", Index: 9, Voters: 3}).Mark(fs, "d"))
+	require.NoError(t, (&DivergenceError{Node: "n1.00000001", Index: 9, Voters: 3}).Save(fs, "d"))
 	require.ErrorContains(t, CheckDiverged(fs, "d"), "delete that file on those that are right")
 	require.NoError(t, vfs.WriteFileAtomic(fs, "d/"+divergedFile, []byte("{")))
 	require.ErrorContains(t, CheckDiverged(fs, "d"), "is damaged itself")

@@ -1,0 +1,254 @@
+package election
+
+import (
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/vfs"
+)
+
+// Frontiers holds, for each node, the newest entry that the node has acknowledged to a leader: its frontier. A
+// leader learns the frontiers from answers to its AppendEntries and sends all of them along with its
+// heartbeats, so that every node has them, in memory and in a file (file.go). A node whose data directory
+// is older than its last run learns its own frontier from the others: see Votes.
+//
+// A frontier only rises, unless its entry is lost (see lower) or a leader has replaced it (see replace). Of two
+// entries the newer one has the higher term or, in the same term, the higher index, as in Raft's rule for
+// votes.
+type Frontiers struct {
+	self      string // this node
+	file      *file
+	logger    hclog.Logger
+	mu        sync.Mutex
+	frontiers map[string]raftstore.EntryID // by node id; guarded by mu
+	encoded   []byte                       // frontiers as heartbeats carry them, nil after a change; guarded by mu
+	merged    []byte                       // the last input of Merge; guarded by mu
+	end       raftstore.EntryID            // see lower; guarded by mu
+	lost      uint64                       // likewise
+	renewed   uint64                       // see replace; guarded by mu
+	changed   chan struct{}                // capacity 1: a frontier has risen since the file was written
+}
+
+// maxNodes bounds the frontiers: those of a cluster, and of nodes that it had before.
+const maxNodes = 64
+
+func newFrontiers(self string) *Frontiers {
+	return &Frontiers{self: self, frontiers: make(map[string]raftstore.EntryID), changed: make(chan struct{}, 1)}
+}
+
+// Open reads the frontiers that node self last stored in dir. If they are unreadable, it starts without them:
+// the other nodes know them.
+func Open(fsys vfs.FS, dir, self string, logger hclog.Logger) *Frontiers {
+	frontiers, seq, err := readFile(fsys, dir)
+	if err != nil {
+		logger.Warn("this node cannot read its file of acknowledged entries; it starts without the file, because the other nodes have the same information", "err", err)
+	}
+	a := newFrontiers(self)
+	a.file, a.logger = newFile(fsys, dir, seq), logger
+	for id, m := range frontiers {
+		a.Raise(id, m)
+	}
+	a.renewed = frontiers[renewedKey].Term // set last, so that Raise accepts the file's frontiers
+	select {
+	case <-a.changed: // the file has them
+	default:
+	}
+	return a
+}
+
+// IsOlder reports whether a candidate whose newest entry is a lacks entry b.
+func IsOlder(a, b raftstore.EntryID) bool {
+	return a.Term < b.Term || a.Term == b.Term && a.Index < b.Index
+}
+
+// Of returns the frontier of a node, the zero EntryID if none is known.
+func (a *Frontiers) Of(id string) raftstore.EntryID {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.frontiers[id]
+}
+
+// Raise lifts the frontier of a node to m, if m is newer.
+func (a *Frontiers) Raise(id string, m raftstore.EntryID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.raiseLocked(id, m)
+}
+
+func (a *Frontiers) raiseLocked(id string, m raftstore.EntryID) {
+	old, ok := a.frontiers[id]
+	if !IsOlder(old, m) || m.Term <= a.lost && IsOlder(a.end, m) || id == a.self && m.Term < a.renewed || id == renewedKey {
+		return
+	}
+	if !ok && len(a.frontiers) >= maxNodes {
+		delete(a.frontiers, a.oldest()) // of a node that left the cluster long ago
+	}
+	a.frontiers[id] = m
+	a.encoded = nil
+	wait.Wake(a.changed)
+}
+
+// All returns a copy of the frontiers.
+func (a *Frontiers) All() map[string]raftstore.EntryID {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return maps.Clone(a.frontiers)
+}
+
+// replace notes that the leader of term truncates this node's log after below, to put its own entries
+// there. The removed entries of earlier terms are in no majority's log, so their acknowledgement no longer
+// binds this node. That matters if the node loses this leader before it has an entry as new as the removed
+// ones.
+func (a *Frontiers) replace(term uint64, below raftstore.EntryID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.renewed = max(a.renewed, term)
+	if IsOlder(below, a.frontiers[a.self]) {
+		a.frontiers[a.self] = below
+		a.encoded = nil
+	}
+}
+
+// renewedIn returns the newest term that was passed to replace.
+func (a *Frontiers) renewedIn() uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.renewed
+}
+
+// correct lowers another node's frontier to last, the newest entry in its log, if a leader of the later term
+// renewed has replaced entries there.
+func (a *Frontiers) correct(id string, last raftstore.EntryID, renewed uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if m := a.frontiers[id]; m.Term < renewed && IsOlder(last, m) {
+		a.frontiers[id] = last
+		a.encoded = nil
+		wait.Wake(a.changed)
+	}
+}
+
+// lower lowers to end each of frontiers that is newer than end and is still the current frontier. It returns the
+// newest such frontier, or the zero EntryID. From then on, an entry after end of that frontier's term or an earlier one
+// raises no frontier, although a peer may still report it.
+func (a *Frontiers) lower(frontiers map[string]raftstore.EntryID, end raftstore.EntryID) (newest raftstore.EntryID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for id, m := range frontiers {
+		if !IsOlder(end, m) || a.frontiers[id] != m {
+			continue
+		}
+		a.frontiers[id] = end
+		if IsOlder(newest, m) {
+			newest = m
+		}
+	}
+	if newest.Term > 0 {
+		a.end, a.lost, a.encoded = end, max(a.lost, newest.Term), nil
+		wait.Wake(a.changed)
+	}
+	return newest
+}
+
+// oldest returns the node with the lowest frontier. mu is held.
+func (a *Frontiers) oldest() (id string) {
+	for i, m := range a.frontiers {
+		if id == "" || IsOlder(m, a.frontiers[id]) {
+			id = i
+		}
+	}
+	return id
+}
+
+// The wire form of frontiers: a magic, then for each node
+//
+//	id length u8 | id | term u64 | index u64
+//
+// in the order of the ids. It is carried in fields of Raft's messages that
+// hashicorp/raft fills for peers older than its protocol 3 and reads from no other:
+// AppendEntriesRequest.Leader, RequestVoteRequest.Candidate, and the address in the
+// header of an answer. A node that does not know frontiers ignores them.
+const magic = "\x00logdack"
+
+var errMalformed = errors.New("malformed frontiers")
+
+// Wire returns all frontiers in wire form. The caller must not change it.
+func (a *Frontiers) Wire() []byte {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.encoded == nil {
+		a.encoded = encode(a.frontiers)
+	}
+	return a.encoded
+}
+
+// renewedKey is a pseudo id in a node's file and answers. Its frontier holds the term of the last leader that
+// replaced entries in that node's log.
+const renewedKey = ""
+
+// stored returns what the file of the frontiers holds.
+func (a *Frontiers) stored() []byte {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	frontiers := maps.Clone(a.frontiers)
+	frontiers[renewedKey] = raftstore.EntryID{Term: a.renewed}
+	return encode(frontiers)
+}
+
+func encode(frontiers map[string]raftstore.EntryID) []byte {
+	ids := make([]string, 0, len(frontiers))
+	for id := range frontiers {
+		ids = append(ids, id)
+	}
+	slices.Sort(ids)
+	b := []byte(magic)
+	for _, id := range ids {
+		b = append(append(b, byte(len(id))), id...)
+		b = binary.LittleEndian.AppendUint64(b, frontiers[id].Term)
+		b = binary.LittleEndian.AppendUint64(b, frontiers[id].Index)
+	}
+	return b
+}
+
+// Merge raises the frontiers to those in b, if b is in wire form.
+func (a *Frontiers) Merge(b []byte) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if string(a.merged) == string(b) {
+		return // most heartbeats bring nothing new
+	}
+	frontiers, err := Decode(b)
+	if err != nil {
+		return // a peer that knows no frontiers sends its id here
+	}
+	a.merged = slices.Clone(b)
+	for id, m := range frontiers {
+		a.raiseLocked(id, m)
+	}
+}
+
+func Decode(b []byte) (map[string]raftstore.EntryID, error) {
+	if len(b) < len(magic) || string(b[:len(magic)]) != magic {
+		return nil, errMalformed
+	}
+	frontiers := make(map[string]raftstore.EntryID)
+	for b = b[len(magic):]; len(b) > 0; {
+		n := 1 + int(b[0])
+		if len(b) < n+16 || len(frontiers) > maxNodes {
+			return nil, errMalformed
+		}
+		frontiers[string(b[1:n])] = raftstore.EntryID{
+			Term:  binary.LittleEndian.Uint64(b[n:]),
+			Index: binary.LittleEndian.Uint64(b[n+8:]),
+		}
+		b = b[n+16:]
+	}
+	return frontiers, nil
+}
