@@ -15,6 +15,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
@@ -48,7 +49,7 @@ backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 				defer c.Close()
 				// The node waits less than the command does, so that it can explain why there is no answer.
 				node := topicSource{nodev1.NewNodeClient(c.Conn()), uint32((connect.Timeout / 4 * 3).Milliseconds())}
-				b := &backup{node: node, topic: string(*topic), connect: c.Conn().ResetConnectBackoff, patience: connect.Timeout, from: *from, to: *to}
+				b := &backup{node: node, topic: string(*topic), connect: c.Conn().ResetConnectBackoff, patience: connect.Timeout, from: record.Offset(*from), to: record.Offset(*to)}
 				return b.run(ctx, env, *file)
 			}
 		},
@@ -61,17 +62,17 @@ type backup struct {
 	topic    string        // "": all
 	connect  func()        // reconnects at once after a failure
 	patience time.Duration // how long to wait for the next record
-	from, to uint64        // the range from the command line
+	from, to record.Offset // the range from the command line
 
 	source  backupSource
 	plan    *nodev1.BackupPlan
 	topics  []export.Topic // the records that the file has in the end
 	header  export.Header
-	records uint64         // how many records that is
-	out     *export.Writer // nil before the first answer of a stream
-	written atomic.Uint64  // records
-	passed  uint64         // the position up to which the node has sent the records
-	has     uint64         // how far a node that is behind has got
+	records uint64          // how many records that is
+	out     *export.Writer  // nil before the first answer of a stream
+	written atomic.Uint64   // records
+	passed  record.Position // the position up to which the node has sent the records
+	has     uint64          // how far a node that is behind has got
 }
 
 func (b *backup) run(ctx context.Context, env cli.Env, file string) error {
@@ -118,7 +119,7 @@ func (b *backup) copy(ctx context.Context, w io.Writer) error {
 }
 
 // progress returns a number that grows while the backup, or its node, advances.
-func (b *backup) progress() uint64 { return b.written.Load() + b.passed + b.has }
+func (b *backup) progress() uint64 { return b.written.Load() + uint64(b.passed) + b.has }
 
 // isTransient returns whether err may go away on retry, as after a restart, an election, or while
 // our output is read slowly. An invalid certificate stays invalid. If the node is behind,
@@ -174,7 +175,10 @@ func (b *backup) makePlan(ctx context.Context) (transient bool, err error) {
 }
 
 func exportTopic(t *nodev1.BackupTopic) export.Topic {
-	return export.Topic{Name: t.GetName(), First: t.GetFirst(), Next: t.GetNext(), Age: time.Duration(t.GetRetainNanos()), ID: t.GetId()}
+	return export.Topic{
+		Name: t.GetName(), First: record.Offset(t.GetFirst()), Next: record.Offset(t.GetNext()),
+		Age: time.Duration(t.GetRetainNanos()), ID: t.GetId(),
+	}
 }
 
 // backupHeader returns the header of a file with those topics of the plan.
@@ -193,11 +197,11 @@ func backupHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Head
 
 // remaining cuts the plan down to the records that the file lacks, and returns it.
 func (b *backup) remaining() *nodev1.BackupPlan {
-	b.plan.Begin = max(b.plan.GetBegin(), b.passed)
+	b.plan.Begin = max(b.plan.GetBegin(), uint64(b.passed))
 	for i, t := range b.plan.GetTopics() {
-		t.First, t.Next = b.topics[i].First, b.topics[i].Next
+		t.First, t.Next = uint64(b.topics[i].First), uint64(b.topics[i].Next)
 		if b.out != nil {
-			t.First = b.out.Next(t.GetName())
+			t.First = uint64(b.out.Next(t.GetName()))
 		}
 	}
 	return b.plan
@@ -226,7 +230,7 @@ func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err e
 		case err != nil:
 			return b.isTransient(err), err
 		}
-		moved := len(resp.GetBatches()) > 0 || resp.GetPosition() > b.passed
+		moved := len(resp.GetBatches()) > 0 || record.Position(resp.GetPosition()) > b.passed
 		if !moved && time.Since(heard) > b.patience {
 			return false, fmt.Errorf("the node has only the records up to %d, and has received no more for %v", resp.GetPosition(), b.patience)
 		}
@@ -254,12 +258,14 @@ func (b *backup) take(resp *nodev1.FetchBackupResponse, w io.Writer) (err error)
 		}
 	}
 	for _, r := range resp.GetBatches() {
-		e := export.Batch{Topic: r.GetTopic(), FirstOffset: r.GetFirstOffset(), Count: r.GetCount(), Timestamp: r.GetTimestamp(), Records: r.GetRecords()}
+		e := export.Batch{
+			Topic: r.GetTopic(), FirstOffset: record.Offset(r.GetFirstOffset()), Count: r.GetCount(), Timestamp: r.GetTimestamp(), Records: r.GetRecords(),
+		}
 		if err := b.out.Batch(&e); err != nil {
 			return err
 		}
 		b.written.Add(uint64(e.Count))
 	}
-	b.passed = max(b.passed, resp.GetPosition())
+	b.passed = max(b.passed, record.Position(resp.GetPosition()))
 	return nil
 }

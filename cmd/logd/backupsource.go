@@ -87,10 +87,10 @@ func (s logStream) Recv() (*nodev1.FetchBackupResponse, error) {
 		if b.GetFirstOffset() >= next {
 			break
 		}
-		e := export.Batch{FirstOffset: b.GetFirstOffset(), Count: b.GetCount(), Records: b.GetRecords()}
-		e.Cut(next)
+		e := export.Batch{FirstOffset: record.Offset(b.GetFirstOffset()), Count: b.GetCount(), Records: b.GetRecords()}
+		e.Cut(record.Offset(next))
 		out.Batches = append(out.Batches, &nodev1.BackupBatch{
-			Topic: record.DefaultTopic, FirstOffset: e.FirstOffset, Count: e.Count, Records: e.Records, Timestamp: b.GetTimestamp(),
+			Topic: record.DefaultTopic, FirstOffset: uint64(e.FirstOffset), Count: e.Count, Records: e.Records, Timestamp: b.GetTimestamp(),
 		})
 	}
 	return out, nil

@@ -94,15 +94,15 @@ type (
 		Place   int64  `json:"place"`
 	}
 	inspectedNext struct {
-		Refused        string `json:"refused,omitempty"`
-		First          uint64 `json:"first_index"`
-		Last           uint64 `json:"last_index"`
-		LastTerm       uint64 `json:"last_term"`
-		CommitKnown    uint64 `json:"commit_known_index"`
-		Lowest         uint64 `json:"lowest_offset"`
-		Next           uint64 `json:"next_offset"` // Lowest and Next are of the topic "default"
-		LowestPosition uint64 `json:"lowest_position"`
-		NextPosition   uint64 `json:"position"`
+		Refused        string          `json:"refused,omitempty"`
+		First          uint64          `json:"first_index"`
+		Last           uint64          `json:"last_index"`
+		LastTerm       uint64          `json:"last_term"`
+		CommitKnown    uint64          `json:"commit_known_index"`
+		Lowest         uint64          `json:"lowest_offset"`
+		Next           uint64          `json:"next_offset"` // Lowest and Next are of the topic "default"
+		LowestPosition record.Position `json:"lowest_position"`
+		NextPosition   record.Position `json:"position"`
 	}
 	inspectedSegment struct {
 		File  string `json:"file"`
@@ -144,7 +144,8 @@ func listing(dir string, o *offline.Node, next offline.NextStart) inspection {
 		Term: o.Store.Term, VotedFor: o.Store.Vote, VotedIn: o.Store.VoteTerm,
 		Start: inspectedStart{log.Start.Index, log.Start.Term, log.Start.Offset},
 		NextStart: inspectedNext{
-			First: next.First, Last: next.Last, LastTerm: next.LastTerm, CommitKnown: next.Commit, Lowest: next.Lowest, Next: next.Next,
+			First: next.First, Last: next.Last, LastTerm: next.LastTerm, CommitKnown: next.Commit,
+			Lowest: uint64(next.Lowest), Next: uint64(next.Next),
 			LowestPosition: next.Lowest, NextPosition: next.Next,
 		},
 		Segments: []inspectedSegment{}, Offsets: []inspectedOffsets{}, Checkpoints: []inspectedCkpt{}, Damage: []inspectedDamage{},
@@ -173,7 +174,7 @@ func listing(dir string, o *offline.Node, next offline.NextStart) inspection {
 	}
 	for i := range o.Store.Checkpoints {
 		c := &o.Store.Checkpoints[i]
-		d.Checkpoints = append(d.Checkpoints, inspectedCkpt{c.File, c.Index, c.Term, c.Next, servers(c), c.Bytes, c.Damage == ""})
+		d.Checkpoints = append(d.Checkpoints, inspectedCkpt{c.File, c.Index, c.Term, uint64(c.Next), servers(c), c.Bytes, c.Damage == ""})
 	}
 	topics, err := o.Topics(next.Commit)
 	for _, t := range topics {

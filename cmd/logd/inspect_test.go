@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -130,7 +131,7 @@ func TestInspectLooksAndChangesNothing(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &e), got.stdout)
 	require.Equal(t, "data", e.Type)
 	require.Len(t, e.Batches, 1)
-	require.Equal(t, uint64(3), *e.Batches[0].Offset)
+	require.Equal(t, record.Offset(3), *e.Batches[0].Offset)
 	require.Equal(t, "accepted", e.Batches[0].Verdict)
 	records := e.Batches[0].Records
 	require.Len(t, records, 3)
@@ -232,7 +233,7 @@ func TestExportAndImportThroughFiles(t *testing.T) {
 	require.Equal(t, 0, got.code, got.stderr)
 	var s importResult
 	require.NoError(t, json.Unmarshal([]byte(got.stdout), &s))
-	require.Equal(t, []uint64{2, 30}, []uint64{s.First, s.Next})
+	require.Equal(t, []record.Offset{2, 30}, []record.Offset{s.First, s.Next})
 	require.NotEqual(t, inspectedCluster, s.Cluster)
 	want := logd(t, "", "inspect", "dump", "-records", home)
 	have := logd(t, "", "inspect", "dump", "-records", made)

@@ -23,8 +23,8 @@ func isFile(path string) bool {
 // verifiedBackup describes a backup.
 type verifiedBackup struct {
 	Cluster   string          `json:"cluster_id"`
-	First     uint64          `json:"first_offset"` // First and Next are of the topic "default"
-	Next      uint64          `json:"next_offset"`
+	First     record.Offset   `json:"first_offset"` // First and Next are of the topic "default"
+	Next      record.Offset   `json:"next_offset"`
 	MadeAt    time.Time       `json:"made_at"`
 	Topics    []savedTopic    `json:"topics"`
 	Consumers []savedConsumer `json:"consumers"`
@@ -32,10 +32,10 @@ type verifiedBackup struct {
 
 // savedTopic describes a topic of a backup.
 type savedTopic struct {
-	Name   string  `json:"name"`
-	First  uint64  `json:"first_offset"`
-	Next   uint64  `json:"next_offset"`
-	Retain float64 `json:"retain_seconds"`
+	Name   string        `json:"name"`
+	First  record.Offset `json:"first_offset"`
+	Next   record.Offset `json:"next_offset"`
+	Retain float64       `json:"retain_seconds"`
 }
 
 func savedTopics(topics []export.Topic) (out []savedTopic) {
@@ -90,7 +90,7 @@ func verifyBackup(env cli.Env, file string, format cli.Format) (err error) {
 	}
 	rows := cli.NewRows("TOPIC", "FIRST", "NEXT", "RETAIN")
 	for _, t := range out.Topics {
-		rows.Add(t.Name, t.First, t.Next, ageText(t.Retain))
+		rows.Add(t.Name, uint64(t.First), uint64(t.Next), ageText(t.Retain))
 	}
 	if err := rows.Write(env.Stdout); err != nil || h.Consumers == nil {
 		return err

@@ -96,7 +96,7 @@ type dump struct {
 	records  bool
 	byOffset bool
 	topic    string // "": all
-	from, to uint64
+	from, to uint64 // offsets if byOffset, and otherwise indexes of entries
 }
 
 type (
@@ -122,7 +122,7 @@ type (
 		Position *record.Position `json:"position,omitempty"`
 		Expected *record.Offset   `json:"expected_offset,omitempty"`
 		Joined   bool             `json:"joined,omitempty"`
-		Offset   *uint64          `json:"first_offset,omitempty"`
+		Offset   *record.Offset   `json:"first_offset,omitempty"`
 		Count    uint32           `json:"count"`
 		Producer string           `json:"producer,omitempty"`
 		Epoch    uint32           `json:"epoch"`
@@ -197,8 +197,8 @@ func (d *dump) shape(e *offline.Entry) (_ *dumpedEntry, past bool) {
 			continue
 		}
 		has := b.Verdict == offline.VerdictAccepted
-		if d.byOffset && (!has || b.FirstOffset+uint64(b.Count) <= d.from || b.FirstOffset > d.to) {
-			past = past || has && b.FirstOffset > d.to
+		if d.byOffset && (!has || b.FirstOffset+record.Offset(b.Count) <= record.Offset(d.from) || b.FirstOffset > record.Offset(d.to)) {
+			past = past || has && b.FirstOffset > record.Offset(d.to)
 			continue
 		}
 		s.Batches = append(s.Batches, d.batch(b))
@@ -245,7 +245,7 @@ func (d *dump) batch(b *offline.Batch) dumpedBatch {
 		if proto.Unmarshal(rec, &r) != nil {
 			r.Value = rec
 		}
-		r.Offset = b.FirstOffset + i
+		r.Offset = uint64(b.FirstOffset) + i
 		s.Records = append(s.Records, shown(&r))
 		rest = after
 	}
@@ -270,7 +270,7 @@ func (d *dump) write(e *dumpedEntry) error {
 		b := &e.Batches[i]
 		at := "-"
 		if b.Offset != nil {
-			at = strconv.FormatUint(*b.Offset, 10)
+			at = strconv.FormatUint(uint64(*b.Offset), 10)
 		}
 		if b.Topic != "" && b.Topic != record.DefaultTopic {
 			at += " of topic " + b.Topic

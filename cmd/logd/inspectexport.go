@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -44,13 +45,13 @@ inspect export -topic orders -from 1000 -to 2000 /var/lib/logd/data | zstd >part
 				if err != nil {
 					return err
 				}
-				return errors.Join(inspectExport(ctx, env, o, *file, string(*topic), *from, *to), o.Close())
+				return errors.Join(inspectExport(ctx, env, o, *file, string(*topic), record.Offset(*from), record.Offset(*to)), o.Close())
 			}
 		},
 	}
 }
 
-func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file, topic string, from, to uint64) error {
+func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file, topic string, from, to record.Offset) error {
 	var x offline.Exported
 	err := cli.MakeFile(env, file, func(w io.Writer) (err error) {
 		meter := showEntries(env, "exporting")
@@ -105,8 +106,8 @@ type importResult struct {
 	DataDir   string          `json:"data_dir"`
 	NodeID    string          `json:"node_id"`
 	Cluster   string          `json:"cluster_id"`
-	First     uint64          `json:"first_offset"` // First and Next are of the topic "default"
-	Next      uint64          `json:"next_offset"`
+	First     record.Offset   `json:"first_offset"` // First and Next are of the topic "default"
+	Next      record.Offset   `json:"next_offset"`
 	Topics    []savedTopic    `json:"topics"`
 	Consumers []savedConsumer `json:"consumers"`
 }

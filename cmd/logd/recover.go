@@ -207,7 +207,7 @@ func (r *rebuild) compare(plan *datadir.Task, next offline.NextStart, others []i
 			says = "has the most"
 		}
 		n := d.NextStart
-		position := max(n.NextPosition, n.Next) // the listing of a version without topics has only the offset
+		position := max(uint64(n.NextPosition), n.Next) // the listing of a version without topics has only the offset
 		found = append(found, survivorShown{d.NodeID, d.DataDir, d.Cluster, n.LastTerm, n.Last, n.CommitKnown, n.Next, position, says})
 	}
 	return found, behind

@@ -13,6 +13,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/repair"
@@ -86,7 +87,7 @@ func (s source) Checkpoint(ctx context.Context, id string, max uint64) (ckpt rep
 	err = s.ask(ctx, id, silence, func(ctx context.Context, _ func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
 		resp, err := c.FetchCheckpoint(ctx, &nodev1.FetchCheckpointRequest{MaxIndex: max}, grpc.MaxCallRecvMsgSize(maxCheckpointBytes))
 		ckpt = repair.Checkpoint{
-			Index: resp.GetIndex(), Term: resp.GetTerm(), Next: resp.GetNextOffset(), Bytes: resp.GetLogBytes(),
+			Index: resp.GetIndex(), Term: resp.GetTerm(), Next: record.Position(resp.GetNextOffset()), Bytes: resp.GetLogBytes(),
 			Config: resp.GetConfiguration(), ConfigIndex: resp.GetConfigurationIndex(), State: resp.GetState(),
 		}
 		return err

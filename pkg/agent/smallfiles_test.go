@@ -114,7 +114,7 @@ func TestSmallFiles(t *testing.T) {
 }
 
 // A file that forbids a node to start still does so when it is damaged, and the error says what to do.
-func TestMarksThatAreDamaged(t *testing.T) {
+func TestDamagedFilesThatForbidAStart(t *testing.T) {
 	s := newWorld(t).stoppedNode()
 	for file, does := range map[string]string{"diverged": "start it with an empty data_dir", "unfinished": "run logd recover again"} {
 		for what, how := range damages {

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // MaxStateBytes is the largest state in a checkpoint, here and on the wire.
@@ -17,7 +18,7 @@ const MaxStateBytes = 4 << 20
 // A checkpoint file, little endian:
 //
 //	magic 8B | flags u32 (1: reset) | configuration bytes u32 | state bytes u32
-//	| index u64 | term u64 | next offset u64 | log bytes u64 | configuration index u64
+//	| index u64 | term u64 | next position u64 | log bytes u64 | configuration index u64
 //	| body crc32c u32 | header crc32c u32, of all before it
 //	| configuration (as hashicorp/raft encodes it) | state
 //
@@ -35,8 +36,8 @@ const (
 // checkpoint is the header of a checkpoint. It is immutable.
 type checkpoint struct {
 	index, term uint64
-	next        uint64 // offset after the last record it covers
-	bytes       uint64 // payload bytes since the beginning of the log
+	next        record.Position // position after the last record it covers
+	bytes       uint64          // payload bytes since the beginning of the log
 	configIndex uint64
 	configLen   uint32
 	stateLen    uint32
@@ -48,7 +49,7 @@ type checkpoint struct {
 func (c *checkpoint) id() string { return fmt.Sprintf("%020d-%d", c.index, c.term) }
 
 func (c *checkpoint) start() *commitlog.Start {
-	return &commitlog.Start{Index: c.index, Term: c.term, Offset: c.next}
+	return &commitlog.Start{Index: c.index, Term: c.term, Offset: uint64(c.next)}
 }
 
 func (c *checkpoint) meta(config raft.Configuration) *raft.SnapshotMeta {
@@ -71,7 +72,7 @@ func (c *checkpoint) encode(config, state []byte) []byte {
 	for _, v := range []uint32{flags, c.configLen, c.stateLen} {
 		b = binary.LittleEndian.AppendUint32(b, v)
 	}
-	for _, v := range []uint64{c.index, c.term, c.next, c.bytes, c.configIndex} {
+	for _, v := range []uint64{c.index, c.term, uint64(c.next), c.bytes, c.configIndex} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
 	b = binary.LittleEndian.AppendUint32(b, c.bodyCRC)
@@ -98,7 +99,7 @@ func decodeHeader(b []byte) (*checkpoint, error) {
 		stateLen:    binary.LittleEndian.Uint32(b[16:]),
 		index:       binary.LittleEndian.Uint64(b[20:]),
 		term:        binary.LittleEndian.Uint64(b[28:]),
-		next:        binary.LittleEndian.Uint64(b[36:]),
+		next:        record.Position(binary.LittleEndian.Uint64(b[36:])),
 		bytes:       binary.LittleEndian.Uint64(b[44:]),
 		configIndex: binary.LittleEndian.Uint64(b[52:]),
 		bodyCRC:     binary.LittleEndian.Uint32(b[60:]),

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -230,7 +231,7 @@ func (c *checkpoints) newest() *checkpoint {
 
 // covered returns the newest checkpoint whose records are all below next, the end of the
 // offset index. It returns nil if there is none.
-func (c *checkpoints) covered(next uint64) *checkpoint {
+func (c *checkpoints) covered(next record.Position) *checkpoint {
 	list, _ := c.snapshot()
 	for i := len(list) - 1; i >= 0; i-- {
 		if list[i].next <= next {
@@ -313,9 +314,9 @@ func (c *checkpoints) writeCopy(h *checkpoint) error {
 }
 
 // newestBelow returns the newest readable checkpoint above the entry start whose records are all
-// below the offset lowest. The log will start there. newestBelow discards checkpoints that turn
+// below the position lowest. The log will start there. newestBelow discards checkpoints that turn
 // out to be damaged.
-func (c *checkpoints) newestBelow(lowest, start uint64) *checkpoint {
+func (c *checkpoints) newestBelow(lowest record.Position, start uint64) *checkpoint {
 	list, _ := c.snapshot()
 	for _, h := range slices.Backward(list) {
 		if h.next > lowest || h.index <= start {

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -40,8 +41,8 @@ type Inspection struct {
 type CheckpointInfo struct {
 	File        string
 	Index, Term uint64
-	Next        uint64 // offset after the last record it covers
-	LogBytes    uint64 // payload bytes since the beginning of the log
+	Next        record.Position // position after the last record it covers
+	LogBytes    uint64          // payload bytes since the beginning of the log
 	ConfigIndex uint64
 	Config      raft.Configuration
 	Bytes       int64
@@ -200,7 +201,7 @@ func (n *Inspection) checkStart(found func(commitlog.Finding)) {
 		find(fmt.Sprintf("the log starts after entry %d, and the checkpoint of that entry has no second copy", start.Index))
 	}
 	for _, c := range there {
-		if c.Damage == "" && (c.Term != start.Term || c.Next != start.Offset) {
+		if c.Damage == "" && (c.Term != start.Term || c.Next != record.Position(start.Offset)) {
 			find(fmt.Sprintf("%s is of term %d and offset %d, but the log starts after term %d at offset %d", c.File, c.Term, c.Next, start.Term, start.Offset))
 		}
 	}

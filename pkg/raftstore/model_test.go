@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
@@ -60,7 +61,7 @@ func drive(t *testing.T, script []byte) {
 			if m.commit > max(m.newest, m.start) {
 				sink, err := s.Snapshots().Create(1, m.commit, m.termOf(m.commit), config("a"), 1, nil)
 				require.NoError(t, err)
-				sink.(*raftstore.Sink).Cover(m.commit*2, m.commit*100)
+				sink.(*raftstore.Sink).Cover(record.Position(m.commit*2), m.commit*100)
 				state := fmt.Sprintf("state %d at %d", i, m.commit)
 				_, err = io.WriteString(sink, state)
 				require.NoError(t, err)
@@ -69,7 +70,7 @@ func drive(t *testing.T, script []byte) {
 				m.checks[m.commit], m.newest = state, m.commit
 			}
 		case 5:
-			moved, err := s.Retain(arg * 2)
+			moved, err := s.Retain(record.Position(arg * 2))
 			require.NoError(t, err)
 			if moved {
 				at := s.Log().Start()
@@ -83,7 +84,7 @@ func drive(t *testing.T, script []byte) {
 				m.term++
 				at := m.last + 1 + arg
 				state := fmt.Sprintf("installed %d", i)
-				require.NoError(t, s.Install(raftstore.Installed{Index: at, Term: m.term, Next: at * 2, Bytes: at * 100, Config: config("a"), ConfigIndex: 1, State: []byte(state)}))
+				require.NoError(t, s.Install(raftstore.Installed{Index: at, Term: m.term, Next: record.Position(at * 2), Bytes: at * 100, Config: config("a"), ConfigIndex: 1, State: []byte(state)}))
 				m.start, m.startTerm, m.last, m.commit, m.newest = at, m.term, at, at, at
 				m.checks = map[uint64]string{at: state}
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Damage lists the unreadable parts of a store. If Blocked is set, the store must not be given to
@@ -87,10 +88,10 @@ func (s *Store) DropDamagedTail(from uint64) error {
 }
 
 // RepairOffsets calls commitlog.Log.RepairOffsets. Faults are treated as in Repair.
-func (s *Store) RepairOffsets(first uint64, batches []commitlog.Applied) error {
+func (s *Store) RepairOffsets(first record.Position, batches []commitlog.Applied) error {
 	s.enter()
 	defer s.leave()
-	return s.failIfFatal(s.log.RepairOffsets(first, batches))
+	return s.failIfFatal(s.log.RepairOffsets(uint64(first), batches))
 }
 
 // failIfFatal ends the goroutine if err is a fatal fault of the log. Otherwise it returns err.
@@ -135,8 +136,8 @@ func (s *Store) PutCheckpoint(in Installed) error {
 	c.change.Lock()
 	defer c.change.Unlock()
 	start := s.log.Start()
-	if in.Index < start.Index || in.Index > s.log.Last() || in.Next < start.Offset ||
-		in.Index == start.Index && (in.Term != start.Term || in.Next != start.Offset) {
+	if in.Index < start.Index || in.Index > s.log.Last() || in.Next < record.Position(start.Offset) ||
+		in.Index == start.Index && (in.Term != start.Term || in.Next != record.Position(start.Offset)) {
 		return fmt.Errorf("the checkpoint at entry %d, offset %d does not fit this log, which has entries %d to %d and starts at offset %d",
 			in.Index, in.Next, start.Index+1, s.log.Last(), start.Offset)
 	}

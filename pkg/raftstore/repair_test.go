@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -173,7 +174,7 @@ func TestNoCheckpointLeft(t *testing.T) {
 	require.Error(t, s.Damage().Checkpoint)
 	require.True(t, s.Damage().Blocked)
 	require.Zero(t, reads(t, s, "the log is whole"))
-	in := func(index, term, next uint64) raftstore.Installed {
+	in := func(index, term uint64, next record.Position) raftstore.Installed {
 		return raftstore.Installed{Index: index, Term: term, Next: next, Config: config("a"), ConfigIndex: 1, State: fmt.Appendf(nil, "state at %d", index)}
 	}
 	require.Error(t, s.PutCheckpoint(in(9, 2, 9)), "below the start")

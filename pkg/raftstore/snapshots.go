@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Snapshots implements raft.SnapshotStore for one run of Raft.
@@ -43,7 +44,7 @@ func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	metas := make([]*raft.SnapshotMeta, 0, len(list))
 	var damage error
 	for i := len(list) - 1; i >= 0; i-- {
-		if !v.flipped.Load() && list[i].next > v.s.log.Visible() {
+		if !v.flipped.Load() && list[i].next > record.Position(v.s.log.Visible()) {
 			continue // the offset index no longer reaches it
 		}
 		config, _, err := v.s.checks.read(list[i])
@@ -92,9 +93,9 @@ type Sink struct {
 	state  bytes.Buffer
 }
 
-// Cover sets what the state covers: the offset after its last record, and the payload bytes of
+// Cover sets what the state covers: the position after its last record, and the payload bytes of
 // the log up to there.
-func (k *Sink) Cover(next, bytes uint64) { k.h.next, k.h.bytes = next, bytes }
+func (k *Sink) Cover(next record.Position, bytes uint64) { k.h.next, k.h.bytes = next, bytes }
 
 // ID implements raft.SnapshotSink.
 func (k *Sink) ID() string { return k.h.id() }
@@ -132,9 +133,9 @@ func (k *Sink) Close() error {
 }
 
 // Retain moves the start of the log to the newest checkpoint whose records are all below the
-// offset lowest. It returns whether the log became shorter. After a failed write it does not
+// position lowest. It returns whether the log became shorter. After a failed write it does not
 // return, so the caller must be a goroutine that may end.
-func (s *Store) Retain(lowest uint64) (bool, error) {
+func (s *Store) Retain(lowest record.Position) (bool, error) {
 	s.enter()
 	defer s.leave()
 	c := s.checks
@@ -206,7 +207,8 @@ func (s *Store) setStart(to *checkpoint) error {
 // Installed is a checkpoint from another node.
 type Installed struct {
 	Index, Term uint64
-	Next, Bytes uint64 // as in Sink.Cover
+	Next        record.Position // as in Sink.Cover
+	Bytes       uint64          // as in Sink.Cover
 	Config      raft.Configuration
 	ConfigIndex uint64
 	State       []byte

@@ -16,6 +16,7 @@ import (
 
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -199,7 +200,7 @@ func (s *Store) openLog(o commitlog.Options) (*commitlog.Log, error) {
 		return log, err
 	}
 	restored := uint64(0)
-	if h := s.checks.covered(log.Visible()); h != nil {
+	if h := s.checks.covered(record.Position(log.Visible())); h != nil {
 		restored = h.index
 	}
 	if restored == o.VerifiedTo {
@@ -277,7 +278,9 @@ func (s *Store) HasState() bool {
 }
 
 // HasCheckpoint returns whether there is a state to restore.
-func (s *Store) HasCheckpoint() bool { return s.checks.covered(s.log.Visible()) != nil }
+func (s *Store) HasCheckpoint() bool {
+	return s.checks.covered(record.Position(s.log.Visible())) != nil
+}
 
 // ForgetBootstrap removes the term that an interrupted bootstrap has left, so that the bootstrap
 // can be repeated. It does nothing if the store has state.

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -183,7 +184,7 @@ func TestCallsAfterCloseDoNotReturn(t *testing.T) {
 func checkpoint(t testing.TB, v *raftstore.Snapshots, index, next uint64) {
 	sink, err := v.Create(1, index, 2, config("a"), 1, nil)
 	require.NoError(t, err)
-	sink.(*raftstore.Sink).Cover(next, index*1000)
+	sink.(*raftstore.Sink).Cover(record.Position(next), index*1000)
 	_, err = fmt.Fprintf(sink, "state at %d", index)
 	require.NoError(t, err)
 	require.NoError(t, sink.Close())

@@ -171,7 +171,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.pending = progress{index: f.m.Applied, bytes: f.m.Bytes, next: f.m.Next}
-	s := &fsmSnapshot{log: f.log, state: f.m.Encode(), next: uint64(f.m.Next), bytes: f.m.Bytes}
+	s := &fsmSnapshot{log: f.log, state: f.m.Encode(), next: f.m.Next, bytes: f.m.Bytes}
 	if f.probe.planted().noProducers {
 		s.state = machine.WithoutProducers(s.state)
 	}
@@ -248,12 +248,13 @@ func (f *fsm) lowest() record.Position {
 
 // fsmSnapshot is a state on its way into a checkpoint.
 type fsmSnapshot struct {
-	log         *commitlog.Log
-	state       []byte
-	next, bytes uint64
+	log   *commitlog.Log
+	state []byte
+	next  record.Position
+	bytes uint64
 }
 
-// Persist implements raft.FSMSnapshot. The offsets a checkpoint covers are
+// Persist implements raft.FSMSnapshot. The positions a checkpoint covers are
 // durable before it is, since nothing will publish them again.
 func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s.log.SyncOffsets(); err != nil {

@@ -68,7 +68,7 @@ func (e *engine) received(req *raft.InstallSnapshotRequest, state []byte) (rafts
 		return raftstore.Installed{}, fmt.Errorf("%w: it is at entry %d, not %d", machine.ErrMalformed, m.Applied, req.LastLogIndex)
 	}
 	return raftstore.Installed{
-		Index: req.LastLogIndex, Term: req.LastLogTerm, Next: uint64(m.Next), Bytes: m.Bytes,
+		Index: req.LastLogIndex, Term: req.LastLogTerm, Next: m.Next, Bytes: m.Bytes,
 		Config: config, ConfigIndex: req.ConfigurationIndex, State: state,
 	}, nil
 }

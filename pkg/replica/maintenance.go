@@ -75,7 +75,7 @@ func (e *engine) maintained() error {
 		errs = append(errs, e.checkpoint())
 	}
 	if lowest := e.fsm.lowest(); lowest > 0 {
-		_, err := e.r.store.Retain(uint64(lowest))
+		_, err := e.r.store.Retain(lowest)
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)

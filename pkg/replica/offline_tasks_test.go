@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/export"
@@ -185,7 +186,7 @@ func TestRecoverRefusesADamagedLog(t *testing.T) {
 func exported(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.Exported) {
 	o := inspect(t, fs)
 	var b bytes.Buffer
-	x, err := o.Export(&b, "", from, to, nil)
+	x, err := o.Export(&b, "", record.Offset(from), record.Offset(to), nil)
 	require.NoError(t, err)
 	require.NoError(t, o.Close())
 	return b.Bytes(), x
@@ -206,14 +207,14 @@ func TestExportAndImportKeepEveryRecordAtItsOffset(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%d to %d", tc.from, tc.to), func(t *testing.T) {
 			b, x := exported(t, fs, tc.from, tc.to)
-			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{x.Topics[0].First, x.Topics[0].Next})
+			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{uint64(x.Topics[0].First), uint64(x.Topics[0].Next)})
 			h, next, err := export.Check(bytes.NewReader(b))
 			require.NoError(t, err)
 			require.Equal(t, testCluster, h.Cluster)
 			require.Equal(t, tc.next, next)
 
 			made, im := imported(t, b)
-			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{im.Topics[0].First, im.Topics[0].Next})
+			require.Equal(t, []uint64{tc.first, tc.next}, []uint64{uint64(im.Topics[0].First), uint64(im.Topics[0].Next)})
 			o := inspect(t, made)
 			v, err := o.Verify(nil)
 			require.NoError(t, err)
@@ -256,7 +257,7 @@ func TestExportSaysWhatItCannotGive(t *testing.T) {
 	x, err := o.Export(io.Discard, "", 0, math.MaxUint64, nil)
 	require.NoError(t, err)
 	require.ErrorContains(t, below, fmt.Sprintf("the log has [%d, 220)", x.Topics[0].First), "from where the log starts")
-	require.Equal(t, uint64(220), x.Topics[0].Next)
+	require.Equal(t, record.Offset(220), x.Topics[0].Next)
 	require.NoError(t, o.Close())
 }
 

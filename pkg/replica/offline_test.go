@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/offline"
@@ -69,7 +70,7 @@ func TestOfflineListsWhatThereIs(t *testing.T) {
 	require.Empty(t, v.Findings)
 	require.NoError(t, v.Next.Refused)
 	require.Equal(t, id, o.NodeID)
-	require.Equal(t, uint64(220), v.Next.Next)
+	require.Equal(t, record.Position(220), v.Next.Next)
 	require.Positive(t, v.Next.Lowest)
 	require.Equal(t, v.Next.Last, v.Next.Commit, "all were acknowledged, and the index tells")
 	require.Equal(t, v.Next.Last-v.Next.First+1, v.Entries)

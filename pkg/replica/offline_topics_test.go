@@ -26,14 +26,14 @@ import (
 // savedRecord is a record as an export has to keep it.
 type savedRecord struct {
 	topic  string
-	offset uint64
+	offset record.Offset
 	time   int64
 	value  string
 }
 
 func savedRecords(t testing.TB, b export.Batch) (all []savedRecord) {
 	for i, value := range split(t, commitlog.RecordBatch{Count: b.Count, Records: b.Records}) {
-		all = append(all, savedRecord{b.Topic, b.FirstOffset + uint64(i), b.Timestamp, value})
+		all = append(all, savedRecord{b.Topic, b.FirstOffset + record.Offset(i), b.Timestamp, value})
 	}
 	return all
 }
@@ -61,7 +61,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 	c.leader()
 
 	var log []savedRecord // by position; a deleted topic's records have no topic
-	next, now := map[string]uint64{}, time.Now().UnixNano()
+	next, now := map[string]record.Offset{}, time.Now().UnixNano()
 	part := func(topic string) record.Part {
 		values := numbered(len(log), len(log)+2)
 		for _, v := range values {
@@ -112,7 +112,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 	require.NoError(t, err)
 	require.NoError(t, n.stop())
 
-	kept := map[string]uint64{}
+	kept := map[string]record.Offset{}
 	for position, r := range log {
 		if r.topic != "" && (position >= floor || ages[r.topic] != 0) {
 			s.records = append(s.records, r)
@@ -126,7 +126,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 }
 
 // only returns the records [from, to) of a topic.
-func (s stoppedTopics) only(topic string, from, to uint64) (all []savedRecord) {
+func (s stoppedTopics) only(topic string, from, to record.Offset) (all []savedRecord) {
 	for _, r := range s.records {
 		if r.topic == topic && from <= r.offset && r.offset < to {
 			all = append(all, r)
@@ -148,17 +148,17 @@ func (s stoppedTopics) requireServed(t *testing.T, fs *memfs.FS, id string) {
 	_, n := alone(t, fs, id)
 	for i, want := range s.topics {
 		l := listed[i]
-		require.Equal(t, want, export.Topic{Name: l.Name, First: uint64(l.Lowest), Next: uint64(l.Next), Age: l.Age, ID: l.ID})
+		require.Equal(t, want, export.Topic{Name: l.Name, First: l.Lowest, Next: l.Next, Age: l.Age, ID: l.ID})
 		topic, err := n.r.Topics().Find(want.Name)
 		require.NoError(t, err)
 		lowest, err := n.r.Topics().Lowest(topic)
 		require.NoError(t, err)
-		require.Equal(t, want, export.Topic{Name: topic.Name, First: uint64(lowest), Next: uint64(topic.Next), Age: topic.Age, ID: topic.ID})
+		require.Equal(t, want, export.Topic{Name: topic.Name, First: lowest, Next: topic.Next, Age: topic.Age, ID: topic.ID})
 		for _, r := range s.only(want.Name, 0, want.Next) {
 			got, err := n.r.Topics().Read(topic, record.Offset(r.offset), 1, func(n int) []byte { return make([]byte, n) })
 			require.NoError(t, err)
 			b := got[0]
-			require.Contains(t, savedRecords(t, export.Batch{Topic: r.topic, FirstOffset: uint64(b.First), Count: b.Count, Timestamp: b.Timestamp, Records: b.Records}), r)
+			require.Contains(t, savedRecords(t, export.Batch{Topic: r.topic, FirstOffset: b.First, Count: b.Count, Timestamp: b.Timestamp, Records: b.Records}), r)
 		}
 	}
 }
@@ -199,7 +199,7 @@ func TestExportImportAndRecoverKeepTopics(t *testing.T) {
 func TestExportOfOneTopicGoesAroundDamage(t *testing.T) {
 	t.Parallel()
 	s := stopWithTopics(t, 53)
-	try := func(topic string, from, to uint64, refusal string) {
+	try := func(topic string, from, to record.Offset, refusal string) {
 		t.Helper()
 		o := inspect(t, s.fs)
 		var b bytes.Buffer

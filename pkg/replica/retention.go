@@ -32,17 +32,17 @@ func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
 
 // Loss describes the records that a change of Retain deletes at once.
 type Loss struct {
-	From, To uint64 // the records [From, To); the lowest offset before and after
-	Bytes    int64  // size of this node's segments that are deleted with them
-	Left     uint64 // records that are kept
+	From, To record.Position // the records [From, To); the lowest position before and after
+	Bytes    int64           // size of this node's segments that are deleted with them
+	Left     uint64          // records that are kept
 }
 
 // Records returns how many records are deleted.
-func (l Loss) Records() uint64 { return l.To - l.From }
+func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 
 // Loss returns what the limits to would delete beyond the current limits. It uses this node's log and
 // clock, whether the node leads or not. An error concerns only the limit on age, and the result is then too
-// low. With topics, From and To are positions, and the figures include records of topics with an age of
+// low. With topics, the figures include records of topics with an age of
 // their own, although those stay.
 func (r *Replica) Loss(to Retain) (Loss, error) {
 	log, now := flooredLog{r.store.Log(), r.topics.Floors()[0]}, r.cfg.Clock()
@@ -55,9 +55,9 @@ func (r *Replica) Loss(to Retain) (Loss, error) {
 	if below <= from {
 		return Loss{From: from, To: from}, err
 	}
-	l := Loss{From: from, To: below, Bytes: log.BytesBelow(below) - log.BytesBelow(from)}
-	if next := log.Visible(); next > below {
-		l.Left = next - below
+	l := Loss{From: from, To: below, Bytes: log.BytesBelow(uint64(below)) - log.BytesBelow(uint64(from))}
+	if next := record.Position(log.Visible()); next > below {
+		l.Left = uint64(next - below)
 	}
 	return l, err
 }
@@ -170,7 +170,7 @@ func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time
 	if err != nil {
 		r.logger.Warn("retention cannot determine the age of records", "node", r.cfg.ID, "err", err)
 	}
-	return record.Position(lowest), lowest > log.Lowest()
+	return lowest, lowest > record.Position(log.Lowest())
 }
 
 // agedFloors returns the floors to raise of topics with an age of their own. It keeps a policy for each

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
@@ -276,14 +277,14 @@ func TestWhatIsKeptChanges(t *testing.T) {
 		told := loss(replica.Retain{Bytes: 8 << 10})
 		before := s.leader().r.Log().Stats().Bytes
 		all := loss(replica.Retain{Age: time.Second})
-		require.Equal(s.t, replica.Loss{To: s.leader().r.Log().Visible(), Bytes: all.Bytes}, all)
+		require.Equal(s.t, replica.Loss{To: record.Position(s.leader().r.Log().Visible()), Bytes: all.Bytes}, all)
 		require.Greater(s.t, all.Bytes, told.Bytes)
 
 		keep(replica.Retain{Bytes: 8 << 10})
 		time.Sleep(10 * time.Second)
 		less := lowest()
 		require.NotZero(s.t, less, "with no record and no election in between")
-		require.Equal(s.t, less, told.To)
+		require.Equal(s.t, record.Position(less), told.To)
 		require.Zero(s.t, told.From)
 		require.Equal(s.t, s.leader().r.Log().Visible()-less, told.Left)
 		require.Positive(s.t, told.Bytes)

@@ -63,7 +63,7 @@ func (s *Server) WatchCluster(req *nodev1.WatchClusterRequest, stream grpc.Serve
 				select {
 				case <-grown:
 					grown = s.growth.next(s)
-					_, next := s.bounds(req.GetPositions())
+					_, next := s.wireBounds(req.GetPositions())
 					due = next-v.Visible >= step
 				case <-enabling:
 					due = true
@@ -136,23 +136,36 @@ func (g *growth) follow(s *Server, told uint64) {
 	}
 }
 
-// bounds returns where this node's log begins and ends: as positions, or else as offsets of the topic
-// "default". An offset that the node cannot determine is 0.
-func (s *Server) bounds(positions bool) (lowest, next uint64) {
-	if positions {
-		return s.log.Lowest(), s.log.Visible()
-	}
+// positionBounds returns the lowest and the next position of this node's log.
+func (s *Server) positionBounds() (lowest, next record.Position) {
+	return record.Position(s.log.Lowest()), record.Position(s.log.Visible())
+}
+
+// offsetBounds returns the lowest and the next offset of the topic "default". An offset that the node cannot
+// determine is 0.
+func (s *Server) offsetBounds() (lowest, next record.Offset) {
 	t, err := s.topics.Find(record.DefaultTopic)
 	if err != nil {
 		return 0, 0
 	}
-	first, _ := s.topics.Lowest(t)
-	return uint64(first), uint64(t.Next)
+	lowest, _ = s.topics.Lowest(t)
+	return lowest, t.Next
+}
+
+// wireBounds returns the bounds as a ClusterView carries them: positions if the caller counts in positions,
+// and otherwise offsets.
+func (s *Server) wireBounds(positions bool) (lowest, next uint64) {
+	if positions {
+		lowest, next := s.positionBounds()
+		return uint64(lowest), uint64(next)
+	}
+	lowestOffset, nextOffset := s.offsetBounds()
+	return uint64(lowestOffset), uint64(nextOffset)
 }
 
 func (s *Server) clusterView(positions bool) *nodev1.ClusterView {
 	v := s.view()
-	lowest, next := s.bounds(positions)
+	lowest, next := s.wireBounds(positions)
 	return &nodev1.ClusterView{
 		ClusterId: v.ClusterID, Term: v.Term, LeaderId: v.LeaderID, Peers: s.peers(v),
 		Visible: next, Lowest: lowest, Topics: s.topics.IsEnabled(),

@@ -28,6 +28,8 @@ type readCall struct {
 	offset record.Offset // to read next
 	linear bool          // once open, this node has come as far as the leader, and may answer like it
 	// positions is true if the caller counts in positions. Other callers see the topic as the whole log.
+	// So the number that a caller has seen or is shown is a position or an offset, depending on the caller's
+	// version, and stays a plain uint64.
 	positions bool
 	// movesOn is true if the caller tries another node after BEHIND, as a proxy does.
 	movesOn bool

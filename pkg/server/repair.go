@@ -76,7 +76,7 @@ func (s *Server) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointR
 		return nil, err
 	}
 	return &nodev1.FetchCheckpointResponse{
-		Index: c.Index, Term: c.Term, NextOffset: c.Next, LogBytes: c.Bytes,
+		Index: c.Index, Term: c.Term, NextOffset: uint64(c.Next), LogBytes: c.Bytes,
 		Configuration: c.Config, ConfigurationIndex: c.ConfigIndex, State: c.State,
 	}, nil
 }

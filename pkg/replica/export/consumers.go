@@ -42,7 +42,7 @@ func fitConsumers(topics []Topic, consumers []entry.Progress) (fitted []entry.Pr
 		if t == nil {
 			continue
 		}
-		p.Next = min(p.Next, record.Offset(t.Next))
+		p.Next = min(p.Next, t.Next)
 		p.Open = slices.DeleteFunc(slices.Clone(p.Open), func(o entry.Open) bool { return o.Offset >= p.Next })
 		fitted = append(fitted, p)
 	}
@@ -61,7 +61,7 @@ func (h Header) checkConsumers() error {
 			return fmt.Errorf("%s lacks its topic", p.Consumer)
 		case p.Queue && findTopic(h.Topics, p.Topic+record.DeadSuffix) == nil:
 			return fmt.Errorf("%s lacks the topic for its dead letters", p.Consumer)
-		case uint64(p.Next) > t.Next:
+		case p.Next > t.Next:
 			return fmt.Errorf("%s is at offset %d, but the topic ends at %d", p.Consumer, p.Next, t.Next)
 		}
 	}

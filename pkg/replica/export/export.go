@@ -72,7 +72,7 @@ func (e *Error) Error() string {
 // Header begins an export.
 type Header struct {
 	Cluster   string
-	First     uint64           // offset of its first record; 0 in version 2
+	First     record.Offset    // offset of its first record; 0 in version 2
 	MadeAt    int64            // unix ns
 	Topics    []Topic          // nil in version 1
 	Consumers []entry.Progress // sorted; nil in version 1
@@ -81,18 +81,18 @@ type Header struct {
 // Batch is a batch of an export.
 type Batch struct {
 	Topic       string // empty means "default", and a reader of version 1 leaves it so
-	FirstOffset uint64
+	FirstOffset record.Offset
 	Count       uint32
 	Timestamp   int64 // unix ns
 	Records     []byte
 }
 
 // Cut drops the records from the offset to on. The batch must have at least one record before it.
-func (e *Batch) Cut(to uint64) {
-	if e.FirstOffset+uint64(e.Count) <= to {
+func (e *Batch) Cut(to record.Offset) {
+	if e.FirstOffset+record.Offset(e.Count) <= to {
 		return
 	}
-	count := to - e.FirstOffset
+	count := uint64(to - e.FirstOffset)
 	e.Count, e.Records = uint32(count), record.Slice(e.Records, 0, count)
 }
 
@@ -116,7 +116,7 @@ func NewWriter(w io.Writer, h Header) (*Writer, error) {
 	for i, t := range c.missing {
 		x.numbers[t.Name] = uint32(i)
 	}
-	v, first := uint32(version), h.First
+	v, first := uint32(version), uint64(h.First)
 	if c.named {
 		v, first = versionTopics, uint64(len(h.Topics))
 	}
@@ -163,7 +163,7 @@ func (x *Writer) Batch(e *Batch) error {
 		return fmt.Errorf("write export: %w", err)
 	}
 	b := append(x.buf, kindBatch)
-	b = binary.LittleEndian.AppendUint64(b, e.FirstOffset)
+	b = binary.LittleEndian.AppendUint64(b, uint64(e.FirstOffset))
 	b = binary.LittleEndian.AppendUint32(b, e.Count)
 	b = binary.LittleEndian.AppendUint64(b, uint64(e.Timestamp))
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(e.Records)))
@@ -177,7 +177,7 @@ func (x *Writer) Batch(e *Batch) error {
 }
 
 // Next returns the offset after the last batch of a topic of the header.
-func (x *Writer) Next(topic string) uint64 { return x.missing[x.numbers[topic]].First }
+func (x *Writer) Next(topic string) record.Offset { return x.missing[x.numbers[topic]].First }
 
 // Batches returns how many batches were written.
 func (x *Writer) Batches() uint64 { return x.batches }
@@ -212,7 +212,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := Header{Cluster: string(b[12:48]), First: binary.LittleEndian.Uint64(b[48:]), MadeAt: int64(binary.LittleEndian.Uint64(b[56:]))}
+	h := Header{Cluster: string(b[12:48]), First: record.Offset(binary.LittleEndian.Uint64(b[48:])), MadeAt: int64(binary.LittleEndian.Uint64(b[56:]))}
 	v := binary.LittleEndian.Uint32(b[8:])
 	switch {
 	case string(b[:8]) != magic:
@@ -225,7 +225,7 @@ func NewReader(r io.Reader) (*Reader, error) {
 		return nil, &Error{Reason: fmt.Sprintf("cluster %q", h.Cluster)}
 	}
 	if v == versionTopics {
-		if h.Topics, err = x.readTopics(h.First); err != nil {
+		if h.Topics, err = x.readTopics(uint64(h.First)); err != nil {
 			return nil, err
 		}
 		if h.Consumers, err = x.readConsumers(); err != nil {
@@ -300,7 +300,8 @@ func (x *Reader) Next() (*Batch, error) {
 		return nil, err
 	}
 	e := &Batch{
-		FirstOffset: binary.LittleEndian.Uint64(b[1:]), Count: binary.LittleEndian.Uint32(b[9:]), Timestamp: int64(binary.LittleEndian.Uint64(b[13:])),
+		FirstOffset: record.Offset(binary.LittleEndian.Uint64(b[1:])), Count: binary.LittleEndian.Uint32(b[9:]),
+		Timestamp: int64(binary.LittleEndian.Uint64(b[13:])),
 	}
 	n := binary.LittleEndian.Uint32(b[21:])
 	switch {

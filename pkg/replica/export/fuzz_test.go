@@ -11,11 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Any input that the reader accepts is a valid export: writing it again gives the same bytes.
 func FuzzReader(f *testing.F) {
-	export := func(first uint64, batches ...Batch) []byte {
+	export := func(first record.Offset, batches ...Batch) []byte {
 		var b bytes.Buffer
 		x, err := NewWriter(&b, Header{Cluster: "00000000-0000-4000-8000-000000000000", First: first, MadeAt: 5})
 		if err != nil {

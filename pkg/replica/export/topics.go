@@ -16,14 +16,14 @@ const maxTopics = 1 << 18
 // Topic is a topic of an export.
 type Topic struct {
 	Name        string
-	First, Next uint64        // the export has the records [First, Next)
+	First, Next record.Offset // the export has the records [First, Next)
 	Age         time.Duration // how long the topic keeps records; 0: as the cluster does
 	ID          uint64        // an import keeps it, since consumers store it beside their offsets
 }
 
 // Narrow limits a single topic to the offsets [from, to), or returns an error if it lacks some of
 // them. from 0 keeps First, and to math.MaxUint64 keeps Next. Several topics take no other values.
-func Narrow(topics []Topic, from, to uint64) error {
+func Narrow(topics []Topic, from, to record.Offset) error {
 	if from == 0 && to == math.MaxUint64 {
 		return nil
 	}
@@ -60,13 +60,13 @@ func (h Header) Contents(next uint64) []Topic {
 	if len(h.Topics) > 0 {
 		return h.Topics
 	}
-	return []Topic{{Name: record.DefaultTopic, First: h.First, Next: next, ID: record.DefaultTopicID}}
+	return []Topic{{Name: record.DefaultTopic, First: h.First, Next: record.Offset(next), ID: record.DefaultTopicID}}
 }
 
 // Records returns how many records the topics have together.
 func Records(topics []Topic) (n uint64) {
 	for _, t := range topics {
-		n += t.Next - t.First
+		n += uint64(t.Next - t.First)
 	}
 	return n
 }
@@ -83,8 +83,8 @@ func Default(topics []Topic) Topic {
 
 func appendTopic(b []byte, t Topic) []byte {
 	at := len(b)
-	b = binary.LittleEndian.AppendUint64(b, t.First)
-	b = binary.LittleEndian.AppendUint64(b, t.Next)
+	b = binary.LittleEndian.AppendUint64(b, uint64(t.First))
+	b = binary.LittleEndian.AppendUint64(b, uint64(t.Next))
 	b = binary.LittleEndian.AppendUint64(b, uint64(t.Age))
 	b = binary.LittleEndian.AppendUint64(b, t.ID)
 	b = summed(append(b, byte(len(t.Name))), at)
@@ -104,7 +104,7 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 		if !hasValidChecksum(b) {
 			return nil, x.bad("checksum of a topic")
 		}
-		t, length := Topic{First: le.Uint64(b), Next: le.Uint64(b[8:]), Age: time.Duration(le.Uint64(b[16:])), ID: le.Uint64(b[24:])}, int(b[32])
+		t, length := Topic{First: record.Offset(le.Uint64(b)), Next: record.Offset(le.Uint64(b[8:])), Age: time.Duration(le.Uint64(b[16:])), ID: le.Uint64(b[24:])}, int(b[32])
 		if b, err = x.take(length + 4); err != nil {
 			return nil, err
 		}
@@ -121,12 +121,12 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 type tally struct {
 	named   bool    // version 2
 	missing []Topic // of each topic, the offsets that are still to come
-	next    uint64  // the value that the export's end holds
+	next    uint64  // the value that the export's end holds: an offset or, in version 2, the number of records
 	batches uint64
 }
 
 func newTally(h Header) (tally, error) {
-	c := tally{named: len(h.Topics) > 0, next: h.First}
+	c := tally{named: len(h.Topics) > 0, next: uint64(h.First)}
 	before := ""
 	for _, t := range h.Contents(math.MaxUint64) {
 		switch err := record.CheckTopic(t.Name); {
@@ -147,14 +147,14 @@ func (c *tally) add(number uint32, e *Batch) error {
 	if uint64(number) >= uint64(len(c.missing)) {
 		return fmt.Errorf("topic number %d, of %d topics", number, len(c.missing))
 	}
-	t, count := &c.missing[number], uint64(e.Count)
+	t, count := &c.missing[number], record.Offset(e.Count)
 	switch {
 	case e.FirstOffset != t.First:
 		return fmt.Errorf("offset %d where %d must come next in topic %q", e.FirstOffset, t.First, t.Name)
 	case count > t.Next-t.First:
 		return fmt.Errorf("%d records at offset %d, but topic %q ends at %d", count, t.First, t.Name, t.Next)
 	}
-	t.First, c.next, c.batches = t.First+count, c.next+count, c.batches+1
+	t.First, c.next, c.batches = t.First+count, c.next+uint64(count), c.batches+1
 	return nil
 }
 

@@ -36,9 +36,9 @@ type Mark struct {
 // key and first sequence number.
 type Batch struct {
 	entry.Batch
-	Records     []byte // a view
-	Verdict     string // "accepted", "duplicate", …; "unknown" where entries before it are missing
-	FirstOffset uint64 // in its topic, of an accepted batch or of the one that a duplicate repeats
+	Records     []byte        // a view
+	Verdict     string        // "accepted", "duplicate", …; "unknown" where entries before it are missing
+	FirstOffset record.Offset // in its topic, of an accepted batch or of the one that a duplicate repeats
 
 	Topic    string          // empty if the leader refused the part
 	Part     *record.Part    // nil for a batch without parts
@@ -85,7 +85,7 @@ func (o *Node) replayerBefore(from uint64, byPosition bool) (*replayer, error) {
 	all := o.Store.Checkpoints
 	for i := len(all) - 1; i >= 0; i-- {
 		c := &all[i]
-		early := !byPosition && c.Index < from || byPosition && c.Next <= from
+		early := !byPosition && c.Index < from || byPosition && c.Next <= record.Position(from)
 		if c.Damage != "" || c.Index < o.Store.Log.Start.Index || !early {
 			continue
 		}
@@ -202,7 +202,7 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 				marks[0].Verdict, marks = b.Verdict, marks[1:]
 			}
 			if out.Verdict == machine.Accepted || out.Verdict == machine.Duplicate {
-				b.FirstOffset = uint64(out.Offset)
+				b.FirstOffset = out.Offset
 			}
 			if out.Verdict == machine.Accepted {
 				b.TopicID, b.Position = cmp.Or(accepted[0].Link.Topic, record.DefaultTopicID), record.Position(accepted[0].FirstOffset)

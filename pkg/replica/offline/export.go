@@ -23,7 +23,7 @@ type Exported struct {
 // Export writes the committed records, cursors and queues of one topic to w, or of all if topic is empty.
 // from and to are as for export.Narrow. The cluster may have newer records than this node knows of.
 // Damage, or a missing record, is an error, and the output then has no end and is no export.
-func (o *Node) Export(w io.Writer, topic string, from, to uint64, progress func(index, last uint64) error) (Exported, error) {
+func (o *Node) Export(w io.Writer, topic string, from, to record.Offset, progress func(index, last uint64) error) (Exported, error) {
 	commit, err := o.committed()
 	if err != nil {
 		return Exported{}, err
@@ -47,7 +47,7 @@ type exporter struct {
 
 // plan fixes the topics and their offsets. It reads no more of the log than from and to need, so that
 // an operator can save the records on both sides of damage.
-func (x *exporter) plan(name string, from, to uint64) error {
+func (x *exporter) plan(name string, from, to record.Offset) error {
 	m, damage := x.node.stateAt(x.Commit)
 	if m == nil || damage != nil && to == math.MaxUint64 {
 		return damage
@@ -57,18 +57,18 @@ func (x *exporter) plan(name string, from, to uint64) error {
 		return errors.Join(fmt.Errorf("this node knows no topic %q", name), damage)
 	}
 	x.begin = floorOf(x.topics)
-	if err := x.findFirst(record.Offset(from)); err != nil {
+	if err := x.findFirst(from); err != nil {
 		return err
 	}
 	for _, t := range x.topics {
-		x.Topics = append(x.Topics, export.Topic{Name: t.Name, First: uint64(t.Lowest), Next: uint64(t.Next), Age: t.Age, ID: t.ID})
+		x.Topics = append(x.Topics, export.Topic{Name: t.Name, First: t.Lowest, Next: t.Next, Age: t.Age, ID: t.ID})
 		x.Consumers = append(x.Consumers, t.Consumers...)
 	}
 	if err := export.Narrow(x.Topics, from, to); err != nil {
 		return errors.Join(fmt.Errorf("select from this node's committed records: %w", err), damage)
 	}
 	if t, ok := m.Topic(name + record.DeadSuffix); ok && name != "" && slices.ContainsFunc(x.Consumers, func(p entry.Progress) bool { return p.Queue }) {
-		x.dead = []export.Topic{{Name: t.Name, First: uint64(t.Next), Next: uint64(t.Next), Age: t.Age, ID: t.ID}}
+		x.dead = []export.Topic{{Name: t.Name, First: t.Next, Next: t.Next, Age: t.Age, ID: t.ID}}
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (x *exporter) findFirst(from record.Offset) error {
 	}
 	search := searchLowest(x.topics)
 	return x.walk(func() bool { return len(search) == 0 }, func(b *Batch) error {
-		search.see(b.TopicID, b.Position, record.Offset(b.FirstOffset), b.Count)
+		search.see(b.TopicID, b.Position, b.FirstOffset, b.Count)
 		return nil
 	})
 }
@@ -102,12 +102,12 @@ func (x *exporter) write(w io.Writer) error {
 	left := export.Records(x.Topics)
 	err = x.walk(func() bool { return left == 0 }, func(b *Batch) error {
 		t := byID[b.TopicID] // without offsets if the topic is deleted or not asked for
-		first, next := max(t.First, b.FirstOffset), min(t.Next, b.FirstOffset+uint64(b.Count))
+		first, next := max(t.First, b.FirstOffset), min(t.Next, b.FirstOffset+record.Offset(b.Count))
 		if first >= next {
 			return nil
 		}
-		left -= next - first
-		records := record.Slice(b.Records, first-b.FirstOffset, next-b.FirstOffset)
+		left -= uint64(next - first)
+		records := record.Slice(b.Records, uint64(first-b.FirstOffset), uint64(next-b.FirstOffset))
 		return out.Batch(&export.Batch{Topic: t.Name, FirstOffset: first, Count: uint32(next - first), Timestamp: b.Timestamp, Records: records})
 	})
 	if err != nil {

@@ -180,7 +180,7 @@ func (i *importer) begin() error {
 		return err
 	}
 	i.m, i.index = m, importIndex
-	return i.store.Install(raftstore.Installed{Index: importIndex, Term: importTerm, Next: uint64(m.Next), Config: i.config, ConfigIndex: importIndex, State: m.Encode()})
+	return i.store.Install(raftstore.Installed{Index: importIndex, Term: importTerm, Next: m.Next, Config: i.config, ConfigIndex: importIndex, State: m.Encode()})
 }
 
 // createTopics enables topics and creates those of the export, if it is of version 2.
@@ -194,7 +194,7 @@ func (i *importer) createTopics() error {
 		return err
 	}
 	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b export.Topic) int { return cmp.Compare(a.ID, b.ID) }) {
-		c := entry.TopicChange{Op: entry.Create, Name: t.Name, ID: t.ID, Age: t.Age, First: record.Offset(t.First), Time: i.x.Header.MadeAt}
+		c := entry.TopicChange{Op: entry.Create, Name: t.Name, ID: t.ID, Age: t.Age, First: t.First, Time: i.x.Header.MadeAt}
 		if t.Name == record.DefaultTopic {
 			c.Op, c.ID, c.First = entry.SetAge, 0, 0
 		}
@@ -221,7 +221,7 @@ func (i *importer) add(b *export.Batch) error {
 	}
 	i.batches++
 	if i.im.Progress != nil {
-		return i.im.Progress(i.x.Reached() - i.x.Header.First)
+		return i.im.Progress(i.x.Reached() - uint64(i.x.Header.First))
 	}
 	return nil
 }
@@ -290,7 +290,7 @@ func (i *importer) checkpoint() error {
 		return err
 	}
 	if k, ok := sink.(*raftstore.Sink); ok {
-		k.Cover(uint64(i.m.Next), i.m.Bytes)
+		k.Cover(i.m.Next, i.m.Bytes)
 	}
 	_, err = sink.Write(i.m.Encode())
 	i.checkpointed = i.m.Bytes

@@ -19,6 +19,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -206,9 +207,9 @@ type NextStart struct {
 	First    uint64
 	Last     uint64
 	LastTerm uint64
-	Commit   uint64 // highest entry this node knows to be committed
-	Lowest   uint64 // positions, as far as the offset index goes
-	Next     uint64
+	Commit   uint64          // highest entry this node knows to be committed
+	Lowest   record.Position // Lowest and Next go as far as the offset index does
+	Next     record.Position
 	Changes  []string // files that would be written or removed
 }
 
@@ -219,7 +220,7 @@ func (o *Node) NextStart() (NextStart, error) {
 	err := o.open(view, func(s *raftstore.Store) error {
 		log := s.Log()
 		st := log.Stats()
-		n = NextStart{First: st.First, Last: st.Last, LastTerm: log.Start().Term, Commit: st.Committed, Lowest: st.Lowest, Next: st.Next}
+		n = NextStart{First: st.First, Last: st.Last, LastTerm: log.Start().Term, Commit: st.Committed, Lowest: record.Position(st.Lowest), Next: record.Position(st.Next)}
 		if st.Last >= st.First {
 			e, err := log.Entry(st.Last)
 			if err != nil {

@@ -179,7 +179,7 @@ func (a *audit) checkpoints() {
 			a.m = m
 		case !bytes.Equal(state, a.m.Encode()):
 			a.checkpoint(c, "its state differs from the result of replaying the entries up to it")
-		case c.Next != uint64(m.Next) || c.LogBytes != m.Bytes:
+		case c.Next != m.Next || c.LogBytes != m.Bytes:
 			a.checkpoint(c, fmt.Sprintf("it says that it covers %d records and %d bytes, but its state has %d and %d", c.Next, c.LogBytes, m.Next, m.Bytes))
 		case a.term != 0 && c.Term != a.term:
 			a.checkpoint(c, fmt.Sprintf("it has term %d, but its entry has term %d", c.Term, a.term))

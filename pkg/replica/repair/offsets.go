@@ -31,7 +31,7 @@ func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
 	if err != nil {
 		return fmt.Errorf("regenerate %s: %w", d.Path, err)
 	}
-	err = r.Node.Guard(func() error { return r.Store.RepairOffsets(d.First, batches) })
+	err = r.Node.Guard(func() error { return r.Store.RepairOffsets(record.Position(d.First), batches) })
 	if err == nil {
 		r.metrics.offsets.Inc()
 	}
@@ -69,7 +69,7 @@ func machineBelow(store *raftstore.Store, first record.Position) (*machine.Machi
 	for max := ^uint64(0); ; {
 		c, ok, err := store.Checkpoint(max)
 		switch {
-		case ok && record.Position(c.Next) > first && c.Index > 0:
+		case ok && c.Next > first && c.Index > 0:
 			max = c.Index - 1
 			continue
 		case ok:
@@ -95,7 +95,7 @@ func (c *Checkpoint) installed() (raftstore.Installed, error) {
 	switch {
 	case err != nil:
 		return raftstore.Installed{}, err
-	case m.Applied > c.Index || m.Next != record.Position(c.Next) || m.Bytes != c.Bytes:
+	case m.Applied > c.Index || m.Next != c.Next || m.Bytes != c.Bytes:
 		return raftstore.Installed{}, fmt.Errorf("%w: it is at entry %d, offset %d, not %d, %d", machine.ErrMalformed, m.Applied, m.Next, c.Index, c.Next)
 	}
 	return raftstore.Installed{

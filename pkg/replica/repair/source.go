@@ -8,6 +8,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // maxPeers bounds how many nodes are asked.
@@ -98,8 +99,9 @@ type Extract struct {
 // Checkpoint is the state at one entry, with the metadata needed to store it.
 type Checkpoint struct {
 	Index, Term uint64
-	Next, Bytes uint64 // the offset after its last record, and the payload bytes up to it
-	Config      []byte // as hashicorp/raft encodes it
+	Next        record.Position // the position after its last record
+	Bytes       uint64          // the payload bytes up to Next
+	Config      []byte          // as hashicorp/raft encodes it
 	ConfigIndex uint64
 	State       []byte
 }

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 const (
 	// clockTolerance is how far the clocks of voters may differ from the leader's, and how far in the future
 	// a valid timestamp may lie.
 	clockTolerance = time.Minute
-	// ageSteps and its two bounds limit how often age moves the lowest offset: at most once per Age/ageSteps,
+	// ageSteps and its two bounds limit how often age moves the lowest position: at most once per Age/ageSteps,
 	// clamped to the bounds. Each move costs an entry in the log.
 	ageSteps   = 100
 	minAgeStep = time.Second
@@ -29,7 +30,7 @@ type Limits struct {
 	Bytes int64
 }
 
-// Log is the part of the log that a Policy reads.
+// Log is the part of the log that a Policy reads. Its numbers are positions, untyped as in commitlog.
 type Log interface {
 	Lowest() uint64
 	OffsetWithin(bytes int64) uint64
@@ -41,15 +42,15 @@ type Log interface {
 type Policy struct {
 	Limits
 	expiry commitlog.Expiry
-	aged   time.Time // when age last moved the lowest offset
+	aged   time.Time // when age last moved the lowest position
 }
 
-// Decide returns the lowest offset to keep, which is log.Lowest() if no record may go. clock is true if now
+// Decide returns the lowest position to keep, which is log.Lowest() if no record may go. clock is true if now
 // can be trusted. Otherwise no record expires by age. An error affects only the age limit.
-func (p *Policy) Decide(log Log, now time.Time, clock bool) (lowest uint64, err error) {
-	lowest = log.Lowest()
+func (p *Policy) Decide(log Log, now time.Time, clock bool) (lowest record.Position, err error) {
+	lowest = record.Position(log.Lowest())
 	if p.Bytes > 0 {
-		lowest = max(lowest, log.OffsetWithin(p.Bytes))
+		lowest = max(lowest, record.Position(log.OffsetWithin(p.Bytes)))
 	}
 	if p.Age <= 0 {
 		return lowest, nil
@@ -61,8 +62,8 @@ func (p *Policy) Decide(log Log, now time.Time, clock bool) (lowest uint64, err 
 	p.expiry, err = log.Expired(now.Add(-p.Age).UnixNano(), now.Add(clockTolerance).UnixNano(), p.expiry)
 	step := min(max(p.Age/ageSteps, minAgeStep), maxAgeStep)
 	since := now.Sub(p.aged)
-	if p.expiry.Below > lowest && (since >= step || since < 0) {
-		lowest, p.aged = p.expiry.Below, now
+	if below := record.Position(p.expiry.Below); below > lowest && (since >= step || since < 0) {
+		lowest, p.aged = below, now
 	}
 	return lowest, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // stamped is a log with one record per second, and one record per segment of 100 bytes.
@@ -57,7 +58,7 @@ func TestPolicy(t *testing.T) {
 		now    time.Duration // since t0
 		clock  bool
 		lowest uint64 // before
-		want   uint64
+		want   record.Position
 		asked  int
 	}{
 		"nothing is said":            {Limits{}, time.Hour, true, 3, 3, 0},
@@ -85,7 +86,7 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
-// Age moves the lowest offset in steps, not with every record. It keeps doing so after the clock goes back.
+// Age moves the lowest position in steps, not with every record. It keeps doing so after the clock goes back.
 func TestAgeMovesInSteps(t *testing.T) {
 	t0 := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	log := seconds(t0, 10_000)
@@ -94,8 +95,8 @@ func TestAgeMovesInSteps(t *testing.T) {
 	for at := 1000 * time.Second; at < 2000*time.Second; at += time.Second {
 		lowest, err := p.Decide(log, t0.Add(at), true)
 		require.NoError(t, err)
-		if lowest > log.lowest {
-			log.lowest = lowest
+		if uint64(lowest) > log.lowest {
+			log.lowest = uint64(lowest)
 			moves++
 		}
 	}
@@ -104,7 +105,7 @@ func TestAgeMovesInSteps(t *testing.T) {
 	p.aged = p.aged.Add(time.Hour)
 	lowest, err := p.Decide(log, t0.Add(2020*time.Second), true)
 	require.NoError(t, err)
-	require.Greater(t, lowest, log.lowest)
+	require.Greater(t, uint64(lowest), log.lowest)
 }
 
 // Damage in the index stops retention by age, but not retention by size.
@@ -115,7 +116,7 @@ func TestPolicyWithADamagedIndex(t *testing.T) {
 	p := Policy{Limits: Limits{Age: 24 * time.Hour, Bytes: 1000}}
 	lowest, err := p.Decide(log, t0.Add(100*time.Second), true)
 	require.ErrorIs(t, err, log.err)
-	require.Equal(t, uint64(90), lowest)
+	require.Equal(t, record.Position(90), lowest)
 }
 
 // When the leader's clock jumps forward and back, the policy neither removes nor keeps more records than it
@@ -130,7 +131,7 @@ func TestPolicyWhenTheClockJumps(t *testing.T) {
 	decide := func(after time.Duration, clock bool) uint64 {
 		lowest, err := p.Decide(log, t0.Add(after), clock)
 		require.NoError(t, err)
-		return lowest
+		return uint64(lowest)
 	}
 	require.Equal(t, uint64(0), decide(365*24*time.Hour, false), "while it is ahead, the others do not agree")
 	require.Equal(t, uint64(40), decide(80*time.Second, true), "what it stamped then is kept as long as what came after")
