@@ -49,7 +49,10 @@ backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 				defer c.Close()
 				// The node waits less than the command does, so that it can explain why there is no answer.
 				node := topicSource{nodev1.NewNodeClient(c.Conn()), uint32((connect.Timeout / 4 * 3).Milliseconds())}
-				b := &backup{node: node, topic: string(*topic), connect: c.Conn().ResetConnectBackoff, patience: connect.Timeout, from: record.Offset(*from), to: record.Offset(*to)}
+				b := &backup{
+					node: node, topic: string(*topic), connect: c.Conn().ResetConnectBackoff, patience: connect.Timeout,
+					from: record.Offset(*from), to: record.Offset(*to),
+				}
 				return b.run(ctx, env, *file)
 			}
 		},

@@ -20,7 +20,7 @@ import (
 // ends. The error is a *NotLeaderError if this node does not lead, or stops leading.
 //
 // The leader reads its commit index, and then confirms with a majority, itself included, that it still
-// isLeaderIn. Only successful AppendEntries of its term that *started after* the read count: the answer to an
+// leads. Only successful AppendEntries of its term that *started after* the read count: the answer to an
 // older one may have been in transit while the others elected a new leader. raft.VerifyLeader counts older
 // ones too, so it serves only to make Raft send heartbeats at once.
 func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err error) {

@@ -104,7 +104,8 @@ func (x *Reader) readTopics(n uint64) (topics []Topic, _ error) {
 		if !hasValidChecksum(b) {
 			return nil, x.bad("checksum of a topic")
 		}
-		t, length := Topic{First: record.Offset(le.Uint64(b)), Next: record.Offset(le.Uint64(b[8:])), Age: time.Duration(le.Uint64(b[16:])), ID: le.Uint64(b[24:])}, int(b[32])
+		t := Topic{First: record.Offset(le.Uint64(b)), Next: record.Offset(le.Uint64(b[8:])), Age: time.Duration(le.Uint64(b[16:])), ID: le.Uint64(b[24:])}
+		length := int(b[32])
 		if b, err = x.take(length + 4); err != nil {
 			return nil, err
 		}

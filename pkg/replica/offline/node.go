@@ -220,7 +220,10 @@ func (o *Node) NextStart() (NextStart, error) {
 	err := o.open(view, func(s *raftstore.Store) error {
 		log := s.Log()
 		st := log.Stats()
-		n = NextStart{First: st.First, Last: st.Last, LastTerm: log.Start().Term, Commit: st.Committed, Lowest: record.Position(st.Lowest), Next: record.Position(st.Next)}
+		n = NextStart{
+			First: st.First, Last: st.Last, LastTerm: log.Start().Term, Commit: st.Committed,
+			Lowest: record.Position(st.Lowest), Next: record.Position(st.Next),
+		}
 		if st.Last >= st.First {
 			e, err := log.Entry(st.Last)
 			if err != nil {
