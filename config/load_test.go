@@ -105,7 +105,7 @@ func TestProxyFile(t *testing.T) {
 	require.Equal(t, "unix", network)
 	require.Equal(t, "/run/logproxy/log.sock", address)
 	require.Equal(t, []config.Discovery{{Kind: "static", Nodes: []string{"127.0.0.1:8400", "127.0.0.2:8400"}}}, c.Discovery)
-	require.False(t, c.UsesGossip())
+	require.False(t, c.HasGossip())
 	require.Equal(t, 3*time.Second, c.Produce.HoldTimeout)
 	require.Equal(t, 16*config.MiB, c.Produce.MaxHeldBytes)
 	require.Equal(t, 10_000, c.Produce.MaxHeld)

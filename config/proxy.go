@@ -267,8 +267,8 @@ func (c *Proxy) IsTailShown() bool {
 	return network == "tcp" && c.Listener.TLS.IsZero() && !c.Admin.TLS
 }
 
-// UsesGossip returns whether the proxy joins gossip.
-func (c *Proxy) UsesGossip() bool {
+// HasGossip returns whether the proxy joins gossip.
+func (c *Proxy) HasGossip() bool {
 	for _, d := range c.Sources() {
 		if d.Kind == "serf" {
 			return true

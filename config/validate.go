@@ -112,7 +112,7 @@ func (c *Proxy) Validate() error {
 	v.tls("upstream.tls", c.Upstream.TLS, true)
 	v.discovery(c)
 	v.registerProxy(c)
-	if c.UsesGossip() {
+	if c.HasGossip() {
 		v.bind("gossip.address", c.Gossip.Address)
 		if len(c.Gossip.RetryJoin) == 0 {
 			v.add("gossip.retry_join", "required: the gossip address of at least one node")

@@ -266,7 +266,7 @@ func TestStaticDiscoveryNeedsNoGossip(t *testing.T) {
 	c.Gossip = config.Gossip{}
 	c.Discovery = []config.Discovery{{Kind: "static", Nodes: []string{"a:1"}}}
 	require.NoError(t, c.Validate())
-	require.False(t, c.UsesGossip())
+	require.False(t, c.HasGossip())
 }
 
 func TestGossipKeyIsNeverInAnError(t *testing.T) {

@@ -112,7 +112,7 @@ func startProxy(t *testing.T, file, dir, keyFile string) process {
 		listener = "unix://" + filepath.Join(dir, "proxy.sock")
 	}
 	environ = append(environ, "LOGPROXY_LISTENER_ADDRESS="+listener)
-	if plain.UsesGossip() {
+	if plain.HasGossip() {
 		environ = append(environ, "LOGPROXY_GOSSIP_ADDRESS=127.0.0.1:0", "LOGPROXY_GOSSIP_KEY_FILE="+keyFile)
 	}
 	conf, err := config.LoadProxy(config.From{Paths: []string{file}, Environ: environ})

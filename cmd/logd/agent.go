@@ -73,14 +73,14 @@ agent -config /etc/logd -log-level debug`,
 						},
 					})
 				}
-				return markFatal(err)
+				return asFatal(err)
 			}
 		},
 	}
 }
 
-// markFatal marks the errors after which the process exits with 3.
-func markFatal(err error) error {
+// asFatal marks the errors after which the process exits with 3.
+func asFatal(err error) error {
 	var fatal *replica.FatalError
 	if errors.As(err, &fatal) {
 		return &cli.FatalError{Err: err}

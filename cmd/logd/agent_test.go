@@ -163,9 +163,9 @@ func TestAgentRefuses(t *testing.T) {
 func TestFatalFaultsAreTold(t *testing.T) {
 	fault := &replica.FatalError{Err: errors.New("fsync failed")}
 	var fatal *cli.FatalError
-	require.ErrorAs(t, markFatal(fmt.Errorf("replica: %w", fault)), &fatal)
+	require.ErrorAs(t, asFatal(fmt.Errorf("replica: %w", fault)), &fatal)
 	plain := errors.New("port in use")
-	require.Equal(t, plain, markFatal(plain))
+	require.Equal(t, plain, asFatal(plain))
 }
 
 // A version that kept a variable's quotes began the node's log in a directory with quotes in its name.

@@ -277,7 +277,7 @@ func TestBackupOfAnyNodeUnderLoadHasWholeBatches(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "backup")
 		adminShell(t, c, node).ok("backup -timeout 2m -o", file)
 		h, _ := readExport(t, file)
-		require.GreaterOrEqual(t, h.Topics[0].Next, before)
+		require.GreaterOrEqual(t, uint64(h.Topics[0].Next), before)
 		require.Equal(t, 2*h.Topics[0].Next, h.Topics[1].Next)
 	}
 }

@@ -79,7 +79,7 @@ func openProxy(ctx context.Context, conf config.Proxy, load func() (config.Proxy
 	for _, typo := range config.ProxyTypos(env.Environ) {
 		tel.WarnOfTypo(typo.Name, typo.Meant)
 	}
-	if conf.UsesGossip() && conf.Gossip.AdvertiseAddress != "" {
+	if conf.HasGossip() && conf.Gossip.AdvertiseAddress != "" {
 		host, err := conf.AdvertiseHost()
 		if err != nil {
 			return nil, err
@@ -113,7 +113,7 @@ func facts(conf config.Proxy, build telemetry.Build, p *proxy.Proxy) []cli.Fact 
 		{Name: "Admin", Value: p.AdminAddr()},
 		{Name: "Discovery", Value: sources},
 	}
-	if conf.UsesGossip() {
+	if conf.HasGossip() {
 		facts = append(facts, cli.Fact{Name: "Gossip", Value: p.GossipAddr()})
 	}
 	return append(facts, cli.Fact{Name: "Log level", Value: conf.LogLevel})

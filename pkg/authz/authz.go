@@ -128,7 +128,7 @@ func (v *version) check(c Caller, method, topic string, needs actionSet) *Denied
 			return deny(notAllowed, Impersonate)
 		}
 	}
-	if Public(method) {
+	if IsPublic(method) {
 		return nil
 	}
 	r := rules[method]

@@ -42,7 +42,7 @@ func TestEveryMethodHasARule(t *testing.T) {
 	a := authz.ByRole()
 	for _, m := range methods() {
 		require.True(t, canCall(a, role(tlsconf.RoleAdmin), m) || canCall(a, role(tlsconf.RoleStorage), m), m)
-		require.False(t, authz.Public(m), m)
+		require.False(t, authz.IsPublic(m), m)
 	}
 }
 
@@ -104,6 +104,6 @@ func TestWhatChangesTheClusterIsAudited(t *testing.T) {
 		"/node.v1.Node/ListKeys": true, "/node.v1.Node/InstallKey": true, "/node.v1.Node/UseKey": true, "/node.v1.Node/RemoveKey": true,
 	}
 	for _, m := range methods() {
-		require.Equal(t, audited[m], authz.Audited(m), m)
+		require.Equal(t, audited[m], authz.IsAudited(m), m)
 	}
 }

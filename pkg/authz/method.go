@@ -112,16 +112,16 @@ var rules = map[string]rule{
 	"/node.v1.Mirror/StartTopic":   {admins, operates, false, anyTopic},
 }
 
-// Audited returns whether every call of the method belongs in the audit log, even if it is
+// IsAudited returns whether every call of the method belongs in the audit log, even if it is
 // allowed. That is so if the method changes the cluster. The handler audits a change of a topic, since it
 // knows the name.
-func Audited(method string) bool {
+func IsAudited(method string) bool {
 	a := rules[method].actions
 	return rules[method].object == everything && len(a) == 1 && (a[0] == Admin || a[0] == Join)
 }
 
-// Reads returns whether the method with that full name hands out records to a reader.
-func Reads(method string) bool { return slices.Equal(rules[method].actions, reads) }
+// IsRead returns whether the method with that full name hands out records to a reader.
+func IsRead(method string) bool { return slices.Equal(rules[method].actions, reads) }
 
 // public lists the services that every role may call. They reveal nothing that needs protection.
 var public = []string{
@@ -130,8 +130,8 @@ var public = []string{
 	"/grpc.reflection.v1alpha.ServerReflection/",
 }
 
-// Public returns whether every role may call the method with that full name.
-func Public(method string) bool {
+// IsPublic returns whether every role may call the method with that full name.
+func IsPublic(method string) bool {
 	return slices.ContainsFunc(public, func(prefix string) bool { return strings.HasPrefix(method, prefix) })
 }
 

@@ -17,7 +17,7 @@ func Check(cfg config.Proxy) error {
 			found = append(found, config.Finding{Path: "listener.token_file", Err: err})
 		}
 	}
-	if cfg.UsesGossip() {
+	if cfg.HasGossip() {
 		if _, err := cfg.GossipKeys(); err != nil {
 			found = append(found, config.Finding{Path: "gossip.key_file", Err: err})
 		}

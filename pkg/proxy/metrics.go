@@ -168,7 +168,7 @@ func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 		g.EndUnary(code, took)
 		s.seconds.Observe(took.Seconds())
 	}
-	if m.access.Enabled() {
+	if m.access.IsEnabled() {
 		m.note(ctx, l, code, took, by)
 	}
 	return resp, err
@@ -185,7 +185,7 @@ func (m *metrics) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 	code, took, by := telemetry.CodeOf(err), time.Since(begin), served.ServedBy()
 	g.End(code, took)
 	m.series.of(l, false, code, by).count(err)
-	if m.access.Enabled() {
+	if m.access.IsEnabled() {
 		m.note(ss.Context(), l, code, took, by)
 	}
 	return err

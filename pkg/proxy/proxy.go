@@ -250,7 +250,7 @@ func (p *Proxy) certificates(reg prometheus.Registerer) (up, down *tlsconf.Sourc
 
 // discover opens gossip if a source needs it, and makes the sources.
 func (p *Proxy) discover(id tlsconf.Identity, reg prometheus.Registerer) ([]discovery.Source, error) {
-	if p.cfg.UsesGossip() {
+	if p.cfg.HasGossip() {
 		keys, err := p.cfg.GossipKeys()
 		if err != nil {
 			return nil, err

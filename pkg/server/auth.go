@@ -81,7 +81,7 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 		return nil, s.refused(by, method, err)
 	}
 	by.grant = grant
-	if authz.Public(method) {
+	if authz.IsPublic(method) {
 		return context.WithValue(ctx, callerKey{}, by), nil
 	}
 	select {
@@ -102,7 +102,7 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 			return nil, s.kind(err)
 		}
 	}
-	if authz.Audited(method) {
+	if authz.IsAudited(method) {
 		s.audit.allowed(by, method)
 	}
 	return context.WithValue(ctx, callerKey{}, by), nil
@@ -178,7 +178,7 @@ func (s *Server) still(by caller) error {
 }
 
 func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
-	if s.access.Enabled() {
+	if s.access.IsEnabled() {
 		defer s.note(&ctx, info.FullMethod, time.Now(), &err)
 	}
 	known, err := s.admit(ctx, info.FullMethod)
@@ -210,7 +210,7 @@ func (s *Server) note(ctx *context.Context, method string, begin time.Time, err 
 
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 	ctx := ss.Context()
-	if s.access.Enabled() {
+	if s.access.IsEnabled() {
 		defer s.note(&ctx, info.FullMethod, time.Now(), &err)
 	}
 	known, err := s.admit(ctx, info.FullMethod)
@@ -222,7 +222,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 		defer s.cfg.Readers.end()
 	}
 	ss = &callerStream{ServerStream: ss, ctx: ctx}
-	if authz.Public(info.FullMethod) {
+	if authz.IsPublic(info.FullMethod) {
 		return s.untilStop(func() error { return next(srv, ss) })
 	}
 	if err := next(srv, ss); err != nil {

@@ -28,7 +28,7 @@ func (r *Readers) HasAny() bool {
 
 // begin counts a call if its method reads records. If it returns true, the caller calls end.
 func (r *Readers) begin(method string) bool {
-	if r == nil || !authz.Reads(method) {
+	if r == nil || !authz.IsRead(method) {
 		return false
 	}
 	r.calls.Add(1)

@@ -54,8 +54,8 @@ func NewAccessLog(log hclog.Logger) *AccessLog {
 	return &AccessLog{log: log, kinds: map[accessKind]*accessWindow{}}
 }
 
-// Enabled returns whether lines are written at all. Check it before collecting the data for Note.
-func (a *AccessLog) Enabled() bool { return a != nil && a.log.IsDebug() }
+// IsEnabled returns whether lines are written at all. Check it before collecting the data for Note.
+func (a *AccessLog) IsEnabled() bool { return a != nil && a.log.IsDebug() }
 
 // Note writes the call's line, or counts it as left out.
 func (a *AccessLog) Note(c Call) {

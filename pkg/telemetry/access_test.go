@@ -19,7 +19,7 @@ func TestAccessLogIsSampled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		a := telemetry.NewAccessLog(hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: &out, DisableTime: true}))
-		require.True(t, a.Enabled())
+		require.True(t, a.IsEnabled())
 		lines := func() (all []string) {
 			all = strings.Split(strings.TrimSpace(out.String()), "\n")
 			out.Reset()
@@ -62,7 +62,7 @@ func BenchmarkAccessLogOff(b *testing.B) {
 	a := telemetry.NewAccessLog(hclog.New(&hclog.LoggerOptions{Level: hclog.Info}))
 	b.ReportAllocs()
 	for b.Loop() {
-		if a.Enabled() {
+		if a.IsEnabled() {
 			a.Note(telemetry.Call{Method: "Produce", Principal: "alice"})
 		}
 	}
@@ -70,9 +70,9 @@ func BenchmarkAccessLogOff(b *testing.B) {
 
 func TestAccessLogOffCostsNothing(t *testing.T) {
 	a := telemetry.NewAccessLog(hclog.New(&hclog.LoggerOptions{Level: hclog.Info}))
-	require.False(t, a.Enabled(), "so that nobody gathers what a line needs")
+	require.False(t, a.IsEnabled(), "so that nobody gathers what a line needs")
 	require.Zero(t, testing.AllocsPerRun(1000, func() {
-		if a.Enabled() {
+		if a.IsEnabled() {
 			a.Note(telemetry.Call{Method: "Produce", Principal: "alice"})
 		}
 	}))

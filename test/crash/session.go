@@ -92,7 +92,7 @@ func (s *session) start(damaged bool) (err error) {
 		s.fatal = nil
 		s.store, err = raftstore.Open(raftstore.Options{
 			FS: fsys, Dir: "/data", SegmentBytes: s.cfg.segmentBytes, CacheBytes: 600,
-			OnFatal: func(err error) { s.fatal = err }, Planted: s.cfg.bugs, AllowDamage: damaged,
+			OnFatal: func(err error) { s.fatal = err }, Switches: raftstore.Switches{Planted: s.cfg.bugs}, AllowDamage: damaged,
 		})
 		if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 func (s *session) vote() error {
@@ -43,7 +44,7 @@ func (s *session) checkpoint() error {
 		if err != nil {
 			return err
 		}
-		sink.(*raftstore.Sink).Cover(c.next, c.next*100)
+		sink.(*raftstore.Sink).Cover(record.Position(c.next), c.next*100)
 		if _, err := sink.Write([]byte(c.state)); err != nil {
 			return err
 		}
@@ -69,7 +70,7 @@ func (s *session) retain() error {
 	c := above[s.rng.IntN(len(above))]
 	start := commitlog.Start{Index: c.index, Term: c.term, Offset: c.next}
 	return s.call(fmt.Sprintf("retain from entry %d on", c.index), s.now.from(start), func() error {
-		_, err := s.store.Retain(c.next)
+		_, err := s.store.Retain(record.Position(c.next))
 		return err
 	})
 }
@@ -81,7 +82,7 @@ func (s *session) install() error {
 	e := expect{what: fmt.Sprintf("install a checkpoint at entry %d", at.Index), before: s.now, after: after, emptied: true}
 	return s.callAs(e, func() error {
 		return s.store.Install(raftstore.Installed{
-			Index: at.Index, Term: at.Term, Next: at.Offset, Bytes: at.Offset * 100,
+			Index: at.Index, Term: at.Term, Next: record.Position(at.Offset), Bytes: at.Offset * 100,
 			Config: configuration, ConfigIndex: 1, State: []byte(after.checks[0].state),
 		})
 	})

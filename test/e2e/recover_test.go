@@ -98,7 +98,7 @@ func TestBackupAndRestore(t *testing.T) {
 	require.NoError(t, w.proxy.Kill())
 	w.logd("inspect", "verify", n.DataDir)
 	has := exported(t, backup)
-	next := has[len(has)-1].FirstOffset + uint64(has[len(has)-1].Count)
+	next := uint64(has[len(has)-1].FirstOffset) + uint64(has[len(has)-1].Count)
 	require.Contains(t, out, fmt.Sprintf("[0, %d)", next))
 	require.GreaterOrEqual(t, next, acked)
 	require.Less(t, next, uint64(len(want)))

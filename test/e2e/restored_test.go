@@ -36,9 +36,9 @@ func TestAMachineIsRestoredFromACopy(t *testing.T) {
 
 	copied := w.stats(old).GetLastIndex()
 	w.until("the third node has on disk that the copy is old", func() error {
-		marks := election.Open(vfs.OS{}, filepath.Join(late.DataDir, "raft"), "", hclog.NewNullLogger())
-		if mark := marks.Of(w.stats(old).GetNodeId()); mark.Index <= copied {
-			return fmt.Errorf("it knows of entry %d, and the copy may have %d", mark.Index, copied)
+		frontiers := election.Open(vfs.OS{}, filepath.Join(late.DataDir, "raft"), "", hclog.NewNullLogger())
+		if newest := frontiers.Of(w.stats(old).GetNodeId()); newest.Index <= copied {
+			return fmt.Errorf("it knows of entry %d, and the copy may have %d", newest.Index, copied)
 		}
 		return nil
 	})

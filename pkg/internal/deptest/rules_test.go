@@ -38,7 +38,7 @@ var may = deptest.May{
 	{Package: "internal/exampletb"},
 	{Package: "internal/textfile"},
 	{Package: "pkg/commitlog/...", Imports: []string{"pkg/commitlog/...", "pkg/vfs/...", "internal/planted"}},
-	{Package: "pkg/raftstore/...", Imports: []string{"pkg/raftstore/...", "pkg/commitlog", "pkg/vfs", "internal/planted"}},
+	{Package: "pkg/raftstore/...", Imports: []string{"pkg/record", "pkg/raftstore/...", "pkg/commitlog", "pkg/vfs", "internal/planted"}},
 	{Package: "pkg/replica/identity", Imports: []string{"pkg/record"}},
 	{Package: "pkg/replica/entry", Imports: []string{"pkg/record", "pkg/replica/identity"}},
 	{Package: "pkg/replica/catalog", Imports: []string{"pkg/record", "pkg/replica/entry", "pkg/replica/machine", "pkg/commitlog"}},
@@ -55,7 +55,7 @@ var may = deptest.May{
 	{Package: "pkg/replica/repair", Imports: []string{"pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/future"},
 	{Package: "pkg/replica/raftlog", Imports: []string{"pkg/replica/election"}},
-	{Package: "pkg/replica/retention", Imports: []string{"pkg/commitlog"}},
+	{Package: "pkg/replica/retention", Imports: []string{"pkg/commitlog", "pkg/record"}},
 	{Package: "pkg/replica/divergence", Imports: []string{"pkg/replica/datadir", "pkg/replica/entry", "pkg/replica/machine"}},
 	{Package: "pkg/replica/reserve", Imports: []string{"pkg/replica/batcher", "pkg/replica/entry", "pkg/replica/raftnet", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/batcher", Imports: []string{

@@ -214,7 +214,7 @@ func (s setup) joins() (gossip, rpc []string) {
 	for _, source := range s.proxy.Sources() {
 		rpc = append(rpc, source.Nodes...)
 	}
-	if s.proxy.UsesGossip() {
+	if s.proxy.HasGossip() {
 		gossip = s.proxy.Gossip.RetryJoin
 	}
 	return gossip, rpc
@@ -261,7 +261,7 @@ func (s setup) ports(t *testing.T) []string {
 	} else {
 		add(s.proxy.Listener.Address, corev1.ProtocolTCP)
 		add(s.proxy.Admin.Address, corev1.ProtocolTCP)
-		if s.proxy.UsesGossip() {
+		if s.proxy.HasGossip() {
 			add(s.proxy.Gossip.Address, corev1.ProtocolTCP, corev1.ProtocolUDP)
 		}
 	}

@@ -198,7 +198,7 @@ func TestCertificatesAreThoseThatTheProgramsTake(t *testing.T) {
 				require.Equal(t, s.proxy.Cluster, source.Identity().Cluster)
 				leaf, _ := source.Certificates()
 				require.ElementsMatch(t, serves, leaf.ExtKeyUsage)
-				if s.proxy.UsesGossip() {
+				if s.proxy.HasGossip() {
 					s.proxy.Gossip.KeyFile = root + s.proxy.Gossip.KeyFile
 					_, err = s.proxy.GossipKeys()
 					require.NoError(t, err)

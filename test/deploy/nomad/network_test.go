@@ -39,7 +39,7 @@ func TestPortsAreThoseOfTheConfiguration(t *testing.T) {
 		want := map[string]int{}
 		if node != nil {
 			want = map[string]int{"rpc": node.Ports.RPC, "gossip": node.Ports.Gossip, "admin": node.Ports.Admin}
-		} else if proxy.UsesGossip() {
+		} else if proxy.HasGossip() {
 			want = map[string]int{"gossip": portOf(t, proxy.Gossip.Address), "admin": portOf(t, proxy.Admin.Address)}
 		}
 		require.Equal(t, want, ports(t, p.group), p.job)

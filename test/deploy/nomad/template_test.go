@@ -120,7 +120,7 @@ func TestConfigurationsLoad(t *testing.T) {
 			require.EqualValues(t, node.BootstrapExpect, *p.group.Count)
 			continue
 		}
-		if proxy.UsesGossip() {
+		if proxy.HasGossip() {
 			require.Equal(t, []string{"10.0.0.1:8401", "10.0.0.2:8401"}, proxy.Gossip.RetryJoin)
 			continue
 		}
