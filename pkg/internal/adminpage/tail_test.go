@@ -199,7 +199,7 @@ func TestTailBeginsAgainWithANewTopicOfTheName(t *testing.T) {
 			next(t, ms, "recreated")
 		}
 		for o := end - min(end, 10); o < end; o++ {
-			require.Equal(t, o, uint64(decode(t, next(t, ms, "record")).Offset))
+			require.Equal(t, uint64(o), decode(t, next(t, ms, "record")).Offset)
 		}
 	}
 }
