@@ -25,8 +25,8 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/http2test"
+	"github.com/logd-io/logd/pkg/internal/throttle/throttletest"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -88,14 +88,6 @@ func open(t testing.TB, cc *grpc.ClientConn) grpc.ClientStream {
 	return s
 }
 
-func requireOverloaded(t *testing.T, err error) {
-	t.Helper()
-	require.Equal(t, codes.ResourceExhausted, status.Code(err), "%v", err)
-	require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err))
-	info, _ := apierr.From(err)
-	require.Positive(t, info.RetryAfter())
-}
-
 // A client past its rate is refused until the retry time. Health calls are not refused.
 func TestRequestRate(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.RequestRate = 20 })
@@ -109,7 +101,7 @@ func TestRequestRate(t *testing.T) {
 		}
 		taken++
 	}
-	requireOverloaded(t, err)
+	throttletest.RequireOverloaded(t, err)
 	require.ErrorContains(t, err, "request_rate")
 	require.GreaterOrEqual(t, taken, 20)
 	for range 40 {
@@ -167,7 +159,7 @@ func TestCallsAreBounded(t *testing.T) {
 	first := open(t, a)
 	open(t, a)
 	open(t, b)
-	requireOverloaded(t, echo(ctx, b))
+	throttletest.RequireOverloaded(t, echo(ctx, b))
 	require.EqualValues(t, 3, r.gauge(t, "logproxy_calls"))
 	require.EqualValues(t, 1, r.gauge(t, `logproxy_calls_refused_total{limit="all"}`))
 	h, err := healthv1.NewHealthClient(b).Check(ctx, &healthv1.HealthCheckRequest{})
@@ -221,7 +213,7 @@ func TestOneClientDoesNotTakeAll(t *testing.T) {
 	require.Positive(t, r.gauge(t, `logproxy_connections_refused_total{limit="client"}`))
 	open(t, cc)
 	open(t, cc)
-	requireOverloaded(t, echo(ctx, cc))
+	throttletest.RequireOverloaded(t, echo(ctx, cc))
 	require.EqualValues(t, 1, r.gauge(t, `logproxy_calls_refused_total{limit="client"}`))
 	require.Regexp(t, `access: call: method=\S+ code=ResourceExhausted took=\S+ principal=greedy\n`, out.String(), "no metric says who it is")
 	require.NoError(t, echo(ctx, dial(t, r.Addr(), other)))
@@ -233,7 +225,7 @@ func TestNoCallsWhileMemoryIsShort(t *testing.T) {
 	cc := dial(t, r.Addr(), nil)
 	testutil.Eventually(t, bound, func() error { // the proxy was ready before the first memory check
 		if err := echo(ctx, cc); err != nil {
-			requireOverloaded(t, err)
+			throttletest.RequireOverloaded(t, err)
 			return nil
 		}
 		return errors.New("it was served")
@@ -283,7 +275,7 @@ func TestTheUnreadGiveWay(t *testing.T) {
 		var m wrapperspb.BytesValue
 		for range 100 { // far more than was in transit
 			if err := s.RecvMsg(&m); err != nil {
-				requireOverloaded(t, err)
+				throttletest.RequireOverloaded(t, err)
 				ended++
 				break
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/internal/throttle/throttletest"
 )
 
 // refusals are calls of each kind that the limit of all calls refuses.
@@ -49,7 +50,7 @@ func TestRefusedCallsLeaveNothing(t *testing.T) {
 			refuse := func(n int) {
 				for range n {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-					requireOverloaded(t, call(ctx, cc))
+					throttletest.RequireOverloaded(t, call(ctx, cc))
 					cancel()
 				}
 			}

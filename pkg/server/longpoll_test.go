@@ -16,6 +16,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/throttle/throttletest"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -97,8 +98,8 @@ func TestCursorsAndQueuesShareTheReadRate(t *testing.T) {
 		call(r.alice.Consume(r.ctx, billing(""))).ok(t)
 	}
 	receipt := call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt
-	requireOverloaded(t, call(r.alice.Receive(r.ctx, mail(1, 0))).err)
-	requireOverloaded(t, call(r.alice.Consume(r.ctx, billing(""))).err)
+	throttletest.RequireOverloaded(t, call(r.alice.Receive(r.ctx, mail(1, 0))).err)
+	throttletest.RequireOverloaded(t, call(r.alice.Consume(r.ctx, billing(""))).err)
 	r.fill("orders", "next")
 	require.Empty(t, call(r.alice.Ack(r.ctx, doneWith(&logv1.Delivery{Receipt: receipt}, 1, ""))).ok(t).Deliveries)
 }

@@ -9,14 +9,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/throttle"
+	"github.com/logd-io/logd/pkg/internal/throttle/throttletest"
 	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -50,15 +49,6 @@ func throttled(t *testing.T, reg *prometheus.Registry, limit, outcome string) (n
 	return n
 }
 
-func requireOverloaded(t *testing.T, err error) time.Duration {
-	t.Helper()
-	require.Equal(t, codes.ResourceExhausted, status.Code(err), "%v", err)
-	require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err))
-	info, _ := apierr.From(err)
-	require.Positive(t, info.RetryAfter())
-	return info.RetryAfter()
-}
-
 func TestRequestRate(t *testing.T) {
 	r, reg := rated(t, throttle.Rates{Requests: 20})
 	app := r.client()
@@ -70,7 +60,7 @@ func TestRequestRate(t *testing.T) {
 		}
 		taken++
 	}
-	requireOverloaded(t, refusal)
+	throttletest.RequireOverloaded(t, refusal)
 	require.ErrorContains(t, refusal, "request_rate")
 	require.GreaterOrEqual(t, taken, 20)
 	require.Equal(t, taken, r.count(), "what was refused has not been submitted")
@@ -95,7 +85,7 @@ func TestRequestRate(t *testing.T) {
 		if err == nil {
 			return errors.New("not refused")
 		}
-		requireOverloaded(t, err)
+		throttletest.RequireOverloaded(t, err)
 		return nil
 	})
 }
@@ -111,7 +101,7 @@ func TestProduceRateOfCalls(t *testing.T) {
 		if err != nil {
 			require.ErrorContains(t, err, "produce_rate")
 			require.Equal(t, taken, r.count())
-			timer := time.NewTimer(requireOverloaded(t, err))
+			timer := time.NewTimer(throttletest.RequireOverloaded(t, err))
 			<-timer.C
 			break
 		}
@@ -187,7 +177,7 @@ func TestProduceRateLeavesNoGap(t *testing.T) {
 	_ = stream.Send(batch(3, large, large, large)) // half an hour too early
 	_ = stream.Send(batch(6, "small"))
 	_, err = stream.Recv()
-	requireOverloaded(t, err)
+	throttletest.RequireOverloaded(t, err)
 	require.Equal(t, 1, r.count(), "nor is the small one behind it submitted")
 	require.EqualValues(t, 1, throttled(t, reg, "produce_rate", "refused"))
 	r.srv.SetRates(throttle.Rates{Produce: 2048}) // a new rate has a new burst
@@ -218,7 +208,7 @@ func TestConsumeRate(t *testing.T) {
 		if len(resp.GetBatches()) == 0 {
 			if beats++; beats == 3 {
 				_, err = proxied.Fetch(ctxOf(t), &nodev1.FetchRequest{})
-				requireOverloaded(t, err)
+				throttletest.RequireOverloaded(t, err)
 				require.ErrorContains(t, err, "consume_rate")
 				_, err = r.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MaxBytes: 3 * mib})
 				require.NoError(t, err)

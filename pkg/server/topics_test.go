@@ -15,6 +15,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/throttle"
+	"github.com/logd-io/logd/pkg/internal/throttle/throttletest"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/server"
@@ -180,6 +181,6 @@ func TestTopicsHasHealthAndRates(t *testing.T) {
 		_, produced = r.alice.ProduceBatch(r.ctx, large)
 		_, consumed = r.alice.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})
 	}
-	requireOverloaded(t, produced)
-	requireOverloaded(t, consumed)
+	throttletest.RequireOverloaded(t, produced)
+	throttletest.RequireOverloaded(t, consumed)
 }

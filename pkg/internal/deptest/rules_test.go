@@ -36,6 +36,7 @@ var may = deptest.May{
 	{Package: "internal/startat"},
 	{Package: "internal/testutil"},
 	{Package: "internal/exampletb"},
+	{Package: "pkg/internal/throttle/throttletest", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/textfile"},
 	{Package: "pkg/commitlog/...", Imports: []string{"pkg/commitlog/...", "pkg/vfs/...", "internal/planted"}},
 	{Package: "pkg/raftstore/...", Imports: []string{"pkg/record", "pkg/raftstore/...", "pkg/commitlog", "pkg/vfs", "internal/planted"}},
@@ -178,7 +179,7 @@ var neverBoth = deptest.NeverBoth{
 
 // testOnly are the packages that help tests and are no tests themselves.
 var testOnly = []string{
-	"test/...", "internal/testutil", "internal/exampletb", "pkg/internal/http2test", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
+	"test/...", "internal/testutil", "internal/exampletb", "pkg/internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
 	"pkg/proxy/forward/forwardtest",
 	"pkg/vfs/vfstest", "pkg/commitlog/commitlogtest", "pkg/devcluster/clustertest",
 }
