@@ -9,7 +9,6 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/repair"
 )
 
@@ -61,7 +60,7 @@ func (r *Replica) begin() error {
 		if !ok {
 			return nil
 		}
-		return repair.ExtendOffsets(r.store, record.Position(newest.Next), r.logger)
+		return repair.ExtendOffsets(r.store, newest.Next, r.logger)
 	}); {
 	case errors.As(err, &damaged):
 		return nil // the repair comes first

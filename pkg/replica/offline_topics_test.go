@@ -155,7 +155,7 @@ func (s stoppedTopics) requireServed(t *testing.T, fs *memfs.FS, id string) {
 		require.NoError(t, err)
 		require.Equal(t, want, export.Topic{Name: topic.Name, First: lowest, Next: topic.Next, Age: topic.Age, ID: topic.ID})
 		for _, r := range s.only(want.Name, 0, want.Next) {
-			got, err := n.r.Topics().Read(topic, record.Offset(r.offset), 1, func(n int) []byte { return make([]byte, n) })
+			got, err := n.r.Topics().Read(topic, r.offset, 1, func(n int) []byte { return make([]byte, n) })
 			require.NoError(t, err)
 			b := got[0]
 			require.Contains(t, savedRecords(t, export.Batch{Topic: r.topic, FirstOffset: b.First, Count: b.Count, Timestamp: b.Timestamp, Records: b.Records}), r)

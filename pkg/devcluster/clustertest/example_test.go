@@ -3,7 +3,7 @@ package clustertest_test
 import (
 	"fmt"
 
-	"github.com/logd-io/logd/internal/exampletb"
+	"github.com/logd-io/logd/internal/exampletest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
@@ -11,7 +11,7 @@ import (
 // A test starts a cluster, writes a record and reads it back. The cluster and the client end with
 // the test.
 func Example() {
-	t := exampletb.New() // a test uses its *testing.T
+	t := exampletest.New() // a test uses its *testing.T
 	defer t.Close()
 	cluster := clustertest.Start(t)
 	log := clustertest.Dial(t, cluster)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/exampletb"
+	"github.com/logd-io/logd/internal/exampletest"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/dns"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
@@ -12,7 +12,7 @@ import (
 
 // The source sends one node for each address of a name.
 func Example() {
-	t := exampletb.New() // a test uses its *testing.T
+	t := exampletest.New() // a test uses its *testing.T
 	defer t.Close()
 	server := dnstest.New(t)
 	server.Set("logd.example.", "192.0.2.2", "192.0.2.1")

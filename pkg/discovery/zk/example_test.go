@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/exampletb"
+	"github.com/logd-io/logd/internal/exampletest"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
@@ -12,7 +12,7 @@ import (
 
 // The source sends the live members of a serverset.
 func Example() {
-	t := exampletb.New() // a test uses its *testing.T
+	t := exampletest.New() // a test uses its *testing.T
 	defer t.Close()
 	server := zktest.New(t)
 	server.Set("/logd/member_0000000001", `{"serviceEndpoint": {"host": "a.example", "port": 8400}, "status": "ALIVE"}`)

@@ -35,7 +35,7 @@ var may = deptest.May{
 	{Package: "internal/owner"},
 	{Package: "internal/startat"},
 	{Package: "internal/testutil"},
-	{Package: "internal/exampletb"},
+	{Package: "internal/exampletest"},
 	{Package: "pkg/internal/throttle/throttletest", Imports: []string{"pkg/apierr"}},
 	{Package: "internal/textfile"},
 	{Package: "pkg/commitlog/...", Imports: []string{"pkg/commitlog/...", "pkg/vfs/...", "internal/planted"}},
@@ -118,7 +118,7 @@ var may = deptest.May{
 
 // always lists the packages that every package may import. The rules below limit the first two to
 // compositions and transports.
-var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile", "internal/testutil", "internal/exampletb"}
+var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile", "internal/testutil", "internal/exampletest"}
 
 // dataPath are the packages that a client's calls go through in a proxy.
 var dataPath = []string{"pkg/proxy/forward", "pkg/proxy/leader", "pkg/proxy/consumer", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/session", "pkg/proxy/relay"}
@@ -179,7 +179,7 @@ var neverBoth = deptest.NeverBoth{
 
 // testOnly are the packages that help tests and are no tests themselves.
 var testOnly = []string{
-	"test/...", "internal/testutil", "internal/exampletb", "pkg/internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
+	"test/...", "internal/testutil", "internal/exampletest", "pkg/internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
 	"pkg/proxy/forward/forwardtest",
 	"pkg/vfs/vfstest", "pkg/commitlog/commitlogtest", "pkg/devcluster/clustertest",
 }

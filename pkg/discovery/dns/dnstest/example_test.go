@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/logd-io/logd/internal/exampletb"
+	"github.com/logd-io/logd/internal/exampletest"
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
 
 // A test gives a name an address, and then removes the name.
 func Example() {
-	t := exampletb.New() // a test uses its *testing.T
+	t := exampletest.New() // a test uses its *testing.T
 	defer t.Close()
 	server := dnstest.New(t)
 	resolver := server.Resolver()

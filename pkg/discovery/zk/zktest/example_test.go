@@ -4,14 +4,14 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/exampletb"
+	"github.com/logd-io/logd/internal/exampletest"
 	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
 )
 
 // A test checks the znode that a client made, and then cuts the client's connection.
 func Example() {
-	t := exampletb.New() // a test uses its *testing.T
+	t := exampletest.New() // a test uses its *testing.T
 	defer t.Close()
 	server := zktest.New(t)
 	conn, err := zk.Dial(t.Context(), zk.Config{Servers: []string{server.Addr()}, Path: "/logd"})

@@ -1,7 +1,7 @@
-// Package exampletb gives an Example function a testing.TB, so that it can call test helpers.
+// Package exampletest gives an Example function a testing.TB, so that it can call test helpers.
 //
 // Only tests may import it.
-package exampletb
+package exampletest
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 type TB struct {
 	testing.TB // nil: a method that TB does not define panics
 
-	ctx      context.Context
+	ctx      context.Context //nolint:containedctx // testing.TB hands it out
 	cancel   context.CancelFunc
 	cleanups []func()
 }
@@ -68,7 +68,9 @@ func (*TB) Name() string { return "Example" }
 func (*TB) Output() io.Writer { return os.Stderr }
 
 // Errorf prints a failure to standard output.
-func (*TB) Errorf(format string, args ...any) { fmt.Println("FAIL:", fmt.Sprintf(format, args...)) }
+func (*TB) Errorf(format string, args ...any) {
+	fmt.Println("FAIL:", fmt.Sprintf(format, args...)) //nolint:forbidigo // an example fails by its output
+}
 
 // FailNow panics, since an example has no other way to stop from within a helper.
 func (*TB) FailNow() { panic("the example failed") }
