@@ -1,4 +1,4 @@
-// Package election keeps a node from electing a leader that lfrontiers acknowledged records.
+// Package election keeps a node from electing a leader that lacks acknowledged records.
 //
 // Raft is safe as long as every node keeps what it acknowledged and how it voted. A node that was restored
 // from a snapshot of its machine does not. Frontiers records what each node had acknowledged, in memory and on
@@ -19,7 +19,7 @@ import (
 )
 
 // Votes keeps a node with outdated data, such as a restored machine or a copied data directory, from
-// electing a leader that lfrontiers records which the node helped to commit. Those records would be lost
+// electing a leader that lacks records which the node helped to commit. Those records would be lost
 // silently.
 //
 // A node that starts asks every other voter how far it had acknowledged (its frontier, see
@@ -90,7 +90,7 @@ func (v *Votes) Admits(candidate string, offer raftstore.EntryID) error {
 	}
 	if m, behind := v.behind(); behind && IsOlder(offer, m) {
 		wait.Wake(v.Blocked)
-		return Refuse("%s lfrontiers entry %d of term %d, which %s had acknowledged", candidate, m.Index, m.Term, v.self)
+		return Refuse("%s lacks entry %d of term %d, which %s had acknowledged", candidate, m.Index, m.Term, v.self)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -98,7 +98,7 @@ func (v *Votes) Admits(candidate string, offer raftstore.EntryID) error {
 	case v.asking:
 		return Refuse("%s "+JustStarted, v.self)
 	case IsOlder(offer, v.best) && time.Now().Before(v.ends):
-		return Refuse("%s lfrontiers entry %d of term %d, which another voter has", candidate, v.best.Index, v.best.Term)
+		return Refuse("%s lacks entry %d of term %d, which another voter has", candidate, v.best.Index, v.best.Term)
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Dura
 	}
 	m, behind := v.behind()
 	if behind {
-		v.logger.Warn("this node lfrontiers entries that it had acknowledged: its data directory is older than its last run, "+
+		v.logger.Warn("this node lacks entries that it had acknowledged: its data directory is older than its last run, "+
 			"for example because it was restored or copied; the node fetches the entries, and votes only for nodes that have them",
 			"node", v.self, "acknowledged", m.Index, "term", m.Term, "has", v.Newest().Index)
 		// It may have acknowledged more than the others wrote down.
