@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -120,6 +121,7 @@ func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
 		require.NoError(s.t, s.part(first).Err)
 		for r.Log().Stats().Segments < 12 {
 			require.NoError(s.t, s.part(forTopic("bulk", strings.Repeat("x", 500))).Err)
+			synctest.Wait() // the log can start only at a checkpoint, so each must be taken when it is due
 		}
 		time.Sleep(30 * time.Second)
 		s.keeps("audit", 0, 1)
