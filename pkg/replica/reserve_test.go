@@ -305,6 +305,7 @@ func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 			d := bootDisks(t, off...)
 			for i := range 40 {
 				d.produce([16]byte{1}, uint64(i), sized(i, 10_000))
+				synctest.Wait() // a checkpoint is taken before the next record, if one is due
 			}
 			l, f := d.leader(), d.followers()
 			for _, n := range f {
