@@ -202,7 +202,7 @@ func (n *Inspection) checkStart(found func(commitlog.Finding)) {
 	}
 	for _, c := range there {
 		if c.Damage == "" && (c.Term != start.Term || c.Next != record.Position(start.Offset)) {
-			find(fmt.Sprintf("%s is of term %d and offset %d, but the log starts after term %d at offset %d", c.File, c.Term, c.Next, start.Term, start.Offset))
+			find(fmt.Sprintf("%s is of term %d and position %d, but the log starts after term %d at position %d", c.File, c.Term, c.Next, start.Term, start.Offset))
 		}
 	}
 }

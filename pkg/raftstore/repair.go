@@ -138,7 +138,7 @@ func (s *Store) PutCheckpoint(in Installed) error {
 	start := s.log.Start()
 	if in.Index < start.Index || in.Index > s.log.Last() || in.Next < record.Position(start.Offset) ||
 		in.Index == start.Index && (in.Term != start.Term || in.Next != record.Position(start.Offset)) {
-		return fmt.Errorf("the checkpoint at entry %d, offset %d does not fit this log, which has entries %d to %d and starts at offset %d",
+		return fmt.Errorf("the checkpoint at entry %d, position %d does not fit this log, which has entries %d to %d and starts at position %d",
 			in.Index, in.Next, start.Index+1, s.log.Last(), start.Offset)
 	}
 	if e, err := s.log.Entry(in.Index); err == nil && e.Term != in.Term {

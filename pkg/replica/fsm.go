@@ -203,7 +203,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if bugs.noRewind {
 		// The planted bug leaves the offset index unchanged.
 	} else if err := f.log.Rewind(uint64(m.Next)); err != nil {
-		return fmt.Errorf("rewind to offset %d: %w", m.Next, err)
+		return fmt.Errorf("rewind to position %d: %w", m.Next, err)
 	}
 	f.log.SetCommitted(m.Applied)
 	f.log.SetLowest(max(uint64(m.Lowest), f.log.Start().Offset))

@@ -115,7 +115,7 @@ func (r *Replica) SetLowest(ctx context.Context, position record.Position) error
 	if e == nil {
 		return ErrNotRunning
 	}
-	return e.result(future.Await(ctx, e.raft.Apply(entry.SetLowest(position), 0), e.done), "set lowest offset")
+	return e.result(future.Await(ctx, e.raft.Apply(entry.SetLowest(position), 0), e.done), "set lowest position")
 }
 
 // result translates an error of Raft into one of this package.

@@ -196,7 +196,7 @@ func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors m
 func (e *engine) raise(ctx context.Context, data []byte, fields ...any) {
 	logger := e.r.logger.With("node", e.r.cfg.ID)
 	if _, err := e.control(ctx, data, "raise floors"); err != nil {
-		logger.Debug("the leader could not move the lowest offset", "err", err)
+		logger.Debug("the leader could not move the lowest position", "err", err)
 		return
 	}
 	e.r.retained.moves.Inc()

@@ -96,7 +96,7 @@ func DecodeControl(payload []byte) (Control, error) {
 		return Control{Cluster: uuid, Former: former}, nil
 	case controlLowest:
 		if len(body) != 8 {
-			return Control{}, fmt.Errorf("%w: lowest offset of %d bytes", ErrMalformed, len(body))
+			return Control{}, fmt.Errorf("%w: lowest position of %d bytes", ErrMalformed, len(body))
 		}
 		return Control{Lowest: record.Position(binary.LittleEndian.Uint64(body))}, nil
 	case controlState:

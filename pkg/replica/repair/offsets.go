@@ -78,7 +78,7 @@ func machineBelow(store *raftstore.Store, first record.Position) (*machine.Machi
 		case store.Log().Start().Index == 0:
 			return machine.New(), 0, nil // from the beginning of the log
 		case err == nil:
-			err = fmt.Errorf("no checkpoint below offset %d is left", first)
+			err = fmt.Errorf("no checkpoint below position %d is left", first)
 		}
 		return nil, 0, err
 	}
@@ -96,7 +96,7 @@ func (c *Checkpoint) installed() (raftstore.Installed, error) {
 	case err != nil:
 		return raftstore.Installed{}, err
 	case m.Applied > c.Index || m.Next != c.Next || m.Bytes != c.Bytes:
-		return raftstore.Installed{}, fmt.Errorf("%w: it is at entry %d, offset %d, not %d, %d", machine.ErrMalformed, m.Applied, m.Next, c.Index, c.Next)
+		return raftstore.Installed{}, fmt.Errorf("%w: it is at entry %d, position %d, not %d, %d", machine.ErrMalformed, m.Applied, m.Next, c.Index, c.Next)
 	}
 	return raftstore.Installed{
 		Index: c.Index, Term: c.Term, Next: c.Next, Bytes: c.Bytes,
