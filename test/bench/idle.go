@@ -87,7 +87,9 @@ func (b *bench) idle(ctx context.Context, w *world) error {
 	if err != nil {
 		return err
 	}
+	busiest := 0.0
 	for i, n := range w.Nodes {
+		busiest = max(busiest, all[i].cpu)
 		role := "follower"
 		if n == w.leader {
 			role = "leader"
@@ -96,7 +98,7 @@ func (b *bench) idle(ctx context.Context, w *world) error {
 	}
 	proxy := all[len(all)-1]
 	fmt.Printf("  idle, proxy: %.2f %% of a CPU, %.1f MiB\n", proxy.cpu, proxy.memory)
-	benchkit.Goal.AtMost("idle-node-cpu", benchkit.Median(all[:len(all)-1], func(u usage) float64 { return u.cpu }), nodeIdleTarget, "%")
+	benchkit.Goal.AtMost("idle-node-cpu", busiest, nodeIdleTarget, "%")
 	benchkit.Goal.AtMost("idle-proxy-cpu", proxy.cpu, proxyIdleTarget, "%")
 	benchkit.Goal.AtMost("idle-proxy-memory", proxy.memory, proxyMemoryTarget, "MiB")
 	return nil
