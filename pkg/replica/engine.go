@@ -147,7 +147,7 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 		opt.Forgets = r.probe.planted().forgetful
 	}
 	if r.probe != nil {
-		opt.Sends = r.probe.sends
+		opt.Sends, opt.MaxBytes = r.probe.sends, r.probe.appendBytes
 	}
 	return opt
 }

@@ -24,7 +24,6 @@ const (
 	NoRaise      Switch = "append below the start"
 	NoShorten    Switch = "append by bytes"
 	NoInstall    Switch = "install with raft stopped"
-	NoHeartbeats Switch = "heartbeats in the main loop"
 	NoRecall     Switch = "a node asks what it had acknowledged"
 	Replay       Switch = "applied guard"
 	NoPersist    Switch = "replication waits for a peer"
@@ -54,8 +53,6 @@ func (r *Replica) Without(off ...Switch) {
 			r.rules.net.Shorten = false
 		case NoInstall:
 			r.rules.net.Install = false
-		case NoHeartbeats:
-			r.rules.net.Heartbeats = false
 		case NoPush:
 			r.rules.push = false
 		case NoOffered:

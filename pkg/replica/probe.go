@@ -35,6 +35,7 @@ type probe struct {
 	ready func(next uint64)
 
 	commitTimeout time.Duration // Raft's; 0: as in production
+	appendBytes   int           // where an AppendEntries is cut; 0: as in production
 }
 
 // bugs are mistakes to plant.

@@ -23,6 +23,7 @@ func (h *simHost) probe(n *simNode) *probe {
 	return &probe{
 		bugs:          bugs,
 		commitTimeout: h.w.commit,
+		appendBytes:   h.w.opt.appendBytes,
 		stores: func(s *raftstore.Store) (raft.LogStore, raft.StableStore) {
 			p := &simStore{Store: s, n: n, o: o}
 			if n.alive.Load() {

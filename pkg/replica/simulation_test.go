@@ -27,12 +27,15 @@ func TestSimulation(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, length: time.Minute, consumers: true})
+			res := simulate(t, simOptions{seed: seed, length: time.Minute, consumers: true, appendBytes: appendBytesOf(seed)})
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			res.require(t, seed)
 		})
 	}
 }
+
+// appendBytesOf makes the requests of two seeds in five so small that followers catch up through streams.
+func appendBytesOf(seed uint64) int { return int(seed%5%2) * 2048 }
 
 func (r simResult) require(t *testing.T, seed uint64) {
 	if r.found != nil {
@@ -117,7 +120,9 @@ func simulateMany(t *testing.T, seed, step uint64, tries int) {
 	for ; tries != 0; seed, tries = seed+step, tries-1 {
 		require.NoError(t, out.Encode(simLine{Seed: seed}))
 		// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders.
-		res := simulate(t, simOptions{seed: seed, length: simLength, rollbacks: seed%3 == 0, stalls: seed%12 == 5, consumers: true})
+		res := simulate(t, simOptions{
+			seed: seed, length: simLength, rollbacks: seed%3 == 0, stalls: seed%12 == 5, consumers: true, appendBytes: appendBytesOf(seed),
+		})
 		line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
 		if res.found != nil {
 			line.Violation = res.report(seed)

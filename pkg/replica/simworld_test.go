@@ -33,6 +33,8 @@ type simOptions struct {
 	stalls    bool // leaders stall, and nothing else goes wrong
 	consumers bool // clients use cursors and queues too
 	dispatch  planted.Dispatch
+
+	appendBytes int // where an AppendEntries is cut; 0: as in production, which these small records never reach
 }
 
 // world is one simulated cluster. Everything in it runs in one bubble of

@@ -52,7 +52,7 @@ var may = deptest.May{
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs/...",
 	}},
 	{Package: "pkg/replica/election", Imports: []string{"pkg/raftstore", "pkg/vfs"}},
-	{Package: "pkg/replica/raftnet", Imports: []string{"pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/raftstore"}},
+	{Package: "pkg/replica/raftnet", Imports: []string{"pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog", "pkg/raftstore"}},
 	{Package: "pkg/replica/repair", Imports: []string{"pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/future"},
 	{Package: "pkg/replica/raftlog", Imports: []string{"pkg/replica/election"}},

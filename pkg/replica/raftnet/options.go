@@ -21,7 +21,7 @@ type Rules struct {
 	Heartbeats bool // heartbeats take the main loop (I5)
 	Persist    bool // replication waits for a peer that cannot be reached (I15)
 	Refused    bool // a peer that takes no records gets everything before them
-	single     bool // one AppendEntries to a peer is under way, never more (I9)
+	single     bool // Raft makes one call of AppendEntries to a peer at a time (I9)
 	Preface    bool // a connection must be for this node and cluster, and from the node that it names (I11)
 }
 
@@ -38,6 +38,8 @@ type Options struct {
 	Dial   func(ctx context.Context, id string) (net.Conn, error)
 	Logger hclog.Logger
 	Rules  Rules
+	// MaxBytes is where an outgoing AppendEntries is cut; 0: 4 MiB. Only tests set it.
+	MaxBytes int
 	// Start returns the entry just below the first one of this node's log.
 	Start func() (index, term uint64)
 	// Restored is called when Raft has restored its state, before it does anything else.
@@ -60,11 +62,12 @@ type Options struct {
 	// refused for a full disk. Set both or neither.
 	Low  func() bool
 	Full func() uint64
-	// Answered is called with a peer's answer to an AppendEntries. May be nil.
+	// Answered is called with a peer's answer to an AppendEntries. A failure in a stream is left out, since an
+	// ordinary request follows it. May be nil.
 	Answered func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error)
 	// Remarks returns this node's encoded remarks for its leader. May be nil.
 	Remarks func() []byte
-	// Sends lets a test see outgoing requests; nil in production.
+	// Sends lets a test see the requests of Raft and the pusher, before they are cut; nil in production.
 	Sends func(*raft.AppendEntriesRequest)
 	// CandidacyDelayed reports whether this node should not try to lead now; nil: never.
 	CandidacyDelayed func() bool

@@ -36,7 +36,7 @@ type pusher struct {
 	readUntil time.Time            // until then, a follower is taken to have readers; guarded by mu
 }
 
-// follower is this leader's knowledge of a follower in one term. All fields are guarded by pusher.mu.
+// follower is this leader's knowledge of a follower in one term. pusher.mu guards all but catchingUp.
 type follower struct {
 	id     string
 	term   uint64
@@ -45,8 +45,10 @@ type follower struct {
 	under  uint64         // the term of that entry
 	told   uint64         // the follower knows that entries up to there are committed
 	said   time.Time      // when it answered that
-	asked  chan struct{}  // closed when the outstanding AppendEntries with entries is answered; nil if there is none
+	asked  chan struct{}  // closed when the call with entries that is in progress ends; nil if there is none
 	asks   bool           // an AppendEntries without entries is outstanding
+
+	catchingUp
 }
 
 // Store calls put, which stores logs on this node, and sends logs to the followers meanwhile.
@@ -119,7 +121,7 @@ func (p *pusher) ask(id string, req *raft.AppendEntriesRequest) (resp raft.Appen
 		t.opt.Sends(req)
 	}
 	if t.opt.Rules.Shorten {
-		shorten(req, maxAppendBytes)
+		shorten(req, t.opt.MaxBytes)
 	}
 	started := t.opt.Answers.started()
 	if !t.opt.Replicates(id, req.Term) { // a peer that was removed has had its last request

@@ -1,19 +1,22 @@
-// Package raftnet connects the Raft of one node with that of the others. Its Transport wraps the one of
-// hashicorp/raft and hardens it: each of the Rules works around an open bug of the library (I5 to I9, I11,
-// I15 in replica's DESIGN.md).
+// Package raftnet connects the Raft of one node with that of the others. Its Transport speaks the protocol
+// of hashicorp/raft's transport, and hardens it: each of the Rules works around an open bug of the library
+// (I5 to I9, I11, I15 in replica's DESIGN.md).
 //
-// It also does more than the library's: a leader sends entries while it stores them (push.go), and the
-// answers of followers carry remarks (remarks.go). Not promised to importers outside this repository.
+// It also does more than the library's: a leader sends entries while it stores them (push.go) and keeps two
+// requests under way to a follower that is far behind (stream.go), and the answers of followers carry remarks
+// (remarks.go). Not promised to importers outside this repository.
 package raftnet
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -37,8 +40,8 @@ const (
 	maxPeers = 64
 )
 
-// Transport is the raft.Transport of one run of Raft. It enforces the Rules. It wraps the library's
-// NetworkTransport: one for outbound connections, and one for each peer's inbound connections.
+// Transport is the raft.Transport of one run of Raft. It enforces the Rules. It makes calls with the library's
+// NetworkTransport, and serves its peers' calls itself (inbound.go).
 type Transport struct {
 	opt  Options
 	push *pusher // nil without Options.Commit
@@ -46,12 +49,13 @@ type Transport struct {
 	out  *raft.NetworkTransport
 	rpcs chan raft.RPC // unbuffered: a sender waits until Raft takes its RPC
 
+	heartbeats atomic.Pointer[func(raft.RPC)] // Raft's handler; nil with Rules.Heartbeats
+
 	ctx    context.Context //nolint:containedctx // ends with Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup // mergers, installs, inbound connections
+	wg     sync.WaitGroup // inbound connections, requests of the pusher
 
 	mu     sync.Mutex
-	peers  map[string]*peer      // guarded by mu
 	conns  map[*trackedConn]bool // open ones, both directions; guarded by mu
 	closed bool                  // guarded by mu; once true nothing is added
 }
@@ -66,28 +70,28 @@ var errTransportClosed = errors.New("raft transport is closed")
 
 // New returns a transport that takes connections and makes them. Close ends it.
 func New(opt Options) *Transport {
+	opt.MaxBytes = cmp.Or(opt.MaxBytes, maxAppendBytes)
 	t := &Transport{opt: opt}
 	if opt.Commit != nil {
 		t.push = &pusher{t: t, followers: map[string]*follower{}, commit: opt.Commit, counts: opt.Fresh, forgets: opt.Forgets}
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.rpcs = make(chan raft.RPC)
-	t.peers = make(map[string]*peer)
 	t.conns = make(map[*trackedConn]bool)
-	t.out = raft.NewNetworkTransportWithConfig(t.netConfig(&outbound{t: t}))
+	t.out = raft.NewNetworkTransportWithConfig(t.netConfig())
 	return t
 }
 
 // Context returns a context that ends with the transport.
 func (t *Transport) Context() context.Context { return t.ctx }
 
-func (t *Transport) netConfig(s raft.StreamLayer) *raft.NetworkTransportConfig {
+func (t *Transport) netConfig() *raft.NetworkTransportConfig {
 	inFlight := 1
 	if !t.opt.Rules.single {
 		inFlight = 2
 	}
 	return &raft.NetworkTransportConfig{
-		Logger: t.opt.Logger, Stream: s, MaxPool: maxPool, MaxRPCsInFlight: inFlight, Timeout: rpcTimeout,
+		Logger: t.opt.Logger, Stream: &outbound{t: t}, MaxPool: maxPool, MaxRPCsInFlight: inFlight, Timeout: rpcTimeout,
 	}
 }
 
@@ -108,13 +112,8 @@ func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.Server
 // after restoring and before starting anything.
 func (t *Transport) SetHeartbeatHandler(handler func(raft.RPC)) {
 	t.opt.Restored()
-	if t.opt.Rules.Heartbeats {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, p := range t.peers {
-		p.net.SetHeartbeatHandler(handler)
+	if !t.opt.Rules.Heartbeats {
+		t.heartbeats.Store(&handler)
 	}
 }
 
@@ -140,19 +139,36 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 			return nil // does not count for reads: the answer may be older than a read
 		}
 	}
-	if t.opt.Rules.Shorten {
-		shorten(req, maxAppendBytes)
-	}
-	started := t.opt.Answers.started()
-	err := t.appendEntries(id, addr, req, resp)
+	started, err := t.deliver(f, id, addr, req, resp)
+	accepted := err == nil && resp.Success && resp.Term == req.Term
 	if f != nil {
-		t.push.answered(f, req, err == nil && resp.Success && resp.Term == req.Term)
+		t.push.answered(f, req, accepted)
 	}
-	if err == nil && resp.Success && resp.Term == req.Term {
+	if accepted {
 		t.opt.Answers.acknowledged(string(id), req.Term, started)
 		t.acknowledged(string(id), req)
 	}
 	return err
+}
+
+// deliver sends req, or its first entries, through the stream of f or in an ordinary request. f may be nil.
+// It returns the result of Answers.started for the request that resp answers.
+func (t *Transport) deliver(f *follower, id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (started uint64, err error) {
+	if f != nil {
+		if started, ok := t.catchUp(f, req, resp); ok {
+			return started, nil
+		}
+	}
+	passed := len(req.Entries)
+	if t.opt.Rules.Shorten {
+		shorten(req, t.opt.MaxBytes)
+	}
+	sent, started := len(req.Entries), t.opt.Answers.started()
+	err = t.appendEntries(id, addr, req, resp)
+	if f != nil {
+		f.isBehind = err == nil && resp.Success && sent < passed && len(req.Entries) == sent
+	}
+	return started, err
 }
 
 // acknowledged records how far a peer has this leader's log, before the library counts the peer. It is not
@@ -183,25 +199,35 @@ func (t *Transport) appendEntries(id raft.ServerID, addr raft.ServerAddress, req
 // appendOnce sends one AppendEntries, and notes whether the peer answers.
 func (t *Transport) appendOnce(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.out.AppendEntries(id, addr, req, resp)
+	t.heard(string(id), req, resp, err)
+	return err
+}
+
+// heard passes the outcome of an AppendEntries to the node and the pusher.
+func (t *Transport) heard(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {
 	if t.opt.Answered != nil {
-		t.opt.Answered(string(id), req, resp, err)
+		t.opt.Answered(id, req, resp, err)
 	}
 	if t.push != nil {
-		t.push.reached(string(id), err == nil, err == nil && ReadRemarks(resp.Addr).HasReaders)
+		t.push.reached(id, err == nil, err == nil && ReadRemarks(resp.Addr).HasReaders)
 	}
-	return err
 }
 
 // shorten cuts the entries of req where their bytes exceed limit, keeping one.
 func shorten(req *raft.AppendEntriesRequest, limit int) {
+	req.Entries = req.Entries[:fitting(req.Entries, limit)]
+}
+
+// fitting returns how many of the first entries fit into limit bytes. The first one always fits.
+func fitting(entries []*raft.Log, limit int) int {
 	size := 0
-	for i, e := range req.Entries {
+	for i, e := range entries {
 		size += len(e.Data) + entryOverhead
 		if i > 0 && size > limit {
-			req.Entries = req.Entries[:i]
-			return
+			return i
 		}
 	}
+	return len(entries)
 }
 
 // RequestVote implements raft.Transport.
@@ -280,25 +306,20 @@ func (t *Transport) Close() error {
 	t.mu.Lock()
 	first := !t.closed
 	t.closed = true
-	peers, conns := t.peers, t.conns
-	if first {
-		t.peers, t.conns = nil, nil
-	}
+	conns := t.conns
+	t.conns = nil
 	t.mu.Unlock()
 	if !first {
 		t.wg.Wait()
 		return nil
 	}
-	errs := []error{t.out.Close()}
-	for _, p := range peers {
-		errs = append(errs, p.net.Close())
-	}
+	err := t.out.Close()
 	t.cancel()
 	for c := range conns {
 		_ = c.Conn.Close() // the goroutine that reads from it reports it, and ends
 	}
 	t.wg.Wait()
-	return errors.Join(errs...)
+	return err
 }
 
 // begin adds to the group that Close waits for. It returns false if Close has begun.

@@ -71,7 +71,7 @@ func TestHeartbeatsArriveOnConsumer(t *testing.T) {
 					}
 				}
 			}()
-			require.NoError(t, a.call(b.opt.ID, &raft.AppendEntriesRequest{Term: 1})) // makes the peer known
+			require.NoError(t, a.call(b.opt.ID, &raft.AppendEntriesRequest{Term: 1}))
 			b.SetHeartbeatHandler(func(rpc raft.RPC) {
 				beside++
 				rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
@@ -195,7 +195,12 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 		taken := func() bool {
 			tr.mu.Lock()
 			defer tr.mu.Unlock()
-			return tr.peers[fmt.Sprintf("p%d.%08x", n, n)] != nil
+			for c := range tr.conns {
+				if c.peer == fmt.Sprintf("p%d.%08x", n, n) {
+					return true
+				}
+			}
+			return false
 		}
 		for range 3 * maxPeers { // one after the other
 			c := connect()
@@ -203,7 +208,7 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 			require.NoError(t, c.Close())
 			synctest.Wait()
 		}
-		require.LessOrEqual(t, len(tr.peers), maxPeers)
+		require.Empty(t, tr.conns)
 		var open []net.Conn
 		for range maxPeers { // at the same time
 			open = append(open, connect())

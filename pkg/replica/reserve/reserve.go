@@ -218,7 +218,7 @@ func (d *Disk) Admit(entries []*raft.Log) error {
 	if !d.state.Load().bare {
 		return nil
 	}
-	// Each peer's goroutine calls Admit, but only one peer leads.
+	// Each connection's goroutine calls Admit, but a leader's entries come one request at a time.
 	if size > 0 && d.taken.Add(size) > d.LastBytes {
 		d.taken.Add(-size)
 		return raftnet.ErrRefused

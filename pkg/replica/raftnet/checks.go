@@ -1,0 +1,147 @@
+package raftnet
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/replica/election"
+)
+
+// The checks in this file run before Raft sees a peer's request. An error is the answer to the request. done
+// means that the request has its answer, and Raft must not get it.
+
+// checkEntries hardens an AppendEntries, and arranges for its answer to carry this node's remarks.
+func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (done bool, err error) {
+	if t.opt.Votes != nil && IsHeartbeat(req) {
+		t.opt.Votes.Frontiers.Merge(*inHeartbeat(req))
+	}
+	if handler := t.heartbeats.Load(); handler != nil && IsHeartbeat(req) {
+		(*handler)(ex.rpc)
+		return true, nil
+	}
+	if ex.answered, err = t.harden(req); err != nil {
+		return false, err
+	}
+	if t.opt.Remarks != nil {
+		if more := t.opt.Remarks(); len(more) > 0 {
+			ex.edits = append(ex.edits, func(r *raft.RPCResponse) { addRemarks(r, more) })
+		}
+	}
+	if t.opt.Low != nil && t.opt.Low() { // lowSuffix must come last
+		full := t.opt.Full()
+		ex.edits = append(ex.edits, func(r *raft.RPCResponse) { addLowSuffix(r, t.opt.Full() != full) })
+	}
+	return false, nil
+}
+
+// checkPreVote applies Options.Votes to a request for a pre-vote, and answers the question of Ask.
+func (t *Transport) checkPreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest, peer string) (done bool, err error) {
+	if req.Term == 0 && t.opt.Votes != nil {
+		return true, t.tell(rpc, peer)
+	}
+	offer := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
+	if err := t.opt.Votes.Admits(peer, offer); err != nil {
+		return false, err
+	}
+	if !t.opt.Votes.IsFree(req.Term) && t.opt.Leaderless() { // else Raft refuses, and disturbs no leader
+		t.sendOn(rpc)
+		return true, nil
+	}
+	t.introduce(&req.RPCHeader, offer)
+	return false, nil
+}
+
+// checkVote applies Options.Votes to a request for a vote.
+func (t *Transport) checkVote(rpc raft.RPC, req *raft.RequestVoteRequest, peer string) (done bool, err error) {
+	if t.opt.Votes != nil {
+		t.opt.Votes.Frontiers.Merge(*inVote(req))
+	}
+	offer := raftstore.EntryID{Index: req.LastLogIndex, Term: req.LastLogTerm}
+	if err := t.opt.Votes.Admits(peer, offer); err != nil {
+		return false, err
+	}
+	if !t.opt.Votes.IsFree(req.Term) {
+		t.sendOn(rpc)
+		return true, nil
+	}
+	t.introduce(&req.RPCHeader, offer)
+	return false, nil
+}
+
+// checkTimeoutNow returns an error unless this node may stand for election at once.
+func (t *Transport) checkTimeoutNow() error {
+	if t.isCandidacyDelayed() {
+		return errCandidacyDelayed
+	}
+	if err := t.opt.Votes.Stands(); err != nil {
+		return err
+	}
+	if t.opt.Votes != nil && !t.opt.Votes.IsFree(t.opt.Term()+1) { // it would stand without a pre-vote
+		return election.Refuse("%s may have voted in the next term before it started", t.opt.ID)
+	}
+	return nil
+}
+
+// introduce makes Raft accept a candidate that is not a voter in this node's configuration but has a newer
+// log, in which it may have become one. It substitutes a voter's id, which Raft reads only for that check.
+func (t *Transport) introduce(h *raft.RPCHeader, offer raftstore.EntryID) {
+	if t.opt.Votes == nil {
+		return
+	}
+	if voters := t.opt.VoterIDs(); len(voters) > 0 && !slices.Contains(voters, string(h.ID)) && election.IsOlder(t.opt.Votes.Newest(), offer) {
+		h.ID = []byte(voters[0])
+	}
+}
+
+// harden validates an AppendEntries, and adjusts it so that Raft handles it correctly.
+func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err error) {
+	for i, e := range req.Entries {
+		switch {
+		case e == nil || e.Index != req.PrevLogEntry+1+uint64(i):
+			return nil, fmt.Errorf("entries do not follow entry %d", req.PrevLogEntry)
+		case len(e.Extensions) != 0:
+			return nil, fmt.Errorf("entry %d has extensions", e.Index)
+		}
+		switch e.Type {
+		case raft.LogCommand, raft.LogNoop, raft.LogBarrier:
+		case raft.LogConfiguration:
+			// Raft panics on one that does not decode.
+			if _, err := raftstore.DecodeConfiguration(e.Data); err != nil {
+				return nil, fmt.Errorf("entry %d: %w", e.Index, err)
+			}
+		default:
+			return nil, fmt.Errorf("entry %d is of type %d, which logd never writes", e.Index, e.Type)
+		}
+	}
+	if !IsHeartbeat(req) && t.opt.Heard != nil {
+		answered = t.opt.Heard(req.Term, req.LeaderCommitIndex)
+	}
+	if t.opt.Rules.Raise {
+		raise(req, t.opt.Start)
+	}
+	if verified := req.PrevLogEntry + uint64(len(req.Entries)); t.opt.Rules.Clamp && req.LeaderCommitIndex > verified {
+		req.LeaderCommitIndex = verified
+	}
+	if t.opt.Takes != nil {
+		if err := t.opt.Takes(req.Entries); err != nil {
+			return nil, err
+		}
+	}
+	return answered, nil
+}
+
+// raise moves an AppendEntries that begins below this node's log to the log's start. Everything below the
+// start is committed, and so equal to the leader's. Otherwise Raft would not find the previous entry, and
+// the leader would forever send a checkpoint that this node already covers.
+func raise(req *raft.AppendEntriesRequest, start func() (index, term uint64)) {
+	index, term := start()
+	if req.PrevLogEntry >= index || req.PrevLogEntry == 0 && len(req.Entries) == 0 {
+		return
+	}
+	below := min(index-req.PrevLogEntry, uint64(len(req.Entries)))
+	req.Entries = req.Entries[below:]
+	req.PrevLogEntry, req.PrevLogTerm = index, term
+}

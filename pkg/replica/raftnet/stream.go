@@ -1,0 +1,148 @@
+package raftnet
+
+import (
+	"errors"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// streamPause is how long a follower gets only ordinary requests after its stream has failed.
+const streamPause = 30 * time.Second
+
+// stream is the connection on which a leader catches up a follower that is far behind.
+//
+// The library sends a request only after the answer to the last, so network and disk would wait for each other.
+// But it passes more entries than one request takes. The stream sends the next of those ahead, and the follower
+// decodes them while it stores the request before. The library's next call begins with these entries, and gets
+// the follower's answer to them. That answer waits for the call for at most rpcTimeout, which is as long as the
+// network may delay any answer.
+//
+// The stream has no retries. After any failure it closes, and the entries travel in an ordinary request.
+type stream struct {
+	wire  *wire
+	ahead sentRequest // the request that has no answer yet
+	idle  *time.Timer // closes the connection if the library does not call again; nil before the first answer
+}
+
+// sentRequest describes an AppendEntries. Within a term, its indexes name its entries.
+type sentRequest struct {
+	prev    uint64
+	entries int
+	commit  uint64
+	started uint64 // see Answers.started
+}
+
+// catchingUp decides whether a follower gets a stream. Only the goroutine that has set follower.asked uses it.
+type catchingUp struct {
+	isBehind bool      // the follower accepted the last request, an ordinary one that had no room for all entries
+	pausedTo time.Time // no stream begins before
+	stream   *stream   // has sent the next entries; nil if there is none
+}
+
+// isLarge reports whether the entries of req take long enough to store that a follower should meanwhile read
+// another request.
+func (t *Transport) isLarge(req *raft.AppendEntriesRequest) bool {
+	size := 0
+	for _, e := range req.Entries {
+		if e != nil {
+			size += len(e.Data) + entryOverhead
+		}
+	}
+	return size > t.opt.MaxBytes/64
+}
+
+// canFillRequest reports whether entries are more than one request takes. A stream sends only full requests,
+// because each costs the follower a sync.
+func (t *Transport) canFillRequest(entries []*raft.Log) bool {
+	return fitting(entries, t.opt.MaxBytes) < len(entries)
+}
+
+// catchUp sends the first entries of req through the follower's stream. If the follower accepts them, catchUp
+// cuts req to these entries, sets resp, and returns ok with the result of Answers.started for their request.
+// Otherwise it changes neither req nor resp.
+func (t *Transport) catchUp(f *follower, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (started uint64, ok bool) {
+	s, err := t.streamFor(f, req)
+	if s == nil {
+		if err != nil {
+			t.endStream(f, err)
+		}
+		return 0, false
+	}
+	due, first, rest := s.ahead, *req, *req
+	first.Entries, first.LeaderCommitIndex = req.Entries[:due.entries], due.commit
+	last := newestOf(&first)
+	rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = last.Index, last.Term, req.Entries[due.entries:]
+
+	goesOn := t.canFillRequest(rest.Entries)
+	if goesOn {
+		err = t.sendAhead(s, rest)
+	}
+	var got raft.AppendEntriesResponse
+	if err == nil {
+		got, err = s.wire.readAnswer()
+	}
+	if err == nil && (!got.Success || got.Term != req.Term) {
+		err = errNotAccepted
+	}
+	if err == nil && goesOn {
+		s.idle = time.AfterFunc(rpcTimeout, s.close)
+	} else {
+		t.endStream(f, err)
+	}
+	if err != nil {
+		return 0, false
+	}
+	*req, *resp = first, got
+	t.heard(f.id, req, resp, nil)
+	return due.started, true
+}
+
+var errNotAccepted = errors.New("the follower did not accept the entries")
+
+// streamFor returns the follower's stream, which has sent the first entries of req. It returns nil if req
+// should travel as an ordinary request.
+func (t *Transport) streamFor(f *follower, req *raft.AppendEntriesRequest) (*stream, error) {
+	if s := f.stream; s != nil {
+		if s.idle.Stop() && s.ahead.prev == req.PrevLogEntry && s.ahead.entries <= len(req.Entries) {
+			return s, nil
+		}
+		return nil, errNotContinued
+	}
+	if !f.isBehind || time.Now().Before(f.pausedTo) || !t.canFillRequest(req.Entries[fitting(req.Entries, t.opt.MaxBytes):]) {
+		return nil, nil
+	}
+	conn, err := (&outbound{t: t}).Dial(raft.ServerAddress(f.id), rpcTimeout)
+	if err != nil {
+		return nil, err
+	}
+	f.stream = &stream{wire: newWire(conn, forEntries)}
+	if err := t.sendAhead(f.stream, *req); err != nil {
+		return nil, err
+	}
+	return f.stream, nil
+}
+
+var errNotContinued = errors.New("raft did not ask for the next entries in time")
+
+// sendAhead sends as many entries of req as fit into a request, and does not wait for the answer.
+func (t *Transport) sendAhead(s *stream, req raft.AppendEntriesRequest) error {
+	shorten(&req, t.opt.MaxBytes)
+	s.ahead = sentRequest{prev: req.PrevLogEntry, entries: len(req.Entries), commit: req.LeaderCommitIndex, started: t.opt.Answers.started()}
+	return s.wire.writeEntries(&req)
+}
+
+// endStream closes the follower's stream, if it has one. A cause other than nil starts streamPause.
+func (t *Transport) endStream(f *follower, cause error) {
+	if f.stream != nil {
+		f.stream.close()
+	}
+	f.catchingUp = catchingUp{}
+	if cause != nil {
+		f.pausedTo = time.Now().Add(streamPause)
+		t.opt.Logger.Debug("a follower catches up with one request at a time", "peer", f.id, "for", streamPause, "err", cause)
+	}
+}
+
+// close closes the connection. Calling it again is harmless.
+func (s *stream) close() { _ = s.wire.conn.Close() } // the follower stores or drops the request ahead

@@ -1,0 +1,152 @@
+package raftnet
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"time"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+	"github.com/hashicorp/raft"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// After the preface, a connection carries the RPCs of raft.NetworkTransport. Answers come in the order of their
+// requests. Each value is the MessagePack form of the library's type.
+//
+//	request:  kind u8 | request | for InstallSnapshot, the checkpoint
+//	answer:   error text, "" for none | response, or nil
+const (
+	kindAppendEntries byte = iota
+	kindRequestVote
+	kindInstallSnapshot
+	kindTimeoutNow
+	kindRequestPreVote
+)
+
+// maxRequestBytes bounds the encoded request of a peer: the largest entry, and room for all other fields.
+const maxRequestBytes = commitlog.MaxEntryBytes + maxAppendBytes
+
+var errRequestSize = fmt.Errorf("request is larger than %d bytes", maxRequestBytes)
+
+// The settings of a wire that answers requests, and of one that sends entries.
+var forAnswers, forEntries = newSettings(1 << 10), newSettings(256 << 10)
+
+// settings are those of an encoder and a decoder. They are shared, since they cache how each type is coded.
+type settings struct{ enc, dec codec.MsgpackHandle }
+
+// newSettings returns settings with which a message is written in pieces of that size.
+func newSettings(writeBytes int) *settings {
+	s := new(settings)
+	s.enc.WriterBufferSize = writeBytes
+	s.enc.TimeNotBuiltin = true // the form in which the library sends times
+	// By default the decoder would copy an entry again after each 256 KiB of it.
+	s.dec.MaxInitLen = entry.MaxBatchBytes + entry.FullBytes
+	return s
+}
+
+// wire reads and writes RPCs on one connection. One goroutine may read while another writes.
+type wire struct {
+	conn net.Conn
+
+	left io.LimitedReader // conn, up to the limit of the current request
+	r    *bufio.Reader    // small, so that the data of large entries bypasses it
+	dec  *codec.Decoder
+
+	w   *bufio.Writer // joins the parts of a small message; large pieces bypass it
+	enc *codec.Encoder
+}
+
+func newWire(conn net.Conn, s *settings) *wire {
+	w := &wire{conn: conn, left: io.LimitedReader{R: conn, N: math.MaxInt64}, w: bufio.NewWriter(conn)}
+	w.r = bufio.NewReader(&w.left)
+	w.dec, w.enc = codec.NewDecoder(w.r, &s.dec), codec.NewEncoder(w.w, &s.enc)
+	return w
+}
+
+// readRequest waits for the next request, without a deadline. It returns io.EOF if the peer closes the
+// connection first.
+func (w *wire) readRequest() (raft.WithRPCHeader, error) {
+	w.left.N = maxRequestBytes
+	kind, err := w.r.ReadByte()
+	if err != nil {
+		return nil, err
+	}
+	var req raft.WithRPCHeader
+	switch kind {
+	case kindAppendEntries:
+		req = new(raft.AppendEntriesRequest)
+	case kindRequestVote:
+		req = new(raft.RequestVoteRequest)
+	case kindInstallSnapshot:
+		req = new(raft.InstallSnapshotRequest)
+	case kindTimeoutNow:
+		req = new(raft.TimeoutNowRequest)
+	case kindRequestPreVote:
+		req = new(raft.RequestPreVoteRequest)
+	default:
+		return nil, fmt.Errorf("request of unknown kind %d", kind)
+	}
+	if err := w.dec.Decode(req); err != nil {
+		if w.left.N == 0 {
+			err = errRequestSize
+		}
+		return nil, fmt.Errorf("read %T: %w", req, err)
+	}
+	return req, nil
+}
+
+// writeAnswer sends the answer to the oldest request that has none.
+func (w *wire) writeAnswer(resp raft.RPCResponse) error {
+	text := ""
+	if resp.Error != nil {
+		text = resp.Error.Error()
+	}
+	if err := w.conn.SetWriteDeadline(time.Now().Add(rpcTimeout)); err != nil {
+		return err
+	}
+	if err := w.enc.Encode(text); err != nil {
+		return err
+	}
+	return w.flush(resp.Response)
+}
+
+// writeEntries sends an AppendEntries, and does not wait for its answer.
+func (w *wire) writeEntries(req *raft.AppendEntriesRequest) error {
+	if err := w.conn.SetWriteDeadline(time.Now().Add(rpcTimeout)); err != nil {
+		return err
+	}
+	if err := w.w.WriteByte(kindAppendEntries); err != nil {
+		return err
+	}
+	return w.flush(req)
+}
+
+// flush encodes the last value of a message, and sends the message.
+func (w *wire) flush(last any) error {
+	if err := w.enc.Encode(last); err != nil {
+		return err
+	}
+	return w.w.Flush()
+}
+
+// readAnswer waits for the answer to the oldest AppendEntries that has none.
+func (w *wire) readAnswer() (resp raft.AppendEntriesResponse, err error) {
+	if err := w.conn.SetReadDeadline(time.Now().Add(rpcTimeout)); err != nil {
+		return resp, err
+	}
+	var text string
+	if err := w.dec.Decode(&text); err != nil {
+		return resp, err
+	}
+	if text != "" {
+		return resp, errors.New(text)
+	}
+	err = w.dec.Decode(&resp)
+	return resp, err
+}

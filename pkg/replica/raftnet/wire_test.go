@@ -1,0 +1,113 @@
+package raftnet
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/replica/identity"
+)
+
+// bufferConn is a connection that reads from r and writes to w.
+type bufferConn struct {
+	net.Conn
+	r io.Reader
+	w io.Writer
+}
+
+func (c bufferConn) Read(b []byte) (int, error)       { return c.r.Read(b) }
+func (c bufferConn) Write(b []byte) (int, error)      { return c.w.Write(b) }
+func (c bufferConn) SetWriteDeadline(time.Time) error { return nil }
+
+// encoded returns the bytes of a request.
+func encoded(t testing.TB, kind byte, req any) []byte {
+	b := bytes.NewBuffer([]byte{kind})
+	require.NoError(t, newWire(bufferConn{w: b}, forAnswers).flush(req))
+	return b.Bytes()
+}
+
+func entriesOf(n, size int) *raft.AppendEntriesRequest {
+	req := &raft.AppendEntriesRequest{RPCHeader: rpcHeader(leaderID), Term: 1}
+	data := make([]byte, size)
+	for i := range n {
+		req.Entries = append(req.Entries, &raft.Log{Index: uint64(i + 1), Term: 1, Data: data})
+	}
+	return req
+}
+
+// I12: the limit holds for each request, not for the connection.
+func TestARequestIsBounded(t *testing.T) {
+	const mib = maxRequestBytes >> 20
+	half := encoded(t, kindAppendEntries, entriesOf(mib/2+1, 1<<20))
+	whole := encoded(t, kindAppendEntries, entriesOf(mib, 1<<20))
+	w := newWire(bufferConn{r: io.MultiReader(bytes.NewReader(half), bytes.NewReader(half), bytes.NewReader(whole))}, forAnswers)
+	for range 2 {
+		_, err := w.readRequest()
+		require.NoError(t, err)
+	}
+	_, err := w.readRequest()
+	require.ErrorIs(t, err, errRequestSize)
+}
+
+func TestALargeEntryIsAllocatedOnce(t *testing.T) {
+	w := newWire(bufferConn{r: bytes.NewReader(encoded(t, kindAppendEntries, entriesOf(3, 1<<20)))}, forAnswers)
+	var err error
+	require.Less(t, testutil.Allocated(func() { _, err = w.readRequest() }), uint64(4<<20))
+	require.NoError(t, err)
+}
+
+// A peer that sends something else than a request loses its connection, and so does one that stops in a checkpoint.
+func TestABrokenRequestEndsItsConnection(t *testing.T) {
+	install := func(size int64) []byte {
+		return encoded(t, kindInstallSnapshot, &raft.InstallSnapshotRequest{RPCHeader: rpcHeader(leaderID), Size: size})
+	}
+	for name, c := range map[string]struct {
+		sent   []byte
+		answer string
+		after  time.Duration
+	}{
+		"an unknown kind":        {sent: []byte{99}},
+		"no MessagePack":         {sent: []byte{kindRequestVote, 0xc1}},
+		"half a checkpoint":      {sent: append(install(8), "half"...), answer: "read checkpoint", after: installTimeout},
+		"too large a checkpoint": {sent: append(install(1<<40), kindTimeoutNow), answer: "too large"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				tr := New(Options{ID: followerID, Cluster: transportCluster, Logger: hclog.NewNullLogger(), Rules: AllRules})
+				defer tr.Close()
+				near, far := net.Pipe()
+				tr.Accept(far, identity.NameOf(leaderID))
+				begun := time.Now()
+				_, err := near.Write(append(Preface{Cluster: transportCluster, From: leaderID, To: followerID}.Encode(), c.sent...))
+				require.NoError(t, err)
+				answer, err := io.ReadAll(near)
+				require.NoError(t, err)
+				require.Contains(t, string(answer), c.answer)
+				require.Equal(t, c.after, time.Since(begun))
+			})
+		})
+	}
+}
+
+func FuzzRequest(f *testing.F) {
+	f.Add(encoded(f, kindAppendEntries, entriesOf(2, 10)))
+	f.Add(encoded(f, kindRequestVote, &raft.RequestVoteRequest{Term: 2}))
+	f.Add(encoded(f, kindInstallSnapshot, &raft.InstallSnapshotRequest{Size: 5}))
+	f.Add([]byte("\x00\x81\xa7Entries\xdd\x7f\xff\xff\xff"))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var req raft.WithRPCHeader
+		var err error
+		w := newWire(bufferConn{r: bytes.NewReader(b)}, forAnswers)
+		// A list that claims to be long takes MaxInitLen pointers, and one byte can stand for an empty entry.
+		require.Less(t, testutil.Allocated(func() { req, err = w.readRequest() }), uint64(32<<20+256*len(b)))
+		require.Equal(t, err == nil, req != nil)
+	})
+}
