@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -82,7 +83,7 @@ type inbound struct {
 
 // report logs the error that ends the connection, unless one of the two nodes has closed it.
 func (in *inbound) report(err error) {
-	if err != nil && !isClosedConn(err) && in.t.ctx.Err() == nil {
+	if err != nil && !isClosedConn(err) && !errors.Is(err, io.ErrUnexpectedEOF) && in.t.ctx.Err() == nil {
 		in.t.opt.Logger.Error("raft connection failed", "peer", in.peer, "err", err)
 	}
 }

@@ -2,6 +2,7 @@ package raftnet
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -54,17 +55,36 @@ func newSettings(writeBytes int) *settings {
 type wire struct {
 	conn net.Conn
 
-	left io.LimitedReader // conn, up to the limit of the current request
-	r    *bufio.Reader    // small, so that the data of large entries bypasses it
+	from source
+	r    *bufio.Reader // small, so that the data of large entries bypasses it
 	dec  *codec.Decoder
 
 	w   *bufio.Writer // joins the parts of a small message; large pieces bypass it
 	enc *codec.Encoder
 }
 
+// source reads a connection up to the limit of the current request. It keeps its error, which the decoder would
+// turn into text and report as malformed data.
+type source struct {
+	conn io.Reader
+	left int64
+	err  error
+}
+
+// Read implements io.Reader.
+func (s *source) Read(b []byte) (n int, err error) {
+	if s.left == 0 {
+		s.err = errRequestSize
+		return 0, s.err
+	}
+	n, s.err = s.conn.Read(b[:min(int64(len(b)), s.left)])
+	s.left -= int64(n)
+	return n, s.err
+}
+
 func newWire(conn net.Conn, s *settings) *wire {
-	w := &wire{conn: conn, left: io.LimitedReader{R: conn, N: math.MaxInt64}, w: bufio.NewWriter(conn)}
-	w.r = bufio.NewReader(&w.left)
+	w := &wire{conn: conn, from: source{conn: conn, left: math.MaxInt64}, w: bufio.NewWriter(conn)}
+	w.r = bufio.NewReader(&w.from)
 	w.dec, w.enc = codec.NewDecoder(w.r, &s.dec), codec.NewEncoder(w.w, &s.enc)
 	return w
 }
@@ -72,7 +92,7 @@ func newWire(conn net.Conn, s *settings) *wire {
 // readRequest waits for the next request, without a deadline. It returns io.EOF if the peer closes the
 // connection first.
 func (w *wire) readRequest() (raft.WithRPCHeader, error) {
-	w.left.N = maxRequestBytes
+	w.from.left = maxRequestBytes
 	kind, err := w.r.ReadByte()
 	if err != nil {
 		return nil, err
@@ -93,10 +113,7 @@ func (w *wire) readRequest() (raft.WithRPCHeader, error) {
 		return nil, fmt.Errorf("request of unknown kind %d", kind)
 	}
 	if err := w.dec.Decode(req); err != nil {
-		if w.left.N == 0 {
-			err = errRequestSize
-		}
-		return nil, fmt.Errorf("read %T: %w", req, err)
+		return nil, fmt.Errorf("read %T: %w", req, cmp.Or(w.from.err, err))
 	}
 	return req, nil
 }

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"io"
 	"net"
+	"syscall"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 	"time"
 
@@ -55,6 +57,15 @@ func TestARequestIsBounded(t *testing.T) {
 	}
 	_, err := w.readRequest()
 	require.ErrorIs(t, err, errRequestSize)
+}
+
+// A leader that dies within a request has sent no malformed data, and the log must not say so.
+func TestACutRequestHasTheErrorOfItsConnection(t *testing.T) {
+	whole := encoded(t, kindAppendEntries, entriesOf(2, 10_000))
+	cut := io.MultiReader(bytes.NewReader(whole[:len(whole)/2]), iotest.ErrReader(syscall.ECONNRESET))
+	_, err := newWire(bufferConn{r: cut}, forAnswers).readRequest()
+	require.True(t, isClosedConn(err), err)
+	require.NotContains(t, err.Error(), "msgpack")
 }
 
 func TestALargeEntryIsAllocatedOnce(t *testing.T) {
