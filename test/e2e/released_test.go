@@ -87,6 +87,40 @@ func TestReleasedData(t *testing.T) {
 	}
 }
 
+// The three nodes of a released cluster start on their data at new addresses, and a fourth joins them. The
+// archive has a directory for each node, and the records that the release read from them.
+func TestReleasedCluster(t *testing.T) {
+	t.Parallel()
+	w, dir := prepare(t, nil), t.TempDir()
+	want := unpack(t, filepath.Join(releasedData, "cluster", "format-1.tar.gz"), dir)
+	w.moveIn(dir)
+	require.NoError(t, w.Start())
+	require.NoError(t, w.Ready(w.ctx))
+	next := want[len(want)-1].GetOffset() + 1
+	require.Equal(t, next, produceOld(t, w, "after the upgrade"))
+	want = append(want, &logv1.Record{Offset: next, Value: []byte("after the upgrade")})
+
+	joiner, err := w.AddNode(0)
+	require.NoError(t, err)
+	w.boot(joiner)
+	require.NoError(t, w.NodeReady(w.ctx, joiner))
+	for _, n := range w.Nodes {
+		w.has(n, want)
+	}
+}
+
+// moveIn gives each node the data directory of its name in dir, without the addresses of the former processes.
+func (w *world) moveIn(dir string) {
+	w.t.Helper()
+	for _, n := range w.Nodes {
+		require.NoError(w.t, os.RemoveAll(n.DataDir))
+		require.NoError(w.t, os.Rename(filepath.Join(dir, n.Name), n.DataDir))
+		for _, name := range []string{"addrs.json", "gossip.snapshot", "peers.json"} {
+			require.NoError(w.t, os.Remove(filepath.Join(n.DataDir, name)))
+		}
+	}
+}
+
 // has requires that a node has these records, from the first that can be read to the last.
 func (w *world) has(n *harness.Node, want []*logv1.Record) {
 	w.t.Helper()
