@@ -26,7 +26,7 @@ const (
 
 	entryBytes = 1000
 	perRequest = 4 // entries
-	// A request takes this long on the network, and as long again on the disk.
+	// A request takes this much virtual time on the network, and as much again on the disk.
 	requestTime = 100 * time.Millisecond
 )
 
@@ -83,7 +83,7 @@ func newLagging(t *testing.T, entries int, accept func(net.Conn)) *lagging {
 	}
 	l.leader = New(opt)
 	var storing sync.WaitGroup
-	storing.Go(func() { l.follow(l.follower.Consumer()) })
+	storing.Go(func() { l.follow(l.follower.Consumer(), requestTime) })
 	t.Cleanup(func() {
 		require.NoError(t, errors.Join(l.leader.Close(), l.follower.Close()))
 		storing.Wait()
@@ -91,12 +91,12 @@ func newLagging(t *testing.T, entries int, accept func(net.Conn)) *lagging {
 	return l
 }
 
-// follow answers requests as a follower's Raft does, until the follower closes.
-func (l *lagging) follow(rpcs <-chan raft.RPC) {
+// follow answers requests as a follower's Raft does, until the follower closes. Each takes diskTime.
+func (l *lagging) follow(rpcs <-chan raft.RPC, diskTime time.Duration) {
 	for {
 		select {
 		case rpc := <-rpcs:
-			time.Sleep(requestTime)
+			time.Sleep(diskTime)
 			l.store(rpc, rpc.Command.(*raft.AppendEntriesRequest))
 		case <-l.follower.ctx.Done():
 			return
@@ -371,7 +371,7 @@ func TestAStreamReachesTheLibrarysTransport(t *testing.T) {
 	})
 	listener.t = l.follower
 	old := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: listener, Logger: hclog.NewNullLogger()})
-	copying.Go(func() { l.follow(old.Consumer()) })
+	copying.Go(func() { l.follow(old.Consumer(), 0) })
 	defer close(listener.conns)
 	defer old.Close()
 
