@@ -36,6 +36,31 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
+// A follower that is many full requests behind catches up with a leader of the other version.
+func TestUpgradeCatchingUp(t *testing.T) {
+	old := oldPrograms(t)
+	for name, c := range map[string]struct{ leader, follower string }{
+		"an old follower": {bin, old},
+		"an old leader":   {old, bin},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const records, size = 200, 300 << 10
+			w := calm(t, func(o *harness.Options) { o.Bin = c.leader })
+			n := w.follower()
+			w.kill(n)
+			_, err := harness.Produce(w.ctx, w.naive(), size, func(sent int) bool { return sent < records })
+			require.NoError(t, err)
+			n.Path = filepath.Join(c.follower, "logd")
+			require.NoError(t, n.Start())
+			require.NoError(t, w.NodeReady(w.ctx, n))
+			want, err := harness.ReadTo(w.ctx, w.dial("client", w.leader()), 0, records)
+			require.NoError(t, err)
+			require.Len(t, want, records)
+			w.has(n, want)
+		})
+	}
+}
+
 // The process on a copied data directory also exits when it or the cluster runs the old programs.
 func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
 	old := oldPrograms(t)
