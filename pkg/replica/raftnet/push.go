@@ -2,6 +2,7 @@ package raftnet
 
 import (
 	"errors"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,8 +55,12 @@ type follower struct {
 // Store calls put, which stores logs on this node, and sends logs to the followers meanwhile.
 func (t *Transport) Store(logs []*raft.Log, put func([]*raft.Log) error) error {
 	p := t.push
-	p.begin(logs)
 	defer p.end()
+	if p.begin(logs) {
+		// The senders run first, since the followers have the longer way. Otherwise they would wait until
+		// another thread takes them from this one, which blocks in the sync.
+		runtime.Gosched()
+	}
 	err := put(logs) // after a fatal fault it does not return, and offered stays
 	p.offered.Store(0)
 	return err
@@ -71,16 +76,17 @@ func (t *Transport) Offered() uint64 {
 }
 
 // begin sends logs, which this node begins to store, to every follower that has all entries
-// before them.
-func (p *pusher) begin(logs []*raft.Log) {
+// before them. It reports whether there is such a follower.
+func (p *pusher) begin(logs []*raft.Log) (sends bool) {
 	p.offered.Store(logs[len(logs)-1].Index)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.storing = logs
 	p.pace.overtaken()
 	for _, f := range p.followers {
-		p.offer(f)
+		sends = p.offer(f) || sends
 	}
+	return sends
 }
 
 func (p *pusher) end() {
@@ -89,18 +95,20 @@ func (p *pusher) end() {
 	p.storing = nil
 }
 
-// offer sends a follower the entries that are being stored, if the follower has all earlier entries. If an
-// AppendEntries to the follower is outstanding, offer does nothing, and answered calls it again later. The
-// caller holds mu.
-func (p *pusher) offer(f *follower) {
+// offer sends a follower the entries that are being stored, if the follower has all earlier entries, and
+// reports whether it does. If an AppendEntries to the follower is outstanding, offer does nothing, and answered
+// calls it again later. The caller holds mu.
+func (p *pusher) offer(f *follower) bool {
 	if len(p.storing) == 0 || f.term != p.storing[0].Term {
-		return
+		return false
 	}
 	first, last := p.storing[0].Index, p.storing[len(p.storing)-1].Index
-	if f.asked == nil && f.end+1 >= first && f.end < last && p.t.begin() {
-		f.asked = make(chan struct{})
-		go p.send(f, p.request(f, p.storing[f.end+1-first:])) // Transport.Close waits for it
+	if f.asked != nil || f.end+1 < first || f.end >= last || !p.t.begin() {
+		return false
 	}
+	f.asked = make(chan struct{})
+	go p.send(f, p.request(f, p.storing[f.end+1-first:])) // Transport.Close waits for it
+	return true
 }
 
 // request returns an AppendEntries for a follower that has all entries before these. The caller holds mu.
