@@ -48,6 +48,7 @@ func newSettings(writeBytes int) *settings {
 	s.enc.TimeNotBuiltin = true // the form in which the library sends times
 	// By default the decoder would copy an entry again after each 256 KiB of it.
 	s.dec.MaxInitLen = entry.MaxBatchBytes + entry.FullBytes
+	s.dec.ErrorIfNoArrayExpand = true // see entrySlots
 	return s
 }
 
@@ -55,9 +56,10 @@ func newSettings(writeBytes int) *settings {
 type wire struct {
 	conn net.Conn
 
-	from source
-	r    *bufio.Reader // small, so that the data of large entries bypasses it
-	dec  *codec.Decoder
+	from  source
+	r     *bufio.Reader // small, so that the data of large entries bypasses it
+	dec   *codec.Decoder
+	slots *entrySlots // nil before the first AppendEntries
 
 	w   *bufio.Writer // joins the parts of a small message; large pieces bypass it
 	enc *codec.Encoder
@@ -112,10 +114,22 @@ func (w *wire) readRequest() (raft.WithRPCHeader, error) {
 	default:
 		return nil, fmt.Errorf("request of unknown kind %d", kind)
 	}
-	if err := w.dec.Decode(req); err != nil {
+	if err := w.decode(req); err != nil {
 		return nil, fmt.Errorf("read %T: %w", req, cmp.Or(w.from.err, err))
 	}
 	return req, nil
+}
+
+// decode reads the fields of a request into req.
+func (w *wire) decode(req raft.WithRPCHeader) error {
+	entries, ok := req.(*raft.AppendEntriesRequest)
+	if !ok {
+		return w.dec.Decode(req)
+	}
+	if w.slots == nil {
+		w.slots = newEntrySlots()
+	}
+	return w.slots.decode(w.dec, entries)
 }
 
 // writeAnswer sends the answer to the oldest request that has none.

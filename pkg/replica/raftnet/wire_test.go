@@ -59,6 +59,48 @@ func TestARequestIsBounded(t *testing.T) {
 	require.ErrorIs(t, err, errRequestSize)
 }
 
+// I12: a peer cannot make a node allocate an entry for each byte that it sends.
+func TestTheEntriesOfARequestAreBounded(t *testing.T) {
+	most := encoded(t, kindAppendEntries, entriesOf(maxRequestEntries, 1))
+	req, err := newWire(bufferConn{r: bytes.NewReader(most)}, forAnswers).readRequest()
+	require.NoError(t, err)
+	require.Len(t, req.(*raft.AppendEntriesRequest).Entries, maxRequestEntries)
+
+	for name, entry := range map[string]byte{"empty entries": 0x80, "nil entries": 0xc0} {
+		million := append([]byte("\x00\x81\xa7Entries\xdd\x00\x10\x00\x00"), bytes.Repeat([]byte{entry}, 1<<20)...)
+		w := newWire(bufferConn{r: bytes.NewReader(million)}, forAnswers)
+		require.Less(t, testutil.Allocated(func() { _, err = w.readRequest() }), uint64(1<<20), name)
+		require.ErrorContains(t, err, "cannot expand array", name)
+	}
+}
+
+// A connection reuses its slots, so a request must get neither the entries nor the memory of an earlier one.
+func TestRequestsArriveAsTheyWereSent(t *testing.T) {
+	full := &raft.AppendEntriesRequest{
+		RPCHeader: rpcHeader(leaderID), Term: 7, PrevLogEntry: 10, PrevLogTerm: 6, LeaderCommitIndex: 9,
+		Entries: []*raft.Log{
+			{Index: 11, Term: 7, Type: raft.LogNoop, Extensions: []byte("more"), AppendedAt: time.Unix(1e9, 5).UTC()},
+			{Index: 12, Term: 7, Data: []byte("data")},
+		},
+	}
+	holes := entriesOf(3, 2)
+	holes.Entries[0], holes.Entries[2] = nil, nil // the checks refuse such a request, if they see it
+	sent := []*raft.AppendEntriesRequest{entriesOf(5, 3), full, entriesOf(0, 0), holes, entriesOf(1, 1)}
+	var stream bytes.Buffer
+	for _, req := range sent {
+		stream.Write(encoded(t, kindAppendEntries, req))
+	}
+	w := newWire(bufferConn{r: &stream}, forAnswers)
+	var got []*raft.AppendEntriesRequest
+	for range sent {
+		req, err := w.readRequest()
+		require.NoError(t, err)
+		got = append(got, req.(*raft.AppendEntriesRequest))
+	}
+	require.Equal(t, sent, got)
+	require.Equal(t, newEntrySlots(), w.slots)
+}
+
 // A leader that dies within a request has sent no malformed data, and the log must not say so.
 func TestACutRequestHasTheErrorOfItsConnection(t *testing.T) {
 	whole := encoded(t, kindAppendEntries, entriesOf(2, 10_000))
@@ -117,8 +159,8 @@ func FuzzRequest(f *testing.F) {
 		var req raft.WithRPCHeader
 		var err error
 		w := newWire(bufferConn{r: bytes.NewReader(b)}, forAnswers)
-		// A list that claims to be long takes MaxInitLen pointers, and one byte can stand for an empty entry.
-		require.Less(t, testutil.Allocated(func() { req, err = w.readRequest() }), uint64(32<<20+256*len(b)))
+		// Data that claims to be long takes MaxInitLen bytes, and one byte can stand for an empty entry.
+		require.Less(t, testutil.Allocated(func() { req, err = w.readRequest() }), uint64(8<<20+256*len(b)))
 		require.Equal(t, err == nil, req != nil)
 	})
 }
