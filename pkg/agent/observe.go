@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -19,7 +20,8 @@ const observeEvery = time.Second
 type observer struct {
 	*Agent
 	view    replica.View
-	members map[string]membership.Member
+	listed  []membership.Member
+	members map[string]membership.Member // listed, by id
 	stats   replica.Stats
 	slow    uint64 // slow syncs of the log
 	begun   bool   // the fields above are set
@@ -110,6 +112,9 @@ func (o *observer) lookAtRaft(v replica.View) {
 }
 
 func (o *observer) lookAtMembers(members []membership.Member) {
+	if slices.Equal(members, o.listed) {
+		return
+	}
 	now := make(map[string]membership.Member, len(members))
 	for _, m := range members {
 		now[m.ID] = m
@@ -128,7 +133,7 @@ func (o *observer) lookAtMembers(members []membership.Member) {
 			o.events.Addf("draining", events.Info, m.ID, "drains")
 		}
 	}
-	o.members = now
+	o.listed, o.members = members, now
 }
 
 func (o *observer) lookAtStats(st replica.Stats, slow uint64) {

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -31,7 +32,9 @@ func (g *Gossip) watchUDP(ctx context.Context) {
 			return
 		}
 		now := time.Now()
-		if !g.hasLiveOthers() || now.Sub(last) > udpSilence/2 { // a long gap means that this process was paused
+		// The view serves, since hasLiveOthers would copy a thousand members each second.
+		hasOthers := slices.ContainsFunc(g.Members(), func(m Member) bool { return m.ID != g.id && m.State == Alive })
+		if !hasOthers || now.Sub(last) > udpSilence/2 { // a long gap means that this process was paused
 			from = now
 		}
 		last = now
