@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strconv"
 	"strings"
 	"time"
 
@@ -70,23 +69,15 @@ func (w *world) next(ctx context.Context, way *target) (uint64, error) {
 
 // readers returns how many streams of records node n has been asked for.
 func (w *world) readers(ctx context.Context, n *harness.Node) (float64, error) {
-	text, err := harness.Get(ctx, "http://"+n.Admin+"/metrics")
+	values, err := harness.Metrics(ctx, n.Admin)
 	if err != nil {
 		return 0, err
 	}
 	sum := 0.0
-	for line := range strings.Lines(text) {
-		name, value, ok := strings.Cut(strings.TrimSpace(line), "} ")
-		if !ok || !strings.HasPrefix(name, "grpc_server_started_total{") {
-			continue
-		}
+	for series, value := range values {
 		for _, method := range []string{"ConsumeStream", "Fetch", "FetchStream"} {
-			if strings.Contains(name, fmt.Sprintf("grpc_method=%q", method)) {
-				v, err := strconv.ParseFloat(value, 64)
-				if err != nil {
-					return 0, fmt.Errorf("metric %s: %w", name, err)
-				}
-				sum += v
+			if strings.HasPrefix(series, "grpc_server_started_total{") && strings.Contains(series, fmt.Sprintf("grpc_method=%q", method)) {
+				sum += value
 			}
 		}
 	}

@@ -2,15 +2,11 @@ package e2e_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -31,30 +27,6 @@ func startSmall(t *testing.T) *world {
 	require.NoError(t, w.Start())
 	require.NoError(t, w.Ready(w.ctx))
 	return w
-}
-
-// metric reads a counter of a node, 0 when it has none.
-func (w *world) metric(n *harness.Node, name string) float64 {
-	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.ctx, patience)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Admin+"/metrics", nil)
-	require.NoError(w.t, err)
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return 0 // it is not up yet
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	require.NoError(w.t, err)
-	for _, line := range strings.Split(string(text), "\n") {
-		if rest, ok := strings.CutPrefix(line, name+" "); ok {
-			v, err := strconv.ParseFloat(rest, 64)
-			require.NoError(w.t, err)
-			return v
-		}
-	}
-	return 0
 }
 
 // repaired waits until n was damaged and is not any more.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"strings"
 	"testing"
 	"time"
 
@@ -48,18 +47,13 @@ func (h *hosts) undrop(i int) { h.nft(i, "delete table inet lost") }
 // count because hosts show the members' identities only on loopback.
 func (w *world) failures(n *harness.Node, want int) {
 	w.t.Helper()
-	line := fmt.Sprintf("\nlogd_gossip_members{role=\"storage\",state=\"failed\"} %d\n", want)
 	w.until(fmt.Sprintf("gossip says that %d have failed", want), func() error {
 		for _, other := range w.Nodes {
 			if other == n || !other.Running() {
 				continue
 			}
-			page, err := harness.Get(w.ctx, "http://"+other.Admin+"/metrics")
-			if err != nil {
+			if err := w.hasMetric(other.Admin, `logd_gossip_members{role="storage",state="failed"}`, float64(want)); err != nil {
 				return err
-			}
-			if !strings.Contains(page, line) {
-				return fmt.Errorf("%s does not", other.Name)
 			}
 		}
 		return nil
@@ -161,16 +155,7 @@ func TestSystemUDPBlocked(t *testing.T) {
 		admins[n.Admin] = n.Process
 	}
 	for admin, p := range admins {
-		w.until(p.Name+" says so", func() error {
-			page, err := harness.Get(w.ctx, "http://"+admin+"/metrics")
-			if err != nil {
-				return err
-			}
-			if !strings.Contains(page, "\nlogd_gossip_udp_silent 1\n") {
-				return fmt.Errorf("%s does not", p.Name)
-			}
-			return nil
-		})
+		w.until(p.Name+" says so", func() error { return w.hasMetric(admin, "logd_gossip_udp_silent", 1) })
 		w.logs(p, "none of their gossip comes over UDP")
 	}
 	f := w.follower()

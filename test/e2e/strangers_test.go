@@ -1,11 +1,8 @@
 package e2e_test
 
 import (
-	"bufio"
-	"context"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -23,24 +20,6 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
-
-// series counts the lines of /metrics.
-func series(t *testing.T, ctx context.Context, admin string) (n int) {
-	t.Helper()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+admin+"/metrics", nil)
-	require.NoError(t, err)
-	resp, err := http.DefaultClient.Do(req)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	lines := bufio.NewScanner(resp.Body)
-	for lines.Scan() {
-		if !strings.HasPrefix(lines.Text(), "#") {
-			n++
-		}
-	}
-	require.NoError(t, lines.Err())
-	return n
-}
 
 // manyMethods returns how many invented methods to call. The environment may ask for more.
 func manyMethods(t *testing.T) int {
@@ -73,7 +52,7 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 			for range 20 {
 				call(invented())
 			}
-			before := series(t, w.ctx, at.admin)
+			before := len(w.metrics(at.admin))
 			var wg sync.WaitGroup
 			for range 16 {
 				wg.Go(func() {
@@ -85,7 +64,7 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 				})
 			}
 			wg.Wait()
-			require.InDelta(t, before, series(t, w.ctx, at.admin), 40)
+			require.InDelta(t, before, len(w.metrics(at.admin)), 40)
 		})
 	}
 	_, err := produce(w.ctx, w.naive(), "nobody was disturbed")

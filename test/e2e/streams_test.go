@@ -1,13 +1,9 @@
 package e2e_test
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
-	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -20,26 +16,6 @@ import (
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/history"
 )
-
-// gauge returns a value from a process's /metrics.
-func (w *world) gauge(admin, name string) float64 {
-	w.t.Helper()
-	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, "http://"+admin+"/metrics", nil)
-	require.NoError(w.t, err)
-	resp, err := http.DefaultClient.Do(req)
-	require.NoError(w.t, err)
-	defer resp.Body.Close()
-	lines := bufio.NewScanner(resp.Body)
-	for lines.Scan() {
-		if v, ok := strings.CutPrefix(lines.Text(), name+" "); ok {
-			f, err := strconv.ParseFloat(v, 64)
-			require.NoError(w.t, err)
-			return f
-		}
-	}
-	require.Fail(w.t, "no such metric", "%s on %s", name, admin)
-	return 0
-}
 
 // TestManyStreams opens hundreds of idle tails, and readers that never read. It takes the leader away from
 // them, and has clients leave in every phase of a call. The proxy's memory stays bounded, and every tail

@@ -71,6 +71,11 @@ func httpOK(ctx context.Context, url string) error {
 func Get(ctx context.Context, url string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+	return get(ctx, url)
+}
+
+// get returns the body of a page, or an error if its status is not OK.
+func get(ctx context.Context, url string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return "", err

@@ -1,13 +1,9 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"strconv"
-	"strings"
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -27,34 +23,18 @@ func (v vitals) String() string {
 func (s *soak) vitals(ctx context.Context) (v vitals, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.proxy.Admin+"/metrics", nil)
+	values, err := harness.Metrics(ctx, s.proxy.Admin)
 	if err != nil {
 		return v, err
 	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return v, err
-	}
-	defer resp.Body.Close()
-	want := map[string]*float64{
+	for name, to := range map[string]*float64{
 		"go_goroutines": &v.goroutines, "process_open_fds": &v.files, "process_resident_memory_bytes": &v.memory,
 		"logproxy_connections": &v.connections, "logproxy_calls": &v.calls,
-	}
-	lines := bufio.NewScanner(resp.Body)
-	for lines.Scan() {
-		name, value, _ := strings.Cut(lines.Text(), " ")
-		if to := want[name]; to != nil {
-			if *to, err = strconv.ParseFloat(value, 64); err != nil {
-				return v, fmt.Errorf("%s: %w", name, err)
-			}
-			delete(want, name)
+	} {
+		var ok bool
+		if *to, ok = values[name]; !ok {
+			return v, fmt.Errorf("the proxy does not report %s", name)
 		}
-	}
-	if err := lines.Err(); err != nil {
-		return v, err
-	}
-	if len(want) > 0 {
-		return v, fmt.Errorf("the proxy does not report %v", want)
 	}
 	return v, nil
 }
