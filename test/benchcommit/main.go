@@ -129,10 +129,6 @@ func (b *bench) measure(ctx context.Context, d disk) (err error) {
 		defer func() { err = errors.Join(err, c.Close()) }()
 		clusters[name] = c
 	}
-	floor, err := b.floor(ctx, clusters[current], dir, d)
-	if err != nil {
-		return err
-	}
 	for _, calls := range []int{1, 8, 64} {
 		var contenders []benchkit.Contender
 		for _, name := range []string{current, old} {
@@ -145,36 +141,21 @@ func (b *bench) measure(ctx context.Context, d disk) (err error) {
 				})
 			}})
 		}
+		hasFloor := calls == 1 && d.alone > 0
+		if hasFloor {
+			contenders = append(contenders, floorParts(clusters[current], dir, d)...)
+		}
 		results, err := b.Compare(ctx, fmt.Sprintf("%s, %d in flight", d.name(), calls), []string{"cpu µs"}, contenders)
 		if err != nil {
 			return err
 		}
 		name := fmt.Sprintf("%s-p50-%d", d.name(), calls)
 		switch {
-		case calls == 1 && d.alone > 0:
-			benchkit.Goal.AtMost(name+"/floor", benchkit.Median(results[current], benchkit.P50)/floor.Seconds(), d.alone, "")
+		case hasFloor:
+			benchkit.Goal.AtMost(name+"/floor", inFloors(results), d.alone, "")
 		case calls == 64:
 			results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P50, Us: current, Them: old, AtMost: d.many})
 		}
 	}
 	return nil
-}
-
-// floor returns the least time that a commit can take: one sync, one round trip between nodes, and a call that
-// writes nothing. The time of that call also serves as the estimate of the round trip.
-func (b *bench) floor(ctx context.Context, c *cluster, dir string, d disk) (time.Duration, error) {
-	call, err := benchkit.Run(ctx, 1, b.Time, func(ctx context.Context, _ int) error {
-		_, err := c.clients[0].GetOffsets(ctx, &logv1.GetOffsetsRequest{})
-		return err
-	})
-	if err != nil {
-		return 0, err
-	}
-	sync, err := syncTime(dir, b.Time)
-	if err != nil {
-		return 0, err
-	}
-	sync += d.slower
-	fmt.Printf("\n%s: a sync takes %s, a call that writes nothing %s\n", d.name(), sync.Round(10*time.Microsecond), call.P50.Round(10*time.Microsecond))
-	return sync + 2*call.P50, nil
 }
