@@ -221,6 +221,10 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 	return g, nil
 }
 
+// ExchangeEvery is how often a member exchanges its whole list with another over TCP. Above 32 members, each
+// doubling adds that time once more. If UDP is blocked, news spreads only this way (watchUDP).
+const ExchangeEvery = 10 * time.Second
+
 // serfConfig returns Serf's LAN profile with faster gossip and probes. All members learn of a
 // change in about a tenth of a second, and of a failure in about a second.
 func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger, adv hostPort, port int) *serf.Config {
@@ -252,7 +256,7 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 		ml.ProbeInterval = 200 * time.Millisecond
 		ml.ProbeTimeout = 100 * time.Millisecond
 	}
-	ml.PushPullInterval = 10 * time.Second // the only exchange if UDP is blocked; see watchUDP
+	ml.PushPullInterval = ExchangeEvery
 	// A dead member may come back at another address at once. Two processes with one id are told
 	// apart in moved.go, not by the address.
 	ml.DeadNodeReclaimTime = time.Millisecond

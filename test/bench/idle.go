@@ -2,17 +2,9 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
-	"runtime/debug"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc"
-
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/test/benchkit"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -24,8 +16,6 @@ const (
 	nodeIdleTarget    = 1.0 // % of a CPU
 	proxyIdleTarget   = 0.3
 	proxyMemoryTarget = 8 // MiB
-	watchCPUTarget    = 5 // % of a CPU, of a node
-	watchMemoryTarget = 40
 )
 
 // usage is the CPU and memory that a process uses.
@@ -34,8 +24,8 @@ type usage struct {
 	memory float64 // MiB, without the program file
 }
 
-// use returns the usage of each idle process over quietFor.
-func use(ctx context.Context, processes []*harness.Process) ([]usage, error) {
+// use returns the usage of each idle process over the time d.
+func use(ctx context.Context, processes []*harness.Process, d time.Duration) ([]usage, error) {
 	before := make([]time.Duration, len(processes))
 	for i, p := range processes {
 		var err error
@@ -44,7 +34,7 @@ func use(ctx context.Context, processes []*harness.Process) ([]usage, error) {
 		}
 	}
 	begun := time.Now()
-	if err := wait(ctx, quietFor); err != nil {
+	if err := wait(ctx, d); err != nil {
 		return nil, err
 	}
 	var all []usage
@@ -83,7 +73,7 @@ func (b *bench) idle(ctx context.Context, w *world) error {
 	if err := wait(ctx, settlesFor); err != nil {
 		return err
 	}
-	all, err := use(ctx, append(w.nodes(), w.proxy.Process))
+	all, err := use(ctx, append(w.nodes(), w.proxy.Process), quietFor)
 	if err != nil {
 		return err
 	}
@@ -102,80 +92,4 @@ func (b *bench) idle(ctx context.Context, w *world) error {
 	benchkit.Goal.AtMost("idle-proxy-cpu", proxy.cpu, proxyIdleTarget, "%")
 	benchkit.Goal.AtMost("idle-proxy-memory", proxy.memory, proxyMemoryTarget, "MiB")
 	return nil
-}
-
-// sidecars measures what a node spends on proxies that only watch it. This process holds all their TLS
-// connections and gossip members.
-func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
-	if err := wait(ctx, settlesFor); err != nil {
-		return err
-	}
-	before, err := use(ctx, w.nodes())
-	if err != nil {
-		return err
-	}
-	label, text, join := w.Gossip()
-	key, err := membership.ParseKey(text)
-	if err != nil {
-		return err
-	}
-	defer debug.SetGCPercent(debug.SetGCPercent(400)) // this many members leave little CPU time for the collector
-	ctx, cancel := context.WithCancelCause(ctx)
-	watching, watched := errgroup.WithContext(ctx)
-	var members []*membership.Gossip
-	defer func() {
-		cancel(errors.New("measured"))
-		_ = watching.Wait() // the watchers return errors, since they were cancelled
-		var closing errgroup.Group
-		for _, m := range members {
-			closing.Go(m.Close)
-		}
-		err = errors.Join(err, closing.Wait())
-	}()
-	for i := range b.proxies {
-		if i < b.members {
-			m, err := membership.Open(membership.Config{
-				ID: fmt.Sprintf("sidecar%d.%08x", i, i), Role: membership.RoleProxy,
-				BindAddr: net.JoinHostPort(w.Host(201+i%50), "0"), Label: label, Key: key,
-			})
-			if err != nil {
-				return err
-			}
-			members = append(members, m)
-			if _, err := m.Join(join[:1]); err != nil {
-				return err
-			}
-		}
-		for _, n := range w.Nodes {
-			conn, err := w.Dial(w.proxy.Name, n)
-			if err != nil {
-				return err
-			}
-			watching.Go(func() error { return errors.Join(watch(watched, conn), conn.Close()) })
-		}
-	}
-	if err := wait(watched, 2*settlesFor); err != nil {
-		return err
-	}
-	after, err := use(watched, w.nodes())
-	if err != nil {
-		return err
-	}
-	for i, n := range w.Nodes {
-		after[i].cpu -= before[i].cpu
-		after[i].memory -= before[i].memory
-		fmt.Printf("  %d proxies cost %s %.1f %% of a CPU and %.1f MiB\n", b.proxies, n.Name, after[i].cpu, after[i].memory)
-	}
-	benchkit.Goal.AtMost("watching-proxies-cpu", benchkit.Median(after, func(u usage) float64 { return u.cpu }), watchCPUTarget, "%")
-	benchkit.Goal.AtMost("watching-proxies-memory", benchkit.Median(after, func(u usage) float64 { return u.memory }), watchMemoryTarget, "MiB")
-	return nil
-}
-
-// watch reads views as a proxy without calls does.
-func watch(ctx context.Context, conn *grpc.ClientConn) error {
-	views, err := nodev1.NewNodeClient(conn).WatchCluster(ctx, &nodev1.WatchClusterRequest{HeartbeatMs: 5000, OffsetsStep: 25_000}, grpc.WaitForReady(true))
-	for err == nil {
-		_, err = views.Recv()
-	}
-	return err
 }

@@ -21,7 +21,7 @@ func main() {
 	flag.StringVar(&b.bin, "bin", "bin", "folder with logd and logproxy")
 	flag.IntVar(&b.kills, "kills", 50, "how many leaders are killed")
 	flag.IntVar(&b.proxies, "proxies", 1000, "how many proxies watch the nodes, for sidecars")
-	flag.IntVar(&b.members, "members", 0, "how many of these proxies take part in gossip as well; joining takes this machine long")
+	flag.IntVar(&b.members, "members", 1000, "how many of these proxies take part in gossip as well")
 	flag.IntVar(&b.records, "records", 400_000, "how many records of a size are written before memory is measured")
 	c := benchkit.Command{
 		Name:     "bench",

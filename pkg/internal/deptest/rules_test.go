@@ -180,7 +180,7 @@ var neverBoth = deptest.NeverBoth{
 // testOnly are the packages that help tests and are no tests themselves.
 var testOnly = []string{
 	"test/...", "internal/testutil", "internal/exampletest", "pkg/internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
-	"pkg/proxy/forward/forwardtest",
+	"pkg/proxy/forward/forwardtest", "pkg/membership/membershiptest",
 	"pkg/vfs/vfstest", "pkg/commitlog/commitlogtest", "pkg/devcluster/clustertest",
 }
 

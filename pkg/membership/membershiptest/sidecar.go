@@ -1,0 +1,99 @@
+// Package membershiptest has gossip members that are light enough to run a thousand in one process.
+package membershiptest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math/bits"
+	"time"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+	"github.com/hashicorp/memberlist"
+	"github.com/hashicorp/serf/serf"
+
+	"github.com/logd-io/logd/pkg/membership"
+)
+
+// Sidecar is a gossip member that nodes take for a proxy: they list it, probe it and exchange their lists with it.
+//
+// A Sidecar ignores other Sidecars, since a million entries in their lists would need several CPUs. It probes
+// as rarely as a proxy would reach a node among all members. It runs memberlist without Serf, and so takes no
+// part in a change of keys.
+type Sidecar struct{ list *memberlist.Memberlist }
+
+// Config says where a Sidecar listens and which cluster it joins.
+type Config struct {
+	ID    string
+	Host  string // an IP address; the port is a free one
+	Label string
+	Key   []byte
+	Nodes []string // host:port of every node
+	Crowd int      // how many Sidecars there will be
+}
+
+// Join starts a Sidecar, and returns it when at least one node has answered.
+func Join(cfg Config) (*Sidecar, error) {
+	tags, err := proxyTags()
+	if err != nil {
+		return nil, err
+	}
+	c := memberlist.DefaultLANConfig()
+	c.Name, c.Label, c.SecretKey = cfg.ID, cfg.Label, cfg.Key
+	c.BindAddr, c.BindPort = cfg.Host, 0
+	c.Delegate, c.LogOutput = tags, io.Discard
+	c.DelegateProtocolMin, c.DelegateProtocolMax, c.DelegateProtocolVersion = serf.ProtocolVersionMin, serf.ProtocolVersionMax, serf.ProtocolVersionMax
+	c.Alive, c.EnableCompression = ignoreSidecars{own: cfg.ID, tags: tags}, false
+	rarer := time.Duration(max(1, cfg.Crowd/max(1, len(cfg.Nodes))))
+	c.ProbeInterval, c.PushPullInterval = rarer*c.ProbeInterval, rarer*ExchangeEvery(cfg.Crowd)
+	list, err := memberlist.Create(c)
+	if err != nil {
+		return nil, fmt.Errorf("start %s: %w", cfg.ID, err)
+	}
+	if _, err := list.Join(cfg.Nodes); err != nil {
+		_ = list.Shutdown() // it returns no error
+		return nil, fmt.Errorf("%s joins gossip: %w", cfg.ID, err)
+	}
+	return &Sidecar{list}, nil
+}
+
+// Close ends the member without telling the others.
+func (s *Sidecar) Close() error { return s.list.Shutdown() }
+
+// ExchangeEvery returns how often one of that many members exchanges its whole list with another.
+func ExchangeEvery(members int) time.Duration {
+	doublings := bits.Len(uint(max(0, members-1) / 32))
+	return time.Duration(1+doublings) * membership.ExchangeEvery
+}
+
+// ignoreSidecars is a memberlist.AliveDelegate that refuses the other members with these tags.
+type ignoreSidecars struct {
+	own  string
+	tags onlyTags
+}
+
+var errIgnored = errors.New("a sidecar ignores other sidecars")
+
+func (d ignoreSidecars) NotifyAlive(n *memberlist.Node) error {
+	if n.Name != d.own && bytes.Equal(n.Meta, d.tags) {
+		return errIgnored
+	}
+	return nil
+}
+
+// onlyTags is a memberlist.Delegate that announces these tags, in Serf's encoding, and does nothing else.
+type onlyTags []byte
+
+func proxyTags() (onlyTags, error) {
+	const serfMagic = 255
+	var tags []byte
+	err := codec.NewEncoderBytes(&tags, new(codec.MsgpackHandle)).Encode(map[string]string{"role": string(membership.RoleProxy), "ver": "sidecar"})
+	return append(onlyTags{serfMagic}, tags...), err
+}
+
+func (t onlyTags) NodeMeta(int) []byte           { return t }
+func (onlyTags) NotifyMsg([]byte)                {}
+func (onlyTags) GetBroadcasts(int, int) [][]byte { return nil }
+func (onlyTags) LocalState(bool) []byte          { return nil }
+func (onlyTags) MergeRemoteState([]byte, bool)   {}

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/pkg/membership/membershiptest"
+	"github.com/logd-io/logd/test/benchkit"
+	"github.com/logd-io/logd/test/harness"
+)
+
+const (
+	watchCPUTarget    = 5  // % of a CPU, of a node
+	watchMemoryTarget = 40 // MiB
+)
+
+// crowd stands for proxies without calls. It holds their TLS connections and gossip members.
+type crowd struct {
+	watching *errgroup.Group
+	members  []*membershiptest.Sidecar
+}
+
+// sidecars measures what a node spends on proxies that only watch it and take part in gossip.
+func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
+	if err := wait(ctx, settlesFor); err != nil {
+		return err
+	}
+	before, err := use(ctx, w.nodes(), quietFor)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var c crowd
+	c.watching, ctx = errgroup.WithContext(ctx)
+	defer func() {
+		cancel()
+		err = errors.Join(err, c.close())
+	}()
+
+	for range b.proxies {
+		if err := c.watch(ctx, w); err != nil {
+			return err
+		}
+	}
+	// During the handshakes, members would answer probes so late that the nodes take them for failed.
+	if err := wait(ctx, 2*settlesFor); err != nil {
+		return err
+	}
+	span, members := quietFor, min(b.members, b.proxies)
+	if members > 0 {
+		for range members {
+			if err := errors.Join(c.join(w, members), context.Cause(ctx)); err != nil {
+				return err
+			}
+		}
+		if err := wait(ctx, 2*settlesFor); err != nil {
+			return err
+		}
+		span = membershiptest.ExchangeEvery(members) // the longest cycle of gossip
+	}
+	after, err := use(ctx, w.nodes(), span)
+	if err != nil {
+		return err
+	}
+	var most usage
+	for i, n := range w.Nodes {
+		values, err := harness.Metrics(ctx, n.Admin)
+		if err != nil {
+			return err
+		}
+		alive := int(values[`logd_gossip_members{role="proxy",state="alive"}`]) - 1 // without the real proxy
+		cost := usage{after[i].cpu - before[i].cpu, after[i].memory - before[i].memory}
+		fmt.Printf("  %d proxies, %d of them alive in gossip, cost %s %.1f %% of a CPU and %.1f MiB\n", b.proxies, alive, n.Name, cost.cpu, cost.memory)
+		if alive < members*99/100 {
+			return fmt.Errorf("%s has lost members: this machine is too slow for %d", n.Name, members)
+		}
+		most = usage{max(most.cpu, cost.cpu), max(most.memory, cost.memory)}
+	}
+	benchkit.Goal.AtMost("watching-proxies-cpu", most.cpu, watchCPUTarget, "%")
+	benchkit.Goal.AtMost("watching-proxies-memory", most.memory, watchMemoryTarget, "MiB")
+	return nil
+}
+
+// join adds one of that many gossip members, which contacts every node as a proxy does.
+func (c *crowd) join(w *world, of int) error {
+	label, text, nodes := w.Gossip()
+	key, err := membership.ParseKey(text)
+	if err != nil {
+		return err
+	}
+	i := len(c.members)
+	m, err := membershiptest.Join(membershiptest.Config{
+		ID: fmt.Sprintf("sidecar%d.%08x", i, i), Host: w.Host(201 + i%50), Label: label, Key: key, Nodes: nodes, Crowd: of,
+	})
+	if err != nil {
+		return err
+	}
+	c.members = append(c.members, m)
+	return nil
+}
+
+// watch adds a connection to every node, and reads views on it until ctx ends.
+func (c *crowd) watch(ctx context.Context, w *world) error {
+	for _, n := range w.Nodes {
+		conn, err := w.Dial(w.proxy.Name, n)
+		if err != nil {
+			return err
+		}
+		c.watching.Go(func() error { return errors.Join(readViews(ctx, conn), conn.Close()) })
+	}
+	return nil
+}
+
+// close waits for the watchers, whose context has ended, and closes the members.
+func (c *crowd) close() error {
+	_ = c.watching.Wait() // the first error is the cause of the context
+	var closing errgroup.Group
+	for _, m := range c.members {
+		closing.Go(m.Close)
+	}
+	return closing.Wait()
+}
+
+// readViews reads views as a proxy without calls does.
+func readViews(ctx context.Context, conn *grpc.ClientConn) error {
+	views, err := nodev1.NewNodeClient(conn).WatchCluster(ctx, &nodev1.WatchClusterRequest{HeartbeatMs: 5000, OffsetsStep: 25_000}, grpc.WaitForReady(true))
+	for err == nil {
+		_, err = views.Recv()
+	}
+	return err
+}
