@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/pkg/balance/balancetest"
 )
 
-// newPolicy returns the policy under test. The suite accepts only policies that balance.ByName knows.
+// newPolicy returns the policy under test. Return your own here.
 func newPolicy() balance.Policy { return balance.NewRoundRobin() }
 
 // A policy chooses every candidate that is not skipped, and none if all are skipped. A test runs

@@ -3,6 +3,7 @@ package balancetest
 import (
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strconv"
 	"sync"
@@ -36,7 +37,7 @@ func Candidates(n int) []balance.Candidate {
 	return cs
 }
 
-// Suite describes the policy under test.
+// Suite describes the policy under test, which may be one of package balance or your own.
 type Suite struct {
 	New func() balance.Policy
 	// Empty is set for a policy whose pickers never choose a candidate.
@@ -48,13 +49,7 @@ const bound = 30 * time.Second
 
 // Run runs the suite.
 func (s Suite) Run(t *testing.T) {
-	t.Run("has the name it is found by", func(t *testing.T) {
-		p := s.New()
-		again, err := balance.ByName(p.Name())
-		require.NoError(t, err)
-		require.IsType(t, p, again)
-		require.Contains(t, balance.Names(), p.Name())
-	})
+	t.Run("has the name it is found by", s.name)
 	t.Run("nobody to choose from", func(t *testing.T) {
 		for _, c := range [][]balance.Candidate{nil, {}} {
 			for _, key := range keys {
@@ -75,6 +70,30 @@ func (s Suite) Run(t *testing.T) {
 	t.Run("a picker is used by many while others are built and loads change", s.concurrent)
 	t.Run("nobody waits for another's pick", s.blocks)
 	t.Run("a pick allocates nothing", s.allocates)
+}
+
+// name checks that the policy has a name. A policy of package balance must be the one that ByName returns for it.
+// Any other policy may have any name.
+func (s Suite) name(t *testing.T) {
+	p := s.New()
+	require.NotEmpty(t, p.Name())
+	require.Equal(t, p.Name(), s.New().Name(), "the name changes")
+	if !isBuiltIn(p) {
+		return
+	}
+	again, err := balance.ByName(p.Name())
+	require.NoError(t, err)
+	require.IsType(t, p, again)
+	require.Contains(t, balance.Names(), p.Name())
+}
+
+// isBuiltIn reports whether package balance declares the type of p.
+func isBuiltIn(p balance.Policy) bool {
+	of := reflect.TypeOf(p)
+	if of.Kind() == reflect.Pointer {
+		of = of.Elem()
+	}
+	return of.PkgPath() == reflect.TypeFor[balance.Policy]().PkgPath()
 }
 
 // keys are what every policy has to cope with.
