@@ -158,6 +158,14 @@ type Discovery struct {
 	TLS TLS `hcl:"tls,block"`
 }
 
+// Serverset returns the settings of a "zookeeper" block in the form of a register block, which has the same ones.
+func (d Discovery) Serverset() Register {
+	return Register{
+		Kind: d.Kind, Servers: d.Servers, Path: d.Path, SessionTimeout: d.SessionTimeout,
+		User: d.User, Password: d.Password, PasswordFile: d.PasswordFile, TLS: d.TLS,
+	}
+}
+
 // Produce bounds the produces that wait.
 type Produce struct {
 	// How long a produce waits for a leader, unless its client's deadline is sooner.

@@ -33,7 +33,7 @@ func (v *verdict) discovery(c *Proxy) {
 		case "dns":
 			v.dns(path, d)
 		case "zookeeper":
-			v.zookeeper(path, Register{Servers: d.Servers, Path: d.Path, User: d.User, Password: d.Password, PasswordFile: d.PasswordFile, SessionTimeout: d.SessionTimeout, TLS: d.TLS})
+			v.zookeeper(path, d.Serverset())
 		}
 	}
 }

@@ -23,16 +23,8 @@ func Check(cfg config.Proxy) error {
 		}
 	}
 	for _, d := range cfg.Discovery {
-		if d.Kind != "zookeeper" {
-			continue
-		}
-		// The proxy would start without these files, and look for them again.
-		password, tls := serverset(d).Files()
-		if password != nil {
-			found = append(found, config.Finding{Path: "discovery.zookeeper.password_file", Err: password})
-		}
-		if tls != nil {
-			found = append(found, config.Finding{Path: "discovery.zookeeper.tls", Err: tls})
+		if d.Kind == "zookeeper" { // the proxy would start without these files, and look for them again
+			found = append(found, named.ServersetFiles("discovery.zookeeper", d.Serverset())...)
 		}
 	}
 	return cfg.Found(append(found, registrar.CheckFiles(cfg.Register)...))

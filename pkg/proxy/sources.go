@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/serf"
 	"github.com/logd-io/logd/pkg/discovery/static"
 	"github.com/logd-io/logd/pkg/discovery/zk"
+	"github.com/logd-io/logd/pkg/internal/named"
 )
 
 // sources returns the sources of the discovery blocks. There is at most one of each kind.
@@ -42,17 +43,9 @@ func (p *Proxy) source(d config.Discovery, failed func()) (discovery.Source, err
 	case "dns":
 		return dns.New(dns.Config{Name: d.Name, Port: d.Port, SRV: d.SRV, Interval: d.Interval, Resolver: &p.resolver, Logger: log, Failed: failed})
 	case "zookeeper":
-		place := serverset(d)
+		place := named.Serverset(d.Serverset())
 		place.Dial = p.names.DialContext
 		return zk.New(place, zk.Options{Logger: log, Failed: failed})
 	}
 	return nil, fmt.Errorf("unknown source %q", d.Kind)
-}
-
-func serverset(d config.Discovery) zk.Config {
-	return zk.Config{
-		Servers: d.Servers, Path: d.Path, SessionTimeout: d.SessionTimeout,
-		User: d.User, Password: d.Password, PasswordFile: d.PasswordFile,
-		CAFile: d.TLS.CAFile, CertFile: d.TLS.CertFile, KeyFile: d.TLS.KeyFile,
-	}
 }

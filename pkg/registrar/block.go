@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/internal/named"
 )
 
 // Process is the node or proxy that has register blocks.
@@ -34,7 +35,7 @@ func Open(blocks []config.Register, p Process) (r *Registrar, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		place := serverset(c)
+		place := named.Serverset(c)
 		place.Dial = p.Dial
 		r, err = New(Config{
 			Dial: func(ctx context.Context) (Session, error) { return zk.Dial(ctx, place) },
@@ -62,21 +63,7 @@ func (r *Registrar) gauge() float64 {
 // operator who checks the files wants to know.
 func CheckFiles(blocks []config.Register) (found config.Findings) {
 	for _, r := range blocks {
-		password, tls := serverset(r).Files()
-		if password != nil {
-			found = append(found, config.Finding{Path: "register." + r.Kind + ".password_file", Err: password})
-		}
-		if tls != nil {
-			found = append(found, config.Finding{Path: "register." + r.Kind + ".tls", Err: tls})
-		}
+		found = append(found, named.ServersetFiles("register."+r.Kind, r)...)
 	}
 	return found
-}
-
-func serverset(r config.Register) zk.Config {
-	return zk.Config{
-		Servers: r.Servers, Path: r.Path, SessionTimeout: r.SessionTimeout,
-		User: r.User, Password: r.Password, PasswordFile: r.PasswordFile,
-		CAFile: r.TLS.CAFile, CertFile: r.TLS.CertFile, KeyFile: r.TLS.KeyFile,
-	}
 }

@@ -108,7 +108,7 @@ var may = deptest.May{
 	{Package: "pkg/telemetry"},
 	{Package: "pkg/devcluster/clustertest", Imports: []string{"pkg/devcluster", "pkg/client"}},
 	{Package: "pkg/devcluster", Imports: []string{"config", "pkg/agent", "pkg/proxy", "pkg/replica", "pkg/client/...", "pkg/api/...", "pkg/vfs/..."}},
-	{Package: "pkg/internal/named", Imports: []string{"config"}},
+	{Package: "pkg/internal/named", Imports: []string{"config", "pkg/discovery/zk"}},
 	{Package: "pkg/internal/adminpage", Imports: []string{"pkg/record"}},
 	{Package: "pkg/internal/..."},
 
