@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/logd-io/logd/internal/ascii"
+	"github.com/logd-io/logd/internal/znode"
 )
 
 // sourceSettings lists the kinds of discovery with the settings that each may have.
@@ -63,7 +66,7 @@ func (v *verdict) foreignSettings(path string, d Discovery) {
 func (v *verdict) dns(path string, d Discovery) {
 	if v.required(path+".name", d.Name) {
 		v.host(path+".name", d.Name)
-		if strings.ContainsFunc(d.Name, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("/:[]", r) }) {
+		if !ascii.IsVisible(d.Name) || strings.ContainsAny(d.Name, "/:[]") {
 			v.add(path+".name", "%q: a DNS name, without a port", d.Name)
 		} else if !hasLabels(d.Name) {
 			v.add(path+".name", "%q: a DNS name is labels of 1 to 63 bytes with dots between them", d.Name)
@@ -135,17 +138,14 @@ func (v *verdict) zookeeper(path string, r Register) {
 
 // checkZnode returns an error if path cannot be the path of a serverset.
 func checkZnode(path string) error {
-	if len(path) > 1024 {
-		return fmt.Errorf("%d bytes, but at most 1024 are allowed", len(path))
+	if len(path) > znode.MaxPath {
+		return fmt.Errorf("%d bytes, but at most %d are allowed", len(path), znode.MaxPath)
 	}
-	rest, ok := strings.CutPrefix(path, "/")
-	if !ok {
+	if !strings.HasPrefix(path, "/") {
 		return fmt.Errorf("%q: want an absolute path, like /discovery/prod/logd", path)
 	}
-	for name := range strings.SplitSeq(rest, "/") {
-		if name == "" || name == "." || name == ".." || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			return fmt.Errorf("%q: %q is not a valid part of a path: use printable ASCII without spaces, and neither . nor .. alone", path, name)
-		}
+	if name, found := znode.InvalidName(path); found {
+		return fmt.Errorf("%q: %q is not a valid part of a path: use printable ASCII without spaces, and neither . nor .. alone", path, name)
 	}
 	return nil
 }

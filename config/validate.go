@@ -13,6 +13,7 @@ import (
 
 	hclog "github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/ascii"
 	"github.com/logd-io/logd/internal/lookup"
 )
 
@@ -139,7 +140,7 @@ func (c *Proxy) Validate() error {
 	}
 	v.rates(c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
 	v.oneOf("get_servers", c.GetServers, "proxy", "cluster")
-	if strings.ContainsFunc(c.Principal, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	if !ascii.IsVisible(c.Principal) {
 		v.add("principal", "%q: only printable ASCII without spaces", c.Principal)
 	}
 	within(v, "drain_delay", c.DrainDelay, 0, time.Hour)

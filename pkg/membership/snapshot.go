@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/logd-io/logd/internal/ascii"
 )
 
 const (
@@ -187,5 +189,5 @@ func snapshotLine(line string) (name, addr string, ok bool) {
 
 // isPrintable returns whether s may be a member's id.
 func isPrintable(s string) bool {
-	return s != "" && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' })
+	return s != "" && ascii.IsVisible(s)
 }

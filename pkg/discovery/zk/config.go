@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/znode"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -18,8 +19,7 @@ const (
 	// DefaultSessionTimeout is how long a server keeps the session of a silent client.
 	DefaultSessionTimeout = 10 * time.Second
 
-	dialIn   = 5 * time.Second // limit for connecting to one server and opening a session
-	pathMost = 1 << 10
+	dialIn = 5 * time.Second // limit for connecting to one server and opening a session
 )
 
 // Config says where a serverset is and how to reach it.
@@ -139,13 +139,11 @@ func (c Config) tls(server string) (*tls.Config, error) {
 
 // checkPath returns an error for a path that no server would accept.
 func checkPath(path string) error {
-	if !strings.HasPrefix(path, "/") || path == "/" || strings.HasSuffix(path, "/") || len(path) > pathMost {
+	if !strings.HasPrefix(path, "/") || path == "/" || strings.HasSuffix(path, "/") || len(path) > znode.MaxPath {
 		return fmt.Errorf("path %q: want /one/or/more names", path)
 	}
-	for name := range strings.SplitSeq(path[1:], "/") {
-		if name == "" || name == "." || name == ".." || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }) {
-			return fmt.Errorf("path %q: %q cannot name a znode: use printable ASCII without spaces, and neither . nor .. alone", path, name)
-		}
+	if name, found := znode.InvalidName(path); found {
+		return fmt.Errorf("path %q: %q cannot name a znode: use printable ASCII without spaces, and neither . nor .. alone", path, name)
 	}
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"net"
 	"strconv"
 	"strings"
+
+	"github.com/logd-io/logd/internal/ascii"
 )
 
 // MemberPrefix begins the names of members. ZooKeeper appends ten digits.
@@ -70,7 +72,7 @@ func (m Member) Addr() (string, error) {
 	switch {
 	case host == "":
 		return "", errors.New("serviceEndpoint has no host")
-	case len(host) > hostMost || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("[]/", r) }):
+	case len(host) > hostMost || !ascii.IsVisible(host) || strings.ContainsAny(host, "[]/"):
 		return "", fmt.Errorf("serviceEndpoint has the invalid host %.40q", host)
 	case port < 1 || port > 65535:
 		return "", fmt.Errorf("serviceEndpoint has the invalid port %d", port)

@@ -31,6 +31,8 @@ var may = deptest.May{
 	{Package: "pkg/record"},
 	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/..."}},
 	{Package: "internal/planted"},
+	{Package: "internal/ascii"},
+	{Package: "internal/znode"},
 	{Package: "internal/lookup"},
 	{Package: "internal/owner"},
 	{Package: "internal/startat"},
@@ -118,7 +120,10 @@ var may = deptest.May{
 
 // always lists the packages that every package may import. The rules below limit the first two to
 // compositions and transports.
-var always = []string{"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile", "internal/testutil", "internal/exampletest"}
+var always = []string{
+	"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/ascii", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile",
+	"internal/znode", "internal/testutil", "internal/exampletest",
+}
 
 // dataPath are the packages that a client's calls go through in a proxy.
 var dataPath = []string{"pkg/proxy/forward", "pkg/proxy/leader", "pkg/proxy/consumer", "pkg/proxy/manage", "pkg/proxy/produce", "pkg/proxy/consume", "pkg/proxy/session", "pkg/proxy/relay"}
