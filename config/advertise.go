@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	sockaddr "github.com/hashicorp/go-sockaddr"
+
+	"github.com/logd-io/logd/internal/lookup"
 )
 
 // candidate is a private address of this machine.
@@ -22,7 +24,7 @@ type candidate struct {
 // advertised returns the host to advertise if the operator has set none. If a specific host is
 // bound, it returns that one.
 func advertised(bound, setting string) (string, error) {
-	if ip := net.ParseIP(bound); bound != "" && (ip == nil || !ip.IsUnspecified()) {
+	if !lookup.IsUnspecified(bound) {
 		return bound, nil
 	}
 	all, err := sockaddr.GetPrivateInterfaces()

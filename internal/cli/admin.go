@@ -81,7 +81,7 @@ func NewAdmin(address string) (*Admin, error) {
 	if err != nil || port == "" {
 		return nil, Usagef("-admin %q: write only host:port", address)
 	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	if lookup.IsUnspecified(host) {
 		address = net.JoinHostPort("127.0.0.1", port)
 	}
 	return &Admin{

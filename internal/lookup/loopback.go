@@ -7,3 +7,9 @@ import "net"
 func IsLoopback(host string) bool {
 	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }
+
+// IsUnspecified reports whether host stands for all addresses of a machine: it is empty, 0.0.0.0 or ::.
+// host has no port and no brackets.
+func IsUnspecified(host string) bool {
+	return host == "" || net.ParseIP(host).IsUnspecified()
+}

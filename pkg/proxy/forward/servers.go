@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
+	"github.com/logd-io/logd/internal/lookup"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -35,7 +36,7 @@ func (f *Forwarder) getServers(ctx context.Context) (*logv1.GetServersResponse, 
 // address that the connection of this call came to.
 func asReached(ctx context.Context, addr string) string {
 	host, _, err := net.SplitHostPort(addr)
-	if ip := net.ParseIP(host); err != nil || host != "" && (ip == nil || !ip.IsUnspecified()) {
+	if err != nil || !lookup.IsUnspecified(host) {
 		return addr
 	}
 	if p, ok := peer.FromContext(ctx); ok && p.LocalAddr != nil {
