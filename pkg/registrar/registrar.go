@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -16,8 +15,6 @@ import (
 )
 
 const (
-	backoffMin = 500 * time.Millisecond // after a failure; doubles each time
-	backoffMax = 30 * time.Second
 	againAfter = time.Second // before the registrar recreates a member that was removed
 
 	// A member that lasts for a whole session timeout proves that registration works.
@@ -60,7 +57,7 @@ type Registrar struct {
 	stale    string // the member of a lost session, still to be removed
 	warned   bool   // that a stale member could not be removed
 	troubled bool   // a failure was logged, and no member has lasted since
-	backoff  time.Duration
+	backoff  wait.Backoff
 }
 
 // New returns a Registrar for a process that is not ready yet.
@@ -79,7 +76,7 @@ func New(cfg Config) (*Registrar, error) {
 	if cfg.Failed == nil {
 		cfg.Failed = func() {}
 	}
-	return &Registrar{cfg: cfg, data: data, changed: make(chan struct{}), backoff: backoffMin}, nil
+	return &Registrar{cfg: cfg, data: data, changed: make(chan struct{})}, nil
 }
 
 // SetReady tells the Registrar whether the process is ready. It does not block.
@@ -137,10 +134,9 @@ func (r *Registrar) Run(ctx context.Context) error {
 			continue
 		}
 		r.failed(err)
-		if err := wait.Sleep(ctx, r.backoff/2+rand.N(r.backoff/2)); err != nil {
+		if err := wait.Sleep(ctx, r.backoff.Next()); err != nil {
 			return err
 		}
-		r.backoff = min(2*r.backoff, backoffMax)
 	}
 }
 
@@ -206,7 +202,7 @@ func (r *Registrar) created(member string) {
 
 // lasted notes that the member has existed for steadyAfter.
 func (r *Registrar) lasted(member string) {
-	r.backoff = backoffMin
+	r.backoff.Reset()
 	if r.troubled {
 		r.troubled = false
 		r.logMember(member)

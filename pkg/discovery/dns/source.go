@@ -26,9 +26,7 @@ const (
 	nodesMost = 256 // how many addresses of an answer are used
 	// answerIn limits one lookup over all name servers and search domains. Go's resolver waits
 	// five seconds for each name server that is silent.
-	answerIn   = 20 * time.Second
-	backoffMin = 500 * time.Millisecond
-	backoffMax = 30 * time.Second
+	answerIn = 20 * time.Second
 )
 
 // Resolver is the part of a *net.Resolver that the source uses.
@@ -79,7 +77,7 @@ func New(cfg Config) (*Source, error) {
 func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 	var last []discovery.Node
 	var logged string
-	backoff := backoffMin
+	var backoff wait.Backoff
 	for {
 		set, err := s.lookup(ctx)
 		if ctx.Err() != nil {
@@ -92,10 +90,9 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 			s.cfg.Failed()
 			// At first, retry sooner than the interval. Later, the pause may exceed a short
 			// interval.
-			next = backoff/2 + rand.N(backoff/2)
-			backoff = min(2*backoff, backoffMax)
+			next = backoff.Next()
 		} else {
-			backoff = backoffMin
+			backoff.Reset()
 			if len(set) > nodesMost {
 				state = "the name has too many addresses; the proxy uses only some"
 				err = fmt.Errorf("%d addresses, of which %d are used", len(set), nodesMost)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -16,11 +15,9 @@ import (
 )
 
 const (
-	membersMost = 1024                   // how many members of a set are read
-	settle      = 50 * time.Millisecond  // changes within this time are read together
-	readAgain   = time.Minute            // for changes without a watch: a member's new data
-	backoffMin  = 500 * time.Millisecond // after a failure; doubles each time
-	backoffMax  = 30 * time.Second
+	membersMost = 1024                  // how many members of a set are read
+	settle      = 50 * time.Millisecond // changes within this time are read together
+	readAgain   = time.Minute           // for changes without a watch: a member's new data
 
 	// A session that lasts for a whole session timeout proves that reading works.
 	steadyAfter = DefaultSessionTimeout
@@ -76,13 +73,13 @@ type run struct {
 	odd      map[string]string // the members that were skipped, and why
 	state    string            // the state that was logged last
 	troubled bool              // a failure was logged, and no session has lasted since
-	backoff  time.Duration
+	backoff  wait.Backoff
 }
 
 // Run implements discovery.Source. It sends nothing while no live member is known: an empty set
 // is of no use, and an empty serverset usually means that the sessions of its members have ended.
 func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
-	r := &run{Source: s, up: up, odd: map[string]string{}, backoff: backoffMin}
+	r := &run{Source: s, up: up, odd: map[string]string{}}
 	for {
 		err := r.runSession(ctx)
 		if ctx.Err() != nil {
@@ -91,10 +88,9 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 		r.fail()
 		r.logState(hclog.Warn, "the nodes cannot be read from ZooKeeper; the known ones stay in use", err.Error())
 		r.troubled = true
-		if err := wait.Sleep(ctx, r.backoff/2+rand.N(r.backoff/2)); err != nil {
+		if err := wait.Sleep(ctx, r.backoff.Next()); err != nil {
 			return err
 		}
-		r.backoff = min(2*r.backoff, backoffMax)
 	}
 }
 
@@ -140,7 +136,8 @@ func (r *run) runSession(ctx context.Context) error {
 		again.Reset(readAgain)
 		select {
 		case <-lasts.C:
-			r.backoff, r.troubled = backoffMin, false // from now on, states are logged again
+			r.backoff.Reset()
+			r.troubled = false // from now on, states are logged again
 		case <-changed:
 			err = wait.Sleep(ctx, settle)
 		case <-again.C:

@@ -1,5 +1,5 @@
 // Package wait has the ways of waiting that most packages need: for a duration that can be cut short,
-// and for a token that another goroutine leaves.
+// for a token that another goroutine leaves, and for longer after each failure.
 package wait
 
 import (
