@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/internal/reload"
 	"github.com/logd-io/logd/pkg/internal/throttle"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -46,10 +47,7 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 			}
 			a.applyRetain()
 			a.replica.SetTopicLimits(topicLimits(next.Topics))
-			select {
-			case a.reloaded <- struct{}{}:
-			default:
-			}
+			wait.Wake(a.reloaded)
 			a.server.SetRates(rates(next.Limits))
 		}, nil
 	}))

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/resolver"
 
 	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 // How long a client waits before it looks a name up again. The pause grows from againMin to againMax
@@ -80,11 +81,7 @@ func (w *watch) run(ctx context.Context) {
 				return
 			}
 		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if wait.Sleep(ctx, pause) != nil {
 			return
 		}
 		pause = min(2*pause, againMax)
@@ -105,10 +102,7 @@ func (w *watch) tell(addrs []netip.Addr) error {
 
 // ResolveNow implements resolver.Resolver.
 func (w *watch) ResolveNow(resolver.ResolveNowOptions) {
-	select {
-	case w.now <- struct{}{}:
-	default:
-	}
+	wait.Wake(w.now)
 }
 
 // Close implements resolver.Resolver.

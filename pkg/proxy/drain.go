@@ -13,6 +13,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 // lastWords is how long a client may take to read the final status of its calls.
@@ -102,10 +103,7 @@ func (u *openCalls) enter() { u.calls.Add(1) }
 
 func (u *openCalls) leave() {
 	if u.calls.Add(-1) == 0 {
-		select {
-		case u.none <- struct{}{}:
-		default:
-		}
+		wait.Wake(u.none)
 	}
 }
 

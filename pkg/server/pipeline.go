@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/buffers"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -148,10 +149,7 @@ func (p *pipeline) take(w write, cost int64) bool {
 // put queues b. mu is held.
 func (p *pipeline) put(b submission) {
 	p.queue = append(p.queue, b)
-	select {
-	case p.news <- struct{}{}:
-	default:
-	}
+	wait.Wake(p.news)
 }
 
 // taken empties the queue and returns its batches. The queue reuses before, the result of the previous call.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -101,10 +102,7 @@ func (g *feed) want() {
 		return
 	}
 	g.wanted = true
-	select {
-	case g.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(g.wake)
 }
 
 // news returns a channel that is closed when readers at next should look again.

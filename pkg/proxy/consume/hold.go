@@ -10,6 +10,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
@@ -67,10 +68,7 @@ func (h *hold) keepAt(ctx context.Context, node string, conn grpc.ClientConnInte
 			h.start = resp
 		}
 		h.granted.Store(&grant{node, ctx})
-		select {
-		case h.news <- struct{}{}:
-		default:
-		}
+		wait.Wake(h.news)
 	}
 }
 

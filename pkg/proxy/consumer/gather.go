@@ -15,6 +15,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -92,10 +93,7 @@ func (g *gatherer) join(to way, a *ack) bool {
 		g.lines[to] = l
 	}
 	if l.waiting = append(l.waiting, a); len(l.waiting) == l.enough {
-		select {
-		case l.full <- struct{}{}:
-		default:
-		}
+		wait.Wake(l.full)
 	}
 	return true
 }

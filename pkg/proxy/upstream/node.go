@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
+
+	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 // These settings determine how soon the proxy notices a lost connection and reconnects. A failover ends
@@ -127,10 +129,7 @@ func (n *Node) Acquire() (release func()) {
 	return func() {
 		once.Do(func() {
 			if n.inFlight.Add(-1) == 0 {
-				select {
-				case n.idle <- struct{}{}:
-				default:
-				}
+				wait.Wake(n.idle)
 			}
 		})
 	}
