@@ -10,7 +10,6 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 // Cursor is a bookmark in a topic, which the cluster keeps for a program that handles one record after
@@ -154,7 +153,7 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 		case own != nil, !waitsAfter(done)(err):
 			return cmp.Or(own, ctx.Err(), err)
 		}
-		if info, _ := apierr.From(err); wait.Sleep(ctx, max(pause, info.RetryAfter())) != nil {
+		if pauseAfter(ctx, err, pause) != nil {
 			return ctx.Err()
 		}
 	}

@@ -13,7 +13,6 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -81,7 +80,7 @@ func (t *Topic) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) 
 			return fmt.Errorf("the log that was followed is not there any more: %s", invalid.Why)
 		case !isTransient(err):
 			return err
-		case wait.Sleep(ctx, max(pause, info.RetryAfter())) != nil:
+		case pauseAfter(ctx, err, pause) != nil:
 			return ctx.Err()
 		}
 	}

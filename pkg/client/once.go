@@ -10,7 +10,6 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -91,7 +90,7 @@ func once[T any](ctx context.Context, requestID string, produce func(context.Con
 		if info.Reason == apierr.ReasonOutcomeUnknown || !apierr.Answered(err) && !RefusedByTLS(err) {
 			unknown = err
 		}
-		if !canRepeatProduce(err) || wait.Sleep(ctx, max(pause, info.RetryAfter())) != nil {
+		if !canRepeatProduce(err) || pauseAfter(ctx, err, pause) != nil {
 			return res, cmp.Or(unknown, err)
 		}
 	}

@@ -36,11 +36,17 @@ func repeat[T any](ctx context.Context, again func(error) bool, call func(contex
 		attempt, cancel := context.WithTimeout(ctx, attemptTime)
 		res, err := call(attempt)
 		cancel()
-		info, _ := apierr.From(err)
-		if err == nil || !again(err) || wait.Sleep(ctx, max(pause, info.RetryAfter())) != nil {
+		if err == nil || !again(err) || pauseAfter(ctx, err, pause) != nil {
 			return res, err
 		}
 	}
+}
+
+// pauseAfter blocks for pause after an attempt that failed with err, or for longer if err asks for that. It returns
+// an error if ctx ends first.
+func pauseAfter(ctx context.Context, err error, pause time.Duration) error {
+	info, _ := apierr.From(err)
+	return wait.Sleep(ctx, max(pause, info.RetryAfter()))
 }
 
 // outlast returns a context that ends d after ctx does, or d from now if ctx has ended.
