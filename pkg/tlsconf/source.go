@@ -5,9 +5,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/logd-io/logd/pkg/internal/errline"
 )
 
 // Files names the PEM files of one certificate holder.
@@ -26,13 +27,7 @@ type FileError struct {
 // FilesError reports several problems with files.
 type FilesError []*FileError
 
-func (e FilesError) Error() string {
-	text := make([]string, len(e))
-	for i, f := range e {
-		text[i] = f.Error()
-	}
-	return strings.Join(text, "; ")
-}
+func (e FilesError) Error() string { return errline.Errors(e.Unwrap()).Error() }
 
 func (e FilesError) Unwrap() []error {
 	errs := make([]error, len(e))

@@ -7,9 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strings"
 	"sync"
 	"time"
+
+	"github.com/logd-io/logd/pkg/internal/errline"
 )
 
 const (
@@ -62,21 +63,8 @@ func Dial(ctx context.Context, cfg Config) (*Conn, error) {
 			break
 		}
 	}
-	return nil, dialErrors(errs)
+	return nil, errline.Errors(errs)
 }
-
-// dialErrors joins the errors of all servers in one line.
-type dialErrors []error
-
-func (e dialErrors) Error() string {
-	text := make([]string, len(e))
-	for i, err := range e {
-		text[i] = err.Error()
-	}
-	return strings.Join(text, "; ")
-}
-
-func (e dialErrors) Unwrap() []error { return e }
 
 func dial(ctx context.Context, cfg Config, server string) (c *Conn, err error) {
 	ctx, cancel := context.WithTimeout(ctx, dialIn)

@@ -6,10 +6,11 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/pkg/internal/errline"
 )
 
 // stagger is how long an address has to answer before the next one is tried at the same time, as
@@ -51,21 +52,8 @@ type race struct {
 	queue   []netip.Addr // addresses still to try
 	tried   []netip.Addr
 	running int
-	errs    failures
+	errs    errline.Errors
 }
-
-// failures joins the errors of a dial in one line.
-type failures []error
-
-func (f failures) Error() string {
-	text := make([]string, len(f))
-	for i, err := range f {
-		text[i] = err.Error()
-	}
-	return strings.Join(text, "; ")
-}
-
-func (f failures) Unwrap() []error { return f }
 
 type result struct {
 	conn net.Conn
