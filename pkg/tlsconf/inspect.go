@@ -2,7 +2,6 @@ package tlsconf
 
 import (
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -43,16 +42,9 @@ func Inspect(file, caFile string, now time.Time) ([]Report, error) {
 }
 
 func parseFile(what, path string) ([]*x509.Certificate, error) {
-	text, bad := readPEM(what, path)
+	certs, bad := readCertificates(what, path, "certificate")
 	if bad != nil {
 		return nil, bad
-	}
-	certs, err := parse(text)
-	if err == nil && len(certs) == 0 {
-		err = errors.New("holds no certificate in PEM form")
-	}
-	if err != nil {
-		return nil, &FileError{path, err}
 	}
 	return certs, nil
 }

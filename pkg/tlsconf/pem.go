@@ -15,18 +15,28 @@ import (
 
 // readCAs returns the certificates in a file of CAs. There is at least one.
 func readCAs(path string) ([]*x509.Certificate, FilesError) {
-	text, wrong := readPEM("CA file", path)
+	cas, wrong := readCertificates("CA file", path, "CA certificate")
 	if wrong != nil {
 		return nil, FilesError{wrong}
 	}
-	cas, err := parse(text)
-	if err == nil && len(cas) == 0 {
-		err = errors.New("holds no CA certificate in PEM form")
+	return cas, nil
+}
+
+// readCertificates returns the certificates in a file. There is at least one. Errors call the file what, and a
+// certificate kind.
+func readCertificates(what, path, kind string) ([]*x509.Certificate, *FileError) {
+	text, wrong := readPEM(what, path)
+	if wrong != nil {
+		return nil, wrong
+	}
+	certs, err := parse(text)
+	if err == nil && len(certs) == 0 {
+		err = fmt.Errorf("holds no %s in PEM form", kind)
 	}
 	if err != nil {
-		return nil, FilesError{{path, err}}
+		return nil, &FileError{path, err}
 	}
-	return cas, nil
+	return certs, nil
 }
 
 // checkCAs returns an error if cas contains only certificates of holders. A process that uses its
