@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/internal/series"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -83,8 +83,8 @@ func (o *observer) tallies() tallies {
 	return tallies{
 		Held: p.Held, Refused: p.Refused, Expired: p.Expired, Retries: p.Retries, Resent: p.Resent, AckTimeouts: p.AckTimeouts,
 		ReadRetries: c.ReadRetries, SessionWaits: c.SessionWaits, Resumes: c.Resumes, Stalls: c.Stalls, Slow: c.Slow,
-		RefusedCalls: sum(o.metrics.refusedCalls), RefusedConns: sum(o.metrics.refusedConns),
-		UnreadEnded: sum(o.metrics.unreadEnded), Throttled: o.throttle.Count(),
+		RefusedCalls: series.Sum(o.metrics.refusedCalls), RefusedConns: series.Sum(o.metrics.refusedConns),
+		UnreadEnded: series.Sum(o.metrics.unreadEnded), Throttled: o.throttle.Count(),
 	}
 }
 
@@ -243,7 +243,7 @@ var failures = map[string]bool{
 // A call that was refused for a client's rate does not count as an error.
 func (m *metrics) byNode() map[string]nodeCounts {
 	nodes := map[string]nodeCounts{}
-	each(m.calls, func(x *dto.Metric) {
+	series.Each(m.calls, func(x *dto.Metric) {
 		id := label(x, "upstream")
 		n := nodes[id]
 		n.calls += x.GetCounter().GetValue()
@@ -252,13 +252,13 @@ func (m *metrics) byNode() map[string]nodeCounts {
 		}
 		nodes[id] = n
 	})
-	each(m.pastRate, func(x *dto.Metric) {
+	series.Each(m.pastRate, func(x *dto.Metric) {
 		if n, ok := nodes[label(x, "upstream")]; ok {
 			n.errors -= x.GetCounter().GetValue()
 			nodes[label(x, "upstream")] = n
 		}
 	})
-	each(m.seconds, func(x *dto.Metric) {
+	series.Each(m.seconds, func(x *dto.Metric) {
 		id := label(x, "upstream")
 		n := nodes[id]
 		bs := x.GetHistogram().GetBucket()
@@ -280,22 +280,6 @@ func (m *metrics) byNode() map[string]nodeCounts {
 	return nodes
 }
 
-// each calls f for every series of c.
-func each(c prometheus.Collector, f func(x *dto.Metric)) {
-	ch := make(chan prometheus.Metric, 64) // a few at a time
-	go func() {                            // ends with Collect, which the loop below drains
-		defer close(ch)
-		c.Collect(ch)
-	}()
-	for m := range ch {
-		var x dto.Metric
-		if m.Write(&x) != nil {
-			continue // it has no value
-		}
-		f(&x)
-	}
-}
-
 // label returns the value of a series' label, or "" if it has no label of that name.
 func label(x *dto.Metric, name string) string {
 	for _, l := range x.GetLabel() {
@@ -304,12 +288,6 @@ func label(x *dto.Metric, name string) string {
 		}
 	}
 	return ""
-}
-
-// sum adds up the series of a counter.
-func sum(c prometheus.Collector) (total float64) {
-	each(c, func(x *dto.Metric) { total += x.GetCounter().GetValue() })
-	return total
 }
 
 // seen returns the newest observation, or an empty one before the first.
