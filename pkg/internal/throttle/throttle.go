@@ -365,32 +365,27 @@ func (t *Throttle) len() int {
 // account returns the account for a principal under the terms r. a is its old account under the
 // terms was; both may be nil.
 func (r *terms) account(was *terms, a *account) *account {
-	next := &account{ended: r.ended}
-	if a != nil {
-		next.used, next.told = a.used, a.told
+	if a == nil {
+		was, a = &terms{}, &account{}
 	}
-	if r.Produce != 0 {
-		if a != nil && r.Produce == was.Produce {
-			next.produce = a.produce
-		} else {
-			next.produce = rate.NewLimiter(rate.Limit(r.Produce), int(max(r.Produce, leastStore)))
-		}
+	return &account{
+		ended: r.ended, used: a.used, told: a.told,
+		produce:  limiterFor(r.Produce, was.Produce, a.produce, leastStore),
+		consume:  limiterFor(r.Consume, was.Consume, a.consume, leastStore),
+		requests: limiterFor(r.Requests, was.Requests, a.requests, 0),
 	}
-	if r.Consume != 0 {
-		if a != nil && r.Consume == was.Consume {
-			next.consume = a.consume
-		} else {
-			next.consume = rate.NewLimiter(rate.Limit(r.Consume), int(max(r.Consume, leastStore)))
-		}
+}
+
+// limiterFor returns the limiter for perSecond, or nil if that is 0. It returns old, the limiter for was, if the rate
+// has not changed. A new limiter stores a second's worth, and at least least.
+func limiterFor[T int | int64](perSecond, was T, old *rate.Limiter, least T) *rate.Limiter {
+	switch perSecond {
+	case 0:
+		return nil
+	case was:
+		return old
 	}
-	if r.Requests != 0 {
-		if a != nil && r.Requests == was.Requests {
-			next.requests = a.requests
-		} else {
-			next.requests = rate.NewLimiter(rate.Limit(r.Requests), r.Requests)
-		}
-	}
-	return next
+	return rate.NewLimiter(rate.Limit(perSecond), int(max(perSecond, least)))
 }
 
 // note counts that a principal exceeded a limit, and logs its name now and then.
