@@ -149,11 +149,7 @@ func (g *Gossip) InstallKey(key []byte) (Keyring, error) {
 	if _, known := byID[id]; !known && len(byID) >= maxKeys {
 		return ring, keyringErrorf("there are %d keys already; remove old ones", len(byID))
 	}
-	g.log.Info("gossip key: install", "key", id)
-	if err := g.change("install", key, g.serf.KeyManager().InstallKey); err != nil {
-		return ring, err
-	}
-	return g.confirm(func(r Keyring) error {
+	return g.changeConfirmed(ring, "install", key, g.serf.KeyManager().InstallKey, func(r Keyring) error {
 		if k := r.find(id); k.Has < r.Members {
 			return keyringErrorf("%d of %d members have key %s; install it again", k.Has, r.Members, id)
 		}
@@ -177,11 +173,7 @@ func (g *Gossip) UseKey(id string, force bool) (Keyring, error) {
 	if k := ring.find(id); k.Has < ring.Members {
 		return ring, keyringErrorf("only %d of %d members have key %s, and the others would be cut off; install it first", k.Has, ring.Members, id)
 	}
-	g.log.Info("gossip key: use", "key", id)
-	if err := g.change("use", key, g.serf.KeyManager().UseKey); err != nil {
-		return ring, err
-	}
-	return g.confirm(func(r Keyring) error {
+	return g.changeConfirmed(ring, "use", key, g.serf.KeyManager().UseKey, func(r Keyring) error {
 		if k := r.find(id); k.Speaks < r.Members {
 			return keyringErrorf("%d of %d members encrypt with key %s; use it again", k.Speaks, r.Members, id)
 		}
@@ -204,11 +196,7 @@ func (g *Gossip) RemoveKey(id string, force bool) (Keyring, error) {
 	if k := ring.find(id); k.Speaks > 0 {
 		return ring, keyringErrorf("%d of %d members encrypt with key %s; use another first", k.Speaks, ring.Members, id)
 	}
-	g.log.Info("gossip key: remove", "key", id)
-	if err := g.change("remove", key, g.serf.KeyManager().RemoveKey); err != nil {
-		return ring, err
-	}
-	return g.confirm(func(r Keyring) error {
+	return g.changeConfirmed(ring, "remove", key, g.serf.KeyManager().RemoveKey, func(r Keyring) error {
 		if k := r.find(id); k.Has > 0 {
 			return keyringErrorf("%d of %d members still have key %s; remove it again", k.Has, r.Members, id)
 		}
@@ -256,6 +244,19 @@ func (g *Gossip) completeRing(id string, force bool) (Keyring, []byte, error) {
 	}
 }
 
+// changeConfirmed logs a change of key, makes it with op, and returns the keyring that ok accepts. If a member
+// refuses the change, it returns before.
+func (g *Gossip) changeConfirmed(before Keyring, what string, key []byte, op keyOp, ok func(Keyring) error) (Keyring, error) {
+	g.log.Info("gossip key: "+what, "key", KeyID(key))
+	if err := g.change(what, key, op); err != nil {
+		return before, err
+	}
+	return g.confirm(ok)
+}
+
+// keyOp asks every member to change a key, which is given in base64.
+type keyOp func(key string) (*serf.KeyResponse, error)
+
 // confirm lists the keys until ok returns nil, at most keyTries times, since answers can get
 // lost.
 func (g *Gossip) confirm(ok func(Keyring) error) (ring Keyring, err error) {
@@ -272,7 +273,7 @@ func (g *Gossip) confirm(ok func(Keyring) error) (ring Keyring, err error) {
 
 // change asks every member to make a change, and again if answers are missing. It fails only if a
 // member refuses. The caller has to check the result with confirm.
-func (g *Gossip) change(what string, key []byte, op func(string) (*serf.KeyResponse, error)) error {
+func (g *Gossip) change(what string, key []byte, op keyOp) error {
 	for range keyTries {
 		resp, err := op(base64.StdEncoding.EncodeToString(key))
 		switch {
