@@ -75,14 +75,7 @@ func (g *Gossip) keepJoined(ctx context.Context) {
 	backoff := joinBackoffMin
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-g.closing:
-			return
-		case <-ctx.Done():
-			return
-		}
+	for waitFor(ctx, g, timer.C) {
 		alone := !g.hasLiveOthers()
 		if alone {
 			pending = slices.Clone(g.retryJoin)
@@ -172,17 +165,21 @@ func hint(err error) string {
 	return "is that member up, and is this its gossip address?"
 }
 
+// waitFor blocks until c has a value or is closed. It returns false if ctx or g ends first.
+func waitFor[T any](ctx context.Context, g *Gossip, c <-chan T) bool {
+	select {
+	case <-c:
+		return true
+	case <-g.closing:
+	case <-ctx.Done():
+	}
+	return false
+}
+
 // keepTagged announces changed tags. Only keepTagged calls Serf's SetTags, which blocks for up to
 // five seconds until the change has been sent.
 func (g *Gossip) keepTagged(ctx context.Context) {
-	for {
-		select {
-		case <-g.retag:
-		case <-g.closing:
-			return
-		case <-ctx.Done():
-			return
-		}
+	for waitFor(ctx, g, g.retag) {
 		want := *g.wanted.Load()
 		if want == g.announced {
 			continue

@@ -95,17 +95,6 @@ func (g *Gossip) keepSnapshot(ctx context.Context) {
 	}
 }
 
-// waitFor blocks until c has a value or is closed. It returns false if ctx or g ends first.
-func waitFor[T any](ctx context.Context, g *Gossip, c <-chan T) bool {
-	select {
-	case <-c:
-		return true
-	case <-g.closing:
-	case <-ctx.Done():
-	}
-	return false
-}
-
 // snapshotText returns the content of the file: the members that have not left, storage nodes
 // first. While no other member is known, it keeps the members that the file had at the start.
 func (g *Gossip) snapshotText() string {

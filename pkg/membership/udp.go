@@ -23,14 +23,7 @@ func (g *Gossip) watchUDP(ctx context.Context) {
 	last := time.Now()
 	from := last // since when packets should have come
 	silent := false
-	for {
-		select {
-		case <-tick.C:
-		case <-g.closing:
-			return
-		case <-ctx.Done():
-			return
-		}
+	for waitFor(ctx, g, tick.C) {
 		now := time.Now()
 		// The view serves, since hasLiveOthers would copy a thousand members each second.
 		hasOthers := slices.ContainsFunc(g.Members(), func(m Member) bool { return m.ID != g.id && m.State == Alive })
