@@ -53,12 +53,7 @@ func (p *Proxy) noteCluster(ctx context.Context) error {
 			"this is another cluster than before the restart: the former cluster was %s", before)
 	}
 	// Write after the warning, so that a proxy that is killed in between warns again.
-	path := filepath.Join(p.cfg.DataDir, clusterFile)
-	err := os.WriteFile(path+".tmp", []byte(t.ClusterID+"\n"), 0o600)
-	if err == nil {
-		err = os.Rename(path+".tmp", path)
-	}
-	if err != nil {
+	if err := replaceFile(filepath.Join(p.cfg.DataDir, clusterFile), []byte(t.ClusterID+"\n")); err != nil {
 		p.log.Warn("the proxy cannot save the cluster id for its next start", "err", err)
 	}
 	return nil

@@ -154,12 +154,16 @@ func (a Addrs) write(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("data_dir: %w", err)
 	}
-	path := filepath.Join(dir, addrsFile)
-	if err := os.WriteFile(path+".tmp", append(body, '\n'), 0o600); err != nil {
-		return fmt.Errorf("data_dir: %w", err)
-	}
-	if err := os.Rename(path+".tmp", path); err != nil {
+	if err := replaceFile(filepath.Join(dir, addrsFile), append(body, '\n')); err != nil {
 		return fmt.Errorf("data_dir: %w", err)
 	}
 	return nil
+}
+
+// replaceFile replaces the file at path atomically. It does not sync, so a power loss may undo or damage it.
+func replaceFile(path string, body []byte) error {
+	if err := os.WriteFile(path+".tmp", body, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(path+".tmp", path)
 }
