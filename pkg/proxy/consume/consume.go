@@ -41,12 +41,9 @@ func (svc *Service) TopicConsume(ctx context.Context, req *logv1.TopicConsumeReq
 func (svc *Service) consume(ctx context.Context, t topic, offset record.Offset, linear bool, by *string) (any, error) {
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
-	principal, err := svc.relay.Principal(ctx)
+	principal, err := svc.relay.AdmitRead(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if err := relay.PastRate(svc.relay.Rates.MayRead(principal)); err != nil {
-		return nil, relay.WithPushback(ctx, err)
 	}
 	s, position, named, err := svc.readPosition(ctx, t, principal, linear)
 	if err != nil {

@@ -70,13 +70,9 @@ func (p *fetch) run(ctx context.Context) error {
 			continue
 		}
 		log.Debug("the proxy moves consume streams to another node", "topic", name, "node", up.ID(), "offset", p.at, "err", err)
-		switch r.judge(up, isLeader, err) {
-		case tellClient:
-			return r.refusal(up, err)
-		case askLeader:
-			r.leaderOnly = true
+		if refusal := r.moveOn(up, isLeader, err); refusal != nil {
+			return refusal
 		}
-		r.skip = append(r.skip, up.ID())
 		r.reload()
 	}
 }

@@ -185,13 +185,9 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 			up.Answered()
 			return relay.Refusal(err)
 		}
-		switch r.judge(up, isLeader, err) {
-		case tellClient:
-			return r.refusal(up, err)
-		case askLeader:
-			r.leaderOnly = true
+		if refusal := r.moveOn(up, isLeader, err); refusal != nil {
+			return refusal
 		}
-		r.skip = append(r.skip, up.ID())
 	}
 }
 

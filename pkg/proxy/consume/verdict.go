@@ -62,6 +62,19 @@ func (r *reader) refusal(up route.Upstream, err error) error {
 	return relay.Refusal(err)
 }
 
+// moveOn prepares the next attempt after err of node up. If no other node would answer differently, it returns
+// the error for the client.
+func (r *reader) moveOn(up route.Upstream, isLeader bool, err error) error {
+	switch r.judge(up, isLeader, err) {
+	case tellClient:
+		return r.refusal(up, err)
+	case askLeader:
+		r.leaderOnly = true
+	}
+	r.skip = append(r.skip, up.ID())
+	return nil
+}
+
 // judge returns the verdict on err of node up, and tells control what err says about the node.
 func (r *reader) judge(up route.Upstream, isLeader bool, err error) verdict {
 	switch {

@@ -66,12 +66,9 @@ type fetch struct {
 
 // read returns the leader's answer to f as bytes.
 func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
-	principal, err := svc.relay.Principal(ctx)
+	principal, err := svc.relay.AdmitRead(ctx)
 	if err != nil {
 		return nil, err
-	}
-	if err := relay.PastRate(svc.relay.Rates.MayRead(principal)); err != nil {
-		return nil, relay.WithPushback(ctx, err)
 	}
 	defer f.reply.Free()
 	return svc.inSession(ctx, principal, func() (_ answer, err error) {

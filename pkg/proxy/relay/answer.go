@@ -33,6 +33,18 @@ func Refusal(err error) error {
 	return info.Err()
 }
 
+// AdmitRead returns the principal of a unary read, or the error for a client that has no identity or is past its
+// rate of reading.
+func (r *Relay) AdmitRead(ctx context.Context) (principal string, err error) {
+	if principal, err = r.Principal(ctx); err != nil {
+		return "", err
+	}
+	if err := PastRate(r.Rates.MayRead(principal)); err != nil {
+		return "", WithPushback(ctx, err)
+	}
+	return principal, nil
+}
+
 // PastRate converts a throttle's err to the error for the client. Nil stays nil.
 func PastRate(err error) error {
 	if err == nil { // before e, which is on the heap
