@@ -40,14 +40,19 @@ func (x *exchange) getCursors(ctx context.Context) error {
 	if err := x.call(ctx, logv1.Topics_ListCursors_FullMethodName, x.listRequest(), &resp); err != nil {
 		return err
 	}
-	cursors := showAll(resp.GetCursors(), showCursor)
+	return answerConsumers(x, "cursors", showAll(resp.GetCursors(), showCursor), resp.GetMore(), apierr.CursorNotFound{Topic: x.topic, Cursor: x.name()})
+}
+
+// answerConsumers answers the result of listRequest: a page under key, or the consumer in the path. It returns
+// notFound if that one is missing.
+func answerConsumers[T any](x *exchange, key string, page []T, more bool, notFound error) error {
 	switch {
 	case x.name() == "":
-		return x.answer(http.StatusOK, map[string]any{"cursors": cursors, "more": resp.GetMore()})
-	case len(cursors) == 0:
-		return apierr.CursorNotFound{Topic: x.topic, Cursor: x.name()}
+		return x.answer(http.StatusOK, map[string]any{key: page, "more": more})
+	case len(page) == 0:
+		return notFound
 	}
-	return x.answer(http.StatusOK, cursors[0])
+	return x.answer(http.StatusOK, page[0])
 }
 
 func (x *exchange) nextRecord(ctx context.Context) error {

@@ -53,14 +53,7 @@ func (x *exchange) getQueues(ctx context.Context) error {
 	if err := x.call(ctx, logv1.Topics_ListQueues_FullMethodName, x.listRequest(), &resp); err != nil {
 		return err
 	}
-	queues := showAll(resp.GetQueues(), showQueue)
-	switch {
-	case x.name() == "":
-		return x.answer(http.StatusOK, map[string]any{"queues": queues, "more": resp.GetMore()})
-	case len(queues) == 0:
-		return apierr.QueueNotFound{Topic: x.topic, Queue: x.name()}
-	}
-	return x.answer(http.StatusOK, queues[0])
+	return answerConsumers(x, "queues", showAll(resp.GetQueues(), showQueue), resp.GetMore(), apierr.QueueNotFound{Topic: x.topic, Queue: x.name()})
 }
 
 func (x *exchange) receive(ctx context.Context) error {
