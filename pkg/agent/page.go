@@ -32,8 +32,8 @@ func (a *Agent) pageView() *adminpage.View {
 		Places:  []adminpage.Place{}, Tables: append([]adminpage.Table{a.membersTable(st, v)}, a.topics.Tables()...),
 		Facts: []adminpage.Fact{
 			{Name: "Id", Value: a.id},
-			{Name: "Version", Value: dash(a.deps.Version)},
-			{Name: "Cluster", Value: dash(v.ClusterID)},
+			{Name: "Version", Value: adminpage.OrDash(a.deps.Version)},
+			{Name: "Cluster", Value: adminpage.OrDash(v.ClusterID)},
 			{Name: "RPC", Value: st.Addrs.RPC},
 			{Name: "Gossip", Value: st.Addrs.Gossip},
 			{Name: "Readable " + numbering(st.Topics.Enabled) + "s", Value: fmt.Sprintf("from %d to before %d", rs.Lowest, rs.Next)},
@@ -157,15 +157,8 @@ func (a *Agent) membersTable(st Status, v replica.View) adminpage.Table {
 	for _, m := range st.Members {
 		state, tone := memberState(m)
 		t.Rows = append(t.Rows, adminpage.Row{Key: m.ID, Cells: []adminpage.Cell{
-			{Text: m.ID}, {Text: memberRole(m, v)}, {Text: state, Tone: tone}, {Text: m.Address}, {Text: dash(m.Version)},
+			{Text: m.ID}, {Text: memberRole(m, v)}, {Text: state, Tone: tone}, {Text: m.Address}, {Text: adminpage.OrDash(m.Version)},
 		}})
 	}
 	return t
-}
-
-func dash(s string) string {
-	if s == "" {
-		return "–"
-	}
-	return s
 }

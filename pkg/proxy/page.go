@@ -61,11 +61,11 @@ func (p *Proxy) view() *adminpage.View {
 		Self:    adminpage.Place{Key: st.ID, Name: upstream.Name(st.ID), Role: "logproxy", State: "ready", Tone: adminpage.Good},
 		Facts: []adminpage.Fact{
 			{Name: "Id", Value: st.ID},
-			{Name: "Version", Value: orDash(st.Version)},
-			{Name: "Cluster", Value: orDash(st.ClusterID)},
+			{Name: "Version", Value: adminpage.OrDash(st.Version)},
+			{Name: "Cluster", Value: adminpage.OrDash(st.ClusterID)},
 			{Name: "Clients come to", Value: st.Addrs.Listener},
 			{Name: "Topic of the listener", Value: st.Topic},
-			{Name: "Gossip", Value: orDash(st.Addrs.Gossip)},
+			{Name: "Gossip", Value: adminpage.OrDash(st.Addrs.Gossip)},
 			{Name: "Admin", Value: st.Addrs.Admin},
 			{Name: "Running for", Value: now.Sub(p.began).Round(time.Second).String()},
 		},
@@ -258,11 +258,4 @@ func days(end *time.Time, now time.Time) (string, adminpage.Tone) {
 		return fmt.Sprintf("%.0f days", math.Floor(left.Hours()/24)), adminpage.Warn
 	}
 	return fmt.Sprintf("%.0f days", math.Floor(left.Hours()/24)), ""
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "–"
-	}
-	return s
 }

@@ -164,7 +164,7 @@ type stream struct {
 }
 
 // enter turns r into a stream and returns a function that ends it. If there are too many streams,
-// it answers r with an error and returns nil.
+// it answers r with an error and returns nil. It also returns nil if the viewer has gone.
 func (p *Page) enter(w http.ResponseWriter, places chan struct{}) (*stream, func()) {
 	select {
 	case <-p.closed:
@@ -183,6 +183,10 @@ func (p *Page) enter(w http.ResponseWriter, places chan struct{}) (*stream, func
 	w.Header().Set("Content-Type", "text/event-stream; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(http.StatusOK)
+	if !s.send([]byte("retry: 2000\n\n")) {
+		<-places
+		return nil, nil
+	}
 	return s, func() { <-places }
 }
 
@@ -227,9 +231,6 @@ func (p *Page) events(w http.ResponseWriter, r *http.Request) {
 	}
 	defer leave()
 
-	if !s.send([]byte("retry: 2000\n\n")) {
-		return
-	}
 	if !resumes {
 		if es := p.cfg.Events.Last(eventsShown); len(es) > 0 {
 			last = es[0].ID - 1

@@ -108,9 +108,6 @@ func (p *Page) tail(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer leave()
-	if !s.send([]byte("retry: 2000\n\n")) {
-		return
-	}
 	t := &tailer{Tail: p.cfg.Tail, filled: time.Now(), tokens: tailRate}
 	tick := time.NewTicker(tailLook)
 	defer tick.Stop()

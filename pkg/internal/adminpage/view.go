@@ -1,6 +1,9 @@
 package adminpage
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // View is the content of the page. The template and the script of the page both show it.
 type View struct {
@@ -89,3 +92,6 @@ func Bytes(n uint64) string {
 	}
 	return fmt.Sprintf("%.1f %ciB", f, "KMGTP"[i])
 }
+
+// OrDash returns s, or the dash that stands for an unknown value if s is empty.
+func OrDash(s string) string { return cmp.Or(s, "–") }
