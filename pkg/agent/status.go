@@ -165,10 +165,8 @@ func (a *Agent) Follow(ctx context.Context, f func()) {
 
 // aloneReason returns the text to add to a reason if gossip sees no other live node, and "" otherwise.
 func (a *Agent) aloneReason() string {
-	for _, m := range a.gossip.Members() {
-		if m.ID != a.id && m.Role == membership.RoleStorage && m.State == membership.Alive {
-			return ""
-		}
+	if len(a.aliveNodes()) > 0 {
+		return ""
 	}
 	why := "; no other node is alive in gossip (retry_join)"
 	if err := a.gossip.Refused(); err != nil {
