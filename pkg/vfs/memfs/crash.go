@@ -36,7 +36,7 @@ func (d *disk) crash(ch Chooser) *disk {
 			c.inodes[id] = &inode{live: left, durable: left.clone()}
 		}
 	}
-	for _, id := range sortedIDs(d.inodes) {
+	for _, id := range sortedKeys(d.inodes) {
 		if c.inodes[id] == nil {
 			c.note(d.inodes[id].live.clone())
 		}
@@ -248,15 +248,6 @@ func (m *fate) stale(freed []content) func(sector int) *page {
 func distinct(seqs []uint64) []uint64 {
 	slices.Sort(seqs)
 	return slices.Compact(seqs)
-}
-
-func sortedIDs(m map[uint64]*inode) []uint64 {
-	ids := make([]uint64, 0, len(m))
-	for id := range m {
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	return ids
 }
 
 // sum hashes every name and every byte. If the durable bytes differ from the live ones, it hashes

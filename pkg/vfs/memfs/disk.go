@@ -1,8 +1,10 @@
 package memfs
 
 import (
+	"cmp"
+	"maps"
 	"path"
-	"sort"
+	"slices"
 )
 
 // disk is the state of the filesystem: the live content, the synced content, and the changes in
@@ -281,11 +283,9 @@ func copyNames(m map[string]uint64) map[string]uint64 {
 	return c
 }
 
-func sortedKeys[V any](m map[string]V) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	sort.Strings(keys)
+// sortedKeys returns the keys of m in order. The result is never nil.
+func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {
+	keys := slices.AppendSeq(make([]K, 0, len(m)), maps.Keys(m))
+	slices.Sort(keys)
 	return keys
 }
