@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -10,6 +11,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -32,7 +34,7 @@ type Admin struct {
 // program is the program that it runs.
 func AdminFlags(fs *flag.FlagSet, env Env, program, what, variable, address string) *AdminConnect {
 	c := &AdminConnect{Program: program, Command: fs.Name()}
-	fs.StringVar(&c.Address, "admin", or(env.Getenv(variable), address),
+	fs.StringVar(&c.Address, "admin", cmp.Or(env.Getenv(variable), address),
 		"`host:port` of the "+what+"'s admin server. You can also set "+variable+". Default: "+address)
 	c.flags(fs, env, "You need it only for an admin server that speaks TLS")
 	return c
@@ -199,6 +201,26 @@ func (a *Admin) WaitReady(ctx context.Context) error {
 			return fmt.Errorf("not ready: %w", err)
 		}
 	}
+}
+
+// stream returns the body of an answer that has no time limit. The caller closes it. An answer with one of the
+// status codes in explained becomes an error with the server's text.
+func (a *Admin) stream(ctx context.Context, path string, explained ...int) (io.ReadCloser, error) {
+	endless := a.client
+	endless.Timeout = 0
+	res, err := a.ask(ctx, &endless, http.MethodGet, path)
+	if err != nil {
+		return nil, err
+	}
+	if res.StatusCode == http.StatusOK {
+		return res.Body, nil
+	}
+	defer res.Body.Close()
+	if !slices.Contains(explained, res.StatusCode) {
+		return nil, a.unexpected(res.StatusCode)
+	}
+	body, _ := io.ReadAll(io.LimitReader(res.Body, maxAdminBody)) // even a part of the text helps
+	return nil, errors.New(strings.TrimSpace(string(body)))
 }
 
 // Status decodes /api/status.

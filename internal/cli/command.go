@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -220,7 +221,7 @@ func (a *adapter) Help() string {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\n\n", strings.Join(usage, " "))
-	b.WriteString("  " + strings.ReplaceAll(strings.TrimSpace(or(a.cmd.Long, a.cmd.Synopsis+".")), "\n", "\n  ") + "\n")
+	b.WriteString("  " + strings.ReplaceAll(strings.TrimSpace(cmp.Or(a.cmd.Long, a.cmd.Synopsis+".")), "\n", "\n  ") + "\n")
 	if a.cmd.Examples != "" {
 		b.WriteString("\nExamples:\n\n")
 		for line := range strings.Lines(strings.TrimSpace(a.cmd.Examples)) {
@@ -239,13 +240,6 @@ func (a *adapter) Help() string {
 		fmt.Fprintf(&b, "\n  -%s%s\n      %s\n", name, value, strings.ReplaceAll(text, "\n", "\n      "))
 	}
 	return strings.TrimRight(b.String(), "\n") + "\n"
-}
-
-func or(s, otherwise string) string {
-	if s != "" {
-		return s
-	}
-	return otherwise
 }
 
 func (a *adapter) Run(args []string) int {

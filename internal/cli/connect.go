@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"flag"
@@ -41,7 +42,7 @@ func (c *Certs) flags(fs *flag.FlagSet, env Env, without string) {
 // are LOGD_ADDR, LOGD_CACERT, LOGD_CERT and LOGD_KEY.
 func ConnectFlags(fs *flag.FlagSet, env Env, address string) *Connect {
 	c := &Connect{}
-	fs.StringVar(&c.Address, "address", or(env.Getenv("LOGD_ADDR"), address),
+	fs.StringVar(&c.Address, "address", cmp.Or(env.Getenv("LOGD_ADDR"), address),
 		"`host:port` or unix:///path of the sidecar or node. You can also set LOGD_ADDR. Default: "+address)
 	c.flags(fs, env, "Without certificates, the command uses plaintext, which only a sidecar on this machine accepts")
 	fs.DurationVar(&c.Timeout, "timeout", 15*time.Second, "longest `duration` to wait for the answer to a call or for the acknowledgement of a record. Default: 15s")

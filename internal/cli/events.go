@@ -6,9 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"strings"
 )
 
 // maxAdminEvent is the largest event of /api/events.
@@ -22,22 +20,12 @@ func (a *Admin) Events(ctx context.Context, take func(kind string, data []byte) 
 
 // events is Events with a query.
 func (a *Admin) events(ctx context.Context, query string, take func(kind string, data []byte) error) error {
-	endless := a.client
-	endless.Timeout = 0
-	res, err := a.ask(ctx, &endless, http.MethodGet, "/api/events"+query)
+	body, err := a.stream(ctx, "/api/events"+query, http.StatusServiceUnavailable)
 	if err != nil {
 		return err
 	}
-	defer res.Body.Close()
-	switch res.StatusCode {
-	case http.StatusOK:
-	case http.StatusServiceUnavailable:
-		body, _ := io.ReadAll(io.LimitReader(res.Body, maxAdminBody)) // even a part of the text helps
-		return errors.New(strings.TrimSpace(string(body)))
-	default:
-		return a.unexpected(res.StatusCode)
-	}
-	lines := bufio.NewScanner(res.Body)
+	defer body.Close()
+	lines := bufio.NewScanner(body)
 	lines.Buffer(nil, maxAdminEvent)
 	kind := ""
 	for lines.Scan() {

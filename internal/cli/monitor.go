@@ -2,13 +2,11 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"strings"
 )
 
 // MonitorCommand shows the log of a process. adminFlags returns its admin server.
@@ -43,22 +41,12 @@ be shown, some are dropped, and a line says how many.`,
 // Monitor copies the process's log to w until ctx or the process ends. query is the query of
 // /api/monitor.
 func (a *Admin) Monitor(ctx context.Context, query url.Values, w io.Writer) error {
-	endless := a.client
-	endless.Timeout = 0
-	res, err := a.ask(ctx, &endless, http.MethodGet, "/api/monitor?"+query.Encode())
+	body, err := a.stream(ctx, "/api/monitor?"+query.Encode(), http.StatusBadRequest, http.StatusServiceUnavailable)
 	if err != nil {
 		return err
 	}
-	defer res.Body.Close()
-	switch res.StatusCode {
-	case http.StatusOK:
-	case http.StatusBadRequest, http.StatusServiceUnavailable:
-		body, _ := io.ReadAll(io.LimitReader(res.Body, maxAdminBody)) // even a part of the text helps
-		return errors.New(strings.TrimSpace(string(body)))
-	default:
-		return a.unexpected(res.StatusCode)
-	}
-	if _, err := io.Copy(w, &emptyLineFilter{r: res.Body}); err != nil && ctx.Err() == nil {
+	defer body.Close()
+	if _, err := io.Copy(w, &emptyLineFilter{r: body}); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("the log ended early: %w", err)
 	}
 	return nil
