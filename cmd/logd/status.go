@@ -21,31 +21,14 @@ certificate of role admin.`,
 			admin := adminFlags(fs, env)
 			format := cli.FormatFlag(fs)
 			return func(ctx context.Context, _ []string) error {
-				a, err := admin.Open()
-				if err != nil {
-					return err
-				}
-				var st agent.Status
-				if err := a.Status(ctx, &st); err != nil {
-					return err
-				}
-				if *format == cli.JSON {
-					return cli.WriteJSON(env.Stdout, st)
-				}
-				return writeStatus(env, st)
+				return cli.ShowStatus(ctx, env, admin, *format, writeStatus)
 			}
 		},
 	}
 }
 
 func writeStatus(env cli.Env, st agent.Status) error {
-	ready := "yes"
-	if !st.Ready {
-		ready = "no: " + strings.Join(st.Reasons, "; ")
-	}
-	facts := cli.NewRows("ID", st.ID)
-	facts.Add("Version", st.Version)
-	facts.Add("Ready", ready)
+	facts := cli.StatusFacts(st.ID, st.Version, st.Ready, st.Reasons)
 	facts.Add("State", st.State)
 	facts.Add("Leader", st.LeaderID)
 	facts.Add("Term", st.Term)

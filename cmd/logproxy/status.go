@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
@@ -33,31 +32,24 @@ status -format json`,
 			format := cli.FormatFlag(fs)
 			follow := fs.Bool("watch", false, "also show new events, until you stop the command or the proxy ends")
 			return func(ctx context.Context, _ []string) error {
-				a, err := admin.Open()
-				if err != nil {
-					return err
-				}
 				if *follow {
-					return watch(ctx, env, a, *format == cli.JSON)
+					return watch(ctx, env, admin, *format == cli.JSON)
 				}
-				var st proxy.Status
-				if err := a.Status(ctx, &st); err != nil {
-					return err
-				}
-				if *format == cli.JSON {
-					return cli.WriteJSON(env.Stdout, st)
-				}
-				return show(env, st)
+				return cli.ShowStatus(ctx, env, admin, *format, show)
 			}
 		},
 	}
 }
 
 // watch shows the status and then new events.
-func watch(ctx context.Context, env cli.Env, a *cli.Admin, asJSON bool) error {
+func watch(ctx context.Context, env cli.Env, admin *cli.AdminConnect, asJSON bool) error {
+	a, err := admin.Open()
+	if err != nil {
+		return err
+	}
 	shown := false
 	lines := json.NewEncoder(env.Stdout)
-	err := a.Events(ctx, func(kind string, data []byte) error {
+	err = a.Events(ctx, func(kind string, data []byte) error {
 		if asJSON {
 			return lines.Encode(map[string]json.RawMessage{kind: data})
 		}
@@ -115,13 +107,7 @@ func can(c proxy.Can) string {
 }
 
 func show(env cli.Env, st proxy.Status) error {
-	ready := "yes"
-	if !st.Ready {
-		ready = "no: " + strings.Join(st.Reasons, "; ")
-	}
-	facts := cli.NewRows("ID", st.ID)
-	facts.Add("Version", st.Version)
-	facts.Add("Ready", ready)
+	facts := cli.StatusFacts(st.ID, st.Version, st.Ready, st.Reasons)
 	facts.Add("Can write", can(st.Write))
 	facts.Add("Can read", can(st.Read))
 	facts.Add("Listener", st.Addrs.Listener)
