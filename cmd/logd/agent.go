@@ -58,22 +58,7 @@ agent -config /etc/logd -log-level debug`,
 				if err := checkDataDir(conf); err != nil {
 					return err
 				}
-				load := func() (config.Node, error) { return config.LoadNode(from) }
-				a, err := openAgent(ctx, conf, load, build, env)
-				if err != nil && ctx.Err() != nil {
-					return nil // it was told to stop during the start
-				}
-				if err == nil {
-					defer cli.PaceGC()()
-					err = cli.Serve(ctx, env, cli.Service{
-						Title: "logd agent running!", Facts: facts(conf, build, a), Process: a, DrainTimeout: conf.DrainTimeout,
-						Reload: func() error {
-							_, err := a.Reload(load)
-							return err
-						},
-					})
-				}
-				return asFatal(err)
+				return asFatal(cli.RunAgent(ctx, env, func() (cli.Service, error) { return agentService(ctx, from, conf, build, env) }))
 			}
 		},
 	}
@@ -86,6 +71,22 @@ func asFatal(err error) error {
 		return &cli.FatalError{Err: err}
 	}
 	return err
+}
+
+// agentService opens the node with conf and returns it as a service. A reload reads from again.
+func agentService(ctx context.Context, from config.From, conf config.Node, build telemetry.Build, env cli.Env) (cli.Service, error) {
+	load := func() (config.Node, error) { return config.LoadNode(from) }
+	a, err := openAgent(ctx, conf, load, build, env)
+	if err != nil {
+		return cli.Service{}, err
+	}
+	return cli.Service{
+		Title: "logd agent running!", Facts: facts(conf, build, a), Process: a, DrainTimeout: conf.DrainTimeout,
+		Reload: func() error {
+			_, err := a.Reload(load)
+			return err
+		},
+	}, nil
 }
 
 func openAgent(ctx context.Context, conf config.Node, load func() (config.Node, error), build telemetry.Build, env cli.Env) (*agent.Agent, error) {

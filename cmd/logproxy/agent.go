@@ -49,26 +49,27 @@ agent -listener-address unix:///run/logproxy.sock -gossip-retry-join node1:8401`
 				if err != nil {
 					return proxies().Refuse(env, from, err)
 				}
-				load := func() (config.Proxy, error) { return config.LoadProxy(from) }
-				p, err := openProxy(ctx, conf, load, build, env)
-				if err != nil && ctx.Err() != nil {
-					return nil // it was told to stop during the start
-				}
-				if err != nil {
-					return err
-				}
-				defer cli.PaceGC()()
-				return cli.Serve(ctx, env, cli.Service{
-					Title: "logproxy agent running!", Facts: facts(conf, build, p), Process: p, DrainTimeout: conf.DrainDelay + conf.DrainTimeout,
-					Reload: func() error {
-						_, err := p.Reload(load)
-						return err
-					},
-					Useful: true, // programs that start after it can use the log at once
-				})
+				return cli.RunAgent(ctx, env, func() (cli.Service, error) { return agentService(ctx, from, conf, build, env) })
 			}
 		},
 	}
+}
+
+// agentService opens the proxy with conf and returns it as a service. A reload reads from again.
+func agentService(ctx context.Context, from config.From, conf config.Proxy, build telemetry.Build, env cli.Env) (cli.Service, error) {
+	load := func() (config.Proxy, error) { return config.LoadProxy(from) }
+	p, err := openProxy(ctx, conf, load, build, env)
+	if err != nil {
+		return cli.Service{}, err
+	}
+	return cli.Service{
+		Title: "logproxy agent running!", Facts: facts(conf, build, p), Process: p, DrainTimeout: conf.DrainDelay + conf.DrainTimeout,
+		Reload: func() error {
+			_, err := p.Reload(load)
+			return err
+		},
+		Useful: true, // programs that start after it can use the log at once
+	}, nil
 }
 
 func openProxy(ctx context.Context, conf config.Proxy, load func() (config.Proxy, error), build telemetry.Build, env cli.Env) (*proxy.Proxy, error) {

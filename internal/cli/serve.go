@@ -40,6 +40,20 @@ type Service struct {
 	Useful bool
 }
 
+// RunAgent opens a service and serves it, with the garbage collector paced for a server. It returns nil if ctx
+// ends while open fails, since the process was then told to stop during its start.
+func RunAgent(ctx context.Context, env Env, open func() (Service, error)) error {
+	s, err := open()
+	if err != nil && ctx.Err() != nil {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer PaceGC()()
+	return Serve(ctx, env, s)
+}
+
 // Serve prints the facts, runs the process until it ends, and closes it. SIGHUP makes the process
 // reload. If there is a service manager, Serve tells it about the start, reloads and the end, and
 // about the state of a ReadinessReporter process.
