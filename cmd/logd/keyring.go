@@ -160,6 +160,18 @@ func gossipKeyID(env cli.Env, arg string) (string, error) {
 
 const forceUsage = "continue although storage nodes are down; before you start those, put the keys into their configuration and remove gossip.keyring"
 
+// changeKey adds -force, and returns the action of a command whose argument is a key's file or id.
+func changeKey(fs *flag.FlagSet, env cli.Env, call func(_ context.Context, _ nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error)) cli.Action {
+	force := fs.Bool("force", false, forceUsage)
+	return keyring(fs, env, 1, func(ctx context.Context, c nodev1.NodeClient, args []string) (*nodev1.Keyring, error) {
+		id, err := gossipKeyID(env, args[0])
+		if err != nil {
+			return nil, err
+		}
+		return call(ctx, c, id, *force)
+	})
+}
+
 func keyringUseCommand() cli.Command {
 	return cli.Command{
 		Name:     "keyring use",
@@ -171,13 +183,8 @@ or if a node is down.
 ` + needs,
 		Examples: "keyring use -address node1:8400 new.key",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			force := fs.Bool("force", false, forceUsage)
-			return keyring(fs, env, 1, func(ctx context.Context, c nodev1.NodeClient, args []string) (*nodev1.Keyring, error) {
-				id, err := gossipKeyID(env, args[0])
-				if err != nil {
-					return nil, err
-				}
-				return c.UseKey(ctx, &nodev1.UseKeyRequest{Id: id, Force: *force})
+			return changeKey(fs, env, func(ctx context.Context, c nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error) {
+				return c.UseKey(ctx, &nodev1.UseKeyRequest{Id: id, Force: force})
 			})
 		},
 	}
@@ -194,13 +201,8 @@ that has no other key loses its connection to gossip.
 ` + needs,
 		Examples: "keyring remove -address node1:8400 old.key",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			force := fs.Bool("force", false, forceUsage)
-			return keyring(fs, env, 1, func(ctx context.Context, c nodev1.NodeClient, args []string) (*nodev1.Keyring, error) {
-				id, err := gossipKeyID(env, args[0])
-				if err != nil {
-					return nil, err
-				}
-				return c.RemoveKey(ctx, &nodev1.RemoveKeyRequest{Id: id, Force: *force})
+			return changeKey(fs, env, func(ctx context.Context, c nodev1.NodeClient, id string, force bool) (*nodev1.Keyring, error) {
+				return c.RemoveKey(ctx, &nodev1.RemoveKeyRequest{Id: id, Force: force})
 			})
 		},
 	}
