@@ -114,15 +114,8 @@ func shownCursor(c *logv1.Cursor) cursorShown {
 }
 
 func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error {
-	all := []cursorShown{}
-	rows := cli.NewRows("TOPIC", "CURSOR", "NEXT", "LAG", "OLDEST", "OWNED")
-	for _, c := range cursors {
-		s := shownCursor(c)
-		all = append(all, s)
-		rows.Add(s.Topic, s.Name, s.Next, s.Lag, s.oldest(), s.Owned)
-	}
-	if format == cli.JSON {
-		return cli.WriteJSON(w, all)
-	}
-	return rows.Write(w)
+	header := []string{"TOPIC", "CURSOR", "NEXT", "LAG", "OLDEST", "OWNED"}
+	return cli.WriteList(w, format, cursors, shownCursor, header, func(s cursorShown) []any {
+		return []any{s.Topic, s.Name, s.Next, s.Lag, s.oldest(), s.Owned}
+	})
 }

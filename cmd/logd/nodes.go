@@ -152,13 +152,31 @@ func (p *peer) stats(ctx context.Context, connect *cli.Connect) (*nodev1.StatsRe
 	return nodev1.NewNodeClient(c.Conn()).Stats(ctx, &nodev1.StatsRequest{})
 }
 
-// writePeers prints rows, which describe found, and advice about peers with a problem.
-func writePeers(env cli.Env, rows *cli.Rows, found []peer, address string) error {
+// listPeers asks the peers for their state and prints it, with advice about peers with a problem. The table has a
+// command's own columns after the common ones. cells fills them for a peer that has answered.
+func listPeers(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Format,
+	columns func(all []peer) []string, cells func(all []peer, p peer) []any,
+) error {
+	found, err := peers(ctx, connect)
+	if err != nil {
+		return err
+	}
+	if format == cli.JSON {
+		return cli.WriteJSON(env.Stdout, found)
+	}
+	rows := cli.NewRows(append([]string{"ID", "ADDRESS", "STATE", "VOTER"}, columns(found)...)...)
+	for _, p := range found {
+		row := []any{p.ID, p.Address, p.State, p.Voter}
+		if p.State != unreachable {
+			row = append(row, cells(found, p)...)
+		}
+		rows.Add(row...)
+	}
 	if err := rows.Write(env.Stdout); err != nil {
 		return err
 	}
 	for _, p := range found {
-		if err := writeReturned(env, p.ID, p.NewID, address); err != nil {
+		if err := writeReturned(env, p.ID, p.NewID, connect.Address); err != nil {
 			return err
 		}
 	}
@@ -203,22 +221,9 @@ members -admin 127.0.0.1:8402`,
 				if *admin != "" {
 					return gossipMembers(ctx, env, cli.AdminConnect{Certs: connect.Certs, Address: *admin, Program: "logd", Command: "members"}, *format)
 				}
-				found, err := peers(ctx, connect)
-				if err != nil {
-					return err
-				}
-				if *format == cli.JSON {
-					return cli.WriteJSON(env.Stdout, found)
-				}
-				rows := cli.NewRows("ID", "ADDRESS", "STATE", "VOTER", "READY", nextColumn(found[0].hasTopics), "VERSION")
-				for _, p := range found {
-					if p.State == unreachable {
-						rows.Add(p.ID, p.Address, p.State, p.Voter)
-						continue
-					}
-					rows.Add(p.ID, p.Address, p.State, p.Voter, p.Ready, p.Position, p.Version)
-				}
-				return writePeers(env, rows, found, connect.Address)
+				return listPeers(ctx, env, connect, *format,
+					func(all []peer) []string { return []string{"READY", nextColumn(all[0].hasTopics), "VERSION"} },
+					func(_ []peer, p peer) []any { return []any{p.Ready, p.Position, p.Version} })
 			}
 		},
 	}
@@ -280,22 +285,9 @@ far it is behind the leader. This needs a certificate of role admin and the addr
 			connect := cli.ConnectFlags(fs, env, cli.Node)
 			format := cli.FormatFlag(fs)
 			return func(ctx context.Context, _ []string) error {
-				found, err := peers(ctx, connect)
-				if err != nil {
-					return err
-				}
-				if *format == cli.JSON {
-					return cli.WriteJSON(env.Stdout, found)
-				}
-				rows := cli.NewRows("ID", "ADDRESS", "STATE", "VOTER", "COMMIT INDEX", "TRAILS LEADER BY")
-				for _, p := range found {
-					if p.State == unreachable {
-						rows.Add(p.ID, p.Address, p.State, p.Voter)
-						continue
-					}
-					rows.Add(p.ID, p.Address, p.State, p.Voter, p.CommitIndex, trails(found, p))
-				}
-				return writePeers(env, rows, found, connect.Address)
+				return listPeers(ctx, env, connect, *format,
+					func([]peer) []string { return []string{"COMMIT INDEX", "TRAILS LEADER BY"} },
+					func(all []peer, p peer) []any { return []any{p.CommitIndex, trails(all, p)} })
 			}
 		},
 	}

@@ -41,17 +41,10 @@ func shownQueue(q *logv1.Queue) queueShown {
 }
 
 func writeQueues(w io.Writer, format cli.Format, queues []*logv1.Queue) error {
-	all := []queueShown{}
-	rows := cli.NewRows("TOPIC", "QUEUE", "LAG", "OLDEST", "IN FLIGHT", "WAITING", "DEAD", "PAUSED")
-	for _, q := range queues {
-		s := shownQueue(q)
-		all = append(all, s)
-		rows.Add(s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.Paused)
-	}
-	if format == cli.JSON {
-		return cli.WriteJSON(w, all)
-	}
-	return rows.Write(w)
+	header := []string{"TOPIC", "QUEUE", "LAG", "OLDEST", "IN FLIGHT", "WAITING", "DEAD", "PAUSED"}
+	return cli.WriteList(w, format, queues, shownQueue, header, func(s queueShown) []any {
+		return []any{s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.Paused}
+	})
 }
 
 func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) error {

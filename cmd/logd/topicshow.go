@@ -50,17 +50,10 @@ func (s *topicShown) lastWrite() string {
 }
 
 func writeTopics(w io.Writer, format cli.Format, topics []*logv1.Topic) error {
-	all := []*topicShown{}
-	rows := cli.NewRows("TOPIC", "LOWEST", "NEXT", "SIZE", "HOLDS", "RETAIN", "LAST WRITE")
-	for _, t := range topics {
-		s := shownTopic(t)
-		all = append(all, s)
-		rows.Add(s.Name, s.Lowest, s.Next, sizeText(s.Bytes), sizeText(s.Held), ageText(s.Retain), s.lastWrite())
-	}
-	if format == cli.JSON {
-		return cli.WriteJSON(w, all)
-	}
-	return rows.Write(w)
+	header := []string{"TOPIC", "LOWEST", "NEXT", "SIZE", "HOLDS", "RETAIN", "LAST WRITE"}
+	return cli.WriteList(w, format, topics, shownTopic, header, func(s *topicShown) []any {
+		return []any{s.Name, s.Lowest, s.Next, sizeText(s.Bytes), sizeText(s.Held), ageText(s.Retain), s.lastWrite()}
+	})
 }
 
 func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic) error {

@@ -36,6 +36,22 @@ func FormatFlag(fs *flag.FlagSet) *Format {
 	return &f
 }
 
+// WriteList writes show's result for each item: as a JSON array or, in the other format, as a table with header
+// and a row of cells for each.
+func WriteList[T, S any](w io.Writer, f Format, items []T, show func(T) S, header []string, cells func(S) []any) error {
+	all := []S{} // JSON has [] for none
+	rows := NewRows(header...)
+	for _, item := range items {
+		s := show(item)
+		all = append(all, s)
+		rows.Add(cells(s)...)
+	}
+	if f == JSON {
+		return WriteJSON(w, all)
+	}
+	return rows.Write(w)
+}
+
 // WriteJSON writes v as indented JSON.
 func WriteJSON(w io.Writer, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
