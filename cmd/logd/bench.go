@@ -108,19 +108,27 @@ bench produce -stream -in-flight 1024`,
 				if err := load.validate(); err != nil {
 					return err
 				}
-				conns, err := dialAll(ctx, connect, load.connections)
-				defer closeAll(conns)
-				if err != nil {
-					return err
-				}
-				m := newMeasure()
-				progress := cli.ShowProgress(env, m.line)
-				load.produce(ctx, conns, m)
-				progress.Stop()
-				return m.report(env, *format, "a record until acknowledged")
+				return runBench(ctx, env, connect, load.connections, *format, "a record until acknowledged", load.produce)
 			}
 		},
 	}
+}
+
+// runBench runs work on new connections, shows its progress, and prints the result. of says what the latencies
+// measure.
+func runBench(ctx context.Context, env cli.Env, connect *cli.Connect, connections int, format cli.Format, of string,
+	work func(context.Context, []*client.Client, *measure),
+) error {
+	conns, err := dialAll(ctx, connect, connections)
+	defer closeAll(conns)
+	if err != nil {
+		return err
+	}
+	m := newMeasure()
+	progress := cli.ShowProgress(env, m.line)
+	work(ctx, conns, m)
+	progress.Stop()
+	return m.report(env, format, of)
 }
 
 func benchConsumeCommand() cli.Command {
@@ -155,20 +163,12 @@ bench consume -follow -for 1m`,
 				if err != nil {
 					return err
 				}
-				conns, err := dialAll(ctx, connect, *readers)
-				defer closeAll(conns)
-				if err != nil {
-					return err
-				}
-				m := newMeasure()
-				progress := cli.ShowProgress(env, m.line)
-				benchRead{extent: *much, topics: names, from: at, follow: *follow, timeout: connect.Timeout}.consume(ctx, conns, m)
-				progress.Stop()
 				of := ""
 				if *follow {
 					of = "a record since the leader took it"
 				}
-				return m.report(env, *format, of)
+				read := benchRead{extent: *much, topics: names, from: at, follow: *follow, timeout: connect.Timeout}
+				return runBench(ctx, env, connect, *readers, *format, of, read.consume)
 			}
 		},
 	}
