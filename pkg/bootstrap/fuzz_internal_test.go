@@ -1,11 +1,11 @@
 package bootstrap
 
 import (
-	"fmt"
-	"hash/crc32"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/internal/sealed"
 )
 
 func FuzzPromise(f *testing.F) {
@@ -13,7 +13,7 @@ func FuzzPromise(f *testing.F) {
 	f.Add(`null`)
 	f.Fuzz(func(t *testing.T, line string) {
 		_, _ = decode([]byte(line))
-		p, reason := decode(fmt.Appendf(nil, "%s\n%08x\n", line, crc32.Checksum([]byte(line), castagnoli)))
+		p, reason := decode(sealed.Seal([]byte(line)))
 		if reason != "" {
 			return
 		}

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"path"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/logd-io/logd/pkg/internal/sealed"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -57,8 +57,6 @@ const fileName = "promise"
 
 // maxFile is the largest file that is read.
 const maxFile = 1 << 20
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Store keeps a node's promise on disk. It is safe for concurrent use.
 type Store struct {
@@ -175,18 +173,16 @@ func encode(p Promise) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode promise: %w", err)
 	}
-	return fmt.Appendf(nil, "%s\n%08x\n", line, crc32.Checksum(line, castagnoli)), nil
+	return sealed.Seal(line), nil
 }
 
 // decode returns the promise, or the reason why data is none.
 func decode(data []byte) (p Promise, reason string) {
-	// An editor may have added a byte-order mark or changed the line ends.
-	text := strings.ReplaceAll(strings.TrimPrefix(string(data), "\ufeff"), "\r\n", "\n")
-	line, rest, ok := strings.Cut(text, "\n")
-	if !ok || rest != fmt.Sprintf("%08x\n", crc32.Checksum([]byte(line), castagnoli)) {
+	line, ok := sealed.Open(data)
+	if !ok {
 		return Promise{}, "checksum does not match"
 	}
-	if err := json.Unmarshal([]byte(line), &p); err != nil {
+	if err := json.Unmarshal(line, &p); err != nil {
 		return Promise{}, err.Error()
 	}
 	if err := p.check(); err != nil {

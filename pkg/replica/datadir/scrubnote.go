@@ -1,8 +1,6 @@
 package datadir
 
 import (
-	"errors"
-	"io/fs"
 	"path"
 	"time"
 
@@ -25,18 +23,7 @@ type ScrubNote struct {
 
 // ReadScrubNote reads the note in dir; nil when there is none.
 func ReadScrubNote(fsys vfs.FS, dir string) (*ScrubNote, error) {
-	b, err := vfs.ReadFile(fsys, path.Join(dir, ScrubFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	n := &ScrubNote{}
-	if err := unseal(ScrubFile, b, n); err != nil {
-		return nil, err
-	}
-	return n, nil
+	return readSealed[ScrubNote](fsys, dir, ScrubFile)
 }
 
 func (n *ScrubNote) Write(fsys vfs.FS, dir string) error {

@@ -2,29 +2,47 @@ package datadir
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
-	"hash/crc32"
+	"io/fs"
+	"path"
+
+	"github.com/logd-io/logd/pkg/internal/sealed"
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// seal encodes v as the contents of a small file: a line of JSON, then a line with the CRC-32C of that line
-// in hex.
-func seal(v any) ([]byte, error) {
-	b, err := json.Marshal(v)
+// readSealed returns the value in a file of dir, or nil if the file does not exist.
+func readSealed[T any](fsys vfs.FS, dir, file string) (*T, error) {
+	b, err := vfs.ReadFile(fsys, path.Join(dir, file))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}
-	return fmt.Appendf(b, "\n%08x\n", crc32.Checksum(b, castagnoli)), nil
+	v := new(T)
+	if err := unseal(file, b, v); err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+// seal returns the contents of a sealed file with v as JSON.
+func seal(v any) ([]byte, error) {
+	line, err := json.Marshal(v)
+	if err != nil {
+		return nil, err
+	}
+	return sealed.Seal(line), nil
 }
 
 // unseal decodes the output of seal into v. file is the name to use in errors.
 func unseal(file string, b []byte, v any) error {
-	const tail = len("\n12345678\n")
-	if len(b) <= tail || string(b[len(b)-tail:]) != fmt.Sprintf("\n%08x\n", crc32.Checksum(b[:len(b)-tail], castagnoli)) {
+	line, ok := sealed.Open(b)
+	if !ok {
 		return fmt.Errorf("%s: it does not verify", file)
 	}
-	if err := json.Unmarshal(b[:len(b)-tail], v); err != nil {
+	if err := json.Unmarshal(line, v); err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	return nil

@@ -1,12 +1,12 @@
 package datadir
 
 import (
-	"bytes"
-	"hash/crc32"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/internal/sealed"
 )
 
 func FuzzTask(f *testing.F) {
@@ -32,8 +32,7 @@ func FuzzScrubNote(f *testing.F) {
 // can be written, and reads back the same.
 func fuzzSealed[T any](t *testing.T, line []byte) {
 	_ = unseal("f", line, new(T))
-	b := append(bytes.Clone(line), '\n')
-	b = append(b, []byte(hex8(crc32.Checksum(line, castagnoli))+"\n")...)
+	b := sealed.Seal(line)
 	v, same := new(T), new(T)
 	if unseal("f", b, v) != nil {
 		return
@@ -42,13 +41,4 @@ func fuzzSealed[T any](t *testing.T, line []byte) {
 	require.NoError(t, err)
 	require.NoError(t, unseal("f", again, same))
 	require.Equal(t, v, same)
-}
-
-func hex8(v uint32) string {
-	const digits = "0123456789abcdef"
-	b := make([]byte, 8)
-	for i := range b {
-		b[i] = digits[v>>(28-4*i)&15]
-	}
-	return string(b)
 }

@@ -1,9 +1,7 @@
 package datadir
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"path"
 
 	"github.com/logd-io/logd/pkg/vfs"
@@ -44,18 +42,7 @@ func (e *UnfinishedError) Error() string {
 
 // ReadTask reads the task in dir; nil when there is none.
 func ReadTask(fsys vfs.FS, dir string) (*Task, error) {
-	b, err := vfs.ReadFile(fsys, path.Join(dir, TaskFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	t := &Task{}
-	if err := unseal(TaskFile, b, t); err != nil {
-		return nil, err
-	}
-	return t, nil
+	return readSealed[Task](fsys, dir, TaskFile)
 }
 
 // Begin makes a task durable.

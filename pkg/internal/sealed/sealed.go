@@ -1,0 +1,27 @@
+// Package sealed has the format of small files that people may read: one line, then a line with its CRC-32C in
+// eight hex digits.
+package sealed
+
+import (
+	"bytes"
+	"fmt"
+	"hash/crc32"
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Seal returns the contents of a file with line, which has no line end.
+func Seal(line []byte) []byte {
+	return fmt.Appendf(nil, "%s\n%08x\n", line, crc32.Checksum(line, castagnoli))
+}
+
+// Open returns the line of a file. ok is false if the file does not verify. An editor may have added a byte-order
+// mark or changed the line ends.
+func Open(file []byte) (line []byte, ok bool) {
+	file = bytes.ReplaceAll(bytes.TrimPrefix(file, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
+	line, _, _ = bytes.Cut(file, []byte("\n"))
+	if !bytes.Equal(file, Seal(line)) {
+		return nil, false
+	}
+	return line, true
+}
