@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -89,13 +88,23 @@ func unreported(err error) error {
 // failUnlessFull returns a *NoSpaceError if op met a full disk, and fails the disk
 // otherwise. It is for operations that come before any change that counts.
 func (d *disk) failUnlessFull(op, path string, err error) error {
-	if isFull(err) {
+	if vfs.IsFull(err) {
 		return &NoSpaceError{Err: err}
 	}
 	return d.fail(op, path, err)
 }
 
-func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+// discard removes a file, and releases its handle even if that fails. Readers that hold the file can go on reading.
+func (d *disk) discard(name string, h *handle) error {
+	if err := d.remove(name); err != nil {
+		h.drop()
+		return err
+	}
+	if err := h.release(); err != nil {
+		return d.fail("close", d.path(name), err)
+	}
+	return nil
+}
 
 // syncEntries syncs a file that holds entries, and measures how long it takes.
 func (d *disk) syncEntries(f vfs.File, path string) error {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // maxKeptBuffer is how large the encode buffer may stay between calls.
@@ -229,7 +231,7 @@ func (l *Log) roll(prev tail) error {
 		return l.disk.fail("sync", free, err)
 	}
 	switch err := l.disk.fs.Rename(free, l.disk.path(name)); {
-	case isFull(err) && prev.index == l.last.index:
+	case vfs.IsFull(err) && prev.index == l.last.index:
 		// There is no room for a longer name, and this call has written nothing yet.
 		return &NoSpaceError{Err: err}
 	case err != nil:

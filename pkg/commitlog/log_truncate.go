@@ -99,15 +99,10 @@ func (l *Log) cutAt(n int, from uint64, end durableEnd) error {
 	return l.disk.syncDir()
 }
 
-// discard removes the file of a segment that has left the log, and releases its handle even if that fails.
-// Readers that hold the file can go on reading.
+// discard removes the file of a segment that has left the log.
 func (l *Log) discard(s *segment) error {
-	if err := l.disk.remove(s.name); err != nil {
-		s.handle.drop()
+	if err := l.disk.discard(s.name, s.handle); err != nil {
 		return err
-	}
-	if err := s.handle.release(); err != nil {
-		return l.disk.fail("close", s.path, err)
 	}
 	l.metrics.segments.Dec()
 	return nil

@@ -159,7 +159,7 @@ func (x *offsetIndex) createFile(first uint64, format offsetFormat) (*offsetFile
 	}
 	f.handle = newHandle(file)
 	n, err := file.WriteAt(f.header(x.start.floor), 0)
-	if isFull(err) {
+	if vfs.IsFull(err) {
 		if rerr := errors.Join(f.handle.release(), x.disk.fs.Remove(f.path)); rerr != nil {
 			return nil, x.disk.fail("remove", f.path, rerr)
 		}
@@ -194,18 +194,8 @@ func (x *offsetIndex) openFile(name string) (f *offsetFile, ok bool, err error) 
 	return f, ok && h.first == first && h.floor == x.start.floor, nil
 }
 
-// remove removes a file that has left the index, and releases its handle even if that fails. Readers that
-// hold the file can go on reading.
-func (x *offsetIndex) remove(f *offsetFile) error {
-	if err := x.disk.remove(f.name); err != nil {
-		f.handle.drop()
-		return err
-	}
-	if err := f.handle.release(); err != nil {
-		return x.disk.fail("close", f.path, err)
-	}
-	return nil
-}
+// remove removes a file that has left the index.
+func (x *offsetIndex) remove(f *offsetFile) error { return x.disk.discard(f.name, f.handle) }
 
 // discard is remove for many files. It releases all handles even if a removal fails.
 func (x *offsetIndex) discard(files []*offsetFile) error {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // publish makes batches readable, in offset order, and skips the batches that are
@@ -137,7 +139,7 @@ func (x *offsetIndex) writeBatches(batches []batch, n int) error {
 		x.buf = f.format.append(x.buf, &batches[i])
 	}
 	switch n, err := f.handle.file.WriteAt(x.buf, f.place(n)); {
-	case isFull(err):
+	case vfs.IsFull(err):
 		return &NoSpaceError{Err: err} // the next call writes all of them again
 	case err != nil || n < len(x.buf):
 		return x.disk.fail("write", f.path, shortWrite(err))

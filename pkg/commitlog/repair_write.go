@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // This file is the part of the repairer that writes. The same bytes go where they were.
@@ -82,7 +84,7 @@ func (r *repairer) writeFrames(d *damage, part []Entry, before uint64) error {
 // overwrite writes b at place in s. A full disk leaves damage where damage was.
 func (r *repairer) overwrite(s *segment, b []byte, place int64) error {
 	n, err := s.handle.file.WriteAt(b, place)
-	if isFull(err) {
+	if vfs.IsFull(err) {
 		return &NoSpaceError{Err: err}
 	}
 	if err != nil || n < len(b) {

@@ -9,7 +9,6 @@ import (
 	"sort"
 	"strings"
 	"sync"
-	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -125,7 +124,7 @@ func (c *checkpoints) rename() error {
 			continue
 		}
 		switch err := vfs.WriteFileAtomic(c.fs, path.Join(c.dir, n), b); {
-		case IsFull(err):
+		case vfs.IsFull(err):
 			c.misnamed = append(c.misnamed, from[n])
 		case err != nil:
 			return fmt.Errorf("write checkpoint %s: %w", n, err)
@@ -197,7 +196,7 @@ func (c *checkpoints) settle(start commitlog.Start, last uint64, damage bool) er
 		return err
 	}
 	if h := c.at(start.Index); h != nil {
-		if err := c.repair(h, true); err != nil && !IsFull(err) {
+		if err := c.repair(h, true); err != nil && !vfs.IsFull(err) {
 			return err
 		} // after a full disk, retention repairs it
 	}
@@ -393,7 +392,3 @@ func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint
 	}
 	return nil
 }
-
-// IsFull returns whether err reports a full disk. That only delays a write, while other errors
-// mean that the disk is broken.
-func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }

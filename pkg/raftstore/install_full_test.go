@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -30,7 +31,7 @@ func TestARefusedInstallDoesNotComeBack(t *testing.T) {
 	mem.Record()
 	full.Set(true)
 	err := s.Install(installed())
-	require.True(t, raftstore.IsFull(err), "%v", err)
+	require.True(t, vfs.IsFull(err), "%v", err)
 	require.NoError(t, fatal)
 	full.Set(false)
 	require.NoError(t, s.StoreLogs(entries(21, 40, 2)), "from a leader whose log goes back further")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // Damage lists the unreadable parts of a store. If Blocked is set, the store must not be given to
@@ -117,7 +118,7 @@ func (s *Store) RepairStable(term uint64) error {
 		return fmt.Errorf("repair %s: term %d is not above term %d, which this node has seen", s.stable.path, term, least)
 	}
 	if err := s.stable.replace(s.fs, term); err != nil {
-		if !IsFull(err) {
+		if !vfs.IsFull(err) {
 			s.Fail(err)
 		}
 		return err
@@ -149,7 +150,7 @@ func (s *Store) PutCheckpoint(in Installed) error {
 	if err == nil && h.index == start.Index {
 		err = c.writeCopy(h)
 	}
-	if err != nil && !IsFull(err) {
+	if err != nil && !vfs.IsFull(err) {
 		s.Fail(err)
 	}
 	if err == nil {

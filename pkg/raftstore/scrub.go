@@ -40,7 +40,7 @@ func (s *Store) scrubCheckpoint(h *checkpoint) error {
 		return nil // removed in between
 	}
 	if err := c.repair(h, h.index == base); err != nil {
-		if !IsFull(err) {
+		if !vfs.IsFull(err) {
 			s.Fail(err)
 		}
 		return err
@@ -139,7 +139,7 @@ func (s *Store) scrubStable() error {
 	s.enter()
 	defer s.leave()
 	if err := s.stable.scrub(s.logger); err != nil {
-		if !IsFull(err) {
+		if !vfs.IsFull(err) {
 			s.Fail(err)
 		}
 		return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // Snapshots implements raft.SnapshotStore for one run of Raft.
@@ -126,7 +127,7 @@ func (k *Sink) Close() error {
 	if err == nil {
 		err = s.checks.thin()
 	}
-	if err != nil && !IsFull(err) {
+	if err != nil && !vfs.IsFull(err) {
 		s.Fail(err)
 	}
 	return err
@@ -146,7 +147,7 @@ func (s *Store) Retain(lowest record.Position) (bool, error) {
 		return false, s.copyBase()
 	}
 	err := c.writeCopy(to)
-	copied := !IsFull(err)
+	copied := !vfs.IsFull(err)
 	if !copied {
 		err = nil // there is space for the copy after the start has moved
 	}
@@ -159,7 +160,7 @@ func (s *Store) Retain(lowest record.Position) (bool, error) {
 	if err == nil && !copied {
 		err = s.copyBase()
 	}
-	if err != nil && !IsFull(err) {
+	if err != nil && !vfs.IsFull(err) {
 		s.Fail(fmt.Errorf("move start of the log to entry %d: %w", to.index, err))
 	}
 	return err == nil, err
@@ -185,7 +186,7 @@ func (s *Store) copyBase() error {
 		return nil
 	}
 	err := s.checks.repair(list[0], true)
-	if err != nil && !IsFull(err) {
+	if err != nil && !vfs.IsFull(err) {
 		s.Fail(err)
 	}
 	return err
@@ -195,7 +196,7 @@ func (s *Store) copyBase() error {
 // space for that: retention will free more.
 func (s *Store) setStart(to *checkpoint) error {
 	err := s.log.SetStart(*to.start())
-	if !IsFull(err) {
+	if !vfs.IsFull(err) {
 		return err
 	}
 	if err := s.log.DropSpare(); err != nil {
@@ -216,7 +217,7 @@ type Installed struct {
 
 // Install replaces all data of this node by a checkpoint. Afterwards the log is empty and starts
 // after it. Raft must not run. If a crash interrupts Install, Open completes it. If the disk is
-// full, Install changes nothing and returns an error for which IsFull is true. After any other
+// full, Install changes nothing and returns an error for which vfs.IsFull is true. After any other
 // failed write it does not return.
 func (s *Store) Install(in Installed) error {
 	s.enter()
@@ -228,17 +229,17 @@ func (s *Store) Install(in Installed) error {
 		configIndex: in.ConfigIndex, reset: true}
 	config := raft.EncodeConfiguration(in.Config)
 	err := c.put(h, config, in.State)
-	if IsFull(err) {
+	if vfs.IsFull(err) {
 		// The data that fills the disk is about to be removed.
 		if err = s.log.DropSpare(); err == nil {
 			err = c.put(h, config, in.State)
 		}
-		if IsFull(err) {
+		if vfs.IsFull(err) {
 			return err
 		}
 	}
 	if err == nil {
-		if err = s.log.Reset(*h.start()); IsFull(err) {
+		if err = s.log.Reset(*h.start()); vfs.IsFull(err) {
 			if rerr := c.forget(h); rerr != nil {
 				s.Fail(fmt.Errorf("install checkpoint %d: %w", in.Index, rerr))
 			}
@@ -248,7 +249,7 @@ func (s *Store) Install(in Installed) error {
 	if err == nil {
 		err = c.writeCopy(h)
 	}
-	if err == nil || IsFull(err) {
+	if err == nil || vfs.IsFull(err) {
 		err = c.dropBelow(h.index)
 	}
 	if err != nil {

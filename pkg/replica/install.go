@@ -8,6 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/machine"
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // install handles a checkpoint from the leader. If this node's log already covers it, install answers at
@@ -97,7 +98,7 @@ func (r *Replica) reinstall(in raftstore.Installed) error {
 			r.replaces(raftstore.EntryID{Index: in.Index, Term: in.Term})
 			return r.store.Install(in)
 		}); {
-		case raftstore.IsFull(err):
+		case vfs.IsFull(err):
 			// The leader sends it again, at Raft's pace.
 			r.logger.Warn("checkpoint not installed: the disk is full", "index", in.Index, "err", err)
 		case err != nil:

@@ -3,6 +3,7 @@ package vfs
 import (
 	"errors"
 	"io"
+	"syscall"
 )
 
 // ErrLocked is returned by [FS.Lock] if another process, or another caller in this one, holds the
@@ -75,3 +76,7 @@ type Mapping interface {
 	Bytes() []byte
 	Close() error
 }
+
+// IsFull reports whether err means that the disk or the user's quota is full. That only delays a write, while
+// other errors may mean that the disk is broken.
+func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
