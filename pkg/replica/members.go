@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -26,13 +27,12 @@ func (r *Replica) Peers() []Peer {
 // member keeps its role. A name that has another id in the configuration is refused with *NameTakenError.
 func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 	return r.change(ctx, "add non-voter", id, func(e *engine, wait time.Duration) (raft.Future, error) {
-		for _, p := range e.peers() {
-			switch {
-			case p.ID == id:
-				return nil, nil
-			case identity.NameOf(p.ID) == identity.NameOf(id):
-				return nil, &NameTakenError{Name: identity.NameOf(id), ID: p.ID}
-			}
+		peers := e.peers()
+		if slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id }) {
+			return nil, nil
+		}
+		if err := checkNameIsFree(peers, id); err != nil {
+			return nil, err
 		}
 		return e.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), 0, wait), nil
 	})
@@ -42,13 +42,21 @@ func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 // once.
 func (r *Replica) AddVoter(ctx context.Context, id string) error {
 	return r.change(ctx, "add voter", id, func(e *engine, wait time.Duration) (raft.Future, error) {
-		for _, p := range e.peers() {
-			if p.ID != id && identity.NameOf(p.ID) == identity.NameOf(id) {
-				return nil, &NameTakenError{Name: identity.NameOf(id), ID: p.ID}
-			}
+		if err := checkNameIsFree(e.peers(), id); err != nil {
+			return nil, err
 		}
 		return e.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, wait), nil
 	})
+}
+
+// checkNameIsFree returns a *NameTakenError if one of peers has the name of id under another id.
+func checkNameIsFree(peers []Peer, id string) error {
+	for _, p := range peers {
+		if p.ID != id && identity.NameOf(p.ID) == identity.NameOf(id) {
+			return &NameTakenError{Name: identity.NameOf(id), ID: p.ID}
+		}
+	}
+	return nil
 }
 
 // RemovePeer takes a node out of the configuration. A leader that removes itself
