@@ -6,6 +6,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Size is a number of bytes, written "64MiB" in a file.
@@ -17,7 +19,7 @@ const (
 	GiB Size = 1 << 30
 
 	// MaxRecordSize is the largest record there can be: 1 MiB less 4 KiB.
-	MaxRecordSize = MiB - 4*KiB
+	MaxRecordSize Size = record.MaxBytes
 )
 
 // sizeUnits lists the units, the largest first.

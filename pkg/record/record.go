@@ -6,6 +6,9 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
+// MaxBytes is the size of the largest record, with key and headers. It leaves 4 KiB of a batch of 1 MiB for all else.
+const MaxBytes = 1<<20 - 4<<10
+
 // Field numbers of log.v1.Record and log.v1.Header.
 const (
 	fieldValue     = 1

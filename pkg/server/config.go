@@ -25,7 +25,7 @@ import (
 // Defaults and limits.
 const (
 	// MaxRecordBytes is the largest record, key and headers included.
-	MaxRecordBytes = 1<<20 - 4<<10
+	MaxRecordBytes = record.MaxBytes
 
 	defaultStreams   = 1000
 	defaultHandshake = 20 * time.Second // as long as a gRPC client waits

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -77,14 +78,6 @@ func newProducer() (id [16]byte) {
 	return id
 }
 
-// signal wakes the one reader of c, now or when it next looks.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 var errRetired = errors.New("appender is retired")
 
 // enqueue takes o, which came over the connection from. After an error o still belongs to the caller, and
@@ -140,7 +133,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	if a.stalled != 0 {
 		a.svc.metrics.held.Inc()
 		if o.due != 0 && o.due < a.nextDue-int64(expireStep) {
-			signal(a.news)
+			wait.Wake(a.news)
 		}
 	}
 	if s := a.idleStream(o.queued); s != nil {
@@ -184,11 +177,11 @@ func (a *appender) idleStream(now int64) *appendStream {
 func (a *appender) wake() {
 	if a.idle && a.admits() != admitNone {
 		a.idle = false
-		signal(a.work)
+		wait.Wake(a.work)
 	}
 	if a.waiting {
 		a.waiting = false
-		signal(a.news)
+		wait.Wake(a.news)
 	}
 }
 

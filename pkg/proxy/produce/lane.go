@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -96,8 +97,8 @@ func (l *lane) finish(o outcome, by string, err error) {
 	}
 	l.mu.Unlock()
 	if wake {
-		signal(l.ready)
-		signal(l.room)
+		wait.Wake(l.ready)
+		wait.Wake(l.room)
 	}
 }
 
@@ -115,8 +116,8 @@ func (l *lane) end(err error) {
 		l.ended, l.endErr = true, err
 	}
 	l.mu.Unlock()
-	signal(l.ready)
-	signal(l.room)
+	wait.Wake(l.ready)
+	wait.Wake(l.room)
 }
 
 func (l *lane) hasEnded() bool {
@@ -145,7 +146,7 @@ func (l *lane) answered(os []outcome) (over bool, err error) {
 	}
 	l.outstanding -= len(os)
 	if len(os) > 0 {
-		signal(l.room)
+		wait.Wake(l.room)
 	}
 	return l.ended && l.outstanding == 0, l.endErr
 }

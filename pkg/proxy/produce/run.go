@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
@@ -229,7 +230,7 @@ func (a *appender) setPaused(paused bool) {
 	}
 	if a.idle {
 		a.idle = false
-		signal(a.work)
+		wait.Wake(a.work)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/session"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Config has the settings of produces. Zero limits mean the defaults named beside them.
@@ -32,7 +33,7 @@ func (c Config) withDefaults() Config {
 	orDefault(&c.AckTimeout, 3*time.Second)
 	orDefault(&c.IdleTimeout, 60*time.Second)
 	orDefault(&c.BatchBytes, 256<<10)
-	orDefault(&c.MaxRecordBytes, 1<<20-4<<10)
+	orDefault(&c.MaxRecordBytes, record.MaxBytes)
 	orDefault(&c.MaxAppenders, 2048)
 	orDefault(&c.StreamRecords, 4096)
 	orDefault(&c.StreamBytes, 1<<20)
