@@ -131,7 +131,7 @@ func show(env cli.Env, st proxy.Status) error {
 	}
 	rows := cli.NewRows("NODE", "ADDRESS", "ROLE", "CONNECTION", end, "LAG", "IN FLIGHT", "STATE")
 	for _, n := range st.Nodes {
-		rows.Add(n.ID, n.Address, n.Role(), n.Connection, cmp.Or(known(n.Next), known(n.Position)), known(n.Lag), n.InFlight, state(n))
+		rows.Add(n.ID, n.Address, n.Role(), n.Connection, cmp.Or(known(n.Next), known(n.Position)), known(n.Lag), n.InFlight, n.State())
 	}
 	return rows.Write(env.Stdout)
 }
@@ -142,24 +142,4 @@ func known[T ~uint64](n *T) any {
 		return nil
 	}
 	return uint64(*n)
-}
-
-func state(n proxy.NodeStatus) string {
-	switch {
-	case n.Problem != "":
-		return n.Problem
-	case n.Connection != "READY":
-		return "does not answer"
-	case n.Draining:
-		return "draining"
-	case n.Ejected:
-		return "ejected"
-	case !n.Watched:
-		return "not heard from"
-	case !n.Ready:
-		return "not ready"
-	case n.CutOff:
-		return "knows no leader"
-	}
-	return "ok"
 }

@@ -111,25 +111,16 @@ func leaderOf(st Status) adminpage.Answer {
 	return a
 }
 
-// stateOf returns the state of n in a few words.
+// stateOf returns the state of n and its colour on the page.
 func stateOf(n NodeStatus) (string, adminpage.Tone) {
-	switch {
-	case n.Problem != "":
-		return n.Problem, adminpage.Bad
-	case n.Connection != "READY":
-		return "cannot be reached", adminpage.Bad
-	case n.Draining:
-		return "draining", adminpage.Warn
-	case n.Ejected:
-		return "ejected", adminpage.Warn
-	case n.CutOff:
-		return "knows no leader", adminpage.Warn
-	case !n.Watched:
-		return "not heard from", adminpage.Warn
-	case !n.Ready:
-		return "not ready", adminpage.Warn
+	switch state := n.State(); {
+	case state == stateOK:
+		return state, adminpage.Good
+	case n.Problem != "" || !n.isConnected():
+		return state, adminpage.Bad
+	default:
+		return state, adminpage.Warn
 	}
-	return "ok", adminpage.Good
 }
 
 func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {

@@ -81,6 +81,32 @@ func (n NodeStatus) Role() string {
 	return "unused"
 }
 
+// stateOK is the state of a node without a fault.
+const stateOK = "ok"
+
+// State returns the node's worst fault in a few words, or "ok".
+func (n NodeStatus) State() string {
+	switch {
+	case n.Problem != "":
+		return n.Problem
+	case !n.isConnected():
+		return "does not answer"
+	case n.Draining:
+		return "draining"
+	case n.Ejected:
+		return "ejected"
+	case !n.Watched:
+		return "not heard from"
+	case !n.Ready:
+		return "not ready"
+	case n.CutOff:
+		return "knows no leader"
+	}
+	return stateOK
+}
+
+func (n NodeStatus) isConnected() bool { return n.Connection == "READY" }
+
 // Can says whether an operation is possible now. Why names the nodes that serve it, or the obstacle.
 type Can struct {
 	OK  bool   `json:"ok"`

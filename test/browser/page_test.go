@@ -276,7 +276,7 @@ func TestSystemPageShowsALeaderDie(t *testing.T) {
 	next := eval[string](tb, answer+`('Leader')`)
 	tb.until("the hold", `[...document.querySelectorAll('#events .what')].some((e) => /^held \d+ produces? for /.test(e.textContent))`)
 	tb.until("the new leader among the events", fmt.Sprintf(`[...document.querySelectorAll('#events .what')].some((e) => new RegExp('^%s\\..* leads \\(term ').test(e.textContent))`, next))
-	tb.until("that the old one is gone", fmt.Sprintf(`%s(%q, 'State') === 'cannot be reached'`, cell, leader.Name))
+	tb.until("that the old one is gone", fmt.Sprintf(`%s(%q, 'State') === 'does not answer'`, cell, leader.Name))
 	require.NoError(t, leader.Revive())
 	tb.until("that it is back", fmt.Sprintf(`%s(%q, 'State') === 'ok'`, cell, leader.Name))
 	tb.clean()
