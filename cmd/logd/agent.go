@@ -41,8 +41,8 @@ one ends it at once.
 
 Flags take precedence over the environment (LOGD_ and a setting's path in capitals, like
 LOGD_PORTS_RPC), then come files, then defaults. On SIGHUP, the node reads all of them
-again, applies log_level, retain and the rates of limits, and reloads the certificates and
-the acl. If something does not load, it changes nothing.
+again, applies log_level, retain, topics, topic and the rates of limits, and reloads the
+certificates and the acl. If something does not load, it changes nothing.
 
 It exits with 3 after a fault of the disk or the log with which it must not continue.`,
 		Examples: `agent -config /etc/logd/logd.hcl

@@ -22,7 +22,7 @@ its process; with a new data directory, it is a new node.
 
 To restart a node, do not use this command, but stop it with SIGTERM. To remove a node that
 is down, use 'logd operator raft remove-peer'. The command needs a certificate of role admin.
-On a terminal, it names the node and waits 5 seconds, unless you set -address.`,
+On a terminal, it names the node and waits 5 seconds, unless you set -address or -yes.`,
 		Examples: "leave -address node3:8400",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Node)
