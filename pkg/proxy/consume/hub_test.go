@@ -4,14 +4,12 @@ import (
 	"bytes"
 	"context"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -22,80 +20,6 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
-
-// fetched returns how many fetches the nodes were asked for, and how many are open.
-func fetched(c *forwardtest.Cluster) (asked, now int) {
-	for _, n := range c.Nodes {
-		n.Mu.Lock()
-		asked += len(n.Fetches)
-		n.Mu.Unlock()
-		now += int(n.InFlight())
-	}
-	return asked, now
-}
-
-// untilOpen waits until n fetches are open. A fetch ends a moment after its last tail has left.
-func untilOpen(t *testing.T, c *forwardtest.Cluster, n int) {
-	t.Helper()
-	require.Eventually(t, func() bool { _, now := fetched(c); return now == n }, 20*time.Second, time.Millisecond)
-}
-
-// reading returns the node that streams are read from.
-func reading(c *forwardtest.Cluster) (on *forwardtest.Node) {
-	for _, n := range c.Nodes {
-		if n.InFlight() > 0 {
-			on = n
-		}
-	}
-	return on
-}
-
-// unhurried is a stall timeout for tests that count fetches on a busy machine.
-const unhurried = time.Minute
-
-type stream = grpc.ServerStreamingClient[logv1.ConsumeResponse]
-
-// expectBig reads n records of FillBig.
-func expectBig(t *testing.T, s stream, from, n, size int) {
-	t.Helper()
-	for i := from; i < from+n; i++ {
-		resp, err := s.Recv()
-		require.NoError(t, err)
-		require.EqualValues(t, i, resp.Record.Offset)
-		require.True(t, bytes.Equal(forwardtest.BigValue(uint64(i), size), resp.Record.Value))
-	}
-}
-
-// tailFrom opens a stream and waits for its header.
-func tailFrom(t *testing.T, p *forwardtest.Proxy, ctx context.Context, offset uint64) stream {
-	t.Helper()
-	s, err := p.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: offset})
-	require.NoError(t, err)
-	_, err = s.Header()
-	require.NoError(t, err)
-	return s
-}
-
-// narrow returns p with a connection of its own, on which little can be on its way to a tail that does not
-// read. gRPC would otherwise widen the window at moments of its choice.
-func narrow(p *forwardtest.Proxy) *forwardtest.Proxy {
-	return &forwardtest.Proxy{LogClient: logv1.NewLogClient(p.Dial(grpc.WithStaticStreamWindowSize(64 << 10)))}
-}
-
-// cut ends the streams of n, and waits until the proxy has noticed.
-func cut(t *testing.T, p *forwardtest.Proxy, n *forwardtest.Node) {
-	t.Helper()
-	_, before := p.Hints.All()
-	n.Kill()
-	require.Eventually(t, func() bool { _, failed := p.Hints.All(); return len(failed) > len(before) }, 20*time.Second, time.Millisecond)
-	n.Revive()
-}
-
-// until waits until a metric has the value want.
-func until(t *testing.T, p *forwardtest.Proxy, metric string, want float64) {
-	t.Helper()
-	require.Eventually(t, func() bool { return p.Metric(metric) == want }, 20*time.Second, time.Millisecond, metric)
-}
 
 // Any number of tails at one place cost the cluster one fetch. When the last tail has left,
 // there is none. (../DESIGN.md X30)
@@ -314,135 +238,6 @@ func TestSharedFetchResumes(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonResumeFailed, err)
 	}
 	require.EqualValues(t, 1, p.Metric("stream_resume_failed_total"))
-}
-
-// If a principal may no longer read, all its streams end, including streams that are behind and
-// could still be given fetched records.
-func TestRevokedTailsEnd(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a")
-	c.Lead("a")
-	const size = 100 << 10
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
-	var streams []stream
-	for range 5 {
-		streams = append(streams, tailFrom(t, p, forwardtest.Context(t, 60*time.Second), 0))
-	}
-	deaf := tailFrom(t, narrow(p), forwardtest.Context(t, 60*time.Second), 0)
-	until(t, p, "tails_sharing", 6)
-	c.FillBig(30, size)
-	for _, s := range streams {
-		expectBig(t, s, 0, 30, size)
-	}
-	require.Greater(t, p.Metric("tail_ring_bytes"), float64(29*size))
-	a := c.Nodes["a"]
-	a.Set(func() {
-		a.OnFetch = func(*nodev1.FetchRequest) error { return status.Error(codes.PermissionDenied, "no longer") }
-	})
-	cut(t, p, a)
-	for _, s := range streams {
-		_, err := s.Recv()
-		require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
-	}
-	require.Zero(t, p.Metric("tail_ring_bytes"))
-	for got := 0; ; got++ {
-		_, err := deaf.Recv()
-		if err != nil {
-			require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
-			break
-		}
-		require.Less(t, got, 29, "only what was on its way")
-	}
-}
-
-// An error about the end of the log that a node gave for a lower position does not reach a tail
-// whose session has seen more: that tail asks for itself. A tail that asks for an unreachable
-// position does not affect others.
-func TestVerdictsAreNotShared(t *testing.T) {
-	var denied atomic.Bool
-	for name, tc := range map[string]struct {
-		first, second []string
-		verdict       func(*nodev1.FetchRequest) error
-		told          apierr.Reason
-	}{
-		"a session that knows the offset": {
-			second: []string{"logd-session", "s", "logd-position", forwardtest.ClusterID + ":10"},
-			verdict: func(r *nodev1.FetchRequest) error {
-				if r.MinPosition == 10 {
-					return apierr.Behind{Visible: 5} // it would have to be sure, and is deposed
-				}
-				return apierr.OutOfRange{Offset: r.Offset, Next: 5}
-			},
-			told: apierr.ReasonOutOfRange,
-		},
-		"a forged position": {
-			first: []string{"logd-session", "s", "logd-position", forwardtest.ClusterID + ":1000"},
-			verdict: func(r *nodev1.FetchRequest) error {
-				switch {
-				case r.MinPosition == 1000:
-					return apierr.PositionUnknown{Visible: 5}
-				case !denied.Swap(true): // the shared fetch, which carries no position
-					return apierr.OutOfRange{Offset: r.Offset, Next: 5}
-				}
-				return apierr.Behind{Visible: 5}
-			},
-			told: apierr.ReasonPositionUnknown,
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := forwardtest.NewCluster(t, "a")
-			c.Lead("a")
-			c.Fill(5)
-			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
-			a := c.Nodes["a"]
-			asked, answer := make(chan struct{}, 100), make(chan struct{}) // room for all that are asked
-			a.Set(func() {
-				a.OnFetch = func(r *nodev1.FetchRequest) error {
-					asked <- struct{}{}
-					<-answer
-					return tc.verdict(r)
-				}
-			})
-			x := tailFrom(t, p, forwardtest.Context(t, 20*time.Second, tc.first...), 10)
-			<-asked
-			y := tailFrom(t, p, forwardtest.Context(t, 20*time.Second, tc.second...), 10)
-			until(t, p, "tails_sharing", 2)
-			close(answer)
-			_, err := x.Recv()
-			forwardtest.RequireReason(t, tc.told, err)
-			<-asked // y asks for itself, and finds one that knows
-			c.Fill(10)
-			a.Set(func() { a.OnFetch = nil })
-			forwardtest.Expect(t, y, 10, 5)
-		})
-	}
-}
-
-// The answer to a fetch from before a stream began does not decide where the log ends for that stream. Its
-// client may have heard of more records since.
-func TestVerdictsAreNoOlderThanTheStream(t *testing.T) {
-	c := forwardtest.NewCluster(t, "a")
-	c.Lead("a")
-	c.Fill(5)
-	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
-	a := c.Nodes["a"]
-	asked, answer := make(chan struct{}, 1), make(chan struct{}) // x's fetch
-	a.Set(func() {
-		a.OnFetch = func(r *nodev1.FetchRequest) error {
-			asked <- struct{}{}
-			<-answer
-			return apierr.OutOfRange{Offset: r.Offset, Next: 5}
-		}
-	})
-	x := tailFrom(t, p, forwardtest.Context(t, 20*time.Second), 10)
-	<-asked
-	c.Fill(10) // 5 to 14, acknowledged through another proxy
-	a.Set(func() { a.OnFetch = nil })
-	y := tailFrom(t, p, forwardtest.Context(t, 20*time.Second), 10)
-	until(t, p, "tails_sharing", 2)
-	close(answer)
-	_, err := x.Recv()
-	forwardtest.RequireReason(t, apierr.ReasonOutOfRange, err)
-	forwardtest.Expect(t, y, 10, 5)
 }
 
 // If the leader has fewer records than were delivered, the stream ends with an error.

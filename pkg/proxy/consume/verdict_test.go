@@ -1,0 +1,145 @@
+package consume_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/forward"
+	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
+)
+
+// If a principal may no longer read, all its streams end, including streams that are behind and
+// could still be given fetched records.
+func TestRevokedTailsEnd(t *testing.T) {
+	c := forwardtest.NewCluster(t, "a")
+	c.Lead("a")
+	const size = 100 << 10
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+	var streams []stream
+	for range 5 {
+		streams = append(streams, tailFrom(t, p, forwardtest.Context(t, 60*time.Second), 0))
+	}
+	deaf := tailFrom(t, narrow(p), forwardtest.Context(t, 60*time.Second), 0)
+	until(t, p, "tails_sharing", 6)
+	c.FillBig(30, size)
+	for _, s := range streams {
+		expectBig(t, s, 0, 30, size)
+	}
+	require.Greater(t, p.Metric("tail_ring_bytes"), float64(29*size))
+	a := c.Nodes["a"]
+	a.Set(func() {
+		a.OnFetch = func(*nodev1.FetchRequest) error { return status.Error(codes.PermissionDenied, "no longer") }
+	})
+	cut(t, p, a)
+	for _, s := range streams {
+		_, err := s.Recv()
+		require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
+	}
+	require.Zero(t, p.Metric("tail_ring_bytes"))
+	for got := 0; ; got++ {
+		_, err := deaf.Recv()
+		if err != nil {
+			require.Equal(t, codes.PermissionDenied, status.Code(err), "%v", err)
+			break
+		}
+		require.Less(t, got, 29, "only what was on its way")
+	}
+}
+
+// An error about the end of the log that a node gave for a lower position does not reach a tail
+// whose session has seen more: that tail asks for itself. A tail that asks for an unreachable
+// position does not affect others.
+func TestVerdictsAreNotShared(t *testing.T) {
+	var denied atomic.Bool
+	for name, tc := range map[string]struct {
+		first, second []string
+		verdict       func(*nodev1.FetchRequest) error
+		told          apierr.Reason
+	}{
+		"a session that knows the offset": {
+			second: []string{"logd-session", "s", "logd-position", forwardtest.ClusterID + ":10"},
+			verdict: func(r *nodev1.FetchRequest) error {
+				if r.MinPosition == 10 {
+					return apierr.Behind{Visible: 5} // it would have to be sure, and is deposed
+				}
+				return apierr.OutOfRange{Offset: r.Offset, Next: 5}
+			},
+			told: apierr.ReasonOutOfRange,
+		},
+		"a forged position": {
+			first: []string{"logd-session", "s", "logd-position", forwardtest.ClusterID + ":1000"},
+			verdict: func(r *nodev1.FetchRequest) error {
+				switch {
+				case r.MinPosition == 1000:
+					return apierr.PositionUnknown{Visible: 5}
+				case !denied.Swap(true): // the shared fetch, which carries no position
+					return apierr.OutOfRange{Offset: r.Offset, Next: 5}
+				}
+				return apierr.Behind{Visible: 5}
+			},
+			told: apierr.ReasonPositionUnknown,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := forwardtest.NewCluster(t, "a")
+			c.Lead("a")
+			c.Fill(5)
+			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+			a := c.Nodes["a"]
+			asked, answer := make(chan struct{}, 100), make(chan struct{}) // room for all that are asked
+			a.Set(func() {
+				a.OnFetch = func(r *nodev1.FetchRequest) error {
+					asked <- struct{}{}
+					<-answer
+					return tc.verdict(r)
+				}
+			})
+			x := tailFrom(t, p, forwardtest.Context(t, 20*time.Second, tc.first...), 10)
+			<-asked
+			y := tailFrom(t, p, forwardtest.Context(t, 20*time.Second, tc.second...), 10)
+			until(t, p, "tails_sharing", 2)
+			close(answer)
+			_, err := x.Recv()
+			forwardtest.RequireReason(t, tc.told, err)
+			<-asked // y asks for itself, and finds one that knows
+			c.Fill(10)
+			a.Set(func() { a.OnFetch = nil })
+			forwardtest.Expect(t, y, 10, 5)
+		})
+	}
+}
+
+// The answer to a fetch from before a stream began does not decide where the log ends for that stream. Its
+// client may have heard of more records since.
+func TestVerdictsAreNoOlderThanTheStream(t *testing.T) {
+	c := forwardtest.NewCluster(t, "a")
+	c.Lead("a")
+	c.Fill(5)
+	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
+	a := c.Nodes["a"]
+	asked, answer := make(chan struct{}, 1), make(chan struct{}) // x's fetch
+	a.Set(func() {
+		a.OnFetch = func(r *nodev1.FetchRequest) error {
+			asked <- struct{}{}
+			<-answer
+			return apierr.OutOfRange{Offset: r.Offset, Next: 5}
+		}
+	})
+	x := tailFrom(t, p, forwardtest.Context(t, 20*time.Second), 10)
+	<-asked
+	c.Fill(10) // 5 to 14, acknowledged through another proxy
+	a.Set(func() { a.OnFetch = nil })
+	y := tailFrom(t, p, forwardtest.Context(t, 20*time.Second), 10)
+	until(t, p, "tails_sharing", 2)
+	close(answer)
+	_, err := x.Recv()
+	forwardtest.RequireReason(t, apierr.ReasonOutOfRange, err)
+	forwardtest.Expect(t, y, 10, 5)
+}
