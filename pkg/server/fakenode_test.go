@@ -1,0 +1,300 @@
+package server_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/repair"
+	"github.com/logd-io/logd/pkg/server"
+)
+
+// pending is a batch the test settles.
+type pending struct {
+	batch replica.Batch
+	done  chan struct{}
+	res   replica.Result
+	err   error
+}
+
+func (p *pending) Done() <-chan struct{}           { return p.done }
+func (p *pending) Result() (replica.Result, error) { return p.res, p.err }
+
+// node is a replica and its log in memory. It appends a batch at once or, if batches are held, when the test
+// settles it.
+type node struct {
+	server.Replica // nil: this node has no named topics
+	topics         *catalog.Catalog
+
+	mu        sync.Mutex
+	batches   []commitlog.RecordBatch
+	next      uint64
+	lowest    uint64
+	grew      chan struct{}
+	view      replica.View
+	changed   chan struct{}
+	held      bool
+	submitted []*pending
+	arrived   chan *pending // a held batch each; roomy enough for every test
+	refuse    func(replica.Batch) error
+	fresh     []replica.Peer
+	keeps     error // what Transfer answers, set before there are calls; nil: it works
+	added     []string
+	removed   []string
+	promises  [][]string
+	grant     error
+	extract   func(first, last uint64) (repair.Extract, error) // nil: no entries
+	ckpt      repair.Checkpoint
+	confirm   func(context.Context) (record.Position, error) // what ReadIndex does, if set
+	waits     atomic.Int64                                   // in Wait now
+	keys      map[[16]byte]uint64                            // offsets by request key
+	elected   bool                                           // just elected: OffsetOf knows no keys
+}
+
+func newNode() *node {
+	n := &node{
+		keys: make(map[[16]byte]uint64),
+		grew: make(chan struct{}), changed: make(chan struct{}), arrived: make(chan *pending, 1024),
+		view: replica.View{
+			ClusterID: cluster, Term: 4, LeaderID: selfID, Ready: true, IsLeader: true, State: replica.StateLeader,
+			Peers: []replica.Peer{{ID: selfID, Voter: true}, {ID: otherID, Voter: true}},
+		},
+	}
+	n.topics = catalog.New(plainLog{node: n})
+	return n
+}
+
+func (n *node) Submit(b replica.Batch) (server.Pending, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.refuse != nil {
+		if err := n.refuse(b); err != nil {
+			return nil, err
+		}
+	}
+	p := &pending{batch: b, done: make(chan struct{})}
+	n.submitted = append(n.submitted, p)
+	if n.held {
+		n.arrived <- p
+		return p, nil
+	}
+	n.commitLocked(p)
+	return p, nil
+}
+
+func (n *node) commitLocked(p *pending) {
+	p.res = replica.Result{FirstOffset: record.Offset(n.next), Count: p.batch.Count}
+	if p.batch.Key != [16]byte{} {
+		if off, ok := n.keys[p.batch.Key]; ok {
+			p.res.FirstOffset, p.res.Duplicate = record.Offset(off), true
+			close(p.done)
+			return
+		}
+		n.keys[p.batch.Key] = n.next
+	}
+	n.batches = append(n.batches, commitlog.RecordBatch{
+		FirstOffset: n.next, Count: p.batch.Count, Timestamp: p.batch.Timestamp, Records: p.batch.Records,
+	})
+	n.next += uint64(p.batch.Count)
+	close(n.grew)
+	n.grew = make(chan struct{})
+	close(p.done)
+}
+
+func (n *node) OffsetOf(key [16]byte) (record.Offset, bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	off, ok := n.keys[key]
+	return record.Offset(off), ok && !n.elected
+}
+
+// settle commits a held batch, or ends it with err.
+func (n *node) settle(p *pending, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err != nil {
+		p.err = err
+		close(p.done)
+		return
+	}
+	n.commitLocked(p)
+}
+
+// put appends records with those values, as one batch.
+func (n *node) put(values ...string) {
+	var recs []byte
+	for _, v := range values {
+		recs = protowire.AppendBytes(recs, encoded(v))
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.commitLocked(&pending{batch: replica.Batch{Count: uint32(len(values)), Records: recs}, done: make(chan struct{})})
+}
+
+// encoded returns a record as the log has it: value and timestamp.
+func encoded(value string) []byte {
+	b := protowire.AppendTag(nil, 1, protowire.BytesType)
+	b = protowire.AppendString(b, value)
+	b = protowire.AppendTag(b, 7, protowire.VarintType)
+	return protowire.AppendVarint(b, 1)
+}
+
+func (n *node) set(change func(*replica.View)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	v := n.view
+	change(&v)
+	n.view = v
+	close(n.changed)
+	n.changed = make(chan struct{})
+}
+
+func (n *node) follow() {
+	n.set(func(v *replica.View) { v.LeaderID, v.IsLeader, v.State = otherID, false, replica.StateFollower })
+}
+
+func (n *node) hold() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.held = true
+}
+
+func (n *node) refuseWith(f func(replica.Batch) error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.refuse = f
+}
+
+func (n *node) last() replica.Batch {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.submitted[len(n.submitted)-1].batch
+}
+
+func (n *node) count() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.submitted)
+}
+
+func (n *node) WaitPosition(ctx context.Context, pos record.Position, bound time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, bound)
+	defer cancel()
+	if v := n.View(); v.IsLeader && pos > record.Position(n.Visible()) {
+		return &replica.PositionUnknownError{Next: record.Position(n.Visible())}
+	}
+	if pos > 0 && n.Wait(ctx, uint64(pos-1)) != nil {
+		return &replica.BehindError{Next: record.Position(n.Visible())}
+	}
+	return nil
+}
+
+func (n *node) View() replica.View {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.view
+}
+
+func (n *node) Changes() <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.changed
+}
+
+func (n *node) Stats() replica.Stats {
+	v := n.View()
+	return replica.Stats{State: v.State, Term: v.Term, LeaderID: v.LeaderID, Next: record.Position(n.Visible()), LastContact: -1}
+}
+
+// Peers returns the peers of View, and the peers that the test has added but View does not show yet.
+func (n *node) Peers() []replica.Peer {
+	v := n.View()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return append(v.Peers[:len(v.Peers):len(v.Peers)], n.fresh...)
+}
+
+func (n *node) AddNonvoter(_ context.Context, id string) error {
+	n.mu.Lock()
+	n.added = append(n.added, id)
+	n.mu.Unlock()
+	n.set(func(v *replica.View) {
+		v.Peers = append(v.Peers[:len(v.Peers):len(v.Peers)], replica.Peer{ID: id})
+	})
+	return nil
+}
+
+func (n *node) RemovePeer(_ context.Context, id string) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.removed = append(n.removed, id)
+	return nil
+}
+
+func (n *node) Transfer(_ context.Context, target string) error {
+	if n.keeps != nil {
+		return n.keeps
+	}
+	n.set(func(v *replica.View) { v.LeaderID, v.IsLeader = otherID, false })
+	return nil
+}
+
+func (n *node) PassTransfer(_ context.Context, target string) (string, error) {
+	if n.keeps != nil {
+		return "", n.keeps
+	}
+	return target, nil
+}
+
+func (n *node) Entries(first, last uint64, _ int) (repair.Extract, error) {
+	n.mu.Lock()
+	f := n.extract
+	n.mu.Unlock()
+	if f == nil {
+		return repair.Extract{}, nil
+	}
+	return f(first, last)
+}
+
+func (n *node) NewestCheckpoint(max uint64) (repair.Checkpoint, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.ckpt.Index > max {
+		return repair.Checkpoint{}, nil
+	}
+	return n.ckpt, nil
+}
+
+func (n *node) Grant(_ context.Context, _, _ string, servers []string) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.promises = append(n.promises, servers)
+	return n.grant
+}
+
+// ReadIndex confirms the leadership of a node that leads, unless the test overrides it.
+func (n *node) ReadIndex(ctx context.Context) (record.Position, error) {
+	n.mu.Lock()
+	confirm := n.confirm
+	n.mu.Unlock()
+	if confirm != nil {
+		return confirm(ctx)
+	}
+	if v := n.View(); !v.IsLeader {
+		return 0, &replica.NotLeaderError{LeaderID: v.LeaderID, Term: v.Term}
+	}
+	return record.Position(n.Visible()), nil
+}
+
+func (n *node) confirmWith(f func(context.Context) (record.Position, error)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.confirm = f
+}
