@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -57,6 +58,8 @@ type Cluster struct {
 	key   string
 	Nodes []*Node
 	Proxy []*Proxy
+
+	asking sync.WaitGroup // the calls of Leader that wait for a node's answer
 }
 
 // Node is one logd process.
@@ -295,6 +298,7 @@ func (c *Cluster) Close() error {
 			errs = append(errs, p.Kill())
 		}
 	}
+	c.asking.Wait()
 	return errors.Join(errs...)
 }
 
@@ -307,25 +311,6 @@ func (c *Cluster) processes() []*Process {
 		all = append(all, p.Process)
 	}
 	return all
-}
-
-// Leader waits until a running node leads, and returns it.
-func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
-	var leader *Node
-	err := Until(ctx, func() error {
-		for _, n := range c.Nodes {
-			if !n.Running() {
-				continue
-			}
-			st, err := c.Stats(ctx, n)
-			if err == nil && st.GetState() == "leader" && st.GetReady() {
-				leader = n
-				return nil
-			}
-		}
-		return errors.New("no node says that it leads")
-	})
-	return leader, err
 }
 
 // Ready waits until every running node has caught up with a leader and every
