@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/base64"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -63,14 +63,8 @@ func TestEveryExampleStarts(t *testing.T) {
 }
 
 func answers(t *testing.T, addr, path string) bool {
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+addr+path, nil)
-	require.NoError(t, err)
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return false
-	}
-	_, _ = io.Copy(io.Discard, res.Body) // only the code counts
-	return res.Body.Close() == nil && res.StatusCode == http.StatusOK
+	page, err := testutil.Fetch(t.Context(), testutil.OneShot(), "http://"+addr+path)
+	return err == nil && page.Code == http.StatusOK
 }
 
 // certificate makes a certificate for the examples' cluster, and returns environment variables that name its files.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"regexp"
 	"sync/atomic"
 	"testing"
@@ -75,15 +73,7 @@ func (o *operatedNode) lists(want ...string) {
 }
 
 func (o *operatedNode) get(path string) string {
-	req, err := http.NewRequestWithContext(o.ctx, http.MethodGet, "http://"+o.AdminAddr()+path, nil)
-	require.NoError(o.t, err)
-	req.Close = true
-	resp, err := http.DefaultClient.Do(req)
-	require.NoError(o.t, err)
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	require.NoError(o.t, err)
-	return string(body)
+	return testutil.Get(o.ctx, o.t, "http://"+o.AdminAddr()+path).Body
 }
 
 // shows waits until the admin server's answer matches all patterns.

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -111,20 +109,6 @@ func TestDivergedNodeEndsItsProcess(t *testing.T) {
 	put()
 }
 
-// scrape reads a node's metrics.
-func scrape(t *testing.T, n *devcluster.Node) string {
-	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.Agent().AdminAddr()+"/metrics", nil)
-	require.NoError(t, err)
-	resp, err := http.DefaultClient.Do(req)
-	require.NoError(t, err)
-	defer http.DefaultClient.CloseIdleConnections()
-	defer func() { require.NoError(t, resp.Body.Close()) }()
-	b, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	return string(b)
-}
-
 // Records expire by the timestamps from their leader's clock, as long as the other clocks agree.
 func TestRetentionByAgeGoesByTheClocksOfAll(t *testing.T) {
 	clocks := map[string]func() time.Time{}
@@ -150,7 +134,7 @@ func TestRetentionByAgeGoesByTheClocksOfAll(t *testing.T) {
 	l := leader(t, c)
 	skew[l.Name].Store(int64(2 * time.Hour))
 	testutil.Eventually(t, patience, func() error {
-		if !strings.Contains(scrape(t, l), "\nlogd_replica_retention_paused 1\n") {
+		if testutil.Scrape(t.Context(), t, l.Agent().AdminAddr())["logd_replica_retention_paused"] != 1 {
 			return errors.New("retention is not paused")
 		}
 		return nil

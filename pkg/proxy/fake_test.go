@@ -285,13 +285,10 @@ func (r *running) isReady(t testing.TB) {
 
 func get(t testing.TB, addr, path string) (code int, body string) {
 	t.Helper()
-	client := http.Client{Timeout: bound, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + addr + path)
-	require.NoError(t, err)
-	defer func() { _ = resp.Body.Close() }()
-	b, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	return resp.StatusCode, string(b)
+	ctx, cancel := context.WithTimeout(context.Background(), bound)
+	defer cancel()
+	page := testutil.Get(ctx, t, "http://"+addr+path)
+	return page.Code, page.Body
 }
 
 func dial(t testing.TB, addr string, creds credentials.TransportCredentials, more ...grpc.DialOption) *grpc.ClientConn {

@@ -4,13 +4,11 @@ import (
 	"context"
 	"fmt"
 	"regexp"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 
@@ -25,15 +23,7 @@ func serving(t *testing.T, deps proxy.Deps) (*node, *running) {
 	t.Helper()
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	p, err := proxy.Open(conf(t, ca, n), deps)
-	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{Proxy: p, stop: cancel, done: make(chan error, 1)}
-	go func() { r.done <- p.Run(ctx) }()
-	t.Cleanup(func() {
-		require.NoError(t, p.Close())
-		cancel()
-	})
+	r := runWith(t, conf(t, ca, n), deps)
 	r.isReady(t)
 	return n, r
 }
@@ -53,32 +43,15 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 			continue
 		}
 	}()
-	flood := func(from, to int) {
-		const workers = 32
-		var wg sync.WaitGroup
-		for w := range workers {
-			wg.Go(func() {
-				for i := from + w; i < to; i += workers {
-					_ = cc.Invoke(ctx, fmt.Sprintf("/made.Up%d/Method%d", i, i), text(""), text("")) // refused by the node
-					md := metadata.AppendToOutgoingContext(ctx, "logd-request-id", fmt.Sprintf("id-%d", i),
-						"logd-session", fmt.Sprintf("session-%d", i), "logd-original-principal", fmt.Sprintf("principal-%d", i))
-					if _, err := logv1.NewLogClient(cc).Produce(md, &logv1.ProduceRequest{Record: &logv1.Record{}}); err != nil {
-						t.Error(err)
-					}
-				}
-			})
+	before, after := testutil.SeriesAroundFlood(t, reg, func(i int) {
+		_ = cc.Invoke(ctx, fmt.Sprintf("/made.Up%d/Method%d", i, i), text(""), text("")) // refused by the node
+		md := metadata.AppendToOutgoingContext(ctx, "logd-request-id", fmt.Sprintf("id-%d", i),
+			"logd-session", fmt.Sprintf("session-%d", i), "logd-original-principal", fmt.Sprintf("principal-%d", i))
+		if _, err := logv1.NewLogClient(cc).Produce(md, &logv1.ProduceRequest{Record: &logv1.Record{}}); err != nil {
+			t.Error(err)
 		}
-		wg.Wait()
-	}
-	count := func() int {
-		c, err := promtest.GatherAndCount(reg)
-		require.NoError(t, err)
-		return c
-	}
-	flood(0, 10)
-	before := count()
-	flood(10, 1000)
-	require.InDelta(t, before, count(), 50, "a stall may bring another status code, but no name brings a series")
+	})
+	require.InDelta(t, before, after, 50, "a stall may bring another status code, but no name brings a series")
 	t.Logf("%d series", before)
 }
 

@@ -1,7 +1,6 @@
 package proxy_test
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -47,17 +46,9 @@ func limited(t testing.TB, set func(*config.ProxyLimits)) (*node, *running) {
 // gauge returns the value of a metric.
 func (r *running) gauge(t *testing.T, name string) float64 {
 	t.Helper()
-	_, body := get(t, r.AdminAddr(), "/metrics")
-	lines := bufio.NewScanner(strings.NewReader(body))
-	for lines.Scan() {
-		if v, ok := strings.CutPrefix(lines.Text(), name+" "); ok {
-			f, err := strconv.ParseFloat(v, 64)
-			require.NoError(t, err)
-			return f
-		}
-	}
-	t.Fatalf("no metric %s", name)
-	return 0
+	value, ok := testutil.Scrape(testutil.Context(t, bound), t, r.AdminAddr())[name]
+	require.True(t, ok, "no metric %s", name)
+	return value
 }
 
 func (r *running) comesTo(t *testing.T, name string, want float64) {

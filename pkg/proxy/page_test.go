@@ -1,8 +1,6 @@
 package proxy_test
 
 import (
-	"bufio"
-	"context"
 	"encoding/json"
 	"net/http"
 	"strings"
@@ -11,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -20,29 +19,14 @@ import (
 // returns the kinds of the events.
 func stream(t *testing.T, addr, path string, until func(kind, data string) bool) (kinds []string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), bound)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, nil)
-	require.NoError(t, err)
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	res, err := client.Do(req)
+	res, err := testutil.Open(testutil.Context(t, bound), testutil.OneShot(), "http://"+addr+path)
 	require.NoError(t, err)
 	defer res.Body.Close()
 	require.Equal(t, http.StatusOK, res.StatusCode)
-	kind := ""
-	for lines := bufio.NewScanner(res.Body); lines.Scan(); {
-		field, value, _ := strings.Cut(lines.Text(), ": ")
-		switch field {
-		case "event":
-			kind = value
-			kinds = append(kinds, kind)
-			if kind == "end" {
-				return kinds
-			}
-		case "data":
-			if until(kind, value) {
-				return kinds
-			}
+	for e := range testutil.Events(res.Body) {
+		kinds = append(kinds, e.Kind)
+		if e.Kind == "end" || until(e.Kind, e.Data) {
+			break
 		}
 	}
 	return kinds

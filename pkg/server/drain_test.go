@@ -12,6 +12,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -117,24 +118,8 @@ func TestMetrics(t *testing.T) {
 }
 
 // handled returns how often a method has ended with a code.
-func handled(t *testing.T, reg *prometheus.Registry, method, code string) (n float64) {
-	families, err := reg.Gather()
-	require.NoError(t, err)
-	for _, f := range families {
-		if f.GetName() != "grpc_server_handled_total" {
-			continue
-		}
-		for _, m := range f.GetMetric() {
-			labels := map[string]string{}
-			for _, l := range m.GetLabel() {
-				labels[l.GetName()] = l.GetValue()
-			}
-			if labels["grpc_method"] == method && labels["grpc_code"] == code {
-				n += m.GetCounter().GetValue()
-			}
-		}
-	}
-	return n
+func handled(t *testing.T, reg *prometheus.Registry, method, code string) float64 {
+	return testutil.Sum(t, reg, "grpc_server_handled_total", "grpc_method", method, "grpc_code", code)
 }
 
 func TestNewRefusesWhatCannotWork(t *testing.T) {

@@ -2,13 +2,11 @@ package server_test
 
 import (
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -28,35 +26,18 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 	r.put("one")
 	proxy, client := r.dial(tlsconf.RoleProxy, "p1"), r.dial(tlsconf.RoleClient, "app")
 	ctx := testutil.Context(t, 10*time.Minute)
-	flood := func(from, to int) {
-		const workers = 32
-		var wg sync.WaitGroup
-		for w := range workers {
-			wg.Go(func() {
-				for i := from + w; i < to; i += workers {
-					_ = client.Invoke(ctx, fmt.Sprintf("/made.Up%d/Method%d", i, i), new(emptypb.Empty), new(emptypb.Empty)) // refused
-					as := metadata.AppendToOutgoingContext(ctx, "logd-original-principal", fmt.Sprintf("principal-%d", i))
-					if _, err := nodev1.NewNodeClient(proxy).Fetch(as, &nodev1.FetchRequest{MaxBytes: 1}); err != nil {
-						t.Error(err)
-					}
-					id := metadata.AppendToOutgoingContext(ctx, "logd-request-id", fmt.Sprintf("id-%d", i))
-					if _, err := logv1.NewLogClient(client).Produce(id, &logv1.ProduceRequest{}); err != nil {
-						t.Error(err)
-					}
-				}
-			})
+	before, after := testutil.SeriesAroundFlood(t, reg, func(i int) {
+		_ = client.Invoke(ctx, fmt.Sprintf("/made.Up%d/Method%d", i, i), new(emptypb.Empty), new(emptypb.Empty)) // refused
+		as := metadata.AppendToOutgoingContext(ctx, "logd-original-principal", fmt.Sprintf("principal-%d", i))
+		if _, err := nodev1.NewNodeClient(proxy).Fetch(as, &nodev1.FetchRequest{MaxBytes: 1}); err != nil {
+			t.Error(err)
 		}
-		wg.Wait()
-	}
-	count := func() int {
-		n, err := promtest.GatherAndCount(reg)
-		require.NoError(t, err)
-		return n
-	}
-	flood(0, 10)
-	before := count()
-	flood(10, 1000)
-	require.Equal(t, before, count())
+		id := metadata.AppendToOutgoingContext(ctx, "logd-request-id", fmt.Sprintf("id-%d", i))
+		if _, err := logv1.NewLogClient(client).Produce(id, &logv1.ProduceRequest{}); err != nil {
+			t.Error(err)
+		}
+	})
+	require.Equal(t, before, after)
 	t.Logf("%d series", before)
 }
 

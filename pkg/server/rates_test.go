@@ -32,21 +32,9 @@ func rated(t *testing.T, rates throttle.Rates) (*rig, *prometheus.Registry) {
 	return start(t, func(c *server.Config) { c.Rates, c.Registerer = rates, reg }), reg
 }
 
-func throttled(t *testing.T, reg *prometheus.Registry, limit, outcome string) (n float64) {
+func throttled(t *testing.T, reg *prometheus.Registry, limit, outcome string) float64 {
 	t.Helper()
-	families, err := reg.Gather()
-	require.NoError(t, err)
-	for _, f := range families {
-		if f.GetName() != "logd_throttled_total" {
-			continue
-		}
-		for _, m := range f.GetMetric() {
-			if m.GetLabel()[0].GetValue() == limit && m.GetLabel()[1].GetValue() == outcome {
-				n = m.GetCounter().GetValue()
-			}
-		}
-	}
-	return n
+	return testutil.Sum(t, reg, "logd_throttled_total", "limit", limit, "outcome", outcome)
 }
 
 func TestRequestRate(t *testing.T) {

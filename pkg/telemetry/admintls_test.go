@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -39,16 +40,11 @@ func visitor(t *testing.T, cert *tls.Certificate) *http.Client {
 
 func visit(t *testing.T, c *http.Client, url string) (int, string, error) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	require.NoError(t, err)
-	res, err := c.Do(req)
-	if err != nil {
-		return 0, "", err
+	page, err := testutil.Fetch(t.Context(), c, url)
+	if page.Code != 0 {
+		require.NoError(t, err, "an answer that has begun is whole")
 	}
-	body, err := io.ReadAll(res.Body)
-	require.NoError(t, err)
-	require.NoError(t, res.Body.Close())
-	return res.StatusCode, string(body), nil
+	return page.Code, page.Body, err
 }
 
 // From another machine, an admin sees everything. Other valid certificates give the same access as none.

@@ -16,6 +16,7 @@ import (
 	hclog "github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
@@ -33,9 +34,7 @@ func watchLog(t *testing.T, a admin, query string) (*bufio.Scanner, context.Canc
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	t.Cleanup(cancel)
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.Addr().String()+"/api/monitor?"+query, nil)
-	require.NoError(t, err)
-	res, err := http.DefaultClient.Do(req)
+	res, err := testutil.Open(ctx, http.DefaultClient, "http://"+a.Addr().String()+"/api/monitor?"+query)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = res.Body.Close() })
 	require.Equal(t, http.StatusOK, res.StatusCode)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -183,15 +182,9 @@ func startAdmin(t *testing.T, o telemetry.AdminOptions) admin {
 
 func get(t *testing.T, url, host string) (int, string) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	page, err := testutil.Fetch(t.Context(), http.DefaultClient, url, "Host", host)
 	require.NoError(t, err)
-	req.Host = host
-	res, err := http.DefaultClient.Do(req)
-	require.NoError(t, err)
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	require.NoError(t, err)
-	return res.StatusCode, string(body)
+	return page.Code, page.Body
 }
 
 func TestAdmin(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -21,6 +20,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
@@ -386,14 +386,9 @@ func TestAPolicyThatForgetsTheNodes(t *testing.T) {
 
 // readiness returns what a node says it is waiting for.
 func (p *aclCluster) readiness(n *harness.Node) string {
-	req, err := http.NewRequestWithContext(p.ctx, http.MethodGet, "http://"+n.Admin+"/readyz", nil)
-	require.NoError(p.t, err)
-	resp, err := http.DefaultClient.Do(req)
+	page, err := testutil.Fetch(p.ctx, http.DefaultClient, "http://"+n.Admin+"/readyz")
 	if err != nil {
 		return err.Error()
 	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	require.NoError(p.t, err)
-	return string(b)
+	return page.Body
 }

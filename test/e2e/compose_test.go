@@ -30,6 +30,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -467,13 +468,8 @@ func (c *compose) gateway() *grpc.ClientConn {
 // answers asks the published admin port of the gateway, from this machine.
 func (c *compose) answers(path string, want int) {
 	c.t.Helper()
-	req, err := http.NewRequestWithContext(c.ctx, http.MethodGet, "http://"+c.docker("port", c.container("gateway"), "8412/tcp")+path, nil)
-	require.NoError(c.t, err)
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	res, err := client.Do(req)
-	require.NoError(c.t, err)
-	require.NoError(c.t, res.Body.Close())
-	require.Equal(c.t, want, res.StatusCode, path)
+	page := testutil.Get(c.ctx, c.t, "http://"+c.docker("port", c.container("gateway"), "8412/tcp")+path)
+	require.Equal(c.t, want, page.Code, path)
 }
 
 // leader returns the service that leads, as the gateway sees it, or "" if none does.

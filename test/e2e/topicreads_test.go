@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -142,9 +143,7 @@ func TestProxyReadsTopics(t *testing.T) {
 // waits for the value after.
 func (w *world) pageTails(before string, write func(), after string) {
 	w.t.Helper()
-	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, "http://"+w.proxy.Admin+"/api/tail", nil)
-	require.NoError(w.t, err)
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := testutil.Open(w.ctx, http.DefaultClient, "http://"+w.proxy.Admin+"/api/tail")
 	require.NoError(w.t, err)
 	defer resp.Body.Close()
 	for lines := bufio.NewScanner(resp.Body); !strings.Contains(lines.Text(), `"`+after+`"`); {

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // probeEvery is the time between two checks in Until. The checked programs cannot announce
@@ -76,21 +77,12 @@ func Get(ctx context.Context, url string) (string, error) {
 
 // get returns the body of a page, or an error if its status is not OK.
 func get(ctx context.Context, url string) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	page, err := testutil.Fetch(ctx, http.DefaultClient, url)
 	if err != nil {
 		return "", err
 	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return "", err
+	if page.Code != http.StatusOK {
+		return "", fmt.Errorf("%s: %d %s: %s", url, page.Code, http.StatusText(page.Code), strings.TrimSpace(page.Body[:min(len(page.Body), 1<<10)]))
 	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 4<<20))
-	if err != nil {
-		return "", err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s: %s: %s", url, resp.Status, strings.TrimSpace(string(body[:min(len(body), 1<<10)])))
-	}
-	return string(body), nil
+	return page.Body, nil
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"net"
 	"net/http"
@@ -27,6 +26,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/monitoring"
@@ -366,25 +366,16 @@ func (p *server) until(what string, ok func() error) {
 
 // get asks Prometheus' API, and decodes the data of the answer.
 func (p *server) get(path string, form url.Values, data any) error {
-	req, err := http.NewRequestWithContext(p.ctx, http.MethodGet, p.base+path+"?"+form.Encode(), nil)
+	page, err := testutil.Fetch(p.ctx, http.DefaultClient, p.base+path+"?"+form.Encode())
 	if err != nil {
 		return err
 	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
 	var answer struct {
 		Status, Error string
 		Data          json.RawMessage
 	}
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return err
-	}
-	if err := json.Unmarshal(body, &answer); err != nil {
-		return fmt.Errorf("%s: %s: %w", path, resp.Status, err)
+	if err := json.Unmarshal([]byte(page.Body), &answer); err != nil {
+		return fmt.Errorf("%s: status %d: %w", path, page.Code, err)
 	}
 	if answer.Status != "success" {
 		return fmt.Errorf("%s: %s: %s", path, form, answer.Error)

@@ -1,11 +1,9 @@
 package adminpage_test
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"math"
 	"net/http"
 	"net/http/httptest"
@@ -20,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/adminpage"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/record"
@@ -74,17 +73,9 @@ type answer struct {
 
 func get(t *testing.T, url string, header ...string) (answer, string) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	page, err := testutil.Fetch(t.Context(), http.DefaultClient, url, header...)
 	require.NoError(t, err)
-	for i := 0; i < len(header); i += 2 {
-		req.Header.Set(header[i], header[i+1])
-	}
-	res, err := http.DefaultClient.Do(req)
-	require.NoError(t, err)
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	require.NoError(t, err)
-	return answer{res.StatusCode, res.Header}, string(body)
+	return answer{page.Code, page.Header}, page.Body
 }
 
 // message is one server-sent event.
@@ -95,12 +86,7 @@ func listen(t *testing.T, url string, header ...string) <-chan message {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), bound)
 	t.Cleanup(cancel)
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	require.NoError(t, err)
-	for i := 0; i < len(header); i += 2 {
-		req.Header.Set(header[i], header[i+1])
-	}
-	res, err := http.DefaultClient.Do(req) //nolint:bodyclose // the goroutine below does
+	res, err := testutil.Open(ctx, http.DefaultClient, url, header...) //nolint:bodyclose // the goroutine below does
 	require.NoError(t, err)
 	require.Equal(t, http.StatusOK, res.StatusCode)
 	require.Equal(t, "text/event-stream; charset=utf-8", res.Header.Get("Content-Type"))
@@ -111,25 +97,11 @@ func listen(t *testing.T, url string, header ...string) <-chan message {
 		defer close(ended)
 		defer close(ms)
 		defer res.Body.Close()
-		var m message
-		for lines := bufio.NewScanner(res.Body); lines.Scan(); {
-			key, value, _ := strings.Cut(lines.Text(), ": ")
-			switch key {
-			case "id":
-				m.id = value
-			case "event":
-				m.kind = value
-			case "data":
-				m.data = value
-			case "":
-				if m.kind != "" {
-					select {
-					case ms <- m:
-					case <-ctx.Done():
-						return
-					}
-				}
-				m = message{}
+		for e := range testutil.Events(res.Body) {
+			select {
+			case ms <- message{id: e.ID, kind: e.Kind, data: e.Data}:
+			case <-ctx.Done():
+				return
 			}
 		}
 	}()
