@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -69,18 +68,10 @@ func failsWith(t *testing.T, got result, want string) bool {
 
 func serve(t *testing.T, register func(*grpc.Server), opts ...grpc.ServerOption) string {
 	t.Helper()
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	srv := grpc.NewServer(opts...)
 	register(srv)
-	done := make(chan error, 1) // 1: Serve's result
-	go func() { done <- srv.Serve(lis) }()
-	t.Cleanup(func() {
-		srv.Stop()
-		if err := <-done; err != nil {
-			require.ErrorIs(t, err, grpc.ErrServerStopped, "it is stopped before it serves, if the test does not call it")
-		}
-	})
+	testutil.Serve(t, srv, lis)
 	return lis.Addr().String()
 }
 

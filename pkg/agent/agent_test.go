@@ -16,7 +16,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/config"
@@ -149,13 +148,7 @@ func (w *world) client(n *node) logv1.LogClient {
 
 func (w *world) dial(n *node, role tlsconf.Role) *grpc.ClientConn {
 	w.t.Helper()
-	src, err := tlsconf.Load(w.files(role, "some-"+string(role)))
-	require.NoError(w.t, err)
-	conn, err := grpc.NewClient("passthrough:///"+n.Addr(),
-		grpc.WithTransportCredentials(credentials.NewTLS(src.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, ""))))
-	require.NoError(w.t, err)
-	w.t.Cleanup(func() { require.NoError(w.t, conn.Close()) })
-	return conn
+	return tlstest.DialNode(w.t, w.files(role, "some-"+string(role)), n.Addr(), "")
 }
 
 // produce appends at the leader among nodes. The leader may change before the call arrives, since a busy

@@ -104,21 +104,19 @@ func serve(t *testing.T, s *service, lis net.Listener, opts ...grpc.ServerOption
 	t.Helper()
 	srv := grpc.NewServer(opts...)
 	logv1.RegisterLogServer(srv, s)
-	done := make(chan error, 1) // 1: Serve's result
-	go func() { done <- srv.Serve(lis) }()
-	t.Cleanup(func() {
-		srv.Stop()
-		if err := <-done; err != nil {
-			require.ErrorIs(t, err, grpc.ErrServerStopped, "it is stopped before it serves, if the test does not call it")
-		}
-	})
+	testutil.Serve(t, srv, lis)
 }
 
 func dial(t *testing.T, s *service) *client.Client {
 	t.Helper()
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	serve(t, s, lis)
+	return connect(t, lis)
+}
+
+// connect returns a client of the server on lis. The client ends with the test.
+func connect(t *testing.T, lis net.Listener) *client.Client {
+	t.Helper()
 	c, err := client.Dial(lis.Addr().String(), nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })

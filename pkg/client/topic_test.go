@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"context"
-	"net"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -68,20 +68,11 @@ func (*reborn) ProduceBatch(context.Context, *logv1.ProduceBatchRequest) (*logv1
 }
 
 func dialReborn(t *testing.T) *client.Client {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	srv := grpc.NewServer()
 	logv1.RegisterTopicsServer(srv, new(reborn))
-	done := make(chan error, 1) // 1: Serve's result
-	go func() { done <- srv.Serve(lis) }()
-	c, err := client.Dial(lis.Addr().String(), nil)
-	require.NoError(t, err)
-	t.Cleanup(func() {
-		require.NoError(t, c.Close())
-		srv.Stop()
-		require.NoError(t, <-done)
-	})
-	return c
+	testutil.Serve(t, srv, lis)
+	return connect(t, lis)
 }
 
 func TestFollowDoesNotGoOnInANewTopicOfTheSameName(t *testing.T) {

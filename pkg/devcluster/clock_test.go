@@ -9,13 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // skewedClock is a clock that is off by the stored duration.
@@ -26,13 +26,7 @@ func (s *skewedClock) now() time.Time { return time.Now().Add(time.Duration(s.Lo
 // dialNode returns a direct connection to a node.
 func dialNode(t *testing.T, c *devcluster.Cluster, n *devcluster.Node, role tlsconf.Role) *grpc.ClientConn {
 	t.Helper()
-	src, err := tlsconf.Load(c.Files(role))
-	require.NoError(t, err)
-	conn, err := grpc.NewClient("passthrough:///"+n.Addr(),
-		grpc.WithTransportCredentials(credentials.NewTLS(src.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, n.Name))))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, conn.Close()) })
-	return conn
+	return tlstest.DialNode(t, c.Files(role), n.Addr(), n.Name)
 }
 
 // lead makes n the leader.

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/config"
@@ -74,10 +73,7 @@ func leader(t *testing.T, c *devcluster.Cluster) (n *devcluster.Node) {
 
 func naive(t *testing.T, c *devcluster.Cluster) logv1.LogClient {
 	t.Helper()
-	conn, err := grpc.NewClient(c.Proxy(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, conn.Close()) })
-	return logv1.NewLogClient(conn)
+	return logv1.NewLogClient(testutil.Dial(t, c.Proxy(), nil))
 }
 
 func produce(t *testing.T, c logv1.LogClient, n int) (offsets []uint64) {

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
@@ -276,8 +277,8 @@ func TestPassedThroughIsAsDirect(t *testing.T) {
 	r.isReady(t)
 	asProxy := credentials.NewTLS(ca.Source(t, tlsconf.RoleProxy, "px").Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "n1"))
 	ways := map[string]func(*testing.T, grpc.DialOption) *grpc.ClientConn{
-		"direct":  func(t *testing.T, o grpc.DialOption) *grpc.ClientConn { return dial(t, n.addr, asProxy, o) },
-		"through": func(t *testing.T, o grpc.DialOption) *grpc.ClientConn { return dial(t, r.Addr(), nil, o) },
+		"direct":  func(t *testing.T, o grpc.DialOption) *grpc.ClientConn { return testutil.Dial(t, n.addr, asProxy, o) },
+		"through": func(t *testing.T, o grpc.DialOption) *grpc.ClientConn { return testutil.Dial(t, r.Addr(), nil, o) },
 	}
 	for _, s := range situations() {
 		t.Run(s.name, func(t *testing.T) {

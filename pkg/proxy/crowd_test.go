@@ -30,7 +30,7 @@ func TestACrowdGetsIn(t *testing.T) {
 	creds := credentials.NewTLS(ca.Source(t, tlsconf.RoleClient, "many").Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, "px"))
 	var crowd sync.WaitGroup
 	for range size {
-		cc := dial(t, r.Addr(), creds)
+		cc := testutil.Dial(t, r.Addr(), creds)
 		crowd.Go(func() { assert.NoError(t, echo(ctx, cc)) })
 	}
 	crowd.Wait()

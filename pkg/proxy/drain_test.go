@@ -88,7 +88,7 @@ func TestDrainEndsConsumers(t *testing.T) {
 	require.Equal(t, "only", string(first.Record.Value))
 	n.endless.Store(true)
 	apart := metadata.AppendToOutgoingContext(ctx, "logd-routing-key", "a fetch of its own")
-	deaf, err := logv1.NewLogClient(dial(t, r.Addr(), nil)).ConsumeStream(apart, &logv1.ConsumeRequest{Offset: 1})
+	deaf, err := logv1.NewLogClient(testutil.Dial(t, r.Addr(), nil)).ConsumeStream(apart, &logv1.ConsumeRequest{Offset: 1})
 	require.NoError(t, err)
 	r.comesTo(t, "logproxy_unread_streams", 1)
 
@@ -114,7 +114,7 @@ func TestDrainEndsUnknownStreamsAfterTheirLastChance(t *testing.T) {
 	c.DrainTimeout = 300 * time.Millisecond
 	r := run(t, c)
 	r.isReady(t)
-	passed, err := dial(t, r.Addr(), nil).NewStream(testutil.Context(t, bound), bidi, "/test.Other/EchoAll")
+	passed, err := testutil.Dial(t, r.Addr(), nil).NewStream(testutil.Context(t, bound), bidi, "/test.Other/EchoAll")
 	require.NoError(t, err)
 	require.NoError(t, passed.SendMsg(text("hello")))
 	var out wrapperspb.StringValue
@@ -135,7 +135,7 @@ func TestDrainLeavesUnknownStreamsTheirTime(t *testing.T) {
 	c.DrainTimeout = time.Hour
 	r := run(t, c)
 	r.isReady(t)
-	passed, err := dial(t, r.Addr(), nil).NewStream(testutil.Context(t, bound), bidi, "/test.Other/EchoAll")
+	passed, err := testutil.Dial(t, r.Addr(), nil).NewStream(testutil.Context(t, bound), bidi, "/test.Other/EchoAll")
 	require.NoError(t, err)
 	n.came(t)
 	r.stop()
@@ -163,7 +163,7 @@ func TestDrainTakesCallsForItsDelay(t *testing.T) {
 		}
 		return nil
 	})
-	cc := dial(t, r.Addr(), nil) // a new connection
+	cc := testutil.Dial(t, r.Addr(), nil) // a new connection
 	testutil.Eventually(t, bound, func() error {
 		res, err := healthv1.NewHealthClient(cc).Check(ctx, &healthv1.HealthCheckRequest{})
 		require.NoError(t, err)
@@ -211,7 +211,7 @@ func TestDrainDoesNotWaitForALeader(t *testing.T) {
 		p.WaitForLeader(10 * time.Millisecond)
 		done := make(chan error, 1)
 		go func() { done <- p.Run(context.Background()) }()
-		log := logv1.NewLogClient(dial(t, p.Addr(), nil))
+		log := logv1.NewLogClient(testutil.Dial(t, p.Addr(), nil))
 		ended := make(chan error, 2)
 		go func() {
 			_, err := log.GetOffsets(context.Background(), &logv1.GetOffsetsRequest{})

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -18,7 +17,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -71,8 +69,7 @@ type call struct {
 
 func startNode(t testing.TB, ca *tlstest.CA) *node {
 	t.Helper()
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	n := &node{
 		id: "n1.0000000a", addr: lis.Addr().String(), leader: "n1.0000000a", cluster: uuid, visible: 1,
 		calls: make(chan call, 16), let: make(chan struct{}), told: make(chan error, 16),
@@ -84,9 +81,7 @@ func startNode(t testing.TB, ca *tlstest.CA) *node {
 		grpc.MaxRecvMsgSize(mostBytes),
 	)
 	nodev1.RegisterNodeServer(s, n)
-	done := make(chan struct{})
-	go func() { defer close(done); _ = s.Serve(lis) }()
-	t.Cleanup(func() { s.Stop(); <-done })
+	testutil.Serve(t, s, lis)
 	return n
 }
 
@@ -289,17 +284,6 @@ func get(t testing.TB, addr, path string) (code int, body string) {
 	defer cancel()
 	page := testutil.Get(ctx, t, "http://"+addr+path)
 	return page.Code, page.Body
-}
-
-func dial(t testing.TB, addr string, creds credentials.TransportCredentials, more ...grpc.DialOption) *grpc.ClientConn {
-	t.Helper()
-	if creds == nil {
-		creds = insecure.NewCredentials()
-	}
-	cc, err := grpc.NewClient(addr, append(more, grpc.WithTransportCredentials(creds), grpc.WithNoProxy())...)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = cc.Close() })
-	return cc
 }
 
 func text(s string) *wrapperspb.StringValue { return wrapperspb.String(s) }

@@ -32,7 +32,7 @@ func serving(t *testing.T, deps proxy.Deps) (*node, *running) {
 func TestNoCallerMakesUpSeries(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	n, r := serving(t, proxy.Deps{Registry: reg})
-	cc := dial(t, r.Addr(), nil)
+	cc := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, 20*bound)
 	done := make(chan struct{})
 	defer func() { <-done }()
@@ -65,7 +65,7 @@ func TestSeriesOfNodesThatHaveGoneMakeRoom(t *testing.T) {
 func TestAccessLogNamesTheUpstream(t *testing.T) {
 	var out testutil.Log
 	n, r := serving(t, proxy.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Debug})})
-	client := logv1.NewLogClient(dial(t, r.Addr(), nil))
+	client := logv1.NewLogClient(testutil.Dial(t, r.Addr(), nil))
 	ctx := testutil.Context(t, bound)
 	_, err := client.Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{}})
 	require.NoError(t, err)

@@ -83,7 +83,7 @@ func open(t testing.TB, cc *grpc.ClientConn) grpc.ClientStream {
 func TestRequestRate(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.RequestRate = 20 })
 	ctx := testutil.Context(t, bound)
-	cc := dial(t, r.Addr(), nil)
+	cc := testutil.Dial(t, r.Addr(), nil)
 	taken := 0
 	var err error
 	for range 10_000 {
@@ -112,7 +112,7 @@ func TestTheSilentTakeNoPlace(t *testing.T) {
 		silent = append(silent, http2test.Dial(t, r.Addr(), bound))
 	}
 	r.comesTo(t, "logproxy_connections_unknown", 50)
-	require.NoError(t, echo(testutil.Context(t, bound), dial(t, r.Addr(), nil)))
+	require.NoError(t, echo(testutil.Context(t, bound), testutil.Dial(t, r.Addr(), nil)))
 	require.EqualValues(t, 1, r.gauge(t, "logproxy_connections"))
 	for _, s := range silent {
 		_ = s.Close()
@@ -125,13 +125,13 @@ func TestConnectionsAreBounded(t *testing.T) {
 	ctx := testutil.Context(t, bound)
 	var all []*grpc.ClientConn
 	for range 4 {
-		cc := dial(t, r.Addr(), nil)
+		cc := testutil.Dial(t, r.Addr(), nil)
 		require.NoError(t, echo(ctx, cc))
 		all = append(all, cc)
 	}
 	require.EqualValues(t, 4, r.gauge(t, "logproxy_connections"))
 	require.EqualValues(t, 4, r.gauge(t, "logproxy_connections_limit"))
-	one := dial(t, r.Addr(), nil)
+	one := testutil.Dial(t, r.Addr(), nil)
 	require.Equal(t, codes.Unavailable, status.Code(echo(ctx, one)))
 	require.Positive(t, r.gauge(t, `logproxy_connections_refused_total{limit="all"}`))
 	for _, cc := range all {
@@ -140,13 +140,13 @@ func TestConnectionsAreBounded(t *testing.T) {
 	require.NoError(t, one.Close()) // or it would try again, and take the place
 	require.NoError(t, all[0].Close())
 	r.comesTo(t, "logproxy_connections", 3)
-	require.NoError(t, echo(ctx, dial(t, r.Addr(), nil)))
+	require.NoError(t, echo(ctx, testutil.Dial(t, r.Addr(), nil)))
 }
 
 func TestCallsAreBounded(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxCalls = 3 })
 	ctx := testutil.Context(t, bound)
-	a, b := dial(t, r.Addr(), nil), dial(t, r.Addr(), nil)
+	a, b := testutil.Dial(t, r.Addr(), nil), testutil.Dial(t, r.Addr(), nil)
 	first := open(t, a)
 	open(t, a)
 	open(t, b)
@@ -169,7 +169,7 @@ func TestWaitingCallsLeaveRoomForOthers(t *testing.T) {
 	c := conf(t, ca, n)
 	c.Limits.MaxCalls, c.Produce.HoldTimeout = 2, time.Hour
 	r := run(t, c)
-	ctx, cc := testutil.Context(t, bound), dial(t, r.Addr(), nil)
+	ctx, cc := testutil.Context(t, bound), testutil.Dial(t, r.Addr(), nil)
 	errs := make(chan error, 3)
 	for range cap(errs) {
 		go func() {
@@ -197,23 +197,23 @@ func TestOneClientDoesNotTakeAll(t *testing.T) {
 	other := credentials.NewTLS(ca.Source(t, tlsconf.RoleClient, "other").Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, "px"))
 	var cc *grpc.ClientConn
 	for range 4 {
-		cc = dial(t, r.Addr(), greedy)
+		cc = testutil.Dial(t, r.Addr(), greedy)
 		require.NoError(t, echo(ctx, cc))
 	}
-	require.Equal(t, codes.Unavailable, status.Code(echo(ctx, dial(t, r.Addr(), greedy))))
+	require.Equal(t, codes.Unavailable, status.Code(echo(ctx, testutil.Dial(t, r.Addr(), greedy))))
 	require.Positive(t, r.gauge(t, `logproxy_connections_refused_total{limit="client"}`))
 	open(t, cc)
 	open(t, cc)
 	throttletest.RequireOverloaded(t, echo(ctx, cc))
 	require.EqualValues(t, 1, r.gauge(t, `logproxy_calls_refused_total{limit="client"}`))
 	require.Regexp(t, `access: call: method=\S+ code=ResourceExhausted took=\S+ principal=greedy\n`, out.String(), "no metric says who it is")
-	require.NoError(t, echo(ctx, dial(t, r.Addr(), other)))
+	require.NoError(t, echo(ctx, testutil.Dial(t, r.Addr(), other)))
 }
 
 func TestNoCallsWhileMemoryIsShort(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.Memory = 1 })
 	ctx := testutil.Context(t, bound)
-	cc := dial(t, r.Addr(), nil)
+	cc := testutil.Dial(t, r.Addr(), nil)
 	testutil.Eventually(t, bound, func() error { // the proxy was ready before the first memory check
 		if err := echo(ctx, cc); err != nil {
 			throttletest.RequireOverloaded(t, err)
@@ -229,7 +229,7 @@ func TestNoCallsWhileMemoryIsShort(t *testing.T) {
 // Only a limited number of unread streams stay open. A client that reads keeps its stream.
 func TestTheUnreadGiveWay(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
-	cc := dial(t, r.Addr(), nil, grpc.WithStaticStreamWindowSize(64<<10), grpc.WithStaticConnWindowSize(8<<20))
+	cc := testutil.Dial(t, r.Addr(), nil, grpc.WithStaticStreamWindowSize(64<<10), grpc.WithStaticConnWindowSize(8<<20))
 	flood := func() grpc.ClientStream {
 		ctx, cancel := context.WithCancel(context.Background())
 		t.Cleanup(cancel)
@@ -280,7 +280,7 @@ func TestTheUnreadGiveWay(t *testing.T) {
 // A connection with many unread streams is closed, since gRPC keeps their queued data even after they have ended.
 func TestAConnectionFullOfTheUnreadIsClosed(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxUnread = 2 })
-	good := dial(t, r.Addr(), nil)
+	good := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)
 	require.NoError(t, echo(ctx, good))
 	c := http2test.Connect(t, r.Addr(), bound)
@@ -322,7 +322,7 @@ func TestCallsOfOneConnection(t *testing.T) {
 // Calls that are reset as soon as they are made do not pile up, and other calls are served meanwhile.
 func TestRapidReset(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxConcurrentStreams = 20 })
-	bystander := dial(t, r.Addr(), nil)
+	bystander := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)
 	require.NoError(t, echo(ctx, bystander))
 	c := http2test.Connect(t, r.Addr(), bound)
@@ -346,7 +346,7 @@ func TestRapidReset(t *testing.T) {
 func TestHeadersAreBounded(t *testing.T) {
 	n, r := limited(t, func(*config.ProxyLimits) {})
 	big := strings.Repeat("x", 20<<10)
-	err := echo(metadata.AppendToOutgoingContext(testutil.Context(t, bound), "x-big", big), dial(t, r.Addr(), nil))
+	err := echo(metadata.AppendToOutgoingContext(testutil.Context(t, bound), "x-big", big), testutil.Dial(t, r.Addr(), nil))
 	require.ErrorContains(t, err, "16384", "a library that asks is told the limit")
 	c := http2test.Connect(t, r.Addr(), bound)
 	id := c.Call("/test.Play/HeaderFirst", "x-a", big[:7<<10], "x-b", big[:7<<10], "x-c", big[:7<<10])
@@ -407,7 +407,7 @@ func TestSlowHandshakes(t *testing.T) {
 // A flood of silent connections pushes out the oldest of them, and no client.
 func TestTheOldestOfTheSilentGivesWay(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.HandshakeTimeout = time.Minute })
-	cc := dial(t, r.Addr(), nil)
+	cc := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)
 	require.NoError(t, echo(ctx, cc))
 	var most int
@@ -420,7 +420,7 @@ func TestTheOldestOfTheSilentGivesWay(t *testing.T) {
 	}
 	require.LessOrEqual(t, r.gauge(t, "logproxy_connections_unknown"), 1024.0)
 	require.NoError(t, echo(ctx, cc))
-	require.NoError(t, echo(ctx, dial(t, r.Addr(), nil)))
+	require.NoError(t, echo(ctx, testutil.Dial(t, r.Addr(), nil)))
 	for _, c := range all {
 		_ = c.Close()
 	}

@@ -27,7 +27,7 @@ func through(t *testing.T) (*node, *running, *grpc.ClientConn) {
 	n := startNode(t, ca)
 	r := run(t, conf(t, ca, n))
 	r.isReady(t)
-	return n, r, dial(t, r.Addr(), nil)
+	return n, r, testutil.Dial(t, r.Addr(), nil)
 }
 
 func TestAnUnknownUnaryMethodReachesTheLeader(t *testing.T) {
@@ -93,7 +93,7 @@ func TestANameIsNotReadAsAnother(t *testing.T) {
 	r := run(t, c)
 	r.isReady(t)
 	var out wrapperspb.StringValue
-	require.NoError(t, dial(t, r.Addr(), nil).Invoke(testutil.Context(t, bound), "/test.Other/Echo", text("hello"), &out))
+	require.NoError(t, testutil.Dial(t, r.Addr(), nil).Invoke(testutil.Context(t, bound), "/test.Other/Echo", text("hello"), &out))
 	require.Equal(t, []string{"%2572oot"}, n.came(t).md["logd-original-principal"])
 }
 
@@ -210,7 +210,7 @@ func TestAPassedThroughCallWaitsForALeader(t *testing.T) {
 	n.leads("")
 	r := run(t, conf(t, ca, n))
 	r.isReady(t) // it can be read from
-	cc := dial(t, r.Addr(), nil)
+	cc := testutil.Dial(t, r.Addr(), nil)
 	ended := make(chan error, 1)
 	go func() {
 		var out wrapperspb.StringValue
@@ -228,7 +228,7 @@ func TestAPassedThroughCallDoesNotWaitForEver(t *testing.T) {
 	c.Produce.HoldTimeout = 10 * time.Millisecond
 	r := run(t, c)
 	var out wrapperspb.StringValue
-	err := dial(t, r.Addr(), nil).Invoke(testutil.Context(t, bound), "/test.Other/Echo", text(""), &out)
+	err := testutil.Dial(t, r.Addr(), nil).Invoke(testutil.Context(t, bound), "/test.Other/Echo", text(""), &out)
 	require.Equal(t, apierr.ReasonNotSent, apierr.ReasonOf(err))
 	require.Equal(t, codes.Unavailable, status.Code(err))
 }

@@ -75,7 +75,7 @@ func TestUnixSocket(t *testing.T) {
 	r := run(t, c)
 	r.isReady(t)
 	require.Equal(t, "unix://"+path, r.Addr())
-	servers, err := logv1.NewLogClient(dial(t, r.Addr(), nil)).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
+	servers, err := logv1.NewLogClient(testutil.Dial(t, r.Addr(), nil)).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
 	require.NoError(t, err)
 	require.Len(t, servers.Servers, 1)
 	require.True(t, servers.Servers[0].IsLeader)
@@ -169,7 +169,7 @@ func TestReadyHealthAndStatus(t *testing.T) {
 	require.NoError(t, json.Unmarshal(body, &addrs))
 	require.Equal(t, proxy.Addrs{Listener: r.Addr(), Admin: r.AdminAddr()}, addrs)
 
-	cc := dial(t, r.Addr(), nil)
+	cc := testutil.Dial(t, r.Addr(), nil)
 	for _, service := range services {
 		testutil.Eventually(t, bound, func() error {
 			h, err := healthv1.NewHealthClient(cc).Check(testutil.Context(t, bound), &healthv1.HealthCheckRequest{Service: service})
@@ -259,7 +259,7 @@ func TestEveryPolicyCanBeConfigured(t *testing.T) {
 func TestReflection(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	r := run(t, conf(t, ca, startNode(t, ca)))
-	cc := dial(t, r.Addr(), nil)
+	cc := testutil.Dial(t, r.Addr(), nil)
 	ctx := testutil.Context(t, bound)
 
 	v1, err := reflv1.NewServerReflectionClient(cc).ServerReflectionInfo(ctx)
@@ -305,13 +305,13 @@ func TestListenerWithTLS(t *testing.T) {
 	}
 	echo := func(creds credentials.TransportCredentials) error {
 		var out wrapperspb.StringValue
-		return dial(t, addr, creds).Invoke(testutil.Context(t, bound), "/test.Other/Echo", text("hello"), &out)
+		return testutil.Dial(t, addr, creds).Invoke(testutil.Context(t, bound), "/test.Other/Echo", text("hello"), &out)
 	}
 
 	// A proxy that listens on all addresses gives each client the address that the client connected to.
 	for _, host := range []string{"127.0.0.1", "127.0.0.7"} {
 		came := net.JoinHostPort(host, port)
-		servers, err := logv1.NewLogClient(dial(t, came, as(tlsconf.RoleClient, "app", ca))).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
+		servers, err := logv1.NewLogClient(testutil.Dial(t, came, as(tlsconf.RoleClient, "app", ca))).GetServers(testutil.Context(t, bound), &logv1.GetServersRequest{})
 		require.NoError(t, err)
 		require.Len(t, servers.Servers, 1)
 		require.Equal(t, came, servers.Servers[0].RpcAddr)

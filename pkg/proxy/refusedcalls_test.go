@@ -36,7 +36,7 @@ var refusals = map[string]func(context.Context, *grpc.ClientConn) error{
 func full(t testing.TB) (*running, *grpc.ClientConn) {
 	t.Helper()
 	_, r := limited(t, func(l *config.ProxyLimits) { l.MaxCalls = 1 })
-	cc := dial(t, r.Addr(), nil)
+	cc := testutil.Dial(t, r.Addr(), nil)
 	open(t, cc)
 	return r, cc
 }

@@ -56,7 +56,7 @@ func TestAProxyIsAMemberWhileItTakesWrites(t *testing.T) {
 	require.ErrorIs(t, r.Drain(ended), context.Canceled)
 	require.Eventually(t, func() bool { return len(s.Children(path)) == 0 }, bound, time.Millisecond)
 	creds := credentials.NewTLS(ca.Source(t, tlsconf.RoleClient, "app").Client(tlsconf.ALPNgRPC, tlsconf.RoleProxy, "px"))
-	_, err = logv1.NewLogClient(dial(t, address, creds)).Produce(testutil.Context(t, bound), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
+	_, err = logv1.NewLogClient(testutil.Dial(t, address, creds)).Produce(testutil.Context(t, bound), &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
 	require.NoError(t, err, "the member goes before drain_delay")
 }
 

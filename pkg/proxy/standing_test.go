@@ -20,7 +20,7 @@ import (
 // answered, and the reason contains why.
 func (r *running) stands(t *testing.T, ready bool, why string) {
 	t.Helper()
-	h := healthv1.NewHealthClient(dial(t, r.Addr(), nil))
+	h := healthv1.NewHealthClient(testutil.Dial(t, r.Addr(), nil))
 	testutil.Eventually(t, bound, func() error {
 		code, body := get(t, r.AdminAddr(), "/readyz")
 		st := r.Status()
@@ -43,7 +43,7 @@ func TestStandingWithoutALeader(t *testing.T) {
 	c := conf(t, ca, n)
 	c.Produce.HoldTimeout = 300 * time.Millisecond
 	r := run(t, c)
-	log := logv1.NewLogClient(dial(t, r.Addr(), nil))
+	log := logv1.NewLogClient(testutil.Dial(t, r.Addr(), nil))
 	ctx := testutil.Context(t, bound)
 	offsets := func() error { _, err := log.GetOffsets(ctx, &logv1.GetOffsetsRequest{}); return err }
 

@@ -84,11 +84,7 @@ func (r *rig) dial(role tlsconf.Role, name string, opts ...grpc.DialOption) *grp
 
 func (r *rig) dialTLS(conf *tls.Config, opts ...grpc.DialOption) *grpc.ClientConn {
 	r.t.Helper()
-	cc, err := grpc.NewClient("passthrough:///"+r.addr,
-		append([]grpc.DialOption{grpc.WithTransportCredentials(credentials.NewTLS(conf))}, opts...)...)
-	require.NoError(r.t, err)
-	r.t.Cleanup(func() { _ = cc.Close() })
-	return cc
+	return testutil.Dial(r.t, "passthrough:///"+r.addr, credentials.NewTLS(conf), opts...)
 }
 
 func (r *rig) client() logv1.LogClient {
@@ -115,9 +111,7 @@ func (r *rig) proxyFor(name, principal string) nodev1.NodeClient {
 const testBound = 20 * time.Second
 
 func ctxOf(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), testBound)
-	t.Cleanup(cancel)
-	return ctx
+	return testutil.Context(t, testBound)
 }
 
 // drainConn reads a connection to its end.

@@ -29,8 +29,8 @@ import (
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 )
@@ -190,9 +190,7 @@ func start(t *testing.T) (*devcluster.Cluster, logv1.LogClient) {
 	c, err := devcluster.Start(devcluster.Options{AnyPort: true, Heartbeat: time.Second, Version: "v1.0.0"})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	cc, err := grpc.NewClient(c.Proxy(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = cc.Close() })
+	cc := testutil.Dial(t, c.Proxy(), nil)
 	ctx, cancel := context.WithTimeout(t.Context(), bound)
 	defer cancel()
 	client := logv1.NewLogClient(cc)

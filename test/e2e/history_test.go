@@ -34,10 +34,7 @@ func (w *world) recorded(r *history.Recorder, name string, p *harness.Proxy, pri
 
 // naiveTo returns a connection that knows only the address of p.
 func (w *world) naiveTo(p *harness.Proxy, opts ...grpc.DialOption) *grpc.ClientConn {
-	conn, err := harness.Naive(p.Addr, opts...)
-	require.NoError(w.t, err)
-	w.t.Cleanup(func() { _ = conn.Close() })
-	return conn
+	return w.own(harness.Naive(p.Addr, opts...))
 }
 
 // verify reads [from, next) of every node's log. It requires that r's history agrees with the logs and with

@@ -177,15 +177,17 @@ func requireNoRace(t *testing.T, p *harness.Process) {
 
 // naive returns a connection that knows only the proxy's address.
 func (w *world) naive() *grpc.ClientConn {
-	conn, err := harness.Naive(w.proxy.Addr)
-	require.NoError(w.t, err)
-	w.t.Cleanup(func() { _ = conn.Close() })
-	return conn
+	return w.naiveTo(w.proxy)
 }
 
 // dial returns a direct connection to a node.
 func (w *world) dial(cert string, n *harness.Node) *grpc.ClientConn {
-	conn, err := w.Dial(cert, n)
+	return w.own(w.Dial(cert, n))
+}
+
+// own returns conn and closes it at the end of the test. It ends the test if err is not nil.
+func (w *world) own(conn *grpc.ClientConn, err error) *grpc.ClientConn {
+	w.t.Helper()
 	require.NoError(w.t, err)
 	w.t.Cleanup(func() { _ = conn.Close() })
 	return conn

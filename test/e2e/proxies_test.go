@@ -11,7 +11,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -45,16 +44,14 @@ func (c *deafConn) Close() error {
 // hardOfHearing returns a naive connection, and a flag that makes it lose all answers.
 func (w *world) hardOfHearing(addr string) (*grpc.ClientConn, *atomic.Bool) {
 	deaf := new(atomic.Bool)
-	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn := w.own(harness.Naive(addr,
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			c, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 			if err != nil {
 				return nil, err
 			}
 			return &deafConn{Conn: c, deaf: deaf, closed: make(chan struct{})}, nil
-		}))
-	require.NoError(w.t, err)
-	w.t.Cleanup(func() { _ = conn.Close() })
+		})))
 	return conn, deaf
 }
 

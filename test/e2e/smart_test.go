@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
@@ -28,6 +27,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/smart"
 )
@@ -37,21 +37,14 @@ import (
 func (w *world) strangerTLS() credentials.TransportCredentials {
 	w.t.Helper()
 	f := w.Cert("client")
-	pem, err := os.ReadFile(f.CA)
-	require.NoError(w.t, err)
-	roots := x509.NewCertPool()
-	require.True(w.t, roots.AppendCertsFromPEM(pem))
-	cert, err := tls.LoadX509KeyPair(f.Cert, f.Key)
-	require.NoError(w.t, err)
-	return credentials.NewTLS(&tls.Config{RootCAs: roots, Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS13})
+	conf := tlstest.Trusting(w.t, f.CA)
+	conf.Certificates, conf.MinVersion = []tls.Certificate{tlstest.KeyPair(w.t, f)}, tls.VersionTLS13
+	return credentials.NewTLS(conf)
 }
 
 func (w *world) smart(address string, opt smart.Options) *grpc.ClientConn {
 	w.t.Helper()
-	conn, err := smart.Dial(address, opt)
-	require.NoError(w.t, err)
-	w.t.Cleanup(func() { _ = conn.Close() })
-	return conn
+	return w.own(smart.Dial(address, opt))
 }
 
 // smartLog has the values that were acknowledged to a client that balances by itself, by offset.

@@ -16,7 +16,6 @@ import (
 	otlp "go.opentelemetry.io/proto/otlp/trace/v1"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -50,14 +49,11 @@ type receiver struct {
 
 func receive(t *testing.T) *receiver {
 	t.Helper()
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	r := &receiver{url: "http://" + lis.Addr().String()}
 	s := grpc.NewServer()
 	collector.RegisterTraceServiceServer(s, r)
-	done := make(chan struct{})
-	go func() { defer close(done); _ = s.Serve(lis) }()
-	t.Cleanup(func() { s.Stop(); <-done })
+	testutil.Serve(t, s, lis)
 	return r
 }
 
@@ -142,10 +138,7 @@ func start(t *testing.T, url string, nodes int) *devcluster.Cluster {
 
 func dial(t *testing.T, c *devcluster.Cluster, opts ...grpc.DialOption) logv1.LogClient {
 	t.Helper()
-	conn, err := grpc.NewClient(c.Proxy(), append(opts, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
-	return logv1.NewLogClient(conn)
+	return logv1.NewLogClient(testutil.Dial(t, c.Proxy(), nil, opts...))
 }
 
 func TestACallIsFollowedToItsCommit(t *testing.T) {

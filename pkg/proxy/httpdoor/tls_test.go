@@ -3,19 +3,18 @@ package httpdoor_test
 import (
 	"crypto/sha256"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -26,10 +25,8 @@ func secure(c *config.Proxy) { c.Listener.TLS = c.Upstream.TLS }
 
 // tls returns the configuration of a client with a certificate of that role, or without one.
 func (w world) tls(role tlsconf.Role, protocols ...string) *tls.Config {
-	ca, err := os.ReadFile(w.cluster.Files(tlsconf.RoleClient).CA)
-	require.NoError(w, err)
-	conf := &tls.Config{RootCAs: x509.NewCertPool(), NextProtos: protocols}
-	conf.RootCAs.AppendCertsFromPEM(ca)
+	conf := tlstest.Trusting(w, w.cluster.Files(tlsconf.RoleClient).CA)
+	conf.NextProtos = protocols
 	if role != "" {
 		conf.Certificates = []tls.Certificate{tlstest.KeyPair(w, w.cluster.Files(role))}
 	}
@@ -37,10 +34,7 @@ func (w world) tls(role tlsconf.Role, protocols ...string) *tls.Config {
 }
 
 func (w world) topics(addr string, conf *tls.Config) logv1.TopicsClient {
-	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(credentials.NewTLS(conf)), grpc.WithNoProxy())
-	require.NoError(w, err)
-	w.Cleanup(func() { _ = conn.Close() })
-	return logv1.NewTopicsClient(conn)
+	return logv1.NewTopicsClient(testutil.Dial(w, addr, credentials.NewTLS(conf)))
 }
 
 func (s site) with(conf *tls.Config) site {

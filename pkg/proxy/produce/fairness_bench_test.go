@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -88,10 +89,7 @@ func newFairWorld(b *testing.B) fairWorld {
 	leader := &syncingLeader{}
 	nodev1.RegisterNodeServer(up, leader)
 	_, light := forwardtest.ServeThrough(b, up)
-	flooder, err := grpc.NewClient(light.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(b, err)
-	b.Cleanup(func() { _ = flooder.Close() })
-	return fairWorld{leader, light, flooder}
+	return fairWorld{leader, light, testutil.Dial(b, light.Target(), nil)}
 }
 
 // timings has how long each record took its client, and how much of the flood was acknowledged

@@ -2,7 +2,6 @@ package produce_test
 
 import (
 	"context"
-	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,9 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -21,14 +19,9 @@ import (
 
 // leadBySyncing makes a syncingLeader the leader that the proxies of c know.
 func leadBySyncing(t testing.TB, c *forwardtest.Cluster) {
-	lis := bufconn.Listen(1 << 20)
 	s := grpc.NewServer(grpc.WaitForHandlers(true))
 	nodev1.RegisterNodeServer(s, &syncingLeader{})
-	go func() { _ = s.Serve(lis) }()
-	conn, err := grpc.NewClient("passthrough:///a", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }))
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = conn.Close(); s.Stop() })
+	conn := testutil.ServeInMemory(t, s)
 	c.Holder.Publish(route.New(route.Spec{ClusterID: forwardtest.ClusterID, Term: 1, Leader: forwardtest.BareNode{ClientConn: conn}}))
 }
 

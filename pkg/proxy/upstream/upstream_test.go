@@ -72,11 +72,7 @@ func serve(t *testing.T, addr, name string) (*node, string, func()) {
 	s := grpc.NewServer(grpc.MaxConcurrentStreams(1000)) // a node's default
 	n := &node{name: name, entered: make(chan struct{}, 8), let: make(chan struct{})}
 	nodev1.RegisterNodeServer(s, n)
-	done := make(chan struct{})
-	go func() { defer close(done); _ = s.Serve(lis) }()
-	stop := func() { s.Stop(); <-done }
-	t.Cleanup(stop)
-	return n, lis.Addr().String(), stop
+	return n, lis.Addr().String(), testutil.Serve(t, s, lis)
 }
 
 func pool(t *testing.T, cfg upstream.Config) *upstream.Pool {
@@ -89,16 +85,9 @@ func pool(t *testing.T, cfg upstream.Config) *upstream.Pool {
 	return p
 }
 
-func within(t *testing.T, d time.Duration) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 func await(t *testing.T, n *upstream.Node, want connectivity.State) {
 	t.Helper()
-	ctx := within(t, 20*time.Second)
+	ctx := testutil.Context(t, 20*time.Second)
 	for s := n.State(); s != want; s = n.State() {
 		require.True(t, n.WaitForStateChange(ctx, s), "state stays %s, want %s", s, want)
 	}
@@ -106,7 +95,7 @@ func await(t *testing.T, n *upstream.Node, want connectivity.State) {
 
 func whoIs(t *testing.T, n *upstream.Node) string {
 	t.Helper()
-	r, err := nodev1.NewNodeClient(n.Conn()).Stats(within(t, 10*time.Second), &nodev1.StatsRequest{}, grpc.WaitForReady(true))
+	r, err := nodev1.NewNodeClient(n.Conn()).Stats(testutil.Context(t, 10*time.Second), &nodev1.StatsRequest{}, grpc.WaitForReady(true))
 	require.NoError(t, err)
 	return r.NodeId
 }
@@ -160,7 +149,7 @@ func TestStreamsLeaveRoomForOtherCalls(t *testing.T) {
 	n, err := pool(t, upstream.Config{}).Ensure("n.0000000a", addr)
 	require.NoError(t, err)
 	for range 2 {
-		ctx, cancel := context.WithCancel(within(t, 20*time.Second))
+		ctx, cancel := context.WithCancel(testutil.Context(t, 20*time.Second))
 		client := nodev1.NewNodeClient(n.Conn())
 		for range 600 {
 			fetch, err := client.FetchStream(ctx, &nodev1.FetchRequest{})
@@ -183,7 +172,7 @@ func TestLastingCallsLeaveRoomForOthers(t *testing.T) {
 	srv, addr, _ := serve(t, "127.0.0.1:0", "n")
 	n, err := pool(t, upstream.Config{}).Ensure("n.0000000a", addr)
 	require.NoError(t, err)
-	ctx, errs := within(t, time.Minute), make(chan error, 1100)
+	ctx, errs := testutil.Context(t, time.Minute), make(chan error, 1100)
 	for range cap(errs) {
 		go func() {
 			_, err := nodev1.NewNodeClient(n.Conn()).Offsets(ctx, &nodev1.OffsetsRequest{}, route.Lasting{})
@@ -292,7 +281,7 @@ func TestARestartedNodeIsReachedAgain(t *testing.T) {
 
 	stop()
 	await(t, n, connectivity.TransientFailure)
-	_, err = nodev1.NewNodeClient(n.Conn()).Stats(within(t, 10*time.Second), &nodev1.StatsRequest{})
+	_, err = nodev1.NewNodeClient(n.Conn()).Stats(testutil.Context(t, 10*time.Second), &nodev1.StatsRequest{})
 	require.Equal(t, codes.Unavailable, status.Code(err), "a call to a node that is away fails at once")
 
 	serve(t, addr, "after")

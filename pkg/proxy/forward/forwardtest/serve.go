@@ -1,13 +1,12 @@
 package forwardtest
 
 import (
-	"net"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -40,11 +39,7 @@ func ServeThrough(b testing.TB, leader *grpc.Server) (direct, through *grpc.Clie
 }
 
 func serve(b testing.TB, s *grpc.Server) *grpc.ClientConn {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(b, err)
-	go func() { _ = s.Serve(lis) }()
-	conn, err := grpc.NewClient(lis.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(b, err)
-	b.Cleanup(func() { _ = conn.Close(); s.Stop() })
-	return conn
+	lis := testutil.Listen(b)
+	testutil.Serve(b, s, lis)
+	return testutil.Dial(b, lis.Addr().String(), nil)
 }
