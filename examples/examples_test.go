@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 const deploy = "../deploy"
@@ -110,9 +111,7 @@ func configurations(t *testing.T) []string {
 
 func parse(t *testing.T, file string, into any) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(deploy, file))
-	require.NoError(t, err)
-	require.NoError(t, yaml.Unmarshal(text, into))
+	require.NoError(t, yaml.Unmarshal([]byte(testutil.ReadFile(t, filepath.Join(deploy, file))), into))
 }
 
 // composeEnvirons returns the environments of services of compose.yaml.

@@ -11,15 +11,24 @@ import (
 // VerifyMain runs the tests of a package and fails if a goroutine outlives them.
 //
 //	func TestMain(m *testing.M) { testutil.VerifyMain(m) }
-func VerifyMain(m *testing.M) {
-	goleak.VerifyTestMain(m,
+func VerifyMain(m *testing.M) { goleak.VerifyTestMain(m, lingering()...) }
+
+// VerifyClusterMain is VerifyMain for tests whose gossip may still suspect a member at their end.
+// Memberlist does not wait for the timer of a suspicion, which ends by itself.
+func VerifyClusterMain(m *testing.M) {
+	goleak.VerifyTestMain(m, append(lingering(), goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.newSuspicion.func1"))...)
+}
+
+// lingering returns the goroutines that may outlive any test.
+func lingering() []goleak.Option {
+	return []goleak.Option{
 		// The signal package keeps these goroutines until the process ends.
 		goleak.IgnoreTopFunction("os/signal.signal_recv"),
 		goleak.IgnoreTopFunction("os/signal.loop"),
 		// Memberlist's Shutdown does not wait for a probe in progress, which ends within its
 		// interval of at most two seconds.
 		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"),
-	)
+	}
 }
 
 // pace is the time between two checks of a condition without an event to wait for.

@@ -16,25 +16,12 @@ import (
 	"github.com/logd-io/logd/pkg/agent"
 )
 
-// lines is a log that is read while it is written.
-type lines struct{ testutil.Log }
-
-// with returns the lines that contain what.
-func (l *lines) with(what string) (found []string) {
-	for _, line := range strings.Split(l.String(), "\n") {
-		if strings.Contains(line, what) {
-			found = append(found, line)
-		}
-	}
-	return found
-}
-
 // A minute where a month was meant deletes records at once and for good. The log and the page report how
 // many. They do not report a change that deletes nothing.
 func TestAChangeOfRetainSaysWhatItDeletes(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)
-	log := new(lines)
+	log := new(testutil.Log)
 	a, err := agent.Open(c, agent.Deps{Version: "test", Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 	require.NoError(t, err)
 	n := w.run(a)
@@ -52,22 +39,22 @@ func TestAChangeOfRetainSaysWhatItDeletes(t *testing.T) {
 		require.NoError(t, err)
 	}
 	reload(config.Retain{Age: 30 * 24 * time.Hour, Size: 1 << 40})
-	require.Empty(t, log.with(told))
+	require.Empty(t, log.With(told))
 
 	reload(config.Retain{Age: time.Nanosecond}) // on a fast machine, the tenth record may be less than a millisecond old
-	warned := log.with(told)
+	warned := log.With(told)
 	require.Len(t, warned, 1)
 	for _, part := range []string{"[WARN]", "records=10", "bytes=", "lowest=0", "lowest_after=10", "left=0", "age=1ns"} {
 		require.Contains(t, warned[0], part)
 	}
 	testutil.Eventually(t, patience, func() error {
-		if found := log.with("lowest offset moved"); len(found) == 0 {
+		if found := log.With("lowest offset moved"); len(found) == 0 {
 			return fmt.Errorf("it has not come to that")
 		}
 		return nil
 	})
 	reload(config.Retain{Age: 2 * time.Nanosecond})
-	require.Len(t, log.with(told), 1, "nothing is left to go")
+	require.Len(t, log.With(told), 1, "nothing is left to go")
 
 	req, err := http.NewRequestWithContext(testutil.Context(t, patience), http.MethodGet, "http://"+a.AdminAddr()+"/api/events", nil)
 	require.NoError(t, err)

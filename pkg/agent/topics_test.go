@@ -25,7 +25,7 @@ type operatedNode struct {
 	*node
 	ctx           context.Context
 	cfg           config.Node
-	log           lines
+	log           testutil.Log
 	ahead         atomic.Int64 // how far its clock is ahead
 	admin, client logv1.TopicsClient
 }
@@ -117,13 +117,13 @@ func TestTheLeaderAppliesTopicBlocks(t *testing.T) {
 	o.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: 3 * time.Hour}}
 	o.reload()
 	o.lists("audit 0-5 3h", "default 0-0 0h", "orders 0-4 9h")
-	require.Empty(t, o.log.with(told))
+	require.Empty(t, o.log.With(told))
 
 	o.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: time.Hour}}
 	o.reload()
 	o.lists("audit 3-5 1h", "default 0-0 0h", "orders 0-4 9h")
-	require.Len(t, o.log.with(told), 1)
-	require.Contains(t, o.log.with(told)[0], "topic=audit records=3 lowest=0 lowest_after=3 left=2")
+	require.Len(t, o.log.With(told), 1)
+	require.Contains(t, o.log.With(told)[0], "topic=audit records=3 lowest=0 lowest_after=3 left=2")
 	o.shows("/", "a change of retain_age deletes 3 records")
 }
 
@@ -195,6 +195,6 @@ func TestTheOperatorSeesTopicsAndTheirLimits(t *testing.T) {
 	o.shows("/", "well within their limits", "well below topics.max again", "enough space again")
 	o.shows("/metrics", `\nlogd_topics_limit 100\n`, `topic="audit"`)
 	require.NotContains(t, o.get("/metrics"), `topic="orders"`)
-	require.Len(t, o.log.with("4 of at most 5"), 1)
-	require.Len(t, o.log.with(`topic "audit" holds`), 1)
+	require.Len(t, o.log.With("4 of at most 5"), 1)
+	require.Len(t, o.log.With(`topic "audit" holds`), 1)
 }

@@ -71,9 +71,7 @@ func watch(t *testing.T, tweaks ...func(*certwatch.Watcher)) *watchedFiles {
 
 func read(t *testing.T, path string) []byte {
 	t.Helper()
-	b, err := os.ReadFile(path)
-	require.NoError(t, err)
-	return b
+	return []byte(testutil.ReadFile(t, path))
 }
 
 // put copies the files of f to the paths that w watches.

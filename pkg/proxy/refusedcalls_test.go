@@ -3,7 +3,6 @@ package proxy_test
 import (
 	"context"
 	"fmt"
-	"syscall"
 	"testing"
 	"time"
 
@@ -75,20 +74,13 @@ func BenchmarkRefusedCall(b *testing.B) {
 			_, cc := full(b)
 			b.ReportAllocs()
 			b.ResetTimer()
-			begin := cpu(b)
+			reportCPU := testutil.ReportCPU(b)
 			for range b.N {
 				if call(b.Context(), cc) == nil {
 					b.Fatal("a call was taken")
 				}
 			}
-			b.ReportMetric(float64(cpu(b)-begin)/float64(b.N), "cpu-ns/op")
+			reportCPU()
 		})
 	}
-}
-
-// cpu returns the CPU time that this process has used.
-func cpu(b *testing.B) time.Duration {
-	var u syscall.Rusage
-	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

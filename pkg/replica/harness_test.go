@@ -161,7 +161,7 @@ func (n *node) open() *replica.Replica {
 		return n.c.compare(n.id, id, index, digest)
 	}
 	if testing.Verbose() {
-		cfg.Logger = hclog.New(&hclog.LoggerOptions{Name: n.id, Level: hclog.Info, Output: testOutput{n.c.t}})
+		cfg.Logger = hclog.New(&hclog.LoggerOptions{Name: n.id, Level: hclog.Info, Output: n.c.t.Output()})
 	}
 	if n.c.conf != nil {
 		n.c.conf(&cfg)
@@ -350,13 +350,6 @@ func split(t testing.TB, b commitlog.RecordBatch) (msgs []string) {
 	}
 	require.Empty(t, rest)
 	return msgs
-}
-
-type testOutput struct{ t testing.TB }
-
-func (o testOutput) Write(b []byte) (int, error) {
-	o.t.Log(string(b[:len(b)-1]))
-	return len(b), nil
 }
 
 // eventually polls ok, for conditions that have no event to wait on.

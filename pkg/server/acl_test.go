@@ -26,35 +26,18 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// lines is a log in which a test searches for lines.
-type lines struct{ testutil.Log }
-
-// with returns the lines that contain all of parts.
-func (l *lines) with(parts ...string) (found []string) {
-next:
-	for line := range strings.Lines(l.String()) {
-		for _, part := range parts {
-			if !strings.Contains(line, part) {
-				continue next
-			}
-		}
-		found = append(found, line)
-	}
-	return found
-}
-
 // policed is a server with a policy.
 type policed struct {
 	*rig
 	authz *authz.Authorizer
 	file  string
-	log   *lines
+	log   *testutil.Log
 	reg   *prometheus.Registry
 }
 
 func startPoliced(t *testing.T, policy string, tweak ...func(*server.Config)) *policed {
 	t.Helper()
-	p := &policed{file: filepath.Join(t.TempDir(), "policy.csv"), log: new(lines), reg: prometheus.NewRegistry()}
+	p := &policed{file: filepath.Join(t.TempDir(), "policy.csv"), log: new(testutil.Log), reg: prometheus.NewRegistry()}
 	require.NoError(t, os.WriteFile(p.file, []byte(policy), 0o600))
 	a, err := authz.Open(authz.Options{Files: authz.Files{Policy: p.file}})
 	require.NoError(t, err)
@@ -220,7 +203,7 @@ func TestWhatWasTakenIsAcknowledgedBeforeTheEnd(t *testing.T) {
 	}
 	taken := []*pending{<-p.arrived, <-p.arrived, <-p.arrived}
 	p.reload("p, alice, *, produce\np, p1, *, impersonate\n")
-	require.Eventually(t, func() bool { return len(p.log.with("denied", "bob")) == 1 }, 20*time.Second, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return len(p.log.With("denied", "bob")) == 1 }, 20*time.Second, 5*time.Millisecond)
 	require.NoError(t, s.Send(&nodev1.AppendRequest{FirstSequence: 3, Count: 1, Records: []byte{0}}))
 	for i, b := range taken {
 		p.settle(b, nil)
@@ -245,7 +228,7 @@ func TestAStuckReaderIsCutOff(t *testing.T) {
 	_, err = s.Recv()
 	require.NoError(t, err)
 	p.reload("p, alice, *, consume\n")
-	require.Eventually(t, func() bool { return len(p.log.with("denied", "bob")) == 1 }, 20*time.Second, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return len(p.log.With("denied", "bob")) == 1 }, 20*time.Second, 5*time.Millisecond)
 	// The handler returns although the client does not read, and long before the send timeout.
 	require.Eventually(t, func() bool { return handled(t, p.reg, "ConsumeStream", "PermissionDenied") == 1 }, 20*time.Second, 5*time.Millisecond)
 	for err == nil {
@@ -258,29 +241,29 @@ func TestAuditNamesBoth(t *testing.T) {
 	p := startPoliced(t, "p, alice, *, produce\np, p1, *, impersonate\np, ops, *, admin\np, n2, *, join\n")
 	_, err := p.proxyFor("p1", "mallory").Fetch(ctxOf(t), &nodev1.FetchRequest{})
 	requireDenied(t, err)
-	require.Len(t, p.log.with("[WARN]", "audit: denied", "method=/node.v1.Node/Fetch", "/proxy/p1", "principal=mallory", "may not consume"), 1)
+	require.Len(t, p.log.With("[WARN]", "audit: denied", "method=/node.v1.Node/Fetch", "/proxy/p1", "principal=mallory", "may not consume"), 1)
 	_, err = p.as("alice").Consume(ctxOf(t), &logv1.ConsumeRequest{})
 	requireDenied(t, err)
-	require.Len(t, p.log.with("audit: denied", "/client/alice", "principal=alice"), 1)
+	require.Len(t, p.log.With("audit: denied", "/client/alice", "principal=alice"), 1)
 	as := metadata.AppendToOutgoingContext(ctxOf(t), "logd-original-principal", "root")
 	_, err = p.as("alice").Consume(as, &logv1.ConsumeRequest{})
 	requireDenied(t, err)
-	require.Len(t, p.log.with("audit: denied", "/client/alice", "principal=root"), 1)
+	require.Len(t, p.log.With("audit: denied", "/client/alice", "principal=root"), 1)
 
 	two := metadata.AppendToOutgoingContext(ctxOf(t), "logd-original-principal", "a", "logd-original-principal", "b")
 	_, err = nodev1.NewNodeClient(p.dial(tlsconf.RoleProxy, "p1")).Fetch(two, &nodev1.FetchRequest{})
 	requireDenied(t, err)
-	require.Len(t, p.log.with("audit: denied", "/proxy/p1", "exactly one name is needed"), 1)
+	require.Len(t, p.log.With("audit: denied", "/proxy/p1", "exactly one name is needed"), 1)
 
 	_, err = nodev1.NewNodeClient(p.dial(tlsconf.RoleAdmin, "ops")).RemovePeer(ctxOf(t), &nodev1.RemovePeerRequest{Id: otherID})
 	require.NoError(t, err)
-	require.Len(t, p.log.with("[INFO]", "audit: allowed", "RemovePeer", "/admin/ops", "principal=ops"), 1)
+	require.Len(t, p.log.With("[INFO]", "audit: allowed", "RemovePeer", "/admin/ops", "principal=ops"), 1)
 	_, err = nodev1.NewNodeClient(p.dial(tlsconf.RoleStorage, "n2")).Join(ctxOf(t), &nodev1.JoinRequest{Id: otherID})
 	require.NoError(t, err)
-	require.Len(t, p.log.with("audit: allowed", "Join", "/storage/n2"), 1)
+	require.Len(t, p.log.With("audit: allowed", "Join", "/storage/n2"), 1)
 	_, err = p.as("alice").Produce(ctxOf(t), &logv1.ProduceRequest{})
 	require.NoError(t, err)
-	require.Empty(t, p.log.with("audit: allowed", "Produce"), "one line for every record would be no audit")
+	require.Empty(t, p.log.With("audit: allowed", "Produce"), "one line for every record would be no audit")
 }
 
 // A caller that is refused ten thousand times neither fills the disk nor hides other callers' lines.
@@ -295,11 +278,11 @@ func TestAuditIsBounded(t *testing.T) {
 	_, err := p.as("bob").Produce(ctxOf(t), &logv1.ProduceRequest{})
 	requireDenied(t, err)
 	windows := int(time.Since(began)/time.Second) + 2
-	require.LessOrEqual(t, len(p.log.with("audit: denied", "mallory")), 5*windows)
-	require.Len(t, p.log.with("audit: denied", "bob"), 1)
+	require.LessOrEqual(t, len(p.log.With("audit: denied", "mallory")), 5*windows)
+	require.Len(t, p.log.With("audit: denied", "bob"), 1)
 	_, err = nodev1.NewNodeClient(p.dial(tlsconf.RoleAdmin, "ops")).RemovePeer(ctxOf(t), &nodev1.RemovePeerRequest{Id: otherID})
 	require.NoError(t, err)
-	require.Len(t, p.log.with("audit: allowed", "ops"), 1)
+	require.Len(t, p.log.With("audit: allowed", "ops"), 1)
 }
 
 // Calls and streams that arrive during a reload are decided by the old rules or by the new ones. A stream

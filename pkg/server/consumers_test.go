@@ -62,5 +62,5 @@ func TestOnlyTheLeaderAnswersForConsumers(t *testing.T) {
 			require.Equal(t, apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}, reasonOf(t, err))
 		}
 	}
-	require.Empty(t, r.log.with("audit: allowed"))
+	require.Empty(t, r.log.With("audit: allowed"))
 }

@@ -75,8 +75,8 @@ func TestTheLifeOfACursor(t *testing.T) {
 	remove := &logv1.DeleteCursorRequest{Topic: "orders", Cursor: "billing"}
 	call(r.alice.DeleteCursor(r.ctx, remove)).ok(t)
 	require.IsType(t, apierr.CursorNotFound{}, call(r.alice.DeleteCursor(r.ctx, remove)).refusal(t))
-	require.Len(t, r.log.with("audit: allowed", "RewindCursor", "principal=alice", "topic=orders cursor=billing offset=1"), 1)
-	require.NotEmpty(t, r.log.with("audit: allowed", "DeleteCursor"))
+	require.Len(t, r.log.With("audit: allowed", "RewindCursor", "principal=alice", "topic=orders cursor=billing offset=1"), 1)
+	require.NotEmpty(t, r.log.With("audit: allowed", "DeleteCursor"))
 }
 
 func TestFieldsThatDoNotGoWithACursor(t *testing.T) {

@@ -80,5 +80,5 @@ func TestAConsumerEnablesTopicsAndADoneDoesNot(t *testing.T) {
 	require.False(t, r.real.Topics().IsEnabled())
 
 	require.Len(t, call(r.alice.Receive(r.ctx, &logv1.ReceiveRequest{Topic: "default", Queue: "q"})).ok(t).Deliveries, 1)
-	require.Len(t, r.log.with("audit: allowed", "Receive", "enables_topics=true"), 1)
+	require.Len(t, r.log.With("audit: allowed", "Receive", "enables_topics=true"), 1)
 }

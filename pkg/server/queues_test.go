@@ -67,7 +67,7 @@ func TestSettingsAndNumbersOfAQueue(t *testing.T) {
 	r.fill("orders", "a")
 	want := &logv1.QueueSettings{LeaseMs: n(100), MaxAttempts: n(255), MaxInFlight: n(7), ByKey: new(true), Paused: new(true)}
 	require.True(t, proto.Equal(want, r.setMail(want).ok(t).Settings))
-	require.Len(t, r.log.with("audit: allowed", "SetQueue", "queue=mail", "paused:true"), 1)
+	require.Len(t, r.log.With("audit: allowed", "SetQueue", "queue=mail", "paused:true"), 1)
 	want.Paused = new(false)
 	require.True(t, proto.Equal(want, r.setMail(&logv1.QueueSettings{Paused: want.Paused}).ok(t).Settings))
 	for s, field := range map[*logv1.QueueSettings]string{

@@ -67,7 +67,7 @@ func TestTopicsAreCreatedSetListedAndDeleted(t *testing.T) {
 	require.IsType(t, apierr.TopicNotFound{}, set(nil).refusal(t))
 	require.IsType(t, apierr.TopicNotFound{}, call(r.alice.Produce(r.ctx, recordTo("orders", "late"))).refusal(t))
 	for _, method := range []string{"CreateTopic", "SetTopic", "DeleteTopic"} {
-		require.NotEmpty(t, r.log.with("audit: allowed", method, "principal=root", "topic=orders"), method)
+		require.NotEmpty(t, r.log.With("audit: allowed", method, "principal=root", "topic=orders"), method)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestOnlyAFirstUseEnablesTopics(t *testing.T) {
 	r.refuseWith(nil)
 	call(r.proxyFor("p1", "root").EnableTopics(r.ctx, &nodev1.EnableTopicsRequest{Topics: []string{"default"}})).ok(t)
 	require.True(t, call(watch.Recv()).ok(t).Topics)
-	require.NotEmpty(t, r.log.with("audit: allowed", "principal=root", "enables_topics"))
+	require.NotEmpty(t, r.log.With("audit: allowed", "principal=root", "enables_topics"))
 	require.IsType(t, apierr.TopicNotFound{}, call(r.alice.Produce(r.ctx, recordTo("orders", "x"))).refusal(t))
 	r.fill("orders", "an administrator creates it")
 	call(r.alice.Produce(r.ctx, recordTo("orders", "b"))).ok(t)
@@ -152,7 +152,7 @@ func TestNoAnswerRevealsAForbiddenTopic(t *testing.T) {
 	r.fill("secret", "a")
 	r.fill("orders", "b")
 	require.Equal(t, before, refusals())
-	require.NotEmpty(t, r.log.with("audit: denied", "principal=alice", "secret"))
+	require.NotEmpty(t, r.log.With("audit: denied", "principal=alice", "secret"))
 	require.Equal(t, []string{"orders"}, r.listed(r.alice, &logv1.ListTopicsRequest{Limit: 1}))
 	require.Nil(t, call(lee.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})).ok(t).HoldsMost)
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -41,12 +42,7 @@ func needs(t *testing.T, tools ...string) {
 
 func output(t *testing.T, argv ...string) string {
 	t.Helper()
-	cmd := exec.Command(argv[0], argv[1:]...)
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	require.NoError(t, err, "%s\n%s%s", strings.Join(argv, " "), out, stderr.Bytes())
-	return string(out)
+	return testutil.Output(t, exec.Command(argv[0], argv[1:]...))
 }
 
 // TestMain builds the programs once, and not for each package.

@@ -90,8 +90,7 @@ func startPoliced(t *testing.T) *aclCluster {
 // write replaces the policy as a careful operator does.
 func (p *aclCluster) write(text string) {
 	p.t.Helper()
-	require.NoError(p.t, os.WriteFile(p.file+".new", []byte(text), 0o600))
-	require.NoError(p.t, os.Rename(p.file+".new", p.file))
+	replaceFile(p.t, p.file, text)
 }
 
 // conns returns a client's connections through the gateway, through a sidecar, and straight to the leader.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -90,7 +91,7 @@ func (w *world) tells(n *harness.Node, parts ...string) {
 			return nil
 		})
 	}
-	all("the log", func() string { return fileText(w.t, n.Log) })
+	all("the log", func() string { return testutil.ReadFile(w.t, n.Log) })
 	all("logd members -admin", func() string { return w.logd("members", "-admin", n.Admin) })
 }
 
@@ -229,11 +230,11 @@ func TestOneNodeTooMany(t *testing.T) {
 // rewrite changes a node's configuration.
 func rewrite(t *testing.T, file string, oldnew ...string) {
 	t.Helper()
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	changed := strings.NewReplacer(oldnew...).Replace(string(text))
-	require.NotEqual(t, string(text), changed, "nothing of %q is there", oldnew)
-	require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
+	edit(t, file, func(text string) string {
+		changed := strings.NewReplacer(oldnew...).Replace(text)
+		require.NotEqual(t, text, changed, "nothing of %q is there", oldnew)
+		return changed
+	})
 }
 
 const expect = "bootstrap_expect = "

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
@@ -44,7 +45,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	require.NoError(t, tlsconf.CreateCA(ca))
 	files := w.Cert("admin")
 	oldCA := tlsconf.CAParams{CertFile: old.CA, KeyFile: filepath.Join(filepath.Dir(files.CA), "ca-key.pem")}
-	newPEM, oldPEM := fileText(t, ca.CertFile), fileText(t, old.CA)
+	newPEM, oldPEM := testutil.ReadFile(t, ca.CertFile), testutil.ReadFile(t, old.CA)
 
 	reloads := 0.0
 	step := func(what string, hangup bool, change func()) {
@@ -107,7 +108,7 @@ func (w *world) copyOf(name string) tlsconf.Files {
 	dir, f := w.t.TempDir(), w.Cert(name)
 	kept := tlsconf.Files{CA: filepath.Join(dir, "ca.pem"), Cert: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem")}
 	for to, from := range map[string]string{kept.CA: f.CA, kept.Cert: f.Cert, kept.Key: f.Key} {
-		replaceFile(w.t, to, fileText(w.t, from))
+		replaceFile(w.t, to, testutil.ReadFile(w.t, from))
 	}
 	return kept
 }
@@ -229,13 +230,6 @@ func (w *world) refusal(addr string, f tlsconf.Files) error {
 	require.NoError(w.t, conn.SetDeadline(time.Now().Add(patience)))
 	_, err = conn.Read(make([]byte, 1)) // in TLS 1.3 a client learns of the refusal here
 	return err
-}
-
-func fileText(t *testing.T, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	require.NoError(t, err)
-	return string(b)
 }
 
 // replaceFile replaces a file atomically.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -158,7 +159,7 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	w.until("the logs tell of all three", func() error {
 		said = ""
 		for _, n := range w.Nodes {
-			said += fileText(t, n.Log)
+			said += testutil.ReadFile(t, n.Log)
 		}
 		if n := countLines(said, "a dead server leaves the configuration"); n < 3 {
 			return fmt.Errorf("of %d", n)

@@ -406,11 +406,8 @@ func (c *compose) remove() {
 func (c *compose) run(argv ...string) string {
 	c.t.Helper()
 	cmd := exec.CommandContext(c.ctx, argv[0], argv[1:]...)
-	var stderr bytes.Buffer
-	cmd.Dir, cmd.Env, cmd.Stderr = c.dir, c.env, &stderr
-	out, err := cmd.Output()
-	require.NoError(c.t, err, "%s\n%s%s", strings.Join(argv, " "), out, stderr.Bytes())
-	return string(out)
+	cmd.Dir, cmd.Env = c.dir, c.env
+	return testutil.Output(c.t, cmd)
 }
 
 func (c *compose) docker(args ...string) string {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -144,9 +144,7 @@ func (w *world) consumerProcess(role string, proxy *harness.Proxy, topic, worker
 
 // printed returns the output of p.
 func (o office) printed(p *harness.Process) string {
-	text, err := os.ReadFile(p.Log)
-	require.NoError(o.t, err)
-	return string(text)
+	return testutil.ReadFile(o.t, p.Log)
 }
 
 // doneOf waits until the exclusive stream of p has got the record at offset, and returns its done.

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 const repo = "../.."
@@ -96,7 +98,7 @@ func TestDocumentedCommandsAreRun(t *testing.T) {
 		sources, err := filepath.Glob(filepath.Join(repo, run.folder, "*_test.go"))
 		require.NoError(t, err)
 		require.True(t, slices.ContainsFunc(sources, func(name string) bool {
-			return strings.Contains(fileText(t, name), "\nfunc "+run.test+"(t *testing.T) {")
+			return strings.Contains(testutil.ReadFile(t, name), "\nfunc "+run.test+"(t *testing.T) {")
 		}), "%s: there is no %s", doc, run.test)
 	}
 	checked := 0
@@ -143,14 +145,14 @@ func TestDocumentedCommandsAreRun(t *testing.T) {
 
 // Each message that the runbook explains exists in a program.
 func TestExplainedMessagesExist(t *testing.T) {
-	text := fileText(t, filepath.Join(repo, "docs/ops/cluster.md"))
+	text := testutil.ReadFile(t, filepath.Join(repo, "docs/ops/cluster.md"))
 	_, table, ok := strings.Cut(text, "\n## What the log says\n")
 	require.True(t, ok)
 	sources := ""
 	for _, dir := range []string{"cmd", "pkg", "config", "internal"} {
 		err := filepath.WalkDir(filepath.Join(repo, dir), func(path string, entry fs.DirEntry, err error) error {
 			if err == nil && strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
-				sources += fileText(t, path)
+				sources += testutil.ReadFile(t, path)
 			}
 			return err
 		})
@@ -169,7 +171,7 @@ func TestExplainedMessagesExist(t *testing.T) {
 
 // Links inside a runbook lead somewhere.
 func TestRunbookLinks(t *testing.T) {
-	text := fileText(t, filepath.Join(repo, "docs/ops/cluster.md"))
+	text := testutil.ReadFile(t, filepath.Join(repo, "docs/ops/cluster.md"))
 	heads := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(text, -1) {
 		slug := regexp.MustCompile(`[^a-z0-9 -]`).ReplaceAllString(strings.ToLower(m[1]), "")

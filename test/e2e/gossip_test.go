@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -210,5 +211,5 @@ func TestLongHostsAreRefused(t *testing.T) {
 
 func edit(t *testing.T, name string, change func(string) string) {
 	t.Helper()
-	require.NoError(t, os.WriteFile(name, []byte(change(fileText(t, name))), 0o600))
+	require.NoError(t, os.WriteFile(name, []byte(change(testutil.ReadFile(t, name))), 0o600))
 }

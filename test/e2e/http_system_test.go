@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -41,12 +41,7 @@ func (u httpUser) command(argv ...string) *exec.Cmd {
 // run returns the output of a program, which must succeed.
 func (u httpUser) run(argv ...string) string {
 	u.Helper()
-	cmd := u.command(argv...)
-	var errs bytes.Buffer
-	cmd.Stderr = &errs
-	out, err := cmd.Output()
-	require.NoError(u, err, "%q\n%s%s", argv, out, &errs)
-	return strings.TrimSpace(string(out))
+	return strings.TrimSpace(testutil.Output(u, u.command(argv...)))
 }
 
 // here returns a text of the docs with the address of the test's proxy.
@@ -161,7 +156,7 @@ func (u httpUser) runPrograms() {
 			for _, p := range []struct{ role, path, want string }{{"consume", "/cursors/billing", consumed}, {"work", "/queues/mail", worked}} {
 				require.NoError(u, harness.Until(u.w.ctx, func() error {
 					state, _ := harness.Get(u.w.ctx, url+topic+p.path)
-					printed := strings.Fields(fileText(u.T, filepath.Join(u.dir, topic+"."+p.role)))
+					printed := strings.Fields(testutil.ReadFile(u.T, filepath.Join(u.dir, topic+"."+p.role)))
 					if strings.Join(slices.Compact(printed), "") != p.want || !strings.Contains(state, `"lag":0`) { // an election may repeat a record
 						return fmt.Errorf("%s %s has printed %q: %s", topic, p.role, printed, state)
 					}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -36,7 +37,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	require.NoError(t, err)
 	oldFile, newFile := filepath.Join(t.TempDir(), "old.key"), filepath.Join(t.TempDir(), "new.key")
 	inline := regexp.MustCompile(`(?m)^  key        = "(.+)"$`)
-	text := fileText(t, second.Config)
+	text := testutil.ReadFile(t, second.Config)
 	oldText := inline.FindStringSubmatch(text)[1] + "\n"
 	keyFile := filepath.Join(t.TempDir(), "gossip.key")
 	replaceFile(t, keyFile, oldText)
@@ -106,7 +107,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	tr.more(500)
 	tr.finish()
 	for _, p := range w.everybody() {
-		require.NotContains(t, fileText(t, p.Log), strings.TrimSpace(newText), "a key in the log")
+		require.NotContains(t, testutil.ReadFile(t, p.Log), strings.TrimSpace(newText), "a key in the log")
 	}
 	t.Logf("%d records, none failed, the slowest took %s", tr.Acked(), tr.LongestWait())
 }
@@ -115,7 +116,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 func TestGossipIsEncrypted(t *testing.T) {
 	w := prepare(t, nil)
 	for program, config := range map[string]string{"logd": w.Nodes[0].Config, "logproxy": w.proxy.Config} {
-		text := regexp.MustCompile(`(?m)^ *(gossip_key|key) +=.*$`).ReplaceAllString(fileText(t, config), "")
+		text := regexp.MustCompile(`(?m)^ *(gossip_key|key) +=.*$`).ReplaceAllString(testutil.ReadFile(t, config), "")
 		bare := filepath.Join(t.TempDir(), "bare.hcl")
 		replaceFile(t, bare, text)
 		out, err := exec.CommandContext(w.ctx, filepath.Join(bin, program), "agent", "-config", bare).CombinedOutput()
@@ -167,7 +168,7 @@ func (w *world) undisturbed(f func()) {
 	w.t.Helper()
 	failures := func() (n int) {
 		for _, p := range w.everybody() {
-			n += strings.Count(fileText(w.t, p.Log), "EventMemberFailed")
+			n += strings.Count(testutil.ReadFile(w.t, p.Log), "EventMemberFailed")
 		}
 		return n
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -166,7 +167,7 @@ func TestSystemNamesComeLate(t *testing.T) {
 	require.NoError(t, w.Start())
 	for _, p := range []*harness.Process{late.Process, w.proxy.Process} {
 		w.until(p.Name+" says why it waits", func() error {
-			text := fileText(t, p.Log)
+			text := testutil.ReadFile(t, p.Log)
 			if !strings.Contains(text, "a host name does not resolve") || !strings.Contains(text, p.Name+".test") {
 				return fmt.Errorf("it says %s", text)
 			}
@@ -189,7 +190,7 @@ func TestSystemNamesComeLate(t *testing.T) {
 	dns.set(late.Name+".test", "")
 	w.boot(late)
 	w.until("it waits again", func() error {
-		if text := fileText(t, late.Log); strings.Count(text, "a host name does not resolve") < 2 {
+		if text := testutil.ReadFile(t, late.Log); strings.Count(text, "a host name does not resolve") < 2 {
 			return fmt.Errorf("it says %s", text)
 		}
 		return nil

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -71,10 +72,7 @@ func (m *machine) run(lines ...string) string {
 		case lasts(line):
 			m.start(line)
 		default:
-			cmd := m.command(exports + line)
-			var stderr bytes.Buffer
-			cmd.Stdout, cmd.Stderr = &out, &stderr
-			require.NoError(m.t, cmd.Run(), "%s\n%s%s", line, out.Bytes(), stderr.Bytes())
+			out.WriteString(testutil.Output(m.t, m.command(exports+line)))
 		}
 	}
 	return out.String()

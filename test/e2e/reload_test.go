@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -35,10 +36,10 @@ func TestReload(t *testing.T) {
 	}
 	hangup := func(p *harness.Process, says string) {
 		t.Helper()
-		before := len(fileText(t, p.Log)) // a byte count, since earlier lines may drop out of a tail
+		before := len(testutil.ReadFile(t, p.Log)) // a byte count, since earlier lines may drop out of a tail
 		require.NoError(t, p.Signal(syscall.SIGHUP))
 		w.until(p.Name+" says "+says, func() error {
-			if said := fileText(t, p.Log)[before:]; !strings.Contains(said, says) {
+			if said := testutil.ReadFile(t, p.Log)[before:]; !strings.Contains(said, says) {
 				return errors.New(said)
 			}
 			return nil
@@ -46,7 +47,7 @@ func TestReload(t *testing.T) {
 	}
 
 	n := w.Nodes[0]
-	good := fileText(t, n.Config)
+	good := testutil.ReadFile(t, n.Config)
 	replaceFile(t, n.Config, good+"retain { size = \"4MiB\" \n")
 	hangup(n.Process, "Nothing was changed")
 	require.Zero(t, w.gauge(n.Admin, "logd_config_last_reload_successful"))
@@ -56,7 +57,7 @@ func TestReload(t *testing.T) {
 
 	replaceFile(t, n.Config, good)
 	for _, n := range w.Nodes {
-		replaceFile(t, n.Config, strings.Replace(fileText(t, n.Config), `"info"`, `"debug"`, 1)+"retain { size = \"4MiB\" }\n")
+		replaceFile(t, n.Config, strings.Replace(testutil.ReadFile(t, n.Config), `"info"`, `"debug"`, 1)+"retain { size = \"4MiB\" }\n")
 		hangup(n.Process, "reloaded: took=")
 		require.InDelta(t, 1, w.gauge(n.Admin, "logd_config_last_reload_successful"), 0)
 	}
@@ -66,7 +67,7 @@ func TestReload(t *testing.T) {
 	// If certificates fail to load, the other changes are not applied either.
 	key := w.Cert(n.Name).Key
 	require.NoError(t, os.Chmod(key, 0o644))
-	replaceFile(t, n.Config, strings.Replace(fileText(t, n.Config), `"debug"`, `"trace"`, 1))
+	replaceFile(t, n.Config, strings.Replace(testutil.ReadFile(t, n.Config), `"debug"`, `"trace"`, 1))
 	hangup(n.Process, "Nothing was changed")
 	require.NoError(t, os.Chmod(key, 0o600))
 	hangup(n.Process, "reloaded: took=")
@@ -76,7 +77,7 @@ func TestReload(t *testing.T) {
 	const limits = "limits { request_rate = 10 }\n"
 	rate := func(set bool, p *harness.Process, file string) {
 		t.Helper()
-		text := strings.ReplaceAll(fileText(t, file), limits, "")
+		text := strings.ReplaceAll(testutil.ReadFile(t, file), limits, "")
 		if set {
 			text += limits
 		}
@@ -105,7 +106,7 @@ func TestReload(t *testing.T) {
 	}
 
 	p := w.Proxy[0]
-	text := strings.Replace(fileText(t, p.Config), `"info"`, `"debug"`, 1)
+	text := strings.Replace(testutil.ReadFile(t, p.Config), `"info"`, `"debug"`, 1)
 	replaceFile(t, p.Config, text)
 	hangup(p.Process, "reloaded: took=")
 	require.InDelta(t, 1, w.gauge(p.Admin, "logproxy_config_last_reload_successful"), 0)

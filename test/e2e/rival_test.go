@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -103,7 +104,7 @@ func (w *world) twin(f *harness.Node, programs string) *harness.Process {
 	text := strings.NewReplacer(
 		fmt.Sprintf("%q", f.DataDir), fmt.Sprintf("%q", dir),
 		fmt.Sprintf("bind_addr        = %q", hostOf(t, f.RPC)), fmt.Sprintf("bind_addr        = %q", host),
-	).Replace(fileText(t, f.Config))
+	).Replace(testutil.ReadFile(t, f.Config))
 	require.Contains(t, text, host)
 	conf := filepath.Join(t.TempDir(), "copy.hcl")
 	require.NoError(t, os.WriteFile(conf, []byte(text), 0o600))

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // happen causes an event that is not a typed command.
@@ -45,7 +47,7 @@ func (s *site) happen(what string) {
 		names, err := filepath.Glob(filepath.Join(data, "raft", "log", "*.seg"))
 		require.NoError(s.t, err)
 		require.NotEmpty(s.t, names)
-		text := fileText(s.t, names[0])
+		text := testutil.ReadFile(s.t, names[0])
 		at := strings.Index(text, "first")
 		require.Positive(s.t, at, "the first record is in the first segment")
 		write(s.t, names[0], int64(at), []byte{text[at] ^ 16})

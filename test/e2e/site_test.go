@@ -278,7 +278,7 @@ func (s *site) unit(place, order, name string) error {
 			return nil
 		}
 	}
-	text := fileText(s.t, filepath.Join(repo, "deploy", "systemd", name+".service"))
+	text := testutil.ReadFile(s.t, filepath.Join(repo, "deploy", "systemd", name+".service"))
 	starts := unitStarts.FindStringSubmatch(text)
 	require.NotNil(s.t, starts, "%s.service starts nothing", name)
 	args := append(slices.Clone(s.env[place]), filepath.Join(bin, starts[1]))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -118,7 +119,7 @@ func TestTheFirstOneIsWiped(t *testing.T) {
 	}
 	require.Equal(t, uuid, w.formed(w.Nodes...))
 	list := fmt.Sprintf("[%q", first.Gossip)
-	replaceFile(t, first.Config, strings.Replace(fileText(t, first.Config), list,
+	replaceFile(t, first.Config, strings.Replace(testutil.ReadFile(t, first.Config), list,
 		fmt.Sprintf("%s, %q, %q", list, others[0].Gossip, others[1].Gossip), 1))
 	old := w.stats(first).GetNodeId()
 

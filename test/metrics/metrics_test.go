@@ -20,11 +20,11 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/mirror"
@@ -40,12 +40,7 @@ const (
 	bound = 2 * time.Minute // only catches a hang; not a claim about speed
 )
 
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m,
-		// memberlist does not wait for these two at its end; they end by themselves.
-		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"),
-		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.newSuspicion.func1"))
-}
+func TestMain(m *testing.M) { testutil.VerifyClusterMain(m) }
 
 // family is one metric as the page shows it.
 type family struct {

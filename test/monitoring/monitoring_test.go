@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/test/monitoring"
 )
 
@@ -26,9 +27,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func read(t *testing.T, path string) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(repo, path))
-	require.NoError(t, err)
-	return string(text)
+	return testutil.ReadFile(t, filepath.Join(repo, path))
 }
 
 func TestTheFilesAreWhatIsMade(t *testing.T) {

@@ -25,16 +25,9 @@ func TestSoakSample(t *testing.T) {
 	// A machine that runs other tests meanwhile is slow to elect a leader.
 	s := soak{
 		bin: bin, dir: t.TempDir(), lasts: 20 * time.Second, heartbeat: time.Second, hold: time.Minute,
-		kept: 256 << 20, rate: 300, seed: 1, out: testWriter{t},
+		kept: 256 << 20, rate: 300, seed: 1, out: t.Output(),
 	}
 	require.NoError(t, s.run(ctx))
 	require.Positive(t, s.counts.troubles.Load())
 	require.Positive(t, s.counts.hostile.Load())
-}
-
-type testWriter struct{ t *testing.T }
-
-func (w testWriter) Write(b []byte) (int, error) {
-	w.t.Logf("%s", b)
-	return len(b), nil
 }

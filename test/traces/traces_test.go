@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	otlp "go.opentelemetry.io/proto/otlp/trace/v1"
-	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -25,12 +24,7 @@ import (
 
 const bound = 2 * time.Minute // only catches a hang; not a claim about speed
 
-func TestMain(m *testing.M) {
-	goleak.VerifyTestMain(m,
-		// memberlist does not wait for these two at its end; they end by themselves.
-		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"),
-		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.newSuspicion.func1"))
-}
+func TestMain(m *testing.M) { testutil.VerifyClusterMain(m) }
 
 // span is a span and the program that it came from.
 type span struct {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -82,18 +82,6 @@ func benchConsume(b *testing.B, l *endless) (direct, through *grpc.ClientConn) {
 	return forwardtest.ServeThrough(b, up)
 }
 
-// cpu adds the CPU time that a record costs the whole process, with client and node. On a busy
-// machine that says more than the elapsed time.
-func cpu(b *testing.B) (done func()) {
-	used := func() time.Duration {
-		var u syscall.Rusage
-		require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &u))
-		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	}
-	before := used()
-	return func() { b.ReportMetric(float64(used()-before)/float64(b.N), "cpu-ns/op") }
-}
-
 // BenchmarkTail measures one client's stream, through a proxy and directly.
 func BenchmarkTail(b *testing.B) {
 	for _, size := range []int{100, 1024, 16 << 10} {
@@ -109,7 +97,7 @@ func BenchmarkTail(b *testing.B) {
 				require.NoError(b, err)
 				b.SetBytes(int64(size))
 				b.ReportAllocs()
-				done := cpu(b)
+				done := testutil.ReportCPU(b)
 				for b.Loop() {
 					_, err := s.Recv()
 					require.NoError(b, err)
@@ -150,7 +138,7 @@ func BenchmarkFanOut(b *testing.B) {
 				streams = append(streams, s)
 			}
 			b.ReportAllocs()
-			done := cpu(b)
+			done := testutil.ReportCPU(b)
 			for b.Loop() {
 				turn <- struct{}{}
 				for _, s := range streams {
