@@ -7,22 +7,19 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/test/gobuild"
 	"github.com/logd-io/logd/test/harness"
 )
 
 func TestSystemHTTPDoor(t *testing.T) {
 	b := browser(t)
 	bin := t.TempDir()
-	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", bin+"/", "./cmd/...")
-	build.Dir = "../.."
-	out, err := build.CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	require.NoError(t, gobuild.Programs(bin, "-buildvcs=false", "-ldflags=-s -w"))
 	ctx, cancel := context.WithTimeout(t.Context(), bound)
 	defer cancel()
 

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/gobuild"
 )
 
 // build builds the program as make crash does, without the race detector. The detector would make it ten times
@@ -17,8 +19,7 @@ import (
 func build(t *testing.T) string {
 	t.Helper()
 	bin := filepath.Join(t.TempDir(), "crash")
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-race=false", "-buildvcs=false", "-o", bin, ".").CombinedOutput()
-	require.NoError(t, err, string(out))
+	require.NoError(t, gobuild.Run(gobuild.Command(".", bin, "-race=false", "-buildvcs=false", ".")))
 	return bin
 }
 

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/test/gobuild"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -32,12 +32,10 @@ func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "curl" { // stand in for curl in a runbook if this machine has none
 		os.Exit(curl(os.Args[1:]))
 	}
-	code, err := run(m)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "e2e:", err)
-		code = 1
-	}
-	os.Exit(code)
+	os.Exit(gobuild.Suite{M: m, Build: func(dir string) error {
+		bin = dir
+		return gobuild.Programs(bin, fmt.Sprint("-race=", testutil.Race), "./test/e2e/testdata/consumer")
+	}}.Run())
 }
 
 // curl writes the content of the URL in the last argument, as the real curl does with -s or -sf.
@@ -58,23 +56,6 @@ func curl(args []string) int {
 		return 7
 	}
 	return 0
-}
-
-func run(m *testing.M) (code int, err error) {
-	bin, err = os.MkdirTemp("", "logd-e2e-")
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(bin)) }()
-	args := []string{"build", "-o", bin + string(filepath.Separator)}
-	if testutil.Race {
-		args = append(args, "-race")
-	}
-	args = append(args, "github.com/logd-io/logd/cmd/logd", "github.com/logd-io/logd/cmd/logproxy", "./testdata/consumer")
-	if out, err := exec.Command("go", args...).CombinedOutput(); err != nil {
-		return 0, fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, out)
-	}
-	return m.Run(), nil
 }
 
 // long marks a test that takes a minute, or several with the race detector. make test-long runs the tests whose

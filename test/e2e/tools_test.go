@@ -4,11 +4,12 @@ package e2e_test
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/gobuild"
 )
 
 // toolsMark passes the tools to the process with its own network, which could not fetch them.
@@ -21,11 +22,9 @@ func clientTool(t *testing.T, name string) string {
 	dir := os.Getenv(toolsMark)
 	if dir == "" {
 		dir = t.TempDir()
-		cmd := exec.Command("go", "build", "-buildvcs=false", "-o", dir+string(filepath.Separator), "tool")
-		cmd.Dir = filepath.Join(repo, "tools", "test")
+		cmd := gobuild.Command(filepath.Join(repo, "tools", "test"), dir, "-buildvcs=false", "tool")
 		cmd.Env = append(os.Environ(), "GOWORK=off", "CGO_ENABLED=0")
-		out, err := cmd.CombinedOutput()
-		require.NoError(t, err, "%s", out)
+		require.NoError(t, gobuild.Run(cmd))
 		t.Setenv(toolsMark, dir)
 	}
 	return filepath.Join(dir, name)

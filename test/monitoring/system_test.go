@@ -28,6 +28,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/test/gobuild"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/monitoring"
 )
@@ -89,8 +90,7 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 3*time.Minute, errors.New("the test took too long"))
 	t.Cleanup(cancel)
 	bin := t.TempDir()
-	out, err := exec.CommandContext(ctx, "go", "build", "-o", bin+"/", "github.com/logd-io/logd/cmd/logd", "github.com/logd-io/logd/cmd/logproxy").CombinedOutput()
-	require.NoError(t, err, string(out))
+	require.NoError(t, gobuild.Programs(bin))
 	began := time.Now()
 
 	policy := filepath.Join(t.TempDir(), "policy.csv")

@@ -3,12 +3,12 @@ package main
 import (
 	"context"
 	"errors"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/gobuild"
 )
 
 // A sample of what make soak runs for ten minutes.
@@ -17,9 +17,7 @@ func TestSoakSample(t *testing.T) {
 		t.Skip("make test-race runs it")
 	}
 	bin := t.TempDir()
-	out, err := exec.Command("go", "build", "-o", bin+string(filepath.Separator),
-		"github.com/logd-io/logd/cmd/logd", "github.com/logd-io/logd/cmd/logproxy").CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	require.NoError(t, gobuild.Programs(bin))
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 5*time.Minute, errors.New("the test took too long"))
 	defer cancel()
 	// A machine that runs other tests meanwhile is slow to elect a leader.

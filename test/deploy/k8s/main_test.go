@@ -1,7 +1,6 @@
 package k8s_test
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -11,6 +10,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/logd-io/logd/test/deploy/program"
+	"github.com/logd-io/logd/test/gobuild"
 )
 
 // repo is the checkout, from here.
@@ -31,26 +31,8 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	code, err := run(m)
-	if err == nil && code == 0 {
-		err = goleak.Find()
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		code = 1
-	}
-	os.Exit(code)
-}
-
-func run(m *testing.M) (code int, err error) {
-	flag.Parse()
-	dir, err := os.MkdirTemp("", "logd-k8s-")
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if programs, err = program.Build(dir); err != nil {
-		return 0, err
-	}
-	return m.Run(), nil
+	goleak.VerifyTestMain(gobuild.Suite{M: m, Build: func(bin string) (err error) {
+		programs, err = program.Build(bin)
+		return err
+	}})
 }

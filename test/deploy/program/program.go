@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/logd-io/logd/test/gobuild"
 )
 
 // Programs are logd and logproxy, built into a folder.
@@ -21,14 +23,8 @@ type Programs struct {
 
 // Build builds both programs into dir, from the checkout that contains this module.
 func Build(dir string) (*Programs, error) {
-	root, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/logd-io/logd").Output()
-	if err != nil {
-		return nil, fmt.Errorf("look for the checkout: %w", err)
-	}
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", dir+string(filepath.Separator), "./cmd/logd", "./cmd/logproxy")
-	cmd.Dir = strings.TrimSpace(string(root)) // with its own go.mod: what ships
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("%s: %w\n%s", cmd, err, out)
+	if err := gobuild.Programs(dir, "-buildvcs=false"); err != nil {
+		return nil, err
 	}
 	return In(dir), nil
 }
