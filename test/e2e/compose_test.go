@@ -8,7 +8,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"debug/elf"
 	"encoding/hex"
 	"encoding/json"
@@ -32,6 +31,8 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -449,17 +450,9 @@ func (c *compose) container(service string) string {
 func (c *compose) gateway() *grpc.ClientConn {
 	c.t.Helper()
 	file := func(name string) string { return filepath.Join(c.dir, "secrets", name) }
-	ca, err := os.ReadFile(file("ca.pem"))
-	require.NoError(c.t, err)
-	roots := x509.NewCertPool()
-	require.True(c.t, roots.AppendCertsFromPEM(ca))
-	cert, err := tls.LoadX509KeyPair(file("client.pem"), file("client-key.pem"))
-	require.NoError(c.t, err)
-	conn, err := grpc.NewClient(c.docker("port", c.container("gateway"), "8410/tcp"),
-		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: roots, Certificates: []tls.Certificate{cert}})))
-	require.NoError(c.t, err)
-	c.t.Cleanup(func() { _ = conn.Close() })
-	return conn
+	conf := tlstest.Trusting(c.t, file("ca.pem"))
+	conf.Certificates = []tls.Certificate{tlstest.KeyPair(c.t, tlsconf.Files{Cert: file("client.pem"), Key: file("client-key.pem")})}
+	return testutil.Dial(c.t, c.docker("port", c.container("gateway"), "8410/tcp"), credentials.NewTLS(conf))
 }
 
 // answers asks the published admin port of the gateway, from this machine.

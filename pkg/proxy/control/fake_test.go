@@ -44,8 +44,7 @@ type fake struct {
 	watches int                 // open now
 	asked   time.Duration       // the heartbeat that the newest watch asked for
 
-	srv  *grpc.Server
-	done chan struct{}
+	stop func() // stops the server that start has started last
 }
 
 func (f *fake) WatchCluster(req *nodev1.WatchClusterRequest, s grpc.ServerStreamingServer[nodev1.ClusterView]) error {
@@ -114,14 +113,10 @@ func (f *fake) start() {
 	lis, err := net.Listen("tcp", addr)
 	require.NoError(f.t, err)
 	f.addr = lis.Addr().String()
-	srv, done := grpc.NewServer(), make(chan struct{})
-	f.srv, f.done = srv, done
+	srv := grpc.NewServer()
 	nodev1.RegisterNodeServer(srv, f)
-	go func() { defer close(done); _ = srv.Serve(lis) }()
-	f.t.Cleanup(func() { srv.Stop(); <-done })
+	f.stop = testutil.Serve(f.t, srv, lis)
 }
-
-func (f *fake) stop() { f.srv.Stop(); <-f.done }
 
 // voice is a source that says what a test tells it to.
 type voice chan []discovery.Node
