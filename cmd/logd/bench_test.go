@@ -30,13 +30,11 @@ func TestBench(t *testing.T) {
 		"a stream with a window": {"produce", "-n", "500", "-size", "1KiB", "-stream", "-in-flight", "1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			log.mu.Lock()
-			log.records = nil
-			log.mu.Unlock()
+			log.Clear()
 			s := measured(t, append(args, "-address", addr)...)
 			require.EqualValues(t, 500, s.Records)
-			require.Len(t, log.records, 500, "as many as it says")
-			require.Len(t, log.records[0].GetValue(), 1024)
+			require.Len(t, log.Records(), 500, "as many as it says")
+			require.Len(t, log.Records()[0].GetValue(), 1024)
 			require.InEpsilon(t, s.PerSecond*1024, s.BytesPerSecond, 0.001)
 			require.LessOrEqual(t, s.Latency["p50"], s.Latency["max"])
 			var counted int64
@@ -70,7 +68,7 @@ func TestBench(t *testing.T) {
 
 func TestBenchSaysWhatFailed(t *testing.T) {
 	log, addr := startLog(t)
-	log.refuse = 3
+	log.Limit = 3
 	got := logd(t, "", "bench", "produce", "-address", addr, "-n", "10", "-in-flight", "1")
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stdout, "How long a record until acknowledged")

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,7 +10,6 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
@@ -32,136 +29,18 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+	"github.com/logd-io/logd/test/memlog"
 )
 
-// memoryLog is a log service in memory.
-type memoryLog struct {
-	logv1.UnimplementedLogServer
-
-	mu      sync.Mutex
-	records []*logv1.Record // guarded by mu
-	grew    chan struct{}   // guarded by mu; closed and replaced at each append
-	refuse  int             // the length at which appending fails; 0: never
-	silent  bool            // produces on streams get no answer, as if they waited for a leader
-	breaks  uint64          // the offset at which the next consume stream breaks; guarded by mu; 0: none
-	broken  error           // the error that breaks it; guarded by mu; nil: that of a server that stops
-	cluster string          // the cluster that a position must name, as at a proxy; guarded by mu; empty: it is a node
-	next    string          // the cluster after a break; guarded by mu; empty: the same
-}
-
-func (s *memoryLog) append(r *logv1.Record) (uint64, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.refuse > 0 && len(s.records) >= s.refuse {
-		return 0, status.Error(codes.ResourceExhausted, "a limit is reached")
-	}
-	r.Offset = uint64(len(s.records))
-	r.Timestamp = int64(len(s.records)) * int64(time.Hour)
-	s.records = append(s.records, r)
-	close(s.grew)
-	s.grew = make(chan struct{})
-	return r.Offset, nil
-}
-
-func (s *memoryLog) Produce(_ context.Context, req *logv1.ProduceRequest) (*logv1.ProduceResponse, error) {
-	off, err := s.append(req.GetRecord())
-	return &logv1.ProduceResponse{Offset: off}, err
-}
-
-func (s *memoryLog) ProduceStream(stream logv1.Log_ProduceStreamServer) error {
-	for {
-		req, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if s.silent {
-			<-stream.Context().Done()
-			return stream.Context().Err()
-		}
-		off, err := s.append(req.GetRecord())
-		if err != nil {
-			return err
-		}
-		if err := stream.Send(&logv1.ProduceResponse{Offset: off}); err != nil {
-			return err
-		}
-	}
-}
-
-func (s *memoryLog) ConsumeStream(req *logv1.ConsumeRequest, stream logv1.Log_ConsumeStreamServer) error {
-	s.mu.Lock()
-	serves := s.cluster
-	s.mu.Unlock()
-	for _, at := range metadata.ValueFromIncomingContext(stream.Context(), "logd-position") {
-		if of, _, _ := strings.Cut(at, ":"); of != serves {
-			return apierr.Invalid{Field: "logd-position", Why: "it is a position in cluster " + of + ", and this proxy serves cluster " + serves}
-		}
-	}
-	if serves != "" {
-		if err := stream.SendHeader(metadata.Pairs("logd-position", serves+":0")); err != nil {
-			return err
-		}
-	}
-	for off := req.GetOffset(); ; {
-		s.mu.Lock()
-		records, grew := s.records, s.grew
-		broken, err := s.breaks > 0 && off == s.breaks, s.broken
-		if broken {
-			s.breaks, s.cluster = 0, cmp.Or(s.next, s.cluster)
-		}
-		s.mu.Unlock()
-		if broken && err != nil {
-			return err
-		}
-		if broken {
-			return status.Error(codes.Unavailable, "the server stops")
-		}
-		if off < uint64(len(records)) {
-			if err := stream.Send(&logv1.ConsumeResponse{Record: records[off]}); err != nil {
-				return err
-			}
-			off++
-			continue
-		}
-		select {
-		case <-grew:
-		case <-stream.Context().Done():
-			return stream.Context().Err()
-		}
-	}
-}
+// memoryLog is a log in memory on two servers.
+type memoryLog struct{ *memlog.Log }
 
 // Consume serves only linearizable reads. Other reads use streams.
-func (s *memoryLog) Consume(_ context.Context, req *logv1.ConsumeRequest) (*logv1.ConsumeResponse, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case !req.GetLinearizable():
+func (s *memoryLog) Consume(ctx context.Context, req *logv1.ConsumeRequest) (*logv1.ConsumeResponse, error) {
+	if !req.GetLinearizable() {
 		return nil, status.Error(codes.InvalidArgument, "not linearizable")
-	case req.GetOffset() >= uint64(len(s.records)):
-		return nil, apierr.OutOfRange{Offset: req.GetOffset(), Next: uint64(len(s.records))}.GRPCStatus().Err()
 	}
-	return &logv1.ConsumeResponse{Record: s.records[req.GetOffset()]}, nil
-}
-
-func (s *memoryLog) GetOffsets(_ context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	res := &logv1.GetOffsetsResponse{Next: uint64(len(s.records))}
-	if req.Time != nil {
-		at := res.GetNext()
-		for i, r := range s.records {
-			if r.GetTimestamp() >= req.GetTime() {
-				at = uint64(i)
-				break
-			}
-		}
-		res.AtTime = &at
-	}
-	return res, nil
+	return s.Log.Consume(ctx, req)
 }
 
 func (s *memoryLog) GetServers(context.Context, *logv1.GetServersRequest) (*logv1.GetServersResponse, error) {
@@ -172,11 +51,7 @@ func (s *memoryLog) GetServers(context.Context, *logv1.GetServersRequest) (*logv
 
 func startLog(t *testing.T, values ...string) (*memoryLog, string) {
 	t.Helper()
-	s := &memoryLog{grew: make(chan struct{})}
-	for _, v := range values {
-		_, err := s.append(&logv1.Record{Value: []byte(v)})
-		require.NoError(t, err)
-	}
+	s := &memoryLog{memlog.Of(values...)}
 	return s, serve(t, func(srv *grpc.Server) { logv1.RegisterLogServer(srv, s) })
 }
 
@@ -228,7 +103,7 @@ func TestProduceWithAKeyThatIsNoFile(t *testing.T) {
 
 func TestProduceReportsWhatIsInTheLog(t *testing.T) {
 	s, addr := startLog(t)
-	s.refuse = 3
+	s.Limit = 3
 	got := logd(t, "a\nb\nc\nd\n", "produce", "-address", addr, "-window", "1", "-format", "json")
 	require.Equal(t, 1, got.code)
 	var count map[string]int
@@ -240,7 +115,7 @@ func TestProduceReportsWhatIsInTheLog(t *testing.T) {
 // A sidecar without a leader holds records for longer than -timeout.
 func TestProduceEndsWithItsTimeout(t *testing.T) {
 	s, addr := startLog(t)
-	s.silent = true
+	s.Silent = true
 	for _, args := range [][]string{{"produce", "x"}, {"bench", "produce", "-stream", "-n", "1"}} {
 		inTime(t, func(timeout time.Duration) bool {
 			got := logd(t, "", append(args, "-address", addr, "-timeout", timeout.String())...)
@@ -270,14 +145,7 @@ func TestProduceInterrupted(t *testing.T) {
 	}()
 	_, err := io.WriteString(typing, "one\ntwo\n")
 	require.NoError(t, err)
-	for grew := true; grew; {
-		s.mu.Lock()
-		n, ch := len(s.records), s.grew
-		s.mu.Unlock()
-		if grew = n < 2; grew {
-			<-ch
-		}
-	}
+	s.Await(2)
 	cancel()
 	require.Equal(t, 1, <-done)
 	require.Contains(t, out.String(), "produced 2  acked 2")
@@ -331,7 +199,7 @@ func TestConsume(t *testing.T) {
 
 func TestConsumeShowsBytesThatAreNoText(t *testing.T) {
 	s, addr := startLog(t)
-	_, err := s.append(&logv1.Record{Value: []byte{0xff}, Key: []byte("k"), Headers: []*logv1.Header{{Key: "h", Value: []byte("v")}}})
+	_, err := s.Append(&logv1.Record{Value: []byte{0xff}, Key: []byte("k"), Headers: []*logv1.Header{{Key: "h", Value: []byte("v")}}})
 	require.NoError(t, err)
 	got := logd(t, "", "consume", "-address", addr, "-format", "json")
 	require.JSONEq(t, `{"offset":0,"key":{"text":"k"},"headers":[{"key":"h","value":{"text":"v"}}],"value":{"base64":"/w=="}}`, got.stdout)
@@ -340,14 +208,9 @@ func TestConsumeShowsBytesThatAreNoText(t *testing.T) {
 // A restart of the server neither ends a tail nor leaves a gap in it.
 func TestConsumeGoesOnAfterARestart(t *testing.T) {
 	s, addr := startLog(t, "a", "b", "c", "d")
-	breaks := func(at uint64) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.breaks = at
-	}
-	breaks(2)
+	s.BreakAt(2, nil)
 	require.Equal(t, result{0, "a\nb\nc\nd\n", ""}, logd(t, "", "consume", "-address", addr, "-f", "-from", "0", "-n", "4"))
-	breaks(2)
+	s.BreakAt(2, nil)
 	got := logd(t, "", "consume", "-address", addr)
 	require.Equal(t, 1, got.code, "what is read to an end is read whole or fails")
 	require.Equal(t, "a\nb\n", got.stdout)
@@ -357,9 +220,7 @@ func TestConsumeGoesOnAfterARestart(t *testing.T) {
 // continue in the middle of another log.
 func TestConsumeEndsWithItsCluster(t *testing.T) {
 	s, addr := startLog(t, "a", "b", "of another log")
-	s.mu.Lock()
-	s.breaks, s.broken = 2, apierr.OtherCluster{Served: "c1", Found: "c2"}
-	s.mu.Unlock()
+	s.BreakAt(2, apierr.OtherCluster{Served: "c1", Found: "c2"})
 	got := logd(t, "", "consume", "-address", addr, "-f", "-from", "0", "-n", "3")
 	require.Equal(t, 1, got.code)
 	require.Equal(t, "a\nb\n", got.stdout)
@@ -375,9 +236,8 @@ func TestConsumeEndsWhereTheProxyServesAnotherCluster(t *testing.T) {
 		"c1": {0, "a\nb\nc\n", ""},
 	} {
 		s, addr := startLog(t, "a", "b", "c")
-		s.mu.Lock()
-		s.breaks, s.cluster, s.next = 2, "c1", next
-		s.mu.Unlock()
+		s.ActAsProxy("c1", next)
+		s.BreakAt(2, nil)
 		require.Equal(t, want, logd(t, "", "consume", "-address", addr, "-f", "-from", "0", "-n", "3"))
 	}
 }
@@ -387,7 +247,7 @@ func TestATailGoesOnSoonAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lis := bufconn.Listen(1 << 20)
 		srv := grpc.NewServer(grpc.WaitForHandlers(true))
-		logv1.RegisterLogServer(srv, &memoryLog{grew: make(chan struct{}), records: []*logv1.Record{{}}})
+		logv1.RegisterLogServer(srv, memlog.Of(""))
 		back := time.Now().Add(10*time.Minute + 2*time.Second)
 		c, err := client.Dial("127.0.0.1:1", nil, grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			if time.Now().Before(back) {
@@ -415,7 +275,7 @@ func TestConsumeFollowsUntilInterrupted(t *testing.T) {
 		done <- cli.Main(ctx, "logd", "", commands(telemetry.Build{}), cli.Env{Stdout: &out, Stderr: &errs}, []string{"consume", "-follow", "-from=0", "-address", addr})
 	}()
 	for i := range 3 {
-		_, err := s.append(&logv1.Record{Value: []byte(strconv.Itoa(i))})
+		_, err := s.Append(&logv1.Record{Value: []byte(strconv.Itoa(i))})
 		require.NoError(t, err)
 	}
 	require.Eventually(t, func() bool { return out.String() == "before\n0\n1\n2\n" }, time.Minute, 10*time.Millisecond)

@@ -3,7 +3,6 @@ package client_test
 import (
 	"context"
 	"errors"
-	"io"
 	"net"
 	"strconv"
 	"testing"
@@ -21,74 +20,17 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+	"github.com/logd-io/logd/test/memlog"
 )
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-// service is a log in memory that can break its produce stream.
-type service struct {
-	logv1.UnimplementedLogServer
-	records   []*logv1.Record // written by the one stream of a test, before anything reads
-	failAfter int             // records after which the produce stream fails; 0: never
-	swallow   bool            // acknowledge nothing
-	breakAt   uint64          // the offset at which the first consume stream breaks; 0: none
-	breakWith error           // nil: as a server that stops
-}
-
-func (s *service) Produce(_ context.Context, req *logv1.ProduceRequest) (*logv1.ProduceResponse, error) {
-	s.records = append(s.records, req.GetRecord())
-	return &logv1.ProduceResponse{Offset: uint64(len(s.records) - 1)}, nil
-}
-
-func (s *service) ProduceStream(stream logv1.Log_ProduceStreamServer) error {
-	for {
-		req, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if s.failAfter > 0 && len(s.records) == s.failAfter {
-			return status.Error(codes.ResourceExhausted, "full")
-		}
-		s.records = append(s.records, req.GetRecord())
-		if s.swallow {
-			continue
-		}
-		if err := stream.Send(&logv1.ProduceResponse{Offset: uint64(len(s.records) - 1)}); err != nil {
-			return err
-		}
-	}
-}
-
-func (s *service) ConsumeStream(req *logv1.ConsumeRequest, stream logv1.Log_ConsumeStreamServer) error {
-	for i := req.GetOffset(); i < uint64(len(s.records)); i++ {
-		if s.breakAt > 0 && i == s.breakAt {
-			s.breakAt = 0
-			if s.breakWith != nil {
-				return s.breakWith
-			}
-			return status.Error(codes.Unavailable, "the server stops")
-		}
-		r := &logv1.Record{Value: s.records[i].GetValue(), Offset: i}
-		if err := stream.Send(&logv1.ConsumeResponse{Record: r}); err != nil {
-			return err
-		}
-	}
-	<-stream.Context().Done()
-	return stream.Context().Err()
-}
-
-func (s *service) Consume(_ context.Context, req *logv1.ConsumeRequest) (*logv1.ConsumeResponse, error) {
-	if req.GetOffset() >= uint64(len(s.records)) {
-		return nil, apierr.OutOfRange{Offset: req.GetOffset(), Next: uint64(len(s.records))}.GRPCStatus().Err()
-	}
-	return &logv1.ConsumeResponse{Record: s.records[req.GetOffset()]}, nil
-}
+// service is a log in memory whose lowest offset is 3. It answers a time with the same number as
+// an offset, so that a test sees what was asked.
+type service struct{ memlog.Log }
 
 func (s *service) GetOffsets(_ context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
-	res := &logv1.GetOffsetsResponse{Lowest: 3, Next: uint64(len(s.records))}
+	res := &logv1.GetOffsetsResponse{Lowest: 3, Next: uint64(len(s.Records()))}
 	if req.Time != nil {
 		at := uint64(req.GetTime())
 		res.AtTime = &at
@@ -100,14 +42,14 @@ func (s *service) GetServers(context.Context, *logv1.GetServersRequest) (*logv1.
 	return &logv1.GetServersResponse{Servers: []*logv1.Server{{Id: "n1", IsLeader: true}}}, nil
 }
 
-func serve(t *testing.T, s *service, lis net.Listener, opts ...grpc.ServerOption) {
+func serve(t *testing.T, s logv1.LogServer, lis net.Listener, opts ...grpc.ServerOption) {
 	t.Helper()
 	srv := grpc.NewServer(opts...)
 	logv1.RegisterLogServer(srv, s)
 	testutil.Serve(t, srv, lis)
 }
 
-func dial(t *testing.T, s *service) *client.Client {
+func dial(t *testing.T, s logv1.LogServer) *client.Client {
 	t.Helper()
 	lis := testutil.Listen(t)
 	serve(t, s, lis)
@@ -151,7 +93,7 @@ func TestProducerCountsAndKeepsOrder(t *testing.T) {
 }
 
 func TestProducerSaysHowFarItGot(t *testing.T) {
-	c := dial(t, &service{failAfter: 7})
+	c := dial(t, &memlog.Log{Limit: 7})
 	ctx := testutil.Context(t, time.Minute)
 	p, err := c.Producer(ctx, 2)
 	require.NoError(t, err)
@@ -165,7 +107,7 @@ func TestProducerSaysHowFarItGot(t *testing.T) {
 }
 
 func TestUnansweredRecordsAreAnError(t *testing.T) {
-	c := dial(t, &service{swallow: true})
+	c := dial(t, &memlog.Log{Swallow: true})
 	ctx := testutil.Context(t, time.Minute)
 	p, err := c.Producer(ctx, 0)
 	require.NoError(t, err)
@@ -175,7 +117,7 @@ func TestUnansweredRecordsAreAnError(t *testing.T) {
 }
 
 func TestSendWaitsForTheWindowAndTheContext(t *testing.T) {
-	c := dial(t, &service{swallow: true})
+	c := dial(t, &memlog.Log{Swallow: true})
 	ctx := testutil.Context(t, time.Minute)
 	p, err := c.Producer(ctx, 1)
 	require.NoError(t, err)
@@ -188,17 +130,15 @@ func TestSendWaitsForTheWindowAndTheContext(t *testing.T) {
 }
 
 func TestConsumeEndsWithItsFunction(t *testing.T) {
-	s := &service{records: []*logv1.Record{record(0), record(1)}}
+	s := memlog.Of("0", "1")
 	c := dial(t, s)
 	enough := errors.New("enough")
 	require.ErrorIs(t, c.Consume(testutil.Context(t, time.Minute), 0, func(*logv1.Record) error { return enough }), enough)
 }
 
 func TestFollowGoesOnWhereItWas(t *testing.T) {
-	s := &service{breakAt: 2}
-	for i := range 5 {
-		s.records = append(s.records, record(i))
-	}
+	s := memlog.Of("0", "1", "2", "3", "4")
+	s.BreakAt(2, nil)
 	enough := errors.New("enough")
 	var got []string
 	require.ErrorIs(t, dial(t, s).Follow(testutil.Context(t, time.Minute), 1, func(r *logv1.Record) error {
@@ -208,13 +148,14 @@ func TestFollowGoesOnWhereItWas(t *testing.T) {
 		return nil
 	}), enough)
 	require.Equal(t, []string{"1", "2", "3", "4"}, got)
-	require.Zero(t, s.breakAt, "the stream broke on the way")
+	require.False(t, s.WillBreak(), "the stream broke on the way")
 }
 
 // An error from the server itself ends Follow, even if it has no reason.
 func TestFollowEndsWithTheServersWord(t *testing.T) {
 	for _, said := range []error{status.Error(codes.Unknown, "a fault"), apierr.PermissionDenied{}.GRPCStatus().Err()} {
-		s := &service{breakAt: 1, breakWith: said, records: []*logv1.Record{record(0), record(1)}}
+		s := memlog.Of("0", "1")
+		s.BreakAt(1, said)
 		err := dial(t, s).Follow(testutil.Context(t, time.Minute), 0, func(*logv1.Record) error { return nil })
 		require.Equal(t, status.Code(said), status.Code(err), "%v", err)
 	}

@@ -1,0 +1,223 @@
+// Package memlog is a log service in memory that fails on request, for tests of clients.
+package memlog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// Log is the service. Its zero value is an empty log. A test sets the exported fields while no call runs.
+type Log struct {
+	logv1.UnimplementedLogServer
+
+	Limit   int  // the length at which appending fails; 0: never
+	Silent  bool // a produce stream hangs, as if it waited for a leader
+	Swallow bool // a produce stream appends, and acknowledges nothing
+
+	mu      sync.Mutex
+	records []*logv1.Record // guarded by mu
+	grew    chan struct{}   // guarded by mu; closed at the next append; nil: no call waits
+	breaks  uint64          // the offset at which the next consume stream breaks; guarded by mu; 0: none
+	broken  error           // the error that breaks it; guarded by mu; nil: that of a server that stops
+	cluster string          // the cluster that a position must name, as at a proxy; guarded by mu; empty: it is a node
+	next    string          // the cluster after a break; guarded by mu; empty: the same
+}
+
+// Of returns a log with records of these values.
+func Of(values ...string) *Log {
+	s := new(Log)
+	for _, v := range values {
+		_, _ = s.Append(&logv1.Record{Value: []byte(v)}) // it has no limit yet
+	}
+	return s
+}
+
+// Append gives r its offset and a time of one hour per offset, appends it and returns the offset.
+func (s *Log) Append(r *logv1.Record) (uint64, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.Limit > 0 && len(s.records) >= s.Limit {
+		return 0, status.Error(codes.ResourceExhausted, "a limit is reached")
+	}
+	r.Offset = uint64(len(s.records))
+	r.Timestamp = int64(len(s.records)) * int64(time.Hour)
+	s.records = append(s.records, r)
+	if s.grew != nil {
+		close(s.grew)
+		s.grew = nil
+	}
+	return r.Offset, nil
+}
+
+// growthLocked returns a channel that the next append closes.
+func (s *Log) growthLocked() <-chan struct{} {
+	if s.grew == nil {
+		s.grew = make(chan struct{})
+	}
+	return s.grew
+}
+
+// Records returns the records so far.
+func (s *Log) Records() []*logv1.Record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.records
+}
+
+// Await blocks until the log has n records.
+func (s *Log) Await(n int) {
+	for {
+		s.mu.Lock()
+		have, grew := len(s.records), s.growthLocked()
+		s.mu.Unlock()
+		if have >= n {
+			return
+		}
+		<-grew
+	}
+}
+
+// Clear removes all records.
+func (s *Log) Clear() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.records = nil
+}
+
+// BreakAt makes the next consume stream that reaches the offset fail with err. A nil err stands for a
+// server that stops.
+func (s *Log) BreakAt(offset uint64, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.breaks, s.broken = offset, err
+}
+
+// WillBreak reports whether the break of BreakAt is still to come.
+func (s *Log) WillBreak() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.breaks > 0
+}
+
+// ActAsProxy makes consume streams name and check a cluster: now until a stream breaks, and then next.
+func (s *Log) ActAsProxy(now, next string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cluster, s.next = now, next
+}
+
+// Consume implements logv1.LogServer.
+func (s *Log) Consume(_ context.Context, req *logv1.ConsumeRequest) (*logv1.ConsumeResponse, error) {
+	records := s.Records()
+	if req.GetOffset() >= uint64(len(records)) {
+		return nil, apierr.OutOfRange{Offset: req.GetOffset(), Next: uint64(len(records))}.GRPCStatus().Err()
+	}
+	return &logv1.ConsumeResponse{Record: records[req.GetOffset()]}, nil
+}
+
+// Produce implements logv1.LogServer.
+func (s *Log) Produce(_ context.Context, req *logv1.ProduceRequest) (*logv1.ProduceResponse, error) {
+	off, err := s.Append(req.GetRecord())
+	return &logv1.ProduceResponse{Offset: off}, err
+}
+
+// ProduceStream implements logv1.LogServer.
+func (s *Log) ProduceStream(stream logv1.Log_ProduceStreamServer) error {
+	for {
+		req, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if s.Silent {
+			<-stream.Context().Done()
+			return stream.Context().Err()
+		}
+		off, err := s.Append(req.GetRecord())
+		if err != nil {
+			return err
+		}
+		if s.Swallow {
+			continue
+		}
+		if err := stream.Send(&logv1.ProduceResponse{Offset: off}); err != nil {
+			return err
+		}
+	}
+}
+
+// ConsumeStream implements logv1.LogServer.
+func (s *Log) ConsumeStream(req *logv1.ConsumeRequest, stream logv1.Log_ConsumeStreamServer) error {
+	s.mu.Lock()
+	serves := s.cluster
+	s.mu.Unlock()
+	for _, at := range metadata.ValueFromIncomingContext(stream.Context(), "logd-position") {
+		if of, _, _ := strings.Cut(at, ":"); of != serves {
+			return apierr.Invalid{Field: "logd-position", Why: "it is a position in cluster " + of + ", and this proxy serves cluster " + serves}
+		}
+	}
+	if serves != "" {
+		if err := stream.SendHeader(metadata.Pairs("logd-position", serves+":0")); err != nil {
+			return err
+		}
+	}
+	for off := req.GetOffset(); ; {
+		s.mu.Lock()
+		records, grew := s.records, s.growthLocked()
+		broken, err := s.breaks > 0 && off == s.breaks, s.broken
+		if broken {
+			s.breaks, s.cluster = 0, cmp.Or(s.next, s.cluster)
+		}
+		s.mu.Unlock()
+		if broken && err != nil {
+			return err
+		}
+		if broken {
+			return status.Error(codes.Unavailable, "the server stops")
+		}
+		if off < uint64(len(records)) {
+			if err := stream.Send(&logv1.ConsumeResponse{Record: records[off]}); err != nil {
+				return err
+			}
+			off++
+			continue
+		}
+		select {
+		case <-grew:
+		case <-stream.Context().Done():
+			return stream.Context().Err()
+		}
+	}
+}
+
+// GetOffsets implements logv1.LogServer.
+func (s *Log) GetOffsets(_ context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	res := &logv1.GetOffsetsResponse{Next: uint64(len(s.records))}
+	if req.Time != nil {
+		at := res.GetNext()
+		for i, r := range s.records {
+			if r.GetTimestamp() >= req.GetTime() {
+				at = uint64(i)
+				break
+			}
+		}
+		res.AtTime = &at
+	}
+	return res, nil
+}
