@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
-	"io"
 	"math"
 	"net"
 	"os"
@@ -26,6 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+	"github.com/logd-io/logd/test/exporttest"
 )
 
 // archivist is a fake node for backups. The test supplies its answers.
@@ -95,23 +94,6 @@ func TestVerifyABackup(t *testing.T) {
 	require.Contains(t, got.stderr, "not a whole export")
 }
 
-func readExport(t *testing.T, file string) (h export.Header, all []export.Batch) {
-	t.Helper()
-	b, err := os.ReadFile(file)
-	require.NoError(t, err)
-	x, err := export.NewReader(bytes.NewReader(b))
-	require.NoError(t, err)
-	for {
-		e, err := x.Next()
-		if errors.Is(err, io.EOF) {
-			return x.Header, all
-		}
-		require.NoError(t, err)
-		e.Records = bytes.Clone(e.Records)
-		all = append(all, *e)
-	}
-}
-
 // The command asks again if the node does not know its position yet, waits for a node that goes away,
 // and resumes where it stopped.
 func TestBackupGoesOn(t *testing.T) {
@@ -147,7 +129,7 @@ func TestBackupGoesOn(t *testing.T) {
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Equal(t, []uint64{2, 2, 4, 6}, a.asked)
 	require.Contains(t, got.stderr, "[2, 11) of cluster "+archived)
-	h, all := readExport(t, file)
+	h, all := exporttest.ReadFile(t, file)
 	require.Equal(t, archived, h.Cluster)
 	require.EqualValues(t, 2, h.First)
 	require.Len(t, all, 5)
@@ -183,7 +165,7 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 	require.Equal(t, 0, got.code, got.stderr)
 	srv.Stop()
 	require.NoError(t, <-served)
-	_, all := readExport(t, file)
+	_, all := exporttest.ReadFile(t, file)
 	require.Len(t, all, 5)
 }
 
@@ -208,7 +190,7 @@ func TestBackupOfNothing(t *testing.T) {
 	}
 	file, got := backUp(t, a)
 	require.Equal(t, 0, got.code, got.stderr)
-	h, all := readExport(t, file)
+	h, all := exporttest.ReadFile(t, file)
 	require.EqualValues(t, 7, h.First)
 	require.Empty(t, all)
 }
@@ -286,7 +268,7 @@ func TestBackupBeginsWithWhatIsThere(t *testing.T) {
 				return
 			}
 			require.Equal(t, 0, got.code, got.stderr)
-			h, all := readExport(t, file)
+			h, all := exporttest.ReadFile(t, file)
 			require.EqualValues(t, 6, h.First)
 			require.Len(t, all, 3)
 		})

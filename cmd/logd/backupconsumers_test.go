@@ -22,6 +22,7 @@ import (
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/test/exporttest"
 )
 
 func dialAdmin(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) *grpc.ClientConn {
@@ -100,8 +101,8 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	require.NotContains(t, user.ok("inspect dump -topic default", dir), "accepted")
 	user.ok("inspect export -o", file("last"), dir)
 	user.ok("inspect export -topic orders -to 2 -o", file("last part"), dir)
-	online, _ := readExport(t, file("part"))
-	offline, _ := readExport(t, file("last part"))
+	online, _ := exporttest.ReadFile(t, file("part"))
+	offline, _ := exporttest.ReadFile(t, file("last part"))
 	offline.MadeAt = online.MadeAt
 	require.Equal(t, online, offline)
 
@@ -160,7 +161,7 @@ func TestBackupOfALateFollowerHasTheLastRewind(t *testing.T) {
 		})
 		file := filepath.Join(t.TempDir(), "backup")
 		adminShell(t, c, late).ok("backup -timeout 2m -o", file)
-		h, _ := readExport(t, file)
+		h, _ := exporttest.ReadFile(t, file)
 		require.Len(t, h.Consumers, 1)
 		require.EqualValues(t, offset, h.Consumers[0].Next)
 		late.Lag(time.Duration(offset) * 200 * time.Millisecond)

@@ -26,6 +26,7 @@ import (
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 	"github.com/logd-io/logd/pkg/tlsconf"
+	"github.com/logd-io/logd/test/exporttest"
 )
 
 // shell runs command lines in an environment.
@@ -236,8 +237,8 @@ func TestBackupOfTopicsSurvivesARestartAndIsRestored(t *testing.T) {
 	node.Stop()
 	dir, exported := node.Config().DataDir, file("export")
 	user.ok("inspect export -o", exported, dir)
-	_, online := readExport(t, saved)
-	_, offline := readExport(t, exported)
+	_, online := exporttest.ReadFile(t, saved)
+	_, offline := exporttest.ReadFile(t, exported)
 	require.Equal(t, offline[:len(offline)-1], online)
 
 	require.NoError(t, os.RemoveAll(dir))
@@ -276,7 +277,7 @@ func TestBackupOfAnyNodeUnderLoadHasWholeBatches(t *testing.T) {
 		before = acked.Load()
 		file := filepath.Join(t.TempDir(), "backup")
 		adminShell(t, c, node).ok("backup -timeout 2m -o", file)
-		h, _ := readExport(t, file)
+		h, _ := exporttest.ReadFile(t, file)
 		require.GreaterOrEqual(t, uint64(h.Topics[0].Next), before)
 		require.Equal(t, 2*h.Topics[0].Next, h.Topics[1].Next)
 	}

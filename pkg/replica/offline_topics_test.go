@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"path"
 	"slices"
@@ -21,6 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
+	"github.com/logd-io/logd/test/exporttest"
 )
 
 // savedRecord is a record as an export has to keep it.
@@ -164,16 +164,11 @@ func (s stoppedTopics) requireServed(t *testing.T, fs *memfs.FS, id string) {
 }
 
 func recordsOfExport(t *testing.T, file []byte) (all []savedRecord) {
-	x, err := export.NewReader(bytes.NewReader(file))
-	require.NoError(t, err)
-	for {
-		b, err := x.Next()
-		if errors.Is(err, io.EOF) {
-			return all
-		}
-		require.NoError(t, err)
-		all = append(all, savedRecords(t, *b)...)
+	_, batches := exporttest.Read(t, bytes.NewReader(file))
+	for _, b := range batches {
+		all = append(all, savedRecords(t, b)...)
 	}
+	return all
 }
 
 func TestExportImportAndRecoverKeepTopics(t *testing.T) {

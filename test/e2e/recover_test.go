@@ -1,10 +1,7 @@
 package e2e_test
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/replica/export"
+	"github.com/logd-io/logd/test/exporttest"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -124,21 +122,9 @@ func TestBackupAndRestore(t *testing.T) {
 // exported returns the batches of a whole export.
 func exported(t *testing.T, file string) (all []export.Batch) {
 	t.Helper()
-	f, err := os.Open(file)
-	require.NoError(t, err)
-	defer f.Close()
-	x, err := export.NewReader(f)
-	require.NoError(t, err)
-	for {
-		e, err := x.Next()
-		if errors.Is(err, io.EOF) {
-			require.NotEmpty(t, all)
-			return all
-		}
-		require.NoError(t, err)
-		e.Records = bytes.Clone(e.Records)
-		all = append(all, *e)
-	}
+	_, all = exporttest.ReadFile(t, file)
+	require.NotEmpty(t, all)
+	return all
 }
 
 // voters returns an error unless the leader's configuration has want voters.
