@@ -110,24 +110,7 @@ func TestConformance(t *testing.T) {
 
 // follow runs a source in a bubble. next returns the next set, or nil if none comes within an hour.
 func follow(t *testing.T, cfg dns.Config) (next func() []discovery.Node) {
-	ctx, cancel := context.WithCancel(t.Context())
-	up, done := make(chan []discovery.Node), make(chan error, 1)
-	src := source(t, cfg)
-	go func() { done <- src.Run(ctx, up) }()
-	t.Cleanup(func() {
-		cancel()
-		require.ErrorIs(t, <-done, context.Canceled)
-	})
-	return func() []discovery.Node {
-		timer := time.NewTimer(time.Hour)
-		defer timer.Stop()
-		select {
-		case set := <-up:
-			return set
-		case <-timer.C:
-			return nil
-		}
-	}
+	return discoverytest.Follow(t, source(t, cfg), time.Hour)
 }
 
 func TestChangesAreFollowedAtTheInterval(t *testing.T) {

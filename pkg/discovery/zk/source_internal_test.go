@@ -146,24 +146,8 @@ func TestConformance(t *testing.T) {
 
 // follow runs a source in a bubble. next returns the next set, or nil if none comes within ten minutes.
 func follow(t *testing.T, z *zoo, opt Options) (next func() []discovery.Node) {
-	ctx, cancel := context.WithCancel(t.Context())
-	up, done := make(chan []discovery.Node), make(chan error, 1)
-	go func() { done <- newSource(place, opt, z.dial).Run(ctx, up) }()
-	t.Cleanup(func() {
-		cancel()
-		require.ErrorIs(t, <-done, context.Canceled)
-		require.Zero(t, z.open, "sessions that were not closed")
-	})
-	return func() []discovery.Node {
-		timer := time.NewTimer(10 * time.Minute)
-		defer timer.Stop()
-		select {
-		case set := <-up:
-			return set
-		case <-timer.C:
-			return nil
-		}
-	}
+	t.Cleanup(func() { require.Zero(t, z.open, "sessions that were not closed") }) // runs after the source has ended
+	return discoverytest.Follow(t, newSource(place, opt, z.dial), 10*time.Minute)
 }
 
 func TestOnlyLiveMembersCount(t *testing.T) {

@@ -1,0 +1,33 @@
+package discoverytest
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/discovery"
+)
+
+// Follow runs src until the test ends, and requires that it then returns the context's error. next
+// returns the next set, or nil if the source sends none within quiet.
+func Follow(t testing.TB, src discovery.Source, quiet time.Duration) (next func() []discovery.Node) {
+	ctx, cancel := context.WithCancel(t.Context())
+	up, done := make(chan []discovery.Node), make(chan error, 1)
+	go func() { done <- src.Run(ctx, up) }()
+	t.Cleanup(func() {
+		cancel()
+		require.ErrorIs(t, <-done, context.Canceled)
+	})
+	return func() []discovery.Node {
+		timer := time.NewTimer(quiet)
+		defer timer.Stop()
+		select {
+		case set := <-up:
+			return set
+		case <-timer.C:
+			return nil
+		}
+	}
+}
