@@ -25,6 +25,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -72,10 +73,7 @@ func commands() []cli.Command {
 
 func run(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
-	var out, errs bytes.Buffer
-	env := cli.Env{Stdin: strings.NewReader(""), Stdout: &out, Stderr: &errs}
-	code = cli.Main(t.Context(), "prog", "1.2.3", commands(), env, args)
-	return code, out.String(), errs.String()
+	return clitest.Run(t, "prog", commands(), nil, "", args...)
 }
 
 func TestCommandLine(t *testing.T) {

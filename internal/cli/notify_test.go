@@ -17,39 +17,33 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
 )
 
 // manager is a service manager's end of the notification socket.
 type manager struct {
-	t      *testing.T
-	socket string
-	conn   *net.UnixConn
+	*clitest.NotifySocket
+	t *testing.T
 }
 
 func newManager(t *testing.T, socket string) *manager {
 	t.Helper()
-	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
-	require.NoError(t, err)
-	t.Cleanup(func() { conn.Close() })
-	return &manager{t: t, socket: socket, conn: conn}
+	return &manager{clitest.ListenNotify(t, socket), t}
 }
 
 func (m *manager) env(more ...string) cli.Env {
-	return cli.Env{Stdout: io.Discard, Stderr: io.Discard, Environ: append(more, "NOTIFY_SOCKET="+m.socket)}
+	return cli.Env{Stdout: io.Discard, Stderr: io.Discard, Environ: append(more, "NOTIFY_SOCKET="+m.Path)}
 }
 
 // next returns the next message, by variable.
 func (m *manager) next() map[string]string {
 	m.t.Helper()
-	require.NoError(m.t, m.conn.SetReadDeadline(time.Now().Add(time.Minute)))
-	buf := make([]byte, 64<<10)
-	n, err := m.conn.Read(buf)
-	require.NoError(m.t, err)
+	lines := m.Next(time.Minute)
 	said := make(map[string]string)
-	for line := range strings.SplitSeq(string(buf[:n]), "\n") {
+	for _, line := range lines {
 		name, value, ok := strings.Cut(line, "=")
-		require.True(m.t, ok, "%q", buf[:n])
+		require.True(m.t, ok, "%q", lines)
 		require.NotContains(m.t, said, name)
 		said[name] = value
 	}
@@ -140,7 +134,7 @@ func TestNotifyTheServiceManager(t *testing.T) {
 	p.stands("draining") // too late to be of interest
 	close(p.stop)
 	require.NoError(t, <-ended)
-	conn, err := net.Dial("unixgram", m.socket)
+	conn, err := net.Dial("unixgram", m.Path)
 	require.NoError(t, err)
 	defer conn.Close()
 	_, err = conn.Write([]byte("LAST=1"))

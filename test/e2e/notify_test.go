@@ -3,16 +3,15 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/cli/clitest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -24,7 +23,7 @@ func TestServiceManager(t *testing.T) {
 	node, sidecar := w.Nodes[0], w.proxy
 	ofNode, ofSidecar := newNotifySocket(t), newNotifySocket(t)
 
-	t.Setenv("NOTIFY_SOCKET", ofNode.path)
+	t.Setenv("NOTIFY_SOCKET", ofNode.Path)
 	require.NoError(t, node.Start())
 	said := ofNode.next()
 	require.Contains(t, said, "STATUS=reading the log in "+node.DataDir)
@@ -32,7 +31,7 @@ func TestServiceManager(t *testing.T) {
 	// In one message, or in two: the bootstrap may have looked before or after.
 	ofNode.until("READY=1", "STATUS=in no cluster yet: waiting for nodes to begin a cluster with: bootstrap_expect is 3")
 
-	t.Setenv("NOTIFY_SOCKET", ofSidecar.path)
+	t.Setenv("NOTIFY_SOCKET", ofSidecar.Path)
 	require.NoError(t, sidecar.Start())
 	said = ofSidecar.next()
 	require.Len(t, said, 1, "it is not ready: %q", said)
@@ -58,28 +57,19 @@ func TestServiceManager(t *testing.T) {
 
 // notifySocket is what NOTIFY_SOCKET names.
 type notifySocket struct {
-	t    *testing.T
-	path string
-	conn *net.UnixConn
+	*clitest.NotifySocket
+	t *testing.T
 }
 
 func newNotifySocket(t *testing.T) *notifySocket {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "notify")
-	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
-	require.NoError(t, err)
-	t.Cleanup(func() { conn.Close() })
-	return &notifySocket{t: t, path: path, conn: conn}
+	return &notifySocket{clitest.ListenNotify(t, filepath.Join(t.TempDir(), "notify")), t}
 }
 
 // next returns the next message, one string per line.
 func (s *notifySocket) next() []string {
 	s.t.Helper()
-	require.NoError(s.t, s.conn.SetReadDeadline(time.Now().Add(patience)))
-	buf := make([]byte, 64<<10)
-	n, err := s.conn.Read(buf)
-	require.NoError(s.t, err)
-	return strings.Split(string(buf[:n]), "\n")
+	return s.Next(patience)
 }
 
 // until reads messages until each of lines has arrived, as a whole line or as a prefix. It returns the message
