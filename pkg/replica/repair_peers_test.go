@@ -54,14 +54,9 @@ func fill(c *cluster, records int) *sim {
 }
 
 // followers returns the nodes that do not lead.
-func (s *sim) followers() (f []*node) {
+func (s *sim) followers() []*node {
 	l := s.leader()
-	for _, n := range s.ordered() {
-		if n != l {
-			f = append(f, n)
-		}
-	}
-	return f
+	return without(s.ordered(), l)
 }
 
 // A leader that reads a damaged record transfers leadership before it repairs. Until then it answers reads of

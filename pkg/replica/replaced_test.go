@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,13 +13,16 @@ import (
 )
 
 // others returns the running nodes except n.
-func (c *cluster) others(n *node) (rest []*node) {
-	for _, x := range c.up() {
-		if x != n {
-			rest = append(rest, x)
-		}
-	}
-	return rest
+func (c *cluster) others(n *node) []*node {
+	return without(c.up(), n)
+}
+
+// followers returns the running nodes besides the leader.
+func (c *cluster) followers() []*node { return c.others(c.leader()) }
+
+// without removes n from nodes and returns the rest.
+func without(nodes []*node, n *node) []*node {
+	return slices.DeleteFunc(nodes, func(x *node) bool { return x == n })
 }
 
 // hasLeaderWithin reports whether one of the running nodes leads before d is over.

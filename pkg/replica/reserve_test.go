@@ -65,16 +65,6 @@ func (d *disks) leave(n *node, bytes int64) {
 // settle waits until the nodes have looked at their disks and told their leader.
 func (d *disks) settle() { time.Sleep(time.Second) }
 
-func (d *disks) followers() (f []*node) {
-	l := d.leader()
-	for _, n := range d.up() {
-		if n != l {
-			f = append(f, n)
-		}
-	}
-	return f
-}
-
 func sized(i, size int) string {
 	return fmt.Sprintf("record %d ", i) + string(bytes.Repeat([]byte{'x'}, size))
 }

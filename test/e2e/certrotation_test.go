@@ -53,7 +53,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		change()
 		reloads++
 		if hangup {
-			for _, p := range w.everybody() {
+			for _, p := range w.Processes() {
 				require.NoError(t, p.Signal(syscall.SIGHUP))
 			}
 		}
@@ -134,16 +134,6 @@ func (w *world) tlsSettings(gateway *harness.Proxy) (all []tlsSetting) {
 		all = append(all, tlsSetting{p.Admin, "upstream.tls"})
 	}
 	return append(all, tlsSetting{gateway.Admin, "listener.tls"})
-}
-
-func (w *world) everybody() (all []*harness.Process) {
-	for _, n := range w.Nodes {
-		all = append(all, n.Process)
-	}
-	for _, p := range w.Proxy {
-		all = append(all, p.Process)
-	}
-	return all
 }
 
 // visitors call a gateway one after the other, each with its own connection and the client's current certificate.

@@ -106,7 +106,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 	everybody(map[string]int{newID: 5}, map[string]int{newID: 5}, 5)
 	tr.more(500)
 	tr.finish()
-	for _, p := range w.everybody() {
+	for _, p := range w.Processes() {
 		require.NotContains(t, testutil.ReadFile(t, p.Log), strings.TrimSpace(newText), "a key in the log")
 	}
 	t.Logf("%d records, none failed, the slowest took %s", tr.Acked(), tr.LongestWait())
@@ -167,7 +167,7 @@ func (w *world) keyringRefused(args ...string) string {
 func (w *world) undisturbed(f func()) {
 	w.t.Helper()
 	failures := func() (n int) {
-		for _, p := range w.everybody() {
+		for _, p := range w.Processes() {
 			n += strings.Count(testutil.ReadFile(w.t, p.Log), "EventMemberFailed")
 		}
 		return n

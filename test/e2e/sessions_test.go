@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -106,13 +107,12 @@ func (l *lags) behind(f *harness.Node, p *harness.Proxy) {
 }
 
 // followers returns the nodes that do not lead at the moment.
-func (w *world) followers() (fs []*harness.Node) {
+func (w *world) followers() []*harness.Node {
 	w.t.Helper()
-	leader := w.leader()
-	for _, n := range w.Nodes {
-		if n != leader {
-			fs = append(fs, n)
-		}
-	}
-	return fs
+	return w.others(w.leader())
+}
+
+// others returns all nodes but n.
+func (w *world) others(n *harness.Node) []*harness.Node {
+	return slices.DeleteFunc(slices.Clone(w.Nodes), func(o *harness.Node) bool { return o == n })
 }

@@ -157,16 +157,6 @@ func (z *zoo) registered(nodes ...*harness.Node) {
 	})
 }
 
-// others returns all nodes except n.
-func (z *zoo) others(n *harness.Node) (others []*harness.Node) {
-	for _, o := range z.Nodes {
-		if o != n {
-			others = append(others, o)
-		}
-	}
-	return others
-}
-
 func (z *zoo) serves(what string) {
 	z.t.Helper()
 	_, err := produce(z.ctx, z.naive(), what)

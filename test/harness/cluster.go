@@ -258,7 +258,7 @@ func (c *Cluster) listener(name, host string) string {
 // Start starts every process that is not running.
 func (c *Cluster) Start() error {
 	var errs []error
-	for _, p := range c.processes() {
+	for _, p := range c.Processes() {
 		if !p.Running() {
 			errs = append(errs, p.Start())
 		}
@@ -293,7 +293,7 @@ func Up(ctx context.Context, opt Options) (c *Cluster, proxy *Proxy, leader *Nod
 // Close kills the processes that still run and waits for their end.
 func (c *Cluster) Close() error {
 	var errs []error
-	for _, p := range c.processes() {
+	for _, p := range c.Processes() {
 		if p.Running() {
 			errs = append(errs, p.Kill())
 		}
@@ -302,7 +302,8 @@ func (c *Cluster) Close() error {
 	return errors.Join(errs...)
 }
 
-func (c *Cluster) processes() []*Process {
+// Processes returns the processes of all nodes and proxies.
+func (c *Cluster) Processes() []*Process {
 	var all []*Process
 	for _, n := range c.Nodes {
 		all = append(all, n.Process)

@@ -14,7 +14,12 @@ import (
 // page returns docs/ops/kubernetes.md, whose commands are in blocks marked "sh kubernetes".
 func page(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(repo, "docs/ops/kubernetes.md"))
+	return fileText(t, filepath.Join(repo, "docs/ops/kubernetes.md"))
+}
+
+func fileText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
 	require.NoError(t, err)
 	return string(text)
 }

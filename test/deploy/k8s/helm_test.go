@@ -103,9 +103,7 @@ func TestTheSchemaAndTheValuesNameTheSame(t *testing.T) {
 
 func read(t *testing.T, path string, into any) {
 	t.Helper()
-	text, err := os.ReadFile(path)
-	require.NoError(t, err)
-	require.NoError(t, sigsyaml.Unmarshal(text, into))
+	require.NoError(t, sigsyaml.Unmarshal([]byte(fileText(t, path)), into))
 }
 
 // Helm shows the notes after an install, so they must render with all sets of values.

@@ -129,9 +129,7 @@ func (k *kubelet) start(p pod, c corev1.Container) *process {
 
 func (r *process) wrote(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile(r.log)
-	require.NoError(t, err)
-	return string(text)
+	return fileText(t, r.log)
 }
 
 // probe runs a probe as the kubelet does, and reports whether it succeeds.
