@@ -68,7 +68,7 @@ func (s *setup) around(ctx context.Context, figures func(context.Context) error)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, s.close(), os.RemoveAll(dir)) }()
+	defer func() { err = errors.Join(err, s.closers.Close(), os.RemoveAll(dir)) }()
 	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: s.bin, Dir: dir, Heartbeat: heartbeat})
 	if c != nil {
 		s.closers = append(s.closers, c.Close)
@@ -110,15 +110,7 @@ type setup struct {
 	cluster *harness.Cluster // its network has room for the others
 	proxy   *harness.Proxy
 	leader  *harness.Node
-	closers []func() error // closed in reverse
-}
-
-func (s *setup) close() error {
-	var errs []error
-	for i := len(s.closers) - 1; i >= 0; i-- {
-		errs = append(errs, s.closers[i]())
-	}
-	return errors.Join(errs...)
+	closers benchkit.Closers
 }
 
 // start starts a peer's process, which is ended with the others.

@@ -86,7 +86,7 @@ func (b *bench) with(f func(context.Context, *world) error) func(context.Context
 				w.followers = append(w.followers, n)
 			}
 		}
-		defer func() { err = errors.Join(err, w.close()) }()
+		defer func() { err = errors.Join(err, w.closers.Close()) }()
 		if err := w.onlyMutualTLS(ctx); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/test/benchkit"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -20,15 +21,7 @@ type world struct {
 	leader    *harness.Node
 	followers []*harness.Node
 	dir       string
-	closers   []func() error // what targets opened, closed in reverse
-}
-
-func (w *world) close() error {
-	var errs []error
-	for i := len(w.closers) - 1; i >= 0; i-- {
-		errs = append(errs, w.closers[i]())
-	}
-	return errors.Join(errs...)
+	closers   benchkit.Closers
 }
 
 // onlyMutualTLS checks that the leader refuses clients without a certificate. An answer through a proxy then

@@ -94,9 +94,9 @@ func (b *bench) conn(name string, client int) grpc.ClientConnInterface {
 	conn := conns[client%len(conns)]
 	switch name {
 	case named:
-		return inTopic{conn, "orders"}
+		return harness.InTopic(conn, "orders")
 	case many:
-		return inTopic{conn, fmt.Sprint("topic", client)}
+		return harness.InTopic(conn, fmt.Sprint("topic", client))
 	}
 	return conn
 }
