@@ -82,6 +82,20 @@ func wait(ctx context.Context, bound time.Duration, changes func() <-chan struct
 	}
 }
 
+// Receive returns the next value of ch. If none arrives within bound, it fails the test with what,
+// the name of the awaited value.
+func Receive[T any](t testing.TB, bound time.Duration, ch <-chan T, what string) (v T) {
+	t.Helper()
+	deadline := time.NewTimer(bound)
+	defer deadline.Stop()
+	select {
+	case v = <-ch:
+	case <-deadline.C:
+		t.Fatalf("not within %v: %s", bound, what)
+	}
+	return v
+}
+
 // Context returns the context of the test with a time limit, for calls that could block forever
 // in a broken test.
 func Context(t testing.TB, bound time.Duration) context.Context {

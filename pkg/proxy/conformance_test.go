@@ -319,11 +319,5 @@ func (broken) Unmarshal(b mem.BufferSlice, v any) error {
 // heard returns why the call of Wait ended.
 func (n *node) heard(t *testing.T) error {
 	t.Helper()
-	select {
-	case err := <-n.told:
-		return err
-	case <-time.After(bound):
-		t.Fatal("the node was not told")
-		return nil
-	}
+	return testutil.Receive(t, bound, n.told, "the node is told")
 }

@@ -221,13 +221,7 @@ func (n *node) unknown(_ any, ss grpc.ServerStream) error {
 // came returns the next call that the node received.
 func (n *node) came(t *testing.T) call {
 	t.Helper()
-	select {
-	case c := <-n.calls:
-		return c
-	case <-time.After(bound):
-		t.Fatal("no call has come to the node")
-		return call{}
-	}
+	return testutil.Receive(t, bound, n.calls, "a call comes to the node")
 }
 
 // conf returns a proxy's configuration with free ports and one static node.

@@ -12,18 +12,24 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// serving returns a node and a running proxy with the test's registry and logger.
-func serving(t *testing.T, deps proxy.Deps) (*node, *running) {
+// serving returns a node and a running proxy with the test's registry and logger. tweak changes
+// the proxy's configuration.
+func serving(t testing.TB, deps proxy.Deps, tweak ...func(*config.Proxy)) (*node, *running) {
 	t.Helper()
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
-	r := runWith(t, conf(t, ca, n), deps)
+	c := conf(t, ca, n)
+	for _, change := range tweak {
+		change(&c)
+	}
+	r := runWith(t, c, deps)
 	r.isReady(t)
 	return n, r
 }

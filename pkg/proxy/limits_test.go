@@ -34,13 +34,7 @@ import (
 // limited returns a node and a proxy with custom limits.
 func limited(t testing.TB, set func(*config.ProxyLimits)) (*node, *running) {
 	t.Helper()
-	ca := tlstest.NewCA(t, cluster)
-	n := startNode(t, ca)
-	c := conf(t, ca, n)
-	set(&c.Limits)
-	r := run(t, c)
-	r.isReady(t)
-	return n, r
+	return serving(t, proxy.Deps{Version: "v0"}, func(c *config.Proxy) { set(&c.Limits) })
 }
 
 // gauge returns the value of a metric.

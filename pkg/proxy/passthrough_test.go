@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
@@ -23,10 +24,7 @@ var bidi = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}
 
 func through(t *testing.T) (*node, *running, *grpc.ClientConn) {
 	t.Helper()
-	ca := tlstest.NewCA(t, cluster)
-	n := startNode(t, ca)
-	r := run(t, conf(t, ca, n))
-	r.isReady(t)
+	n, r := serving(t, proxy.Deps{Version: "v0"})
 	return n, r, testutil.Dial(t, r.Addr(), nil)
 }
 

@@ -35,7 +35,7 @@ func TestTailsShareOneFetch(t *testing.T) {
 	for range tails {
 		streams = append(streams, tailFrom(t, p, ctx, 20))
 	}
-	until(t, p, "tails_sharing", tails)
+	p.AwaitMetric(t, "tails_sharing", tails)
 	c.Fill(50)
 	for _, s := range streams {
 		forwardtest.Expect(t, s, 20, 50)
@@ -59,7 +59,7 @@ func TestTailsShareOneFetch(t *testing.T) {
 	}
 	untilOpen(t, c, 0)
 	for _, metric := range []string{"tails", "tails_sharing", "tail_fetches", "tail_ring_bytes"} {
-		until(t, p, metric, 0)
+		p.AwaitMetric(t, metric, 0)
 	}
 }
 
@@ -103,8 +103,8 @@ func TestTailsMeet(t *testing.T) {
 	require.Eventually(t, func() bool { asked, _ := fetched(c); return asked == 1 }, 20*time.Second, time.Millisecond)
 	y := tailFrom(t, p, ctx, 0)
 	forwardtest.Expect(t, y, 0, 20)
-	until(t, p, "tails_sharing", 2)
-	until(t, p, "tail_fetches", 1)
+	p.AwaitMetric(t, "tails_sharing", 2)
+	p.AwaitMetric(t, "tail_fetches", 1)
 	asked, _ := fetched(c)
 	require.Equal(t, 2, asked)
 	c.Fill(10)
@@ -117,15 +117,15 @@ func TestTailsMeet(t *testing.T) {
 	q := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
 	b := c.Nodes["b"]
 	x = tailFrom(t, q, ctx, 30)
-	until(t, q, "tail_fetches", 1)
+	q.AwaitMetric(t, "tail_fetches", 1)
 	b.Freeze() // so that the two behind are together before they get on
 	y, z := tailFrom(t, q, ctx, 0), tailFrom(t, q, ctx, 0)
-	until(t, q, "tails_sharing", 2)
+	q.AwaitMetric(t, "tails_sharing", 2)
 	b.Thaw()
 	forwardtest.Expect(t, y, 0, 30)
 	forwardtest.Expect(t, z, 0, 30)
-	until(t, q, "tails_sharing", 3)
-	until(t, q, "tail_fetches", 1)
+	q.AwaitMetric(t, "tails_sharing", 3)
+	q.AwaitMetric(t, "tail_fetches", 1)
 	c.Fill(10)
 	for _, s := range []stream{x, y, z} {
 		forwardtest.Expect(t, s, 30, 10)
@@ -147,7 +147,7 @@ func TestSlowTailGoesOnAlone(t *testing.T) {
 		for range 5 {
 			quick = append(quick, tailFrom(t, p, ctx, 0))
 		}
-		until(t, p, "tails_sharing", 6)
+		p.AwaitMetric(t, "tails_sharing", 6)
 		const rounds, n = 50, 5 // a round fits into the ring
 		for round := range rounds {
 			c.FillBig(n, size)
@@ -162,7 +162,7 @@ func TestSlowTailGoesOnAlone(t *testing.T) {
 		require.Equal(t, 1, now)
 		expectBig(t, deaf, 0, rounds*n, size)
 		require.EqualValues(t, 1, p.Metric("tail_falls_behind_total"))
-		until(t, p, "tails_sharing", 6)
+		p.AwaitMetric(t, "tails_sharing", 6)
 		untilOpen(t, c, 1)
 		asked, _ := fetched(c)
 		require.Equal(t, 2, asked, "it fetched for itself once, and shares again")
@@ -189,7 +189,7 @@ func TestDeafTailsAskForNothing(t *testing.T) {
 		for range 5 {
 			deaf = append(deaf, tailFrom(t, narrow(p), forwardtest.Context(t, 60*time.Second), 0))
 		}
-		until(t, p, "tails_sharing", 5)
+		p.AwaitMetric(t, "tails_sharing", 5)
 		time.Sleep(5 * time.Second) // time for a fetch that does not wait for its readers to show
 		// Of the 30 batches of 700 KiB: the one in hand, and what the windows take.
 		require.Less(t, len(sent), 20)
@@ -213,7 +213,7 @@ func TestSharedFetchResumes(t *testing.T) {
 		forwardtest.Expect(t, s, 0, 10)
 		streams = append(streams, s)
 	}
-	until(t, p, "tails_sharing", 20)
+	p.AwaitMetric(t, "tails_sharing", 20)
 	at := 10
 	for round := range 4 {
 		asked, _ := fetched(c)
@@ -320,7 +320,7 @@ func TestTailsComeAndGo(t *testing.T) {
 	}
 	wg.Wait()
 	for _, metric := range []string{"tails", "tail_fetches", "tail_ring_bytes"} {
-		until(t, p, metric, 0)
+		p.AwaitMetric(t, metric, 0)
 	}
 	asked, _ := fetched(c)
 	t.Logf("%d fetches, %v falls behind, %v resumes", asked, p.Metric("tail_falls_behind_total"), p.Metric("stream_resumes_total"))

@@ -47,7 +47,7 @@ func TestThousandMoves(t *testing.T) {
 			forwardtest.Expect(t, s, i, 10-i)
 			streams = append(streams, s)
 		}
-		until(t, p, "tail_fetches", 6)
+		p.AwaitMetric(t, "tail_fetches", 6)
 		at, kinds := 10, map[string]int{}
 		grow := func(n int) {
 			c.Fill(n)

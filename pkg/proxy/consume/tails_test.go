@@ -80,9 +80,3 @@ func cut(t *testing.T, p *forwardtest.Proxy, n *forwardtest.Node) {
 	require.Eventually(t, func() bool { _, failed := p.Hints.All(); return len(failed) > len(before) }, 20*time.Second, time.Millisecond)
 	n.Revive()
 }
-
-// until waits until a metric has the value want.
-func until(t *testing.T, p *forwardtest.Proxy, metric string, want float64) {
-	t.Helper()
-	require.Eventually(t, func() bool { return p.Metric(metric) == want }, 20*time.Second, time.Millisecond, metric)
-}

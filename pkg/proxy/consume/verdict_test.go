@@ -27,7 +27,7 @@ func TestRevokedTailsEnd(t *testing.T) {
 		streams = append(streams, tailFrom(t, p, forwardtest.Context(t, 60*time.Second), 0))
 	}
 	deaf := tailFrom(t, narrow(p), forwardtest.Context(t, 60*time.Second), 0)
-	until(t, p, "tails_sharing", 6)
+	p.AwaitMetric(t, "tails_sharing", 6)
 	c.FillBig(30, size)
 	for _, s := range streams {
 		expectBig(t, s, 0, 30, size)
@@ -104,7 +104,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 			x := tailFrom(t, p, forwardtest.Context(t, 20*time.Second, tc.first...), 10)
 			<-asked
 			y := tailFrom(t, p, forwardtest.Context(t, 20*time.Second, tc.second...), 10)
-			until(t, p, "tails_sharing", 2)
+			p.AwaitMetric(t, "tails_sharing", 2)
 			close(answer)
 			_, err := x.Recv()
 			forwardtest.RequireReason(t, tc.told, err)
@@ -137,7 +137,7 @@ func TestVerdictsAreNoOlderThanTheStream(t *testing.T) {
 	c.Fill(10) // 5 to 14, acknowledged through another proxy
 	a.Set(func() { a.OnFetch = nil })
 	y := tailFrom(t, p, forwardtest.Context(t, 20*time.Second), 10)
-	until(t, p, "tails_sharing", 2)
+	p.AwaitMetric(t, "tails_sharing", 2)
 	close(answer)
 	_, err := x.Recv()
 	forwardtest.RequireReason(t, apierr.ReasonOutOfRange, err)

@@ -62,7 +62,7 @@ func patient(cfg *forward.Config) {
 
 func awaitHeld(t *testing.T, p *forwardtest.Proxy, n int) {
 	t.Helper()
-	require.Eventually(t, func() bool { return p.Metric("produce_records_held") == float64(n) }, 20*time.Second, time.Millisecond)
+	p.AwaitMetric(t, "produce_records_held", float64(n))
 }
 
 // However much others have queued, a light client's record is in the next batch. If the window

@@ -139,6 +139,12 @@ func (p *Proxy) Metric(name string) float64 {
 	return series[0].GetCounter().GetValue() + series[0].GetGauge().GetValue()
 }
 
+// AwaitMetric waits until Metric returns want for that name.
+func (p *Proxy) AwaitMetric(t testing.TB, name string, want float64) {
+	t.Helper()
+	require.Eventually(t, func() bool { return p.Metric(name) == want }, 20*time.Second, time.Millisecond, name)
+}
+
 // Context returns a context that ends after d or with the test, and sends the metadata kv.
 func Context(t testing.TB, d time.Duration, kv ...string) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
