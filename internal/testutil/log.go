@@ -27,8 +27,11 @@ func (l *Log) String() string {
 }
 
 // With returns the lines that contain all of parts.
-func (l *Log) With(parts ...string) (found []string) {
-	for line := range strings.Lines(l.String()) {
+func (l *Log) With(parts ...string) []string { return LinesWith(l.String(), parts...) }
+
+// LinesWith returns the lines of text that contain all of parts.
+func LinesWith(text string, parts ...string) (found []string) {
+	for line := range strings.Lines(text) {
 		if !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(line, part) }) {
 			found = append(found, line)
 		}

@@ -182,18 +182,7 @@ func (w *world) visit(gateway *harness.Proxy) *visitors {
 
 func (v *visitors) more(n int64) {
 	v.w.t.Helper()
-	want := v.served.Load() + n
-	v.w.until("visitors", func() error {
-		select {
-		case err := <-v.wrong:
-			return harness.Ended(fmt.Errorf("a visitor: %w", err))
-		default:
-		}
-		if got := v.served.Load(); got < want {
-			return fmt.Errorf("%d of %d", got, want)
-		}
-		return nil
-	})
+	reaches(v.w, "the visitors", v.served.Load, v.served.Load()+n, v.wrong)
 }
 
 func (v *visitors) finish() {

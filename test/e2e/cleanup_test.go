@@ -231,13 +231,8 @@ func withAll(a, b []string) []string {
 }
 
 // countLines returns how many lines of text have all the words.
-func countLines(text string, words ...string) (n int) {
-	for line := range strings.Lines(text) {
-		if !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) }) {
-			n++
-		}
-	}
-	return n
+func countLines(text string, words ...string) int {
+	return len(testutil.LinesWith(text, words...))
 }
 
 // A dead node returns before its grace period ends, when it already has a replacement. It stays.

@@ -101,14 +101,20 @@ func (tr *traffic) checkTopic(topic string) harness.Verdict {
 // everything below next.
 func (tr *traffic) tailReads(next uint64) {
 	tr.w.t.Helper()
-	tr.w.until("the tail", func() error {
+	reaches(tr.w, "the tail", tr.seen.Load, next, tr.tailed)
+}
+
+// reaches waits until the count of who is at least want. It ends the test if failed yields first.
+func reaches[N int64 | uint64](w *world, who string, count func() N, want N, failed <-chan error) {
+	w.t.Helper()
+	w.until(who, func() error {
 		select {
-		case err := <-tr.tailed:
-			return harness.Ended(fmt.Errorf("the tail has ended: %w", err))
+		case err := <-failed:
+			return harness.Ended(fmt.Errorf("%s ended: %w", who, err))
 		default:
 		}
-		if at := tr.seen.Load(); at < next {
-			return fmt.Errorf("the tail has read %d of %d", at, next)
+		if got := count(); got < want {
+			return fmt.Errorf("%d of %d", got, want)
 		}
 		return nil
 	})
