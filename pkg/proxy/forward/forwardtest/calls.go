@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -24,16 +25,11 @@ type Call struct {
 // Next waits for the node's next Call, and decodes its request into req.
 func (n *Node) Next(req proto.Message) *Call {
 	n.c.t.Helper()
-	select {
-	case c := <-n.calls:
-		raw, err := proto.Marshal(c.request)
-		require.NoError(n.c.t, err)
-		require.NoError(n.c.t, proto.Unmarshal(raw, req))
-		return c
-	case <-time.After(5 * time.Second):
-		n.c.t.Fatalf("node %s got no call", n.id)
-		return nil
-	}
+	c := testutil.Receive(n.c.t, 5*time.Second, n.calls, "a call comes to node "+n.id)
+	raw, err := proto.Marshal(c.request)
+	require.NoError(n.c.t, err)
+	require.NoError(n.c.t, proto.Unmarshal(raw, req))
+	return c
 }
 
 // End ends the call with err.
