@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -55,14 +56,7 @@ func (t *turns) next(ctx context.Context) (time.Time, bool) {
 		return time.Now(), ctx.Err() == nil
 	}
 	due := t.start.Add(time.Duration(float64(i) / t.load.rate * float64(time.Second)))
-	timer := time.NewTimer(time.Until(due))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return due, ctx.Err() == nil
-	case <-ctx.Done():
-		return due, false
-	}
+	return due, wait.Sleep(ctx, time.Until(due)) == nil && ctx.Err() == nil
 }
 
 // produce sends the load over the connections and counts each answer in m. It waits for the

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -59,14 +60,10 @@ func announceLeave(ctx context.Context, env cli.Env, connect *cli.Connect) error
 		return err
 	}
 	fmt.Fprintf(env.Stderr, "%s, at %s, leaves its cluster for good in %s. Press Ctrl-C to keep it.\n", view.GetNodeId(), connect.Address, regretFor)
-	timer := time.NewTimer(regretFor)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if wait.Sleep(ctx, regretFor) != nil {
 		return errors.New("interrupted: nothing was changed")
 	}
+	return nil
 }
 
 func leave(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Format) error {

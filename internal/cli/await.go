@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // How often a name without an address is looked up again, and how often that is reported.
@@ -54,12 +56,7 @@ func AwaitHost(ctx context.Context, env Env, with Resolver, setting, host string
 			told, toldAt = err.Error(), now
 			say("not started yet: a host name does not resolve; trying again", "setting", setting, "name", host, "err", err)
 		}
-		timer := time.NewTimer(pause)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-		}
+		_ = wait.Sleep(ctx, pause) // the next round sees that ctx has ended
 		pause = min(2*pause, lookMax)
 	}
 }

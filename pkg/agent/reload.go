@@ -6,10 +6,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/internal/reload"
 	"github.com/logd-io/logd/pkg/internal/throttle"
-	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica"
 )
 

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/resolver"
 
 	"github.com/logd-io/logd/internal/lookup"
-	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // How long a client waits before it looks a name up again. The pause grows from againMin to againMax

@@ -6,8 +6,8 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // How long keepJoined waits between two rounds.

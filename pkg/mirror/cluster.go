@@ -11,10 +11,10 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/internal/events"
-	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 const (

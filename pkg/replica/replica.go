@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/datadir"

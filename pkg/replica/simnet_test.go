@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/raftnet"

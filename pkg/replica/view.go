@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
 )

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/buffers"
-	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/replica"
 )
 

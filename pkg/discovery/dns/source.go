@@ -15,8 +15,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/internal/lookup"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/discovery"
-	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 const (

@@ -32,6 +32,7 @@ var may = deptest.May{
 	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/..."}},
 	{Package: "internal/planted"},
 	{Package: "internal/ascii"},
+	{Package: "internal/wait"},
 	{Package: "internal/znode"},
 	{Package: "internal/lookup"},
 	{Package: "internal/owner"},
@@ -122,7 +123,7 @@ var may = deptest.May{
 // compositions and transports.
 var always = []string{
 	"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/ascii", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile",
-	"internal/znode", "internal/testutil", "internal/exampletest",
+	"internal/wait", "internal/znode", "internal/testutil", "internal/exampletest",
 }
 
 // dataPath are the packages that a client's calls go through in a proxy.

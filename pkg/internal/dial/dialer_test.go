@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/internal/dial"
-	"github.com/logd-io/logd/pkg/internal/wait"
 )
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }

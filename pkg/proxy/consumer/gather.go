@@ -13,9 +13,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/startat"
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 

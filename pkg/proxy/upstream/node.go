@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // These settings determine how soon the proxy notices a lost connection and reconnects. A failover ends

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // Answers notes which peers answer a leader's AppendEntries in a round: successfully, in its term, and to a

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // Predicate returns whether a rule applies to an operation. Predicates can be combined. One that

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/internal/wait"
+	"github.com/logd-io/logd/internal/wait"
 )
 
 func TestBackoffDoublesUpToItsLimitUntilItIsReset(t *testing.T) {
