@@ -189,6 +189,10 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 				c, old, g := slowLeader(t, off...)
 				defer c.close()
 				defer g.open()
+				// Until a follower is ready it reads at the leader too, and its round would take the held answer.
+				for _, n := range c.up() {
+					n.await("is ready", func(v replica.View) bool { return v.Ready })
+				}
 				at, err := old.r.ReadIndex(ctx)
 				require.NoError(t, err)
 				require.EqualValues(t, uint64(2), at)
