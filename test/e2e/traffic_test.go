@@ -104,13 +104,13 @@ func (tr *traffic) tailReads(next uint64) {
 	reaches(tr.w, "the tail", tr.seen.Load, next, tr.tailed)
 }
 
-// reaches waits until the count of who is at least want. It ends the test if failed yields first.
-func reaches[N int64 | uint64](w *world, who string, count func() N, want N, failed <-chan error) {
+// reaches waits until count returns at least want. It ends the test if failed yields an error first. name is for messages.
+func reaches[N int64 | uint64](w *world, name string, count func() N, want N, failed <-chan error) {
 	w.t.Helper()
-	w.until(who, func() error {
+	w.until(name, func() error {
 		select {
 		case err := <-failed:
-			return harness.Ended(fmt.Errorf("%s ended: %w", who, err))
+			return harness.Ended(fmt.Errorf("%s ended: %w", name, err))
 		default:
 		}
 		if got := count(); got < want {
