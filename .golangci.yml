@@ -112,6 +112,7 @@ linters:
         - { pattern: "^fmt\\.Print(f|ln)?$", msg: "write to the writer you were given" }
         - { pattern: "^print(ln)?$", msg: "write to the writer you were given" }
         - { pattern: "^time\\.(Sleep|After|Tick)$", msg: "wait on an event; a deadline is a context or a stopped timer" }
+        - { pattern: "^synctest\\.Test$", msg: "call testutil.Bubble, which keeps the race detector from crashing" }
 
   exclusions:
     generated: strict
@@ -119,7 +120,7 @@ linters:
       # testing/synctest makes Sleep and After exact in tests; the others are
       # programs and what drives them.
       - { path: "_test\\.go$|test/[a-z]+\\.go$", linters: [forbidigo], text: "time\\." }
-      - { path: "^test/", linters: [forbidigo] }
+      - { path: "^test/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print|`print|time\\." }
       - { path: "^(cmd|examples)/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print" }
       - { path: "^internal/cli/", linters: [forbidigo], text: "fmt\\.Print" }
       # What is deferred was only read, or synced before: nothing is left to lose.

@@ -3,7 +3,6 @@ package main
 import (
 	"encoding/json"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -94,7 +93,7 @@ func TestBenchSaysWhatFailed(t *testing.T) {
 
 // A record's duration counts from when it was due, not from when a sender was free.
 func TestARecordIsDueWhateverWasSlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		turn := &turns{load: &load{extent: extent{records: 3}, rate: 10}, start: time.Now()}
 		began := time.Now()
 		for i := range 2 {

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -244,7 +243,7 @@ func TestConsumeEndsWhereTheProxyServesAnotherCluster(t *testing.T) {
 
 // However long a server is away, a tail goes on soon after it is back.
 func TestATailGoesOnSoonAfterARestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		lis := bufconn.Listen(1 << 20)
 		srv := grpc.NewServer(grpc.WaitForHandlers(true))
 		logv1.RegisterLogServer(srv, memlog.Of(""))

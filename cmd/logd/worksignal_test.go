@@ -4,14 +4,15 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 func TestWorkTakesTheTwoSignalsOfTimeoutAsOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2) // 2: as in work
 		for _, at := range []time.Duration{time.Hour, time.Hour + time.Millisecond} {
 			time.AfterFunc(at, func() { signals <- syscall.SIGTERM })

@@ -6,12 +6,12 @@ import (
 	"net"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // names is a resolver that knows a host only after a while.
@@ -32,7 +32,7 @@ func (n names) LookupHost(ctx context.Context, _ string) ([]string, error) {
 
 // AwaitHost waits for a name that is published late, and reports the reason without flooding the log.
 func TestAwaitHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		why := &net.DNSError{Err: "no such host", Name: "node1.example", IsNotFound: true}
 		var said []time.Duration
 		start := time.Now()
@@ -57,7 +57,7 @@ func (silentResolver) LookupHost(ctx context.Context, _ string) ([]string, error
 }
 
 func TestAwaitHostTellsOfSilentNameservers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		start := time.Now()
@@ -73,7 +73,7 @@ func TestAwaitHostTellsOfSilentNameservers(t *testing.T) {
 }
 
 func TestAwaitHostEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, errors.New("told to stop"))
 		defer cancel()
 		never := names{time.Now().Add(time.Hour), func() error { return errors.New("no such host") }}

@@ -3,10 +3,11 @@ package cli
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 func TestSamplesOfMetrics(t *testing.T) {
@@ -23,7 +24,7 @@ func TestSamplesOfMetrics(t *testing.T) {
 		"it ends during an answer":  {time.Hour, time.Minute, s, []time.Duration{0}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), tc.interrupted)
 				defer cancel()
 				var got []time.Duration

@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // A start that takes minutes is extended exactly as long as it lasts. The test is internal because
 // sockets do not follow the fake clock.
 func TestOpeningIsExtended(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var said []string
 		n := &notifier{stderr: io.Discard, write: func(message string) error {

@@ -4,16 +4,16 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wait"
 )
 
 func TestSleepReturnsTheCause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		began := time.Now()
 		require.NoError(t, wait.Sleep(t.Context(), time.Minute))
 		require.Equal(t, time.Minute, time.Since(began))

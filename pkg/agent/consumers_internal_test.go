@@ -3,11 +3,11 @@ package agent
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
@@ -50,7 +50,7 @@ func (e *evenCatalog) surveyor() *surveyor {
 }
 
 func TestASurveyNamesTheWorstOfManyWithFewReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var e evenCatalog
 		for i := range 30_000 {
 			e.add(fmt.Sprintf("t%02d", i/300), fmt.Sprint("c", i), false, 999)
@@ -79,7 +79,7 @@ func TestASurveyNamesTheWorstOfManyWithFewReads(t *testing.T) {
 }
 
 func TestTheFirstDeadLetterOfAnUnnamedQueueIsNoticed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var e evenCatalog
 		for i := range 100 {
 			e.add("a", fmt.Sprint("q", i), true, 1000).Dead = 7

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
@@ -24,7 +24,7 @@ func (answeringNode) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.Stats
 }
 
 func TestImpatientCallersReachADistantNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		lis, server := bufconn.Listen(1<<16), grpc.NewServer()
 		nodev1.RegisterNodeServer(server, answeringNode{})
 		go func() { _ = server.Serve(lis) }() // ends with Stop

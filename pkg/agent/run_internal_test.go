@@ -3,15 +3,16 @@ package agent
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // The process ends even if a disk that hangs blocks a part of the node forever.
 func TestAFatalFaultDoesNotWaitForWhatHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		fault := errors.New("the disk hangs")
 		hangs := make(chan struct{})
 		fatal := make(chan error, 1)

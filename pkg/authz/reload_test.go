@@ -33,7 +33,7 @@ type watchedAuthorizer struct {
 
 // watch runs test in virtual time, with an Authorizer that checks its files.
 func watch(t *testing.T, policy string, test func(t *testing.T, w *watchedAuthorizer)) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := &watchedAuthorizer{files: write(t, "", policy), log: new(testutil.Log), reg: prometheus.NewRegistry()}
 		a, err := authz.Open(authz.Options{
 			Files: w.Files, Registerer: w.reg, Logger: hclog.New(&hclog.LoggerOptions{Output: w.log, Level: hclog.Info}),
@@ -157,7 +157,7 @@ func TestAnOrderIsAtOnce(t *testing.T) {
 
 // Kubernetes mounts a ConfigMap as links to links, and swaps one of them.
 func TestLinksThatAreTurned(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
 		for name, principal := range map[string]string{"one": "alice", "two": "bob"} {
 			require.NoError(t, os.Mkdir(filepath.Join(dir, name), 0o700))

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -187,7 +186,7 @@ func alive(id string, role membership.Role) membership.Member {
 }
 
 func TestNonVoterIsPromotedWhenItHasCaughtUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA}, idA, idB)
 		g.set(func() {
 			g.members = []membership.Member{alive(idA, membership.RoleStorage), alive(idB, membership.RoleStorage)}
@@ -213,7 +212,7 @@ func TestNonVoterIsPromotedWhenItHasCaughtUp(t *testing.T) {
 
 // Defect 6 of the prior art: a failed member lost its vote at once.
 func TestDefect06FailedMemberIsRemoved(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA, idB}, idA, idB)
 		require.NoError(t, g.leader.AddNonvoter(idC, idC, 0, time.Minute).Error())
 		require.NoError(t, g.leader.AddNonvoter(idD, idD, 0, time.Minute).Error())
@@ -232,7 +231,7 @@ func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 
 // A dead server leaves once its grace is over and another is promoted in its place.
 func TestADeadServerIsReplaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA, idB}, idA, idB, idC)
 		g.grace = 100 * time.Millisecond
 		all := []membership.Member{alive(idA, membership.RoleStorage), alive(idB, membership.RoleStorage), alive(idC, membership.RoleStorage)}
@@ -262,7 +261,7 @@ func TestADeadServerIsReplaced(t *testing.T) {
 // Gossip reports a voter as failed, but it still answers and does its part in Raft. It stays until it stops
 // answering, although another server could replace it.
 func TestAServerThatAnswersIsNotDead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA, idB, idC, idD}, idA, idB, idC, idD)
 		g.grace = 50 * time.Millisecond
 		all := []membership.Member{
@@ -290,7 +289,7 @@ func TestAServerThatAnswersIsNotDead(t *testing.T) {
 // been silent for the whole grace period, without a break and while this node leads. As long as it answers,
 // gossip is merely late, and it stays however long that takes.
 func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		all := []string{idA, idB, idC, idD}
 		g := newGroup(t, all, all...)
 		g.grace = time.Minute
@@ -334,7 +333,7 @@ func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 // A non-voter that is healthy again and again, and never for long, is not promoted
 // however long that goes on; once it is healthy for long enough, it is.
 func TestANonVoterThatComesAndGoesIsNotPromoted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA}, idA, idB)
 		g.stabilization = 5 * time.Second
 		g.set(func() {
@@ -361,7 +360,7 @@ func TestANonVoterThatComesAndGoesIsNotPromoted(t *testing.T) {
 
 // Defect 5 of the prior art: every gossip member with an address got a vote.
 func TestDefect05ProxyInGossipBecomesVoter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA}, idA, idB)
 		require.NoError(t, g.leader.AddNonvoter(idB, idB, 0, time.Minute).Error())
 		proxy := alive("proxy1.0000000f", membership.RoleProxy)

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 func TestServerThatRefusesIsNotSilent(t *testing.T) {
@@ -23,7 +25,7 @@ func TestServerThatRefusesIsNotSilent(t *testing.T) {
 		"a policy forbids": {fmt.Errorf("stats of n1: %w: no rule", ErrRefused), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				s := newSilence(func(context.Context, string) (Stats, error) { return Stats{}, tt.err })
 				require.False(t, s.probe(t.Context(), "n1"), "not before it was asked")
 				synctest.Wait()

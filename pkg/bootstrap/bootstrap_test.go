@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -391,7 +390,7 @@ func TestRunEnds(t *testing.T) {
 // A node that begins alone needs no promise that could keep it from beginning a second cluster. So it first
 // waits for an answer from every configured address.
 func TestWhoBeginsAloneHearsFromAllFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		r := newRaft()
 		store, err := bootstrap.Open(newFS(t), dir)
 		require.NoError(t, err)

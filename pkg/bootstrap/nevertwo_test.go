@@ -6,10 +6,10 @@ import (
 	"path"
 	"strconv"
 	"testing"
-	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -28,7 +28,7 @@ func TestNeverTwoClusters(t *testing.T) {
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d nodes", n), func(t *testing.T) {
 			for seed := range seeds {
-				synctest.Test(t, func(t *testing.T) {
+				testutil.Bubble(t, func(t *testing.T) {
 					w := simulate(t, seed, n, n)
 					require.Empty(t, w.broken, "seed %d", seed)
 					require.Len(t, w.began, 1, "seed %d", seed)
@@ -53,7 +53,7 @@ func TestNeverTwoClustersWithOneTooMany(t *testing.T) {
 	var one, none int
 	for _, n := range []int{4, 5} {
 		for seed := range seeds {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				w := simulate(t, seed, n, 3)
 				require.Empty(t, w.broken, "seed %d", seed)
 				require.LessOrEqual(t, len(w.began), 1, "seed %d: %v", seed, w.began)
@@ -74,7 +74,7 @@ func TestNoServerIsInTwoClusters(t *testing.T) {
 	var clusters [3]int
 	for _, n := range []int{3, 4, 5} {
 		for seed := range seedCount() {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				w := simulate(t, seed, n, 3, withLosses)
 				require.Empty(t, w.broken, "seed %d, %d nodes", seed, n)
 				clusters[min(len(w.began), 2)]++
@@ -97,7 +97,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(most) {
 				found := false
-				synctest.Test(t, func(t *testing.T) {
+				testutil.Bubble(t, func(t *testing.T) {
 					w := simulate(t, seed, 4, 3, withLosses, func(w *world) { w.bug = b })
 					if found = len(w.broken) > 0; found {
 						t.Logf("seed %d: %s", seed, w.broken[0])

@@ -3,11 +3,11 @@ package bootstrap_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/bootstrap"
 )
 
@@ -20,7 +20,7 @@ func TestPace(t *testing.T) {
 		"in turns": func(s int) string { return "join through " + []string{"a", "b"}[s%2] },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				var pace bootstrap.Pace
 				said, last := 0, 0
 				for second := range 24 * 60 * 60 {
@@ -40,7 +40,7 @@ func TestPace(t *testing.T) {
 
 // Memory stays bounded, whatever texts are logged.
 func TestPaceForgets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var pace bootstrap.Pace
 		for i := range 1000 {
 			time.Sleep(time.Millisecond)

@@ -110,7 +110,7 @@ func (w *watchedFiles) reloads(loaded, failed int) {
 func digits(n int) string { return string(rune('0' + n)) }
 
 func TestFilesThatChangeAreLoaded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := watch(t)
 		before := w.serial()
 		w.later()
@@ -129,7 +129,7 @@ func TestFilesThatChangeAreLoaded(t *testing.T) {
 
 // Kubernetes writes a new folder and swaps the link to it.
 func TestFilesBehindALinkThatIsSwapped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := watch(t)
 		dir := filepath.Dir(w.files.CA)
 		version := func(name string) {
@@ -182,7 +182,7 @@ func TestSetThatDoesNotLoad(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				w := watch(t)
 				before := w.serial()
 				good := w.ca.Files(t, tlsconf.RoleStorage, "n1")
@@ -205,7 +205,7 @@ func TestSetThatDoesNotLoad(t *testing.T) {
 
 // Replacing two files one after the other does not count as a failed reload.
 func TestFilesReplacedOneByOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := watch(t)
 		before := w.serial()
 		next := w.ca.Files(t, tlsconf.RoleStorage, "n1")
@@ -219,7 +219,7 @@ func TestFilesReplacedOneByOne(t *testing.T) {
 }
 
 func TestReloadIsDoneAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := watch(t)
 		before := w.serial()
 		w.put(w.ca.Files(t, tlsconf.RoleStorage, "n1"))
@@ -235,7 +235,7 @@ func TestReloadIsDoneAtOnce(t *testing.T) {
 
 // A key that others could read is loaded once its mode is corrected, although its content is unchanged.
 func TestWhatWasWrongIsNotInTheFiles(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := watch(t)
 		before := w.serial()
 		w.put(w.ca.Files(t, tlsconf.RoleStorage, "n1"))
@@ -250,7 +250,7 @@ func TestWhatWasWrongIsNotInTheFiles(t *testing.T) {
 }
 
 func TestCertificateThatEndsSoonIsToldDaily(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := watch(t, func(w *certwatch.Watcher) { w.LookEvery(10 * time.Second) }) // a day has many checks
 		const line = "the certificate expires soon"
 		w.later()

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -39,7 +40,7 @@ type call struct {
 }
 
 func play(t *testing.T, test func(*scene)) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := &scene{T: t, calls: make(chan call), ended: make(chan error, 1)}
 		s.ctx, s.stop = context.WithCancel(t.Context())
 		var err error

@@ -3,7 +3,6 @@ package client_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -38,7 +38,7 @@ func answering(t *testing.T, ids *[]string, outcomes ...error) *client.Client {
 
 // A record whose outcome is not known is sent again, with its id.
 func TestProduceOnceRepeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var ids []string
 		c := answering(t, &ids, apierr.OutcomeUnknown{}, apierr.Overloaded{RetryAfter: 3 * time.Second}, apierr.NotSent{},
 			status.Error(codes.Unavailable, "the connection broke"), nil)
@@ -52,7 +52,7 @@ func TestProduceOnceRepeats(t *testing.T) {
 }
 
 func TestProduceOnceEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		for _, final := range []error{
 			apierr.Invalid{Field: "record"}, apierr.PermissionDenied{}, status.Error(codes.Unavailable, "tls: bad certificate"),
 			status.Error(codes.Internal, "who knows"),

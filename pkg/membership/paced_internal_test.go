@@ -5,14 +5,15 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 func TestComplaintsArePaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var out bytes.Buffer
 		p := newPacedWriter(&out)
 		lines := func() int { return strings.Count(out.String(), "\n") }

@@ -243,7 +243,7 @@ func (k *keep) hasNone(d time.Duration) {
 }
 
 func TestAMemberIsThereWhileTheNodeIsReady(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
 		k.hasNone(time.Hour)
 		require.Zero(t, k.z.dials(), "a node that is not ready needs no session")
@@ -267,7 +267,7 @@ func TestAMemberIsThereWhileTheNodeIsReady(t *testing.T) {
 // The connection is lost, but the session still exists at the server. The Registrar makes the member
 // again, and removes the old one without waiting for its timeout.
 func TestALostConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
 		k.SetReady(true)
 		k.has(0, 0)
@@ -279,7 +279,7 @@ func TestALostConnection(t *testing.T) {
 }
 
 func TestAnExpiredSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
 		k.SetReady(true)
 		k.has(0, 0)
@@ -296,7 +296,7 @@ func TestAnExpiredSession(t *testing.T) {
 
 // If ZooKeeper cuts each session after the registration, the Registrar backs off and logs the failure once.
 func TestMembersThatDoNotLast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
 		k.SetReady(true)
 		for range 25_000 {
@@ -324,7 +324,7 @@ func TestMembersThatDoNotLast(t *testing.T) {
 
 // If the path was made anew, another process's member can have the number of the lost one.
 func TestAnothersMemberIsNotRemoved(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
 		k.SetReady(true)
 		k.has(0, 0)
@@ -345,7 +345,7 @@ func TestAnOldMemberThatMayNotBeRemoved(t *testing.T) {
 		"huge":             func(z *zoo) { z.hidden = zk.ErrTooLarge },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				z := newZoo()
 				deny(z)
 				k := run(t, z)
@@ -366,7 +366,7 @@ func TestAnOldMemberThatMayNotBeRemoved(t *testing.T) {
 
 // A member whose creation was not confirmed goes with its session, and is not made twice.
 func TestAnAnswerThatIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
 		k.z.silent = true
 		k.SetReady(true)
@@ -375,7 +375,7 @@ func TestAnAnswerThatIsLost(t *testing.T) {
 }
 
 func TestSomebodyRemovesTheMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
 		k.SetReady(true)
 		k.has(0, 0)
@@ -387,7 +387,7 @@ func TestSomebodyRemovesTheMember(t *testing.T) {
 }
 
 func TestANodeThatIsNotReadyAfterItsConnectionIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
 		k.SetReady(true)
 		k.has(0, 0)

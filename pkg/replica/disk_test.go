@@ -6,11 +6,11 @@ import (
 	"io"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
@@ -55,7 +55,7 @@ func TestALeadersDiskFails(t *testing.T) {
 		"everything but reading": {faultfs.Is(faultfs.Write, faultfs.Sync, faultfs.Create, faultfs.Rename, faultfs.Remove, faultfs.SyncDir, faultfs.Truncate, faultfs.Allocate), faultfs.Fail(syscall.EIO)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c, n, on := sick(t, tc.when, tc.then)
 				on.Set(true)
 				for i := 20; i < 150; i++ {
@@ -84,7 +84,7 @@ func TestALeadersDiskFails(t *testing.T) {
 
 // A leader whose disk is full gives up leadership but keeps running. Once it has space again, it catches up.
 func TestALeadersDiskIsFull(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, n, on := sick(t, faultfs.Is(faultfs.Create, faultfs.Allocate), faultfs.Fail(syscall.ENOSPC))
 		on.Set(true)
 		begin := time.Now()

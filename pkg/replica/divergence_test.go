@@ -4,11 +4,11 @@ import (
 	"errors"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -19,7 +19,7 @@ const unit = 200 * time.Millisecond
 
 // diverging runs f over three nodes in virtual time, whose tables hold some producers and request keys.
 func diverging(t *testing.T, conf func(*replica.Config), f func(*sim)) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) {
 			cfg.Heartbeat, cfg.Announce = 300*time.Millisecond, 5*unit
 			if conf != nil {

@@ -10,11 +10,11 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
@@ -51,7 +51,7 @@ func (f *fullFrom) matches(op faultfs.Op) bool {
 // for some seconds, from their nth growing operation on. It returns the most growing operations that one of
 // these disks counted.
 func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		faults := map[string]*fullFrom{}
 		var mu sync.Mutex
 		var armed atomic.Bool

@@ -7,12 +7,12 @@ import (
 	"io"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
@@ -260,7 +260,7 @@ func TestWhyRestoreCommittedLogsIsOff(t *testing.T) {
 func TestARefusedConfigurationIsForgotten(t *testing.T) {
 	for _, off := range []replica.Switch{"", replica.NoForget} {
 		t.Run(fmt.Sprintf("without %q", off), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				for records := 0; ; records++ { // until the configuration is the entry that needs a new segment
 					if refusedConfiguration(t, records, off) {
 						return

@@ -2,11 +2,11 @@ package replica_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -35,7 +35,7 @@ func promoted(t *testing.T) (c *cluster, lead, late, young *node, before func())
 
 // A voter that missed another node's promotion elects that node, although it does not know it as a voter.
 func TestANewVoterIsElected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, lead, late, young, _ := promoted(t)
 		_ = lead.stop() // for good
 		late.start()
@@ -47,7 +47,7 @@ func TestANewVoterIsElected(t *testing.T) {
 
 // A node whose disk goes back to before another node's promotion asks the promoted node too.
 func TestANodeFromBeforeAPromotion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, old, late, young, before := promoted(t)
 		_ = old.stop()
 		_ = young.stop()
@@ -66,7 +66,7 @@ func TestANodeFromBeforeAPromotion(t *testing.T) {
 // A node that comes back, and that its leader cannot reach for a while, does not make the leader
 // step down.
 func TestANodeThatComesBackLeavesTheLeaderInPeace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = replica.DefaultHeartbeat })
 		net := pathsOf(c)
 		c.boot(5)

@@ -3,18 +3,18 @@ package replica_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
 // away keeps a follower down or cut off for the given time under a steady load. It returns how long the
 // follower took to catch up once it was back.
 func away(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (took time.Duration) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, func(cfg *replica.Config) { cfg.Heartbeat = 300 * time.Millisecond }, off...)
 		p := [16]byte{1}
 		c.produce(p, 0, "record 0")

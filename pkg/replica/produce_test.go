@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -200,7 +200,7 @@ func TestOutcomesWhenRaftStops(t *testing.T) {
 
 // I13: leadership is handed on without a batch of unknown outcome.
 func TestTransferDrainsFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		for round := range 3 {
 			l := c.leader()

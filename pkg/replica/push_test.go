@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
@@ -46,7 +47,7 @@ func storing(t *testing.T, leads, follows time.Duration, off ...replica.Switch) 
 func TestACommitTakesOneSync(t *testing.T) {
 	const sync = 100 * time.Millisecond
 	run := func(t *testing.T, off ...replica.Switch) (shortest time.Duration) {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			s, l := storing(t, sync, sync, off...)
 			shortest = time.Hour
 			for i := range 10 { // the cluster stores entries of its own between them
@@ -68,7 +69,7 @@ func TestACommitTakesOneSync(t *testing.T) {
 
 // Followers show a record at once, and an idle leader sends little but heartbeats.
 func TestACommitIsAnnouncedOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		var sent atomic.Int64
 		c.made = func(_ string, r *replica.Replica) { r.OnAppend(func() { sent.Add(1) }) }
@@ -98,7 +99,7 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 
 // While no follower has readers, the next entry announces a commit. Followers still show the last record soon.
 func TestACommitIsAnnouncedLateWithoutReaders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var read atomic.Bool
 		c := newCluster(t, func(cfg *replica.Config) { cfg.HasReaders = read.Load })
 		var sent atomic.Int64
@@ -146,7 +147,7 @@ func (c slowConn) Write(b []byte) (int, error) {
 
 // A record that follows a commit does not wait until the followers have heard of that commit.
 func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		const way = 10 * time.Millisecond // a round trip
 		c := newCluster(t, nil)
 		c.wrap = func(_, _ string, conn net.Conn) net.Conn { return slowConn{conn, way / 2} }
@@ -171,7 +172,7 @@ func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
 // A leader dies while it stores an entry that a follower has acknowledged. The follower comes back on an older
 // disk, so no disk has the entry. These two of the three nodes still elect a leader.
 func TestWhatTheLeaderDidNotStoreBindsNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s, l := storing(t, 2*time.Second, 0)
 		f, away := s.followers()[0], s.followers()[1]
 		time.Sleep(5 * time.Second)
@@ -196,7 +197,7 @@ func TestWhatTheLeaderDidNotStoreBindsNobody(t *testing.T) {
 // is on only one disk.
 func TestWhatALeaderIsStoringIsNotCutOff(t *testing.T) {
 	run := func(t *testing.T, off ...replica.Switch) (cut bool) {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			s, l := storing(t, 2*time.Second, 0, off...)
 			f, away := s.followers()[0], s.followers()[1]
 			s.mu.Lock() // cut the third node off from the leader

@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -24,7 +24,7 @@ func led(t *testing.T) (c *cluster, lead *node, others []*node) {
 // A leader that no node can connect to keeps leading over its own connections, but clients cannot reach it. It
 // transfers leadership (I26), and the next leader keeps it.
 func TestALeaderThatOthersCannotConnectToHandsOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, old, others := led(t)
 		c.deafen(old, others...)
 		begin := time.Now()
@@ -51,7 +51,7 @@ func TestALeaderStaysWhereNoOtherWouldDoBetter(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c, lead, others := led(t)
 				term := lead.r.View().Term
 				cut(c, lead, others)
@@ -74,7 +74,7 @@ func TestAFollowerPassesATransferOn(t *testing.T) {
 		"to one":      func(others []*node) string { return others[1].id },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c, lead, others := led(t)
 				c.deafen(lead, others[0])
 				want := target(others)
@@ -91,7 +91,7 @@ func TestAFollowerPassesATransferOn(t *testing.T) {
 		})
 	}
 	t.Run("not to one that is down", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			_, lead, others := led(t)
 			_ = others[1].stop()
 			_, err := others[0].r.PassTransfer(context.Background(), others[1].id)

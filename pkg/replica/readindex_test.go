@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -184,7 +185,7 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 	// Without NoPush an idle leader sends too seldom for one of its requests to be held.
 	for _, off := range [][]replica.Switch{{replica.NoPush}, {replica.NoPush, replica.OlderAnswers}} {
 		t.Run(fmt.Sprint("without ", off), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				ctx := context.Background()
 				c, old, g := slowLeader(t, off...)
 				defer c.close()
@@ -259,7 +260,7 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 // A leader that has not applied an entry of its own term yet does not know
 // what was acknowledged before it. It waits.
 func TestAReadWaitsForTheLeadersFirstEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = 10 * time.Second })
 		defer c.close()
 		g := newGate()
@@ -311,7 +312,7 @@ func TestAReadWaitsForTheLeadersFirstEntry(t *testing.T) {
 
 // Only voters confirm a read. A leader that loses leadership during the read returns NotLeaderError.
 func TestNonVotersConfirmNoRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		defer c.close()
 		c.produce([16]byte{1}, 0, "first")

@@ -7,11 +7,11 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -92,7 +92,7 @@ func (c *lateConn) Write(b []byte) (int, error) {
 // troubledReads cuts leaders off repeatedly while old answers to them are still on their way. It counts the
 // linearizable reads, and the stale ones, which missed a record acknowledged before they began.
 func troubledReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch) (reads, stale int) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		ctx := context.Background()
 		l := &lateNet{rng: rand.New(rand.NewPCG(seed, 0)), slow: map[string]time.Duration{}, changed: make(chan struct{})}
 		c := newCluster(t, func(cfg *replica.Config) {

@@ -74,15 +74,10 @@ const (
 	lastAsk  = 5 * time.Second
 )
 
-// atOnce is the first delay of a timer that should fire immediately. Timers that are already due when they
-// are created run on several threads at a time in testing/synctest, where the race detector then crashes
-// (Go 1.26).
-const atOnce = time.Nanosecond
-
 // askEnd asks the current leader for its ReadIndex until a leader answers or ctx ends. It returns 0 if this
 // node becomes ready by leading.
 func (e *engine) askEnd(ctx context.Context) (position record.Position, err error) {
-	again := time.NewTimer(atOnce)
+	again := time.NewTimer(0)
 	defer again.Stop()
 	pause, asked := firstAsk, ""
 	for !e.ready.Load() {

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -83,7 +83,7 @@ func isReady(v replica.View) bool { return v.Ready }
 // When a node comes back, the leader repeats the call that the node missed, with the old commit index. That
 // does not make the node ready.
 func TestAFollowerIsReadyWithWhatWasCommittedAtItsStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		_, n, _, _, records := lag(t, &questions{})
 		n.start()
 		n.await("ready", isReady)
@@ -93,7 +93,7 @@ func TestAFollowerIsReadyWithWhatWasCommittedAtItsStart(t *testing.T) {
 
 // If the leader stops before it has answered, the follower asks the next one.
 func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		q := &questions{}
 		_, n, lead, third, records := lag(t, q)
 		q.lose(lead.id)
@@ -113,7 +113,7 @@ func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
 
 // If Raft restarts in a process that was ready, the node does not ask its leader again.
 func TestARestartOfRaftAsksNothingAnew(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		q := &questions{}
 		_, n, lead, _, records := lag(t, q)
 		n.start()
@@ -131,7 +131,7 @@ func TestARestartOfRaftAsksNothingAnew(t *testing.T) {
 // A follower that never comes near the end of the log under full load becomes ready eventually, but only once
 // it has the entries that were committed at its start.
 func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var behind string
 		c := boot(t, 3, func(cfg *replica.Config) {
 			cfg.Heartbeat = 300 * time.Millisecond
@@ -163,7 +163,7 @@ func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
 
 // A follower that cannot connect to its leader is not ready, and lists the leader as unreached.
 func TestAFollowerThatCannotAskIsNotReady(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, n, lead, _, records := lag(t, &questions{})
 		c.deafen(lead, n)
 		n.start()

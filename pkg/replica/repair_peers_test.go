@@ -8,11 +8,11 @@ import (
 	"path"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -64,7 +64,7 @@ func (s *sim) followers() []*node {
 func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 	for _, header := range []bool{false, true} {
 		t.Run(fmt.Sprintf("header %t", header), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				s := filled(t, 150, small)
 				l := s.leader()
 				e, err := l.r.Log().Entry(20)
@@ -96,7 +96,7 @@ func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 // A follower needs an entry that is damaged on the leader. The leader keeps running, and the follower catches
 // up.
 func TestALeaderLacksWhatAFollowerNeeds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := filled(t, 20, small)
 		behind := s.followers()[0]
 		_ = behind.stop()
@@ -118,7 +118,7 @@ func TestALeaderLacksWhatAFollowerNeeds(t *testing.T) {
 
 // Two nodes with damage in different places repair each other, with the third away.
 func TestDamagedNodesRepairEachOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := filled(t, 150, func(cfg *replica.Config) {
 			small(cfg)
 			cfg.CheckpointEntries = 1 << 20 // so that no checkpoint covers any entry
@@ -176,7 +176,7 @@ func (p stale) Entries(ctx context.Context, id string, first, last uint64, take 
 // the log that were never committed.
 func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
 	run := func(t *testing.T, off ...replica.Switch) (equal bool) {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			s := filled(t, 150, small, off...)
 			n, liar := s.followers()[0], s.followers()[1]
 			want := s.leader().raw()
@@ -223,7 +223,7 @@ func (p firstStale) Entries(ctx context.Context, id string, first, last uint64, 
 // An old leader has damage in a tail that no other node got. It cuts the tail off only after the others have
 // shown that they do not have it.
 func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := filled(t, 50, small)
 		old := s.leader()
 		s.partition(old)
@@ -262,7 +262,7 @@ func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
 // A node that lost its term and vote stays idle until the others have reported their terms. It then continues
 // in a term above them all.
 func TestAForgottenVote(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := filled(t, 50, small)
 		n := s.followers()[0]
 		_ = n.stop()
@@ -307,7 +307,7 @@ func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 	twice := func(t *testing.T, times int, off ...replica.Switch) bool {
 		damaged := 0
 		for seed := 0; seed < times && damaged < 2; seed++ {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				s := filled(t, 100+seed, small, off...)
 				n, l := s.followers()[0], s.leader()
 				e, err := n.r.Log().Entry(20)
@@ -331,7 +331,7 @@ func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 
 // The delay ends when no other node can lead.
 func TestACandidacyIsDelayedOnlySoLong(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := filled(t, 100, small)
 		n, other, l := s.followers()[0], s.followers()[1], s.leader()
 		for range 3 { // the node finds damage repeatedly

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -61,7 +61,7 @@ func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
 	for _, kind := range []string{"sealed", "tail", "offsets", "checkpoint", "all checkpoints", "stable", "durable", "start"} {
 		for _, how := range []string{"flip", "zero", "truncate", "swap", "remove"} {
 			t.Run(kind+"/"+how, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				testutil.Bubble(t, func(t *testing.T) {
 					rng := rand.New(rand.NewPCG(seed, uint64(len(kind)*100+len(how))))
 					c := boot(t, 3, small)
 					s := &sim{cluster: c, rng: rng, acked: map[uint64]string{}, seq: map[[16]byte]uint64{}, sent: map[string]int{}}

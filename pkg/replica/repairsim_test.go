@@ -6,11 +6,11 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -194,7 +194,7 @@ func (s *ruiner) reader(stop chan struct{}, rng *rand.Rand) (read, refused int) 
 // change. Every node ends with each acknowledged record once, at its acknowledged offset. No read returns
 // another record.
 func runRepairs(t *testing.T, seed uint64, rounds int) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) {
 			small(cfg)
 			cfg.ScrubRate = 1 << 20

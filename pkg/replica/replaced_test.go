@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -40,7 +41,7 @@ func (c *cluster) hasLeaderWithin(d time.Duration) bool {
 // A node goes back to a disk whose last entry was never committed. The leader's entries replace that entry, and
 // the node still waits for the later entries that it had acknowledged.
 func TestAnOldTailIsReplaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		net := pathsOf(c)
 		c.boot(3)
@@ -82,7 +83,7 @@ func TestAnOldTailIsReplaced(t *testing.T) {
 
 // As in TestAnOldTailIsReplaced, but a checkpoint replaces the node's whole log.
 func TestAnOldLogIsReplacedByACheckpoint(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.CheckpointEntries, cfg.SegmentBytes = 8, 4096 })
 		net := pathsOf(c)
 		c.boot(3)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
@@ -17,7 +18,7 @@ import (
 
 // Consumers keep finishing records while all disks are below their reserve. Only a dead letter has to wait.
 func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t, replica.NoLast)
 		defer d.close()
 		for i, text := range numbered(0, 3) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
@@ -87,7 +88,7 @@ func (d *disks) refused(low ...*node) {
 // Produces are refused unless a majority of disks, the leader's included, is
 // above the reserve; everything else goes on.
 func TestAMajorityOfDisksIsLow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		p := [16]byte{1}
 		next := 0
@@ -157,7 +158,7 @@ func TestAMajorityOfDisksIsLow(t *testing.T) {
 // Half of the reserve stays free however fast records come. The leader refuses them without waiting for the
 // periodic disk check, since the clock hardly moves here.
 func TestFastProducesLeaveTheReserve(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		l := d.leader()
 		begun := time.Now()
@@ -184,7 +185,7 @@ func TestFastProducesLeaveTheReserve(t *testing.T) {
 // If only the leader is below its reserve, it transfers leadership so that the others can take records. It
 // leads again only when it has to.
 func TestALowLeaderHandsOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		p := [16]byte{1}
 		d.produce(p, 0, "record 0")
@@ -209,7 +210,7 @@ func TestALowLeaderHandsOver(t *testing.T) {
 
 // A new leader learns at once whether its voters' disks are low, and takes records until it knows.
 func TestANewLeaderKnowsTheDisks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		d.produce([16]byte{1}, 0, "record 0")
 		f := d.followers()
@@ -238,7 +239,7 @@ func TestANewLeaderKnowsTheDisks(t *testing.T) {
 // the reserve the disks get full.
 func TestProducesNeverFillADisk(t *testing.T) {
 	for _, off := range [][]replica.Switch{nil, {replica.NoReserve}} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			d := bootDisks(t, off...)
 			refusals, next := 0, 0
 			full := func() (n uint64) {
@@ -291,7 +292,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 // retention entry behind those records could never commit.
 func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 	for _, off := range [][]replica.Switch{nil, {replica.NoLast}} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			d := bootDisks(t, off...)
 			for i := range 40 {
 				d.produce([16]byte{1}, uint64(i), sized(i, 10_000))
@@ -339,7 +340,7 @@ func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 // A node whose disk is almost full falls behind, and the others continue without it. It resumes within moments
 // of having space, and needs nothing else for that. The term never changes.
 func TestABareNodeFallsBehindAndCatchesUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t, replica.NoLast)
 		p := [16]byte{1}
 		d.produce(p, 0, "record 0")
@@ -373,7 +374,7 @@ func TestABareNodeFallsBehindAndCatchesUp(t *testing.T) {
 // A node whose disk is low but not almost full keeps up. Each segment of records is followed by a retention
 // entry that frees a segment.
 func TestALowNodeLivesOnRetention(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)
 		p := [16]byte{1}
 		next := 0

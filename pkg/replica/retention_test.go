@@ -7,11 +7,11 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -39,7 +39,7 @@ var sizes = map[string]struct {
 
 // retention runs f over a cluster with the retention settings in retain.
 func retention(t *testing.T, seed int64, retain replica.Retain, conf func(*replica.Config), off []replica.Switch, f func(*retaining)) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := &retaining{stop: make(chan struct{}), skew: map[string]time.Duration{}}
 		c := boot(t, 3, func(cfg *replica.Config) {
 			cfg.Heartbeat = 300 * time.Millisecond

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/offline"
@@ -47,7 +47,7 @@ func lostMemory(t *testing.T, off ...replica.Switch) (c *cluster, whole, old, la
 // A node that comes back on an older disk elects no leader that lacks entries which the node had acknowledged.
 // If all nodes start together and none leads yet, it waits for the one that has everything.
 func TestANodeFromThePastWaitsForWhatItHadAcknowledged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
 		old.start()
 		late.start()
@@ -66,7 +66,7 @@ func TestANodeFromThePastWaitsForWhatItHadAcknowledged(t *testing.T) {
 // A node that learns that its data is old waits longer for the voter that may have more, but not for ever.
 func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
 	for _, returns := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			c, whole, old, late := lostMemory(t)
 			before := old.fs.Kill()
 			old.fs = before.Kill()
@@ -98,7 +98,7 @@ func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
 // The node remembers what it learnt about its past. The complete node stops again before the old one has
 // fetched anything, and no node leads until it is back.
 func TestANodeFromThePastKeepsWhatItWasTold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
 		old.start()
 		whole.start()
@@ -121,7 +121,7 @@ func TestANodeFromThePastKeepsWhatItWasTold(t *testing.T) {
 // Every machine is restored, each from another moment. Records that no disk has are lost, and the cluster
 // continues with the rest.
 func TestAWholeClusterFromThePast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		p := [16]byte{1}
 		var before []*memfs.FS
@@ -164,7 +164,7 @@ func TestAWholeClusterFromThePast(t *testing.T) {
 // The cluster loses records if the only node that has them is away for too long. That node reports the loss,
 // keeps the records, and does not start on its data again.
 func TestANodeKeepsWhatTheClusterLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
 		old.start()
 		late.start()
@@ -200,7 +200,7 @@ func TestANodeKeepsWhatTheClusterLost(t *testing.T) {
 
 // Nodes of a version without frontiers can elect leaders together with nodes that have frontiers.
 func TestFrontiersBesideAnOlderVersion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
 		p := [16]byte{1}
 		for i := range 8 {
@@ -230,7 +230,7 @@ func TestADamagedFileOfFrontiers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c := boot(t, 3, nil)
 				c.produce([16]byte{1}, 0, "first")
 				time.Sleep(2 * time.Second)

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/offline"
@@ -23,7 +23,7 @@ import (
 
 // scrubbed runs a single node that has about 120 KiB to scrub, at 1 KiB a second.
 func scrubbed(t *testing.T, use func(n *node, refuseNotes *faultfs.Switch), more ...faultfs.Rule) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		refuse := &faultfs.Switch{}
 		c := newCluster(t, func(cfg *replica.Config) {
 			cfg.SegmentBytes, cfg.Dir, cfg.ScrubRate = 4096, "/data", 1024

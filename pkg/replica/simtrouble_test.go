@@ -6,14 +6,14 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 )
 
 // run runs f in a bubble.
-func run(t *testing.T, f func()) { synctest.Test(t, func(*testing.T) { f() }) }
+func run(t *testing.T, f func()) { testutil.Bubble(t, func(*testing.T) { f() }) }
 
 // play runs clients and faults until the time is over or the oracle finds a violation.
 func (w *world) play() {

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
@@ -18,7 +18,7 @@ import (
 // slowly produces for a minute on a cluster in which some disks take the given time to sync. It returns the
 // number of records and of new terms, and the longest produce.
 func slowly(t *testing.T, heartbeat, sync time.Duration, leader bool, followers int) (records int, terms uint64, longest time.Duration) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		switches := map[string]*faultfs.Switch{}
 		for i := range 3 {
 			switches[nodeID(i+1)] = new(faultfs.Switch)
@@ -108,7 +108,7 @@ func TestAFollowersDiskFails(t *testing.T) {
 		"checkpoint":         {faultfs.All(faultfs.Is(faultfs.Rename), faultfs.Name("*.ckp.tmp")), faultfs.Fail(syscall.EIO)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				switches := map[string]*faultfs.Switch{}
 				for i := range 3 {
 					switches[nodeID(i+1)] = new(faultfs.Switch)

@@ -6,12 +6,12 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -72,7 +72,7 @@ func (c *onPath) Read(b []byte) (int, error) {
 // A new leader's entries replace entries that a node had acknowledged. That leader stops for good before the
 // node has an entry as new as the replaced ones. The remaining nodes still elect a leader.
 func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		net := pathsOf(c)
 		c.boot(3)
@@ -128,7 +128,7 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 // A node that goes back to a configuration with fewer voters waits for the one that it
 // does not know of.
 func TestANodeFromBeforeAVoterJoined(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		net := pathsOf(c)
 		c.boot(2)
@@ -180,7 +180,7 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 // a node. The others elect a leader beyond those terms at once.
 func TestTermsThatAreFarAhead(t *testing.T) {
 	for _, ahead := range []uint64{1, 20, 1 << 20} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			c := boot(t, 3, nil)
 			c.produce([16]byte{1}, 0, numbered(0, 10)...)
 			for _, n := range c.up() {

@@ -3,14 +3,15 @@ package server
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 func TestAWaitEndsBeforeItsConnectionOrDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := &Server{cfg: Config{ConnectionAge: time.Hour}}
 		for _, tc := range []struct{ age, deadline, want time.Duration }{
 			{0, time.Minute, 59 * time.Second},

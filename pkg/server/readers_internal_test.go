@@ -2,14 +2,15 @@ package server
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 func TestAReaderCountsDuringItsCallAndAMinuteLonger(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var r Readers
 		require.False(t, r.begin("/node.v1.Node/WatchCluster"))
 		require.False(t, r.begin("/log.v1.Log/Produce"))

@@ -3,11 +3,11 @@ package server
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -50,7 +50,7 @@ func TestADescriptionOfATopicWaitsForTheRepairOfTheIndex(t *testing.T) {
 		"an early departure": {time.Minute, time.Second, time.Second, replica.ErrOutcomeUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				began := time.Now()
 				s := &Server{topics: catalog.New(damagedIndex{repaired: began.Add(tc.repair)})}
 				s.topics.Load(m)

@@ -17,6 +17,7 @@ import (
 	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
@@ -36,7 +37,7 @@ var missing = regexp.MustCompile(`lines are missing here.*\blines"?[:=](\d+)`)
 func TestLoggingDoesNotWaitForAReaderThatHangs(t *testing.T) {
 	for format, number := range map[string]string{"text": " n=%d ", "json": `"n":%d,`} {
 		t.Run(format, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				r := &reader{read: make(chan struct{})}
 				out := telemetry.NewOutput(r)
 				reg := prometheus.NewRegistry()
@@ -94,7 +95,7 @@ func (d *disk) Write(p []byte) (int, error) {
 }
 
 func TestADiskThatWasFullIsToldWhatItLacks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		d := &disk{room: len("one\ntw")}
 		out := telemetry.NewOutput(d)
 		for _, line := range []string{"one\n", "two\n", "three\nfour\n"} {

@@ -5,10 +5,11 @@ import (
 	"errors"
 	"math"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // The verdict must be MISS when a figure misses its target.
@@ -63,7 +64,7 @@ func TestMedianAndRatio(t *testing.T) {
 }
 
 func TestRunCountsCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		load, err := Run(t.Context(), 4, time.Second, func(_ context.Context, worker int) error {
 			time.Sleep(100 * time.Millisecond)
 			if worker == 3 {
@@ -80,7 +81,7 @@ func TestRunCountsCalls(t *testing.T) {
 }
 
 func TestRunFailsWithTheFirstError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		broken := errors.New("broken")
 		begun := time.Now()
 		_, err := Run(t.Context(), 2, time.Hour, func(ctx context.Context, worker int) error {

@@ -3,11 +3,11 @@ package harness
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
@@ -41,7 +41,7 @@ func TestLeaderHasNoSuccessor(t *testing.T) {
 		"no node runs":                         {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				answers := make(chan answer, len(tc.answers)+tc.frozen)
 				for _, a := range tc.answers {
 					answers <- a

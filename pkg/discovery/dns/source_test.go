@@ -114,7 +114,7 @@ func follow(t *testing.T, cfg dns.Config) (next func() []discovery.Node) {
 }
 
 func TestChangesAreFollowedAtTheInterval(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := &names{addrs: []string{"10.0.0.1"}}
 		next := follow(t, dns.Config{Resolver: n, Interval: time.Minute})
 		require.Equal(t, nodes("10.0.0.1:8400"), next())
@@ -135,7 +135,7 @@ func TestTheLastGoodSetStays(t *testing.T) {
 		"empty":     nil,
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				var log bytes.Buffer
 				failures := 0
 				n := &names{addrs: []string{"10.0.0.1", "10.0.0.2"}}
@@ -162,7 +162,7 @@ func TestTheLastGoodSetStays(t *testing.T) {
 }
 
 func TestAFirstFailureIsMadeUpForSoon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := &names{err: errors.New("the network is not there yet")}
 		next := follow(t, dns.Config{Resolver: n})
 		synctest.Wait()
@@ -174,7 +174,7 @@ func TestAFirstFailureIsMadeUpForSoon(t *testing.T) {
 }
 
 func TestACrowdIsCut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := &names{}
 		for i := range 1000 {
 			n.addrs = append(n.addrs, fmt.Sprintf("10.0.%d.%d", i/250, i%250))
@@ -205,7 +205,7 @@ func (s *slow) LookupNetIP(ctx context.Context, network, host string) ([]netip.A
 }
 
 func TestASlowResolverIsWaitedFor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		next := follow(t, dns.Config{Resolver: &slow{names{addrs: []string{"10.0.0.1"}}}})
 		require.Equal(t, nodes("10.0.0.1:8400"), next())
 	})
@@ -220,7 +220,7 @@ func (*hanging) LookupNetIP(ctx context.Context, _, _ string) ([]netip.Addr, err
 }
 
 func TestAResolverThatHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		failures := 0
 		next := follow(t, dns.Config{Resolver: &hanging{}, Failed: func() { failures++ }})
 		require.Nil(t, next())

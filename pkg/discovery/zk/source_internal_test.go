@@ -151,7 +151,7 @@ func follow(t *testing.T, z *zoo, opt Options) (next func() []discovery.Node) {
 }
 
 func TestOnlyLiveMembersCount(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var log testutil.Log
 		z := newZoo(map[string]string{
 			"member_0000000000": member("a"),
@@ -184,7 +184,7 @@ func TestOnlyLiveMembersCount(t *testing.T) {
 }
 
 func TestThePathIsWaitedFor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		z := newZoo(nil)
 		next := follow(t, z, Options{Failed: func() { t.Error("that is no failure") }})
 		require.Nil(t, next())
@@ -219,7 +219,7 @@ func TestTheLastGoodSetStays(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				z := newZoo(map[string]string{"member_0000000000": member("a"), "member_0000000001": member("b")})
 				next := follow(t, z, Options{})
 				require.Equal(t, set("a", "b"), next())
@@ -234,7 +234,7 @@ func TestTheLastGoodSetStays(t *testing.T) {
 }
 
 func TestFailuresAreCountedSaidOnceAndTriedLessOften(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var log testutil.Log
 		failures := 0
 		z := newZoo(map[string]string{"member_0000000000": member("a")})
@@ -256,7 +256,7 @@ func TestFailuresAreCountedSaidOnceAndTriedLessOften(t *testing.T) {
 
 // If ZooKeeper cuts each session after the read, the source backs off and logs the failure once.
 func TestSessionsThatDoNotLast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var log testutil.Log
 		z := newZoo(map[string]string{"member_0000000000": member("a")})
 		next := follow(t, z, Options{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
@@ -287,7 +287,7 @@ func TestSessionsThatDoNotLast(t *testing.T) {
 
 // The watch fires only for changes of the children, but Twitter's ServerSets could change a member's data.
 func TestAMembersNewDataIsReadInTheEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		z := newZoo(map[string]string{"member_0000000000": `{"serviceEndpoint":{"host":"a","port":8400},"status":"STARTING"}`})
 		next := follow(t, z, Options{})
 		require.Nil(t, next())
@@ -298,7 +298,7 @@ func TestAMembersNewDataIsReadInTheEnd(t *testing.T) {
 }
 
 func TestNotEveryMemberOfACrowdIsRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		crowd := map[string]string{}
 		for i := range 3 * membersMost {
 			crowd[fmt.Sprintf("member_%010d", i)] = member(fmt.Sprint("h", i))
@@ -309,7 +309,7 @@ func TestNotEveryMemberOfACrowdIsRead(t *testing.T) {
 
 // A set that changes all the time is not read all the time.
 func TestChangesThatComeTogetherAreOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		z := newZoo(map[string]string{"member_0000000000": member("a")})
 		next := follow(t, z, Options{})
 		require.Equal(t, set("a"), next())

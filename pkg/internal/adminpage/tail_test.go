@@ -9,11 +9,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/adminpage"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -95,7 +95,7 @@ func TestValuesAreTextOrBase64AndCut(t *testing.T) {
 
 // However fast records come, a viewer costs twenty reads a second, and the skipped records are counted.
 func TestTailIsPaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		begin := time.Now()
 		var reads atomic.Int64
 		p, err := adminpage.New(adminpage.Config{Tail: &adminpage.Tail{

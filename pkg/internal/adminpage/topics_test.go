@@ -7,11 +7,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/adminpage"
 )
 
@@ -24,7 +24,7 @@ func rowText(r adminpage.Row) string {
 }
 
 func TestTopicsAreShownByLastWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var listed, measured atomic.Uint64
 		topics := adminpage.NewTopics(func(context.Context) (all []adminpage.Topic, _ error) {
 			n, now := listed.Add(1), time.Now()
@@ -65,7 +65,7 @@ func TestTopicsAreShownByLastWrite(t *testing.T) {
 }
 
 func TestAListingThatHangsDoesNotHoldThePage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		topics := adminpage.NewTopics(func(ctx context.Context) ([]adminpage.Topic, error) {
 			<-ctx.Done()
 			return nil, errors.New("no leader")
@@ -80,7 +80,7 @@ func TestAListingThatHangsDoesNotHoldThePage(t *testing.T) {
 }
 
 func TestConsumersAreShownByTheAgeOfTheirLag(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var listed int
 		topics := adminpage.NewTopics(func(context.Context) ([]adminpage.Topic, error) { return nil, nil }, nil)
 		topics.ShowConsumers(func(context.Context) ([]adminpage.Consumer, error) {

@@ -124,7 +124,7 @@ func (w *world) reach(t *testing.T, address string) (string, time.Duration, erro
 }
 
 func TestADialDoesNotWaitForNameservers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.names["node2"], w.up["10.0.0.2:8400"] = []string{"10.0.0.2"}, true
 		_, took, err := w.reach(t, "node2:8400")
@@ -158,7 +158,7 @@ func TestADialDoesNotWaitForNameservers(t *testing.T) {
 // With a silent nameserver and several search domains the first lookup takes longer than
 // any dial may. Later dials have its answer.
 func TestALookupOutlivesTheDialThatBeganIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.names["node2"], w.up["10.0.0.2:8400"], w.slow = []string{"10.0.0.2"}, true, 15*time.Second
 		began := time.Now()
@@ -180,7 +180,7 @@ func TestAHostThatMovedIsFound(t *testing.T) {
 	for _, old := range []string{"refuses", "is silent", "is another host"} {
 		for _, slow := range []time.Duration{0, 20 * time.Millisecond, time.Second} {
 			t.Run(fmt.Sprintf("the old address %s, and a lookup takes %s", old, slow), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				testutil.Bubble(t, func(t *testing.T) {
 					w := newWorld(t)
 					w.names["node2"], w.up["10.0.0.2:8400"] = []string{"10.0.0.2"}, true
 					_, _, err := w.reach(t, "node2:8400")
@@ -208,7 +208,7 @@ func TestAHostThatMovedIsFound(t *testing.T) {
 }
 
 func TestSilentAddressesAreTriedBesideOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.names["log"] = []string{"fd00::1", "fd00::2", "10.0.0.1", "10.0.0.2", "10.0.0.3"}
 		w.up["10.0.0.2:8400"], w.up["10.0.0.1:8400"] = true, false
@@ -235,7 +235,7 @@ func TestSilentAddressesAreTriedBesideOthers(t *testing.T) {
 }
 
 func TestDialsShareALookup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.names["node2"], w.up["10.0.0.2:8400"], w.slow = []string{"10.0.0.2"}, true, time.Second
 		var dials sync.WaitGroup
@@ -255,7 +255,7 @@ func TestDialsShareALookup(t *testing.T) {
 // A node hears of the others by gossip, and has connected to none of them when the leader
 // dies.
 func TestAHintStandsInForALookup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.slow = time.Hour
 		w.up["10.0.0.2:8400"], w.up["10.0.0.3:8400"] = true, true
@@ -284,7 +284,7 @@ func TestAHintStandsInForALookup(t *testing.T) {
 }
 
 func TestTheNamesUsedLastAreRemembered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.up["10.0.0.1:8400"] = true
 		for i := range 1000 {
@@ -303,7 +303,7 @@ func TestTheNamesUsedLastAreRemembered(t *testing.T) {
 }
 
 func TestWhatIsNoNameIsNotLookedUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		for _, address := range []string{"10.0.0.1:8400", "[::1]:8400", "[fe80::1%eth0]:8400", ":8400"} {
 			w.set(func() { w.up[address] = true })
@@ -317,7 +317,7 @@ func TestWhatIsNoNameIsNotLookedUp(t *testing.T) {
 }
 
 func TestCloseEndsDials(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.names["silent"] = []string{"10.0.0.1"}
 		ended := make(chan error, 2)

@@ -4,12 +4,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
@@ -23,7 +23,7 @@ func texts(es []events.Event) (out []string) {
 }
 
 func TestWhoResumesGetsTheRestAndIsToldWhatIsGone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := events.New()
 		add := func(n int) {
 			for range n {
@@ -54,7 +54,7 @@ func TestWhoResumesGetsTheRestAndIsToldWhatIsGone(t *testing.T) {
 
 // A browser reconnects to a process that was started again: its last id is from before.
 func TestIdsOfAnotherProcessAreAsGoodAsNone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		before := events.New()
 		before.Addf("leader", events.Info, "", "old")
 		time.Sleep(time.Second)
@@ -71,7 +71,7 @@ func TestIdsOfAnotherProcessAreAsGoodAsNone(t *testing.T) {
 }
 
 func TestAStormOfOneKindIsTwoEvents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := events.New()
 		for range 10_000 {
 			l.Add(events.Event{Kind: "ejected", Node: "n1", Severity: events.Warning, Text: "rests", Count: 2})

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/lockstep"
 )
 
@@ -21,7 +22,7 @@ type flood struct {
 func (f *flood) RecvMsg(any) error { f.received++; return nil }
 
 func TestNoRequestIsReadDuringAnAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		stop, end := context.WithCancelCause(t.Context())
 		defer end(nil)
 		stream, answered := new(flood), 0

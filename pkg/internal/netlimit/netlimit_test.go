@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -156,7 +155,7 @@ func TestBudgetLeavesRoom(t *testing.T) {
 }
 
 func TestStrikesAreForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
 		c := netlimit.NewNewest(1, nil).Add(near)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
@@ -33,7 +34,7 @@ func shaking(t *testing.T, turns *netlimit.Turns) (peer net.Conn, over <-chan ti
 
 // Of many handshakes, the first finish at once, and silent peers delay no other.
 func TestHandshakesTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		turns := netlimit.NewTurns()
 		cpus := runtime.GOMAXPROCS(0)
 		var silent []net.Conn
@@ -62,7 +63,7 @@ func TestHandshakesTakeTurns(t *testing.T) {
 
 // While many connections wait for their turn, Accept blocks. It continues when fewer wait.
 func TestACrowdWaitsOutside(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		turns := netlimit.NewTurns()
 		turns.Accept() // no connection waits
 		began := time.Now()

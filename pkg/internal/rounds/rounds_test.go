@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/rounds"
 )
 
@@ -35,7 +36,7 @@ func (s *script) run(ctx context.Context, calls int) (int, error) {
 // A call never gets the answer of a round that had begun before it. Calls that arrive during a round
 // share the next one.
 func TestCallsShareTheRoundThatHasNotBegun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := newScript()
 		g := rounds.New(s.run)
 		defer g.Close()
@@ -69,7 +70,7 @@ func TestCallsShareTheRoundThatHasNotBegun(t *testing.T) {
 
 // A round ends when all of its calls have given up, and not before.
 func TestARoundIsForThoseWhoWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := newScript()
 		g := rounds.New(s.run)
 		defer g.Close()
@@ -112,7 +113,7 @@ func TestARoundIsForThoseWhoWait(t *testing.T) {
 }
 
 func TestCloseEndsEveryone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := newScript()
 		g := rounds.New(s.run)
 		ended := make(chan error, 2)

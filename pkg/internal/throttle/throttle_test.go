@@ -76,7 +76,7 @@ func BenchmarkNoRates(b *testing.B) {
 // Rates change while streams wait. A stream that waits for a changed rate checks again at once. The
 // earlier use of an unchanged rate still counts.
 func TestRatesChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		th, _ := made(t, throttle.Rates{})
 		require.NoError(t, th.Produce("a", 100*mib))
 		th.Set(throttle.Rates{Produce: mib, Consume: mib, Requests: 10})
@@ -157,7 +157,7 @@ func TestRatesChangeUnderLoad(t *testing.T) {
 
 // A call above a rate is refused with a time to retry, and succeeds after that time.
 func TestCallsAreRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		th, reg := made(t, throttle.Rates{Produce: 2 * mib, Requests: 10})
 		for range 10 {
 			require.NoError(t, th.Call("a"))
@@ -190,7 +190,7 @@ x_throttled_total{limit="request_rate",outcome="waited"} 0
 
 // A stream above a rate waits exactly as long as necessary.
 func TestStreamsWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		th, reg := made(t, throttle.Rates{Produce: mib, Requests: 1000})
 		begun := time.Now()
 		for range 14 {
@@ -213,7 +213,7 @@ func TestStreamsWait(t *testing.T) {
 
 // A wait that would exceed its limit, or that is cancelled, uses none of the rate.
 func TestWaitsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		th, _ := made(t, throttle.Rates{Produce: mib})
 		require.NoError(t, th.Message(t.Context(), "a", 4*mib, 0))
 		require.Equal(t, time.Second, after(t, th.Message(t.Context(), "a", 2*mib, time.Second)))
@@ -229,7 +229,7 @@ func TestWaitsAreBounded(t *testing.T) {
 
 // Reads are counted afterwards. A principal that has read too much waits before its next read.
 func TestReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		th, _ := made(t, throttle.Rates{Consume: mib})
 		require.NoError(t, th.MayRead("a"))
 		th.HasRead("a", 7*mib) // more than the burst
@@ -248,7 +248,7 @@ func TestReads(t *testing.T) {
 
 // Any number of principals takes bounded memory, and none gains a higher rate by being forgotten.
 func TestPrincipalsAreForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		th, reg := made(t, throttle.Rates{Produce: mib})
 		known := func() int { return int(testutil.Metric(t, reg, "x_throttle_principals")) }
 		require.NoError(t, th.Produce("greedy", 4*mib))

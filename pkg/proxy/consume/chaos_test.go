@@ -5,11 +5,11 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -17,7 +17,7 @@ import (
 
 // Consumers tail across kills, silence and lag while records are appended.
 func TestTailThroughNodeFailures(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		ids := []string{"a", "b", "c"}
 		c := forwardtest.NewCluster(t, ids...)
 		c.Lead("a")

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -136,7 +137,7 @@ func TestTailsMeet(t *testing.T) {
 // reads again it gets every record, by a fetch of its own, and shares one again at the end.
 // (../DESIGN.md X30, X32)
 func TestSlowTailGoesOnAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		const size, share = 20 << 10, 400 << 10
@@ -176,7 +177,7 @@ func TestSlowTailGoesOnAlone(t *testing.T) {
 // Each tail that does not read holds a bounded number of bytes, since no fetch runs ahead of
 // its readers.
 func TestDeafTailsAskForNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		const size = 100 << 10

@@ -3,11 +3,11 @@ package consume_test
 import (
 	"math"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -22,7 +22,7 @@ func linear(offset uint64) *logv1.ConsumeRequest {
 // A client's linearizable read goes to one follower and to no other node: the follower asks the
 // leader, the proxy does not.
 func TestLinearizableConsume(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
 		c.Lead("a")
 		c.Fill(10)

@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -32,7 +32,7 @@ func byWho(cfg *forward.Config) {
 func TestThousandMoves(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		ids := []string{"a", "b", "c", "d"}
 		c := forwardtest.NewCluster(t, ids...)
@@ -112,7 +112,7 @@ const forwardStall = time.Second
 // A fetch leaves a silent node a second after its last message. It stays with a node that only
 // sends heartbeats. In virtual time, so exactly.
 func TestSilentNodeIsLeftInASecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
 		c.Lead("a")
 		c.Fill(5)
@@ -145,7 +145,7 @@ func TestSilentNodeIsLeftInASecond(t *testing.T) {
 // Once it is out of the table, its streams go on at another node with the next heartbeat. If
 // there is no other node, they stay. In virtual time, so exactly.
 func TestNodeOutOfTheTableIsLeft(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
 		c.Lead("a")
 		c.Fill(5)
@@ -195,7 +195,7 @@ func TestIdleTailHasHeaders(t *testing.T) {
 		"nobody is there": func(*forwardtest.Cluster) {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c := forwardtest.NewCluster(t, "a", "b")
 				if prepare(c); c.Leader == "" {
 					c.Order = nil

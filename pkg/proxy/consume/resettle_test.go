@@ -3,11 +3,11 @@ package consume_test
 import (
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
@@ -15,7 +15,7 @@ import (
 // of the table. They also spread over a new follower. (../DESIGN.md X31)
 func TestTailsSpreadAgain(t *testing.T) {
 	const tails = 60
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
 		c.Lead("a")
 		c.Fill(1)

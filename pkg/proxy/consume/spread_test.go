@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/balance"
@@ -288,7 +289,7 @@ func TestLeastRequestAvoidsAFollowerThatHangs(t *testing.T) {
 // it has as many streams as the others.
 func TestLeastRequestCountsStreamsAsOpenCalls(t *testing.T) {
 	// In virtual time nothing comes while c is out of the table, so its streams stay.
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, p, publish := spreading(t, 100, balance.NameLeastRequest, "b", "c")
 		tails(t, p, 40, nil)
 		_, streams := counted(c)
@@ -334,7 +335,7 @@ func waitUntil(t *testing.T, ok func() bool) {
 // Control hears of a node that hangs, even if its clients never wait for as long as the proxy
 // would. It does not hear of a node whose clients gave it no time to answer.
 func TestANodeThatLetsDeadlinesPassIsToldOf(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, p, _ := spreading(t, 10, balance.NameRoundRobin, "b")
 		c.Nodes["b"].Freeze()
 		defer c.Nodes["b"].Thaw()
@@ -376,7 +377,7 @@ func TestWhatIsAnAnswer(t *testing.T) {
 		"silence, and a change of mind": {frozen: true, patience: -1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c := forwardtest.NewCluster(t, "a")
 				c.Lead("a")
 				c.Fill(5)

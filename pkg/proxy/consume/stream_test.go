@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -21,7 +22,7 @@ import (
 )
 
 func TestConsumeStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, nil)
@@ -122,7 +123,7 @@ func TestPlantedWrongResumeIsCaught(t *testing.T) {
 }
 
 func TestConsumeStreamSpreadsAndReleases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
 		c.Lead("a")
 		c.Fill(3)
@@ -148,7 +149,7 @@ func TestConsumeStreamSpreadsAndReleases(t *testing.T) {
 // A client that does not read makes no node read for it, however long that lasts, and its
 // slowness is not the node's stall. In virtual time.
 func TestSlowConsumerHoldsNothingUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, nil)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/throttle"
@@ -32,7 +33,7 @@ type world struct {
 }
 
 func play(t *testing.T, edit func(*forward.Config), test func(*testing.T, *world)) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
 		test(t, &world{Cluster: c, p: forwardtest.NewProxy(t, c, edit), a: c.Nodes["a"], b: c.Nodes["b"], ctx: t.Context()})

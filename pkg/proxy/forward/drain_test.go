@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
@@ -17,7 +18,7 @@ import (
 // A drain ends the streams that could last for ever. Records that were taken still get their
 // outcome.
 func TestDrain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, nil)
@@ -79,7 +80,7 @@ func TestDrain(t *testing.T) {
 
 // A record that waits for room in the proxy was never sent, so it does not delay a drain.
 func TestDrainOfAStreamWithoutRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		c.Nodes["a"].Freeze()

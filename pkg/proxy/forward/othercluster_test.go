@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -19,7 +20,7 @@ const otherCluster = "00000000-0e6b-4b4e-9a57-0d4f1f7a7b11"
 // both clusters. That holds for waiting calls and for new ones. The outcome of records that
 // were sent to the old cluster is unknown.
 func TestAnotherClusterIsSaid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		c.Fill(3)

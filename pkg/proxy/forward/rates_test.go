@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -41,7 +41,7 @@ func rated(t *testing.T, c *forwardtest.Cluster, rates throttle.Rates) *forwardt
 
 // A call past the rate is refused before it is queued, and a gRPC client is told when to retry.
 func TestProduceRateRefusesCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
 		p := rated(t, c, throttle.Rates{Produce: mib})
@@ -68,7 +68,7 @@ func TestProduceRateRefusesCalls(t *testing.T) {
 
 // A stream past the rate waits, and all its records are in the log once and in order.
 func TestProduceRateSlowsStreams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		const records = 24
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
@@ -106,7 +106,7 @@ func TestProduceRateSlowsStreams(t *testing.T) {
 // A consume stream past the rate waits between records, and single reads are refused. A stream of another
 // principal at the same offset does not wait.
 func TestConsumeRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		const records, size = 200, 60 << 10
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")

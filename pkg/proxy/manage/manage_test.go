@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -117,7 +117,7 @@ func TestAnswersOfTheLeader(t *testing.T) {
 		"a missing right is the client's news": {"delete", []any{denied}, denied},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				w := newWorld(t)
 				n := w.lead("a", tc.script...)
 				require.ErrorIs(t, w.call(t.Context(), tc.verb), tc.want)
@@ -128,7 +128,7 @@ func TestAnswersOfTheLeader(t *testing.T) {
 }
 
 func TestDamageThatStaysIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w, began := newWorld(t), time.Now()
 		w.lead("a", slices.Repeat([]any{apierr.Corrupt{}}, 1000)...)
 		require.Equal(t, codes.DataLoss, status.Code(w.call(t.Context(), "list")))
@@ -137,7 +137,7 @@ func TestDamageThatStaysIsReported(t *testing.T) {
 }
 
 func TestCallIsHeldThroughAFailover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		done := make(chan error)
 		go func() { done <- w.call(t.Context(), "create") }()
@@ -154,7 +154,7 @@ func TestCallIsHeldThroughAFailover(t *testing.T) {
 }
 
 func TestCallsWithoutALeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		forwardtest.RequireReason(t, apierr.ReasonNotRead, w.call(t.Context(), "list"))
 		forwardtest.RequireReason(t, apierr.ReasonNotSent, w.call(t.Context(), "create"))

@@ -68,7 +68,7 @@ func awaitHeld(t *testing.T, p *forwardtest.Proxy, n int) {
 // However much others have queued, a light client's record is in the next batch. If the window
 // has room, it is sent at once, and heavy clients leave three places. (../DESIGN.md X17)
 func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		step := make(chan struct{})
@@ -293,7 +293,7 @@ func TestStreamsLeaveRoomForCalls(t *testing.T) {
 // flight. A client that is alone again, or beside clients that hold as much, gets large ones.
 // (../DESIGN.md X17)
 func TestBatchesAreSmallBesideLightClients(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Produce.StreamRecords, cfg.Produce.StreamBytes = 1<<20, 1<<30 })

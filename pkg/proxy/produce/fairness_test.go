@@ -5,7 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -39,7 +38,7 @@ func TestAFloodStarvesNobody(t *testing.T) {
 		"many streams":             floodStreams(16, 8000),
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c := forwardtest.NewCluster(t, "a")
 				leadBySyncing(t, c)
 				p := forwardtest.NewProxy(t, c, nil)

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -207,7 +207,7 @@ func TestFrozenBatchesAreCounted(t *testing.T) {
 
 // Retries of reads do not delay a produce.
 func TestReadersDoNotHoldUpProduces(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		c.Fill(1)
@@ -244,7 +244,7 @@ func TestReadersDoNotHoldUpProduces(t *testing.T) {
 
 // A client does not hear DRAINING because a node stops: it would think that the proxy stops.
 func TestANodeThatDrainsIsNoProxyThatDoes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		c.Fill(1)

@@ -5,13 +5,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
@@ -99,7 +99,7 @@ func TestSilentLeaderIsTriedAgain(t *testing.T) {
 // A node may name a leader of a term that never existed. The proxy forgets that leader as soon as the named
 // node names another. Otherwise nothing would ever be appended again.
 func TestALeaderThatNeverWasIsForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
 		lies := 1

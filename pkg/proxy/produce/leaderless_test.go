@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/forward"
@@ -41,7 +42,7 @@ func requireOrder(t *testing.T, c *forwardtest.Cluster) int {
 // within the bounds, and each client's records are in the log once and in its order. (../DESIGN.md
 // X10, X13, X18; P3, P7)
 func TestLeaderlessUnderAThousandClients(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		const (
 			clients, each = 1000, 24
 			outage        = 5 * time.Second

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -18,7 +19,7 @@ import (
 // A client that gives many records one request id is told so each time. That costs the clients
 // that share its stream neither time nor tokens of the budget for retries.
 func TestAReusedRequestIDHarmsNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		reused := apierr.RequestIDReused{Offset: 7}
@@ -67,7 +68,7 @@ func TestAReusedRequestIDAndANewLeader(t *testing.T) {
 		"under way at the first": {apierr.RequestIDReused{UnderWay: true}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c := forwardtest.NewCluster(t, "a", "b")
 				c.Lead("a")
 				lost := make(chan struct{})

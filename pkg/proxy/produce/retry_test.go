@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
@@ -23,7 +24,7 @@ import (
 
 // If no batch is in flight, a record is sent at once: no virtual time passes. (../DESIGN.md X16)
 func TestNothingWaitsForCompany(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, nil)
@@ -74,7 +75,7 @@ func TestHoldTimes(t *testing.T) {
 			client: time.Second, wait: 900 * time.Millisecond, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				c := forwardtest.NewCluster(t, "a")
 				if tc.before != nil {
 					tc.before(c)
@@ -100,7 +101,7 @@ func TestHoldTimes(t *testing.T) {
 // without one. So a leader that refuses a thousand principals is not asked a thousand times as
 // often. No principal is left out. (../DESIGN.md X22)
 func TestAppendStreamsAreBudgeted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		const principals = 200
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
@@ -148,7 +149,7 @@ func TestAppendStreamsAreBudgeted(t *testing.T) {
 // were sent are sent again, with the same bytes, until their outcome is known. Later records
 // have other numbers. (../DESIGN.md X11, X20)
 func TestAStreamThatLeaves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
 		c.Nodes["a"].Freeze()
@@ -185,7 +186,7 @@ func TestAStreamThatLeaves(t *testing.T) {
 // A stream waits for room as long as a produce is held. Then its client is told that there was
 // none, and when to come again. (../DESIGN.md X21)
 func TestAStreamThatFindsNoRoom(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		c.Nodes["a"].Freeze()

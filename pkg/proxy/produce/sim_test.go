@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
@@ -183,7 +184,7 @@ func fromSeeds(t *testing.T, simulate func(t *testing.T, seed uint64, sum map[st
 	}
 	sum := map[string]int{}
 	for seed := first; seed < first+runs; seed++ {
-		synctest.Test(t, func(t *testing.T) { simulate(t, seed, sum) })
+		testutil.Bubble(t, func(t *testing.T) { simulate(t, seed, sum) })
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)
 		}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -140,7 +141,7 @@ func TestIdleStreamCloses(t *testing.T) {
 }
 
 func TestAppendersAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
@@ -204,7 +205,7 @@ func TestEndStreams(t *testing.T) {
 
 // Records that are still held when streams are ended get the outcome that the proxy knows.
 func TestEndStreamsEndsWhatIsHeld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		p := forwardtest.NewProxy(t, c, nil)
 		start := func() (<-chan error, logv1.Log_ProduceStreamClient) {

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
@@ -38,7 +38,7 @@ func TestTopicsSim(t *testing.T) {
 func TestTopicsSimCatchesARefusalThatEndsTheStream(t *testing.T) {
 	var err error
 	for seed := uint64(0); seed < 10 && err == nil; seed++ {
-		synctest.Test(t, func(t *testing.T) { err = simulateTopics(t, seed, map[string]int{}, true) })
+		testutil.Bubble(t, func(t *testing.T) { err = simulateTopics(t, seed, map[string]int{}, true) })
 	}
 	require.Error(t, err)
 	t.Log(err)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
@@ -75,7 +76,7 @@ func as(name string) context.Context {
 // A principal that may not produce is told so at once, each time. That costs other principals
 // neither time nor tokens of the budget for retries.
 func TestARefusedPrincipalHarmsNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, p, r := withBob(t)
 		_, err := p.Produce(as("alice"), forwardtest.Request("x"))
 		require.NoError(t, err)
@@ -107,7 +108,7 @@ func TestARefusedPrincipalHarmsNobody(t *testing.T) {
 // If a principal may not produce, all its waiting records are refused together. They need not
 // be refused a window at a time, on one stream after the other.
 func TestAllThatWaitsIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, p, r := withBob(t)
 		c.Nodes["a"].Freeze()
 		// More than a stream's window of bob's, and a little of alice's.
@@ -147,7 +148,7 @@ func TestAllThatWaitsIsRefused(t *testing.T) {
 // If a principal may no longer produce, its open ProduceStream ends with that error. The
 // records before it are acknowledged.
 func TestAnOpenStreamOfOneWhoIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c, p, r := withBob(t)
 		bob, err := p.ProduceStream(as("bob"))
 		require.NoError(t, err)
@@ -175,7 +176,7 @@ func TestAnOpenStreamOfOneWhoIsRefused(t *testing.T) {
 // A record that is too large for the leader is refused by the proxy. The leader's refusal would
 // end the stream for all. The next leader may take the record.
 func TestARecordTooLargeForTheLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
 		c.Lead("a")
 		c.Nodes["a"].MaxRecord = 100

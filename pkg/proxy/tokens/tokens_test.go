@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 )
 
@@ -42,7 +43,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 }
 
 func TestChangesAreFollowed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "tokens")
 		keep := func(text string, d time.Duration) {
 			require.NoError(t, os.WriteFile(path, []byte(text), 0o600))

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -55,7 +56,7 @@ func (f *slowFuture) Index() uint64 { return 1 }
 
 // batching runs test in virtual time, with a batcher whose entries need the duration takes to commit.
 func batching(t *testing.T, takes time.Duration, test func(t *testing.T, b *Batcher, s *slowCommit)) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		s := &slowCommit{takes: takes}
 		stop := make(chan struct{})
 		b := New(Config{Apply: s.apply, NotLeader: func() error { return raft.ErrNotLeader }, MaxBytes: 1 << 30, Stop: stop, Metrics: NewMetrics(nil)})

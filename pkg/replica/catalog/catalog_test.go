@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -152,7 +153,7 @@ func TestTheDefaultTopicGoesOnAcrossEnabling(t *testing.T) {
 }
 
 func TestATailEndsOnlyWithItsOwnTopic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := open(t)
 		unnamed := n.tail("default")
 		n.apply(enable, write(1, "a", "b", "c"))
@@ -170,7 +171,7 @@ func TestATailEndsOnlyWithItsOwnTopic(t *testing.T) {
 }
 
 func TestATailOutlivesAReplay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		n := open(t)
 		n.apply(enable, write(1, "a"))
 		a := n.tail("a")

@@ -6,18 +6,18 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 func TestRaftLogIsPaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var out bytes.Buffer
 		stopping := false
 		l := New(hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Info}), func() bool { return stopping }).Named("raft")

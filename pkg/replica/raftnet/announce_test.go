@@ -2,14 +2,15 @@ package raftnet
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 func TestACommitWaitsOnlyWhileEntriesFollowClosely(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		tr := &Transport{push: &pusher{readUntil: time.Now().Add(time.Hour)}}
 		locked := func(f func(*pace)) {
 			tr.push.mu.Lock()

@@ -6,17 +6,18 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // A follower closes the connection when it installs a checkpoint. An attempt without the state would end
 // with a timeout, and a short retention would overtake the follower meanwhile, again and again.
 func TestEveryAttemptSendsTheWholeCheckpoint(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		const peer = "b.00000002"
 		state := []byte("the state")
 		var received atomic.Int32

@@ -6,18 +6,19 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // Retries to an absent peer end when replication is no longer wanted, or when the transport closes. A
 // heartbeat reports its failure at once.
 func TestPersistEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		var wanted atomic.Bool
 		dials := 0
 		a := New(Options{

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -158,7 +159,7 @@ func (l *lagging) open() int {
 
 // I9: network and disk work at the same time, and no request is larger for it.
 func TestAFollowerReadsTheNextRequestWhileItStores(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		const requests = 20
 		l := newLagging(t, requests*perRequest, nil)
 		seen := 0
@@ -198,7 +199,7 @@ func TestAFailedStreamGivesWayToAnOrdinaryRequest(t *testing.T) {
 	for name, fault := range faults {
 		for _, request := range []uint64{1, 2, 4} { // the stream's first, one in the middle, and its last
 			t.Run(name, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				testutil.Bubble(t, func(t *testing.T) {
 					l := newLagging(t, 6*perRequest, nil)
 					struck := false
 					l.fault = func(rpc raft.RPC, req *raft.AppendEntriesRequest) bool {
@@ -219,7 +220,7 @@ func TestAFailedStreamGivesWayToAnOrdinaryRequest(t *testing.T) {
 }
 
 func TestTheLibraryLearnsOfANewerTermDuringAStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 6*perRequest, nil)
 		l.fault = func(rpc raft.RPC, req *raft.AppendEntriesRequest) bool {
 			deposed := req.PrevLogEntry >= 2*perRequest
@@ -238,14 +239,14 @@ func TestTheLibraryLearnsOfANewerTermDuringAStream(t *testing.T) {
 
 // An answer belongs to its own entries, also if the library asks for others.
 func TestAStreamAnswersOnlyForItsEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 8*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
 		_, resp, err := l.step(t, 5*perRequest)
 		require.NoError(t, err)
 		require.False(t, resp.Success)
 	})
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 8*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
 		l.perCall = 1
@@ -256,7 +257,7 @@ func TestAStreamAnswersOnlyForItsEntries(t *testing.T) {
 // I27: the leader records what a follower has accepted through a stream. It also hears each answer, with the
 // commit index that its request carried.
 func TestAStreamReportsItsAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 8*perRequest, nil)
 		frontiers := election.Open(memfs.New(), "/", leaderID, hclog.NewNullLogger())
 		l.leader.opt.Votes = &election.Votes{Frontiers: frontiers}
@@ -279,7 +280,7 @@ func TestAStreamReportsItsAnswers(t *testing.T) {
 // A stream of a full request and a small rest would double the follower's syncs.
 func TestAStreamSendsOnlyFullRequests(t *testing.T) {
 	for perCall := perRequest + 1; perCall <= 3*perRequest; perCall++ {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			l := newLagging(t, 10*perRequest, nil)
 			l.perCall = perCall
 			var sizes []int
@@ -295,7 +296,7 @@ func TestAStreamSendsOnlyFullRequests(t *testing.T) {
 }
 
 func TestAFailedStreamIsNotTriedAgainAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 20*perRequest, nil)
 		l.replicate(t, 0, perRequest)
 		l.refuses = true
@@ -309,7 +310,7 @@ func TestAFailedStreamIsNotTriedAgainAtOnce(t *testing.T) {
 }
 
 func TestAnAbandonedStreamCloses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 6*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
 		require.Equal(t, 2, l.open())
@@ -323,7 +324,7 @@ func TestAnAbandonedStreamCloses(t *testing.T) {
 
 // I16: the answer to a request that went ahead of a read says nothing about the time after the read.
 func TestARequestAheadOfAReadDoesNotConfirmIt(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 6*perRequest, nil)
 		l.replicate(t, 0, 2*perRequest)
 		answers := l.leader.opt.Answers

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
@@ -176,7 +177,7 @@ func TestAddressesAreIDs(t *testing.T) {
 // I12: at most maxPeers peers are connected at a time. A peer without a connection does not count, however
 // many nodes were replaced while this one ran.
 func TestPeersThatAreGoneDoNotCount(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		tr := New(Options{
 			ID: "b.00000002", Cluster: transportCluster, Logger: hclog.NewNullLogger(), Rules: AllRules,
 			Start: func() (uint64, uint64) { return 0, 0 }, Restored: func() {}, Answers: NewAnswers(false),
@@ -267,7 +268,7 @@ func TestOneAppendEntriesIsUnderWay(t *testing.T) {
 // Raft is told of the failure, and would wait longer and longer.
 func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 	for _, on := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		testutil.Bubble(t, func(t *testing.T) {
 			r := AllRules
 			r.Refused = on
 			a, b := link(t, r)

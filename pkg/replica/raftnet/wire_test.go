@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"testing"
 	"testing/iotest"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -133,7 +132,7 @@ func TestABrokenRequestEndsItsConnection(t *testing.T) {
 		"too large a checkpoint": {sent: append(install(1<<40), kindTimeoutNow), answer: "too large"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				tr := New(Options{ID: followerID, Cluster: transportCluster, Logger: hclog.NewNullLogger(), Rules: AllRules})
 				defer tr.Close()
 				near, far := net.Pipe()

@@ -5,13 +5,13 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/repair"
@@ -66,7 +66,7 @@ func (p peer) Checkpoint(context.Context, string, uint64) (repair.Checkpoint, er
 // Damage can end a goroutine of Raft before the node reports that Raft runs. The Repairer then stops Raft,
 // even if the damage is repaired by that time.
 func TestRaftLosesAGoroutineWhileItStarts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		fs := memfs.New()
 		store, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data"})
 		require.NoError(t, err)

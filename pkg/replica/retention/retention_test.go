@@ -3,11 +3,11 @@ package retention
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -167,7 +167,7 @@ func TestClocksAgree(t *testing.T) {
 		"one of four voters is not enough": {append([]string{d}, three...), map[string]said{b: {}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				r := new(Clocks)
 				for id, s := range tc.said {
 					sent := time.Now()
@@ -181,7 +181,7 @@ func TestClocksAgree(t *testing.T) {
 		})
 	}
 	// Our own clock jumps after the others were asked.
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		r := new(Clocks)
 		r.Note(b, time.Now(), time.Now(), time.Now())
 		time.Sleep(5 * time.Second)

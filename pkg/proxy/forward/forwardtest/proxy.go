@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -154,7 +153,7 @@ func Context(t testing.TB, d time.Duration, kv ...string) context.Context {
 
 // Run runs a subtest in virtual time, so that a busy machine causes no timeouts.
 func Run(t *testing.T, name string, test func(*testing.T)) {
-	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+	t.Run(name, func(t *testing.T) { testutil.Bubble(t, test) })
 }
 
 // Request returns the request to produce a record with value v.
