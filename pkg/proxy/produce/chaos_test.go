@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward"
@@ -198,8 +199,12 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 }
 
 // Leaders change, and clients come and go with short deadlines. A record whose client was told
-// NOT_SENT is not in the log, and no record is there twice.
+// NOT_SENT is not in the log, and no record is there twice. Records reach a new leader at once.
 func TestImpatientProducersThroughLeaderChanges(t *testing.T) {
+	testutil.Bubble(t, impatientProducers)
+}
+
+func impatientProducers(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
@@ -210,6 +215,8 @@ func TestImpatientProducersThroughLeaderChanges(t *testing.T) {
 	never := sync.Map{}
 	changed := make(chan struct{})
 	var wg sync.WaitGroup
+	stop := sync.OnceFunc(func() { close(changed); wg.Wait() })
+	defer stop()
 	for i := range 100 {
 		wg.Go(func() {
 			for n := 0; ; n++ {
@@ -226,7 +233,7 @@ func TestImpatientProducersThroughLeaderChanges(t *testing.T) {
 				select {
 				case <-changed:
 					return
-				default:
+				case <-time.After(time.Duration(1+rand.IntN(3)) * time.Millisecond): // virtual time passes only while all wait
 				}
 			}
 		})
@@ -250,10 +257,9 @@ func TestImpatientProducersThroughLeaderChanges(t *testing.T) {
 		now.Thaw()
 		now.Set(func() { now.OnAppend, now.OnAcked = nil, nil })
 		grown := logLen() + 50
-		require.Eventually(t, func() bool { return logLen() > grown }, 20*time.Second, time.Millisecond)
+		require.Eventually(t, func() bool { return logLen() > grown }, 10*time.Millisecond, time.Millisecond, "change %d", k)
 	}
-	close(changed)
-	wg.Wait()
+	stop()
 	vs := map[string]bool{}
 	for i, v := range c.Values() {
 		require.False(t, vs[v], "%s is there twice", v)
