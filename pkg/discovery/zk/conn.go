@@ -361,7 +361,11 @@ func (c *Conn) do(ctx context.Context, xid, op int32, body []byte) ([]byte, erro
 	case r := <-answer:
 		return r.body, r.err
 	case <-c.lost:
-		return nil, c.Err()
+		if len(answer) == 0 {
+			return nil, c.Err()
+		}
+		r := <-answer // the server answered before it closed, as it does when it refuses a password
+		return r.body, r.err
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}

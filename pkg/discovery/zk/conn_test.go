@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -181,6 +182,47 @@ func TestAnswersThatAreWrongEndTheCallOrTheConnection(t *testing.T) {
 				t.Fatal("the connection is not seen to be over")
 			}
 		})
+	}
+}
+
+// lateWriter is a connection whose second Write returns only after its Close.
+type lateWriter struct {
+	net.Conn
+	writes atomic.Int32
+	closed chan struct{}
+}
+
+func (w *lateWriter) Write(b []byte) (int, error) {
+	n, err := w.Conn.Write(b)
+	if w.writes.Add(1) == 2 {
+		<-w.closed
+	}
+	return n, err
+}
+
+func (w *lateWriter) Close() error {
+	close(w.closed)
+	return w.Conn.Close()
+}
+
+func TestAnAnswerBeforeTheEndOfTheConnectionCounts(t *testing.T) {
+	cfg := server(t, func(c net.Conn) {
+		request(c)
+		_, _ = c.Write(hello())
+		request(c)
+		_, _ = c.Write(frame(head(1, 0), "last"))
+	})
+	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		return &lateWriter{Conn: conn, closed: make(chan struct{})}, err
+	}
+	for range 40 { // the caller finds both the answer and the end, and could take either
+		c, err := dial(t, cfg)
+		require.NoError(t, err)
+		data, err := c.Get(t.Context(), "/a/b")
+		cut(c)
+		require.NoError(t, err)
+		require.Equal(t, "last", string(data))
 	}
 }
 
