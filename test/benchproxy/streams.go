@@ -34,7 +34,7 @@ func (b *bench) produceStream(ctx context.Context, w *world) error {
 		if err != nil {
 			return err
 		}
-		holdStream(results, "produce-stream-"+benchkit.SizeName(size))
+		holdStream(results, "produce-stream-"+benchkit.SizeName(size), 0.9)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (b *bench) consumeStream(ctx context.Context, w *world) error {
 		if err != nil {
 			return err
 		}
-		holdStream(results, "consume-stream-"+benchkit.SizeName(size))
+		holdStream(results, "consume-stream-"+benchkit.SizeName(size), 0.95)
 	}
 	after, err := w.readers(ctx, w.leader)
 	if err == nil && after != before {
@@ -109,9 +109,10 @@ func (p part) read(ctx context.Context, t *target) (benchkit.Load, error) {
 	return benchkit.Done(int(p.next-p.from), begun), err
 }
 
-func holdStream(results benchkit.Results, name string) {
+// holdStream prints the goals of a stream, which should reach the given share of the direct rate.
+func holdStream(results benchkit.Results, name string, share float64) {
 	results.Hold(
-		benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: direct, AtLeast: 0.9},
+		benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: direct, AtLeast: share},
 		benchkit.Bound{Kind: benchkit.Next, Name: name, Of: benchkit.PerSecond, Us: logproxy, Them: haproxy, AtLeast: 1},
 	)
 }
