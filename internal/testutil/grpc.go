@@ -52,10 +52,10 @@ func Dial(t testing.TB, target string, creds credentials.TransportCredentials, m
 }
 
 // ServeInMemory runs srv without a socket until the test ends, and returns a connection to it.
-func ServeInMemory(t testing.TB, srv *grpc.Server) *grpc.ClientConn {
+func ServeInMemory(t testing.TB, srv *grpc.Server, more ...grpc.DialOption) *grpc.ClientConn {
 	t.Helper()
 	lis := bufconn.Listen(1 << 20)
 	Serve(t, srv, lis)
-	return Dial(t, "passthrough:///memory", nil,
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }))
+	return Dial(t, "passthrough:///memory", nil, append(more,
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return lis.DialContext(ctx) }))...)
 }

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/httpdoor"
@@ -146,7 +147,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 func (p *Proxy) interceptors(m *metrics) ([]grpc.UnaryServerInterceptor, []grpc.StreamServerInterceptor) {
 	b := p.bounds
 	return []grpc.UnaryServerInterceptor{m.unary, b.calls.unary, p.ends.unary},
-		[]grpc.StreamServerInterceptor{b.calls.earlyStream, m.stream, b.calls.stream, b.unread.stream, p.ends.stream}
+		[]grpc.StreamServerInterceptor{burst.Intercept, b.calls.earlyStream, m.stream, b.calls.stream, b.unread.stream, p.ends.stream}
 }
 
 // register adds the services that gRPC and HTTP clients can call.

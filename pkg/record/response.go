@@ -1,6 +1,7 @@
 package record
 
 import (
+	"encoding/binary"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -20,6 +21,9 @@ const (
 	deliveryAttempt           = 3
 	deliveryLease             = 4
 )
+
+// MaxProduceResponse is the most that AppendProduceResponse appends.
+const MaxProduceResponse = 1 + binary.MaxVarintLen64
 
 // AppendProduceResponse appends a log.v1.ProduceResponse to b. It is empty for offset 0.
 func AppendProduceResponse(b []byte, offset Offset) []byte {

@@ -115,7 +115,7 @@ func (s *Server) submitAppend(w write) (submission, error) {
 }
 
 // appendResponse encodes a node.v1.AppendResponse.
-func (s *Server) appendResponse(b submission, r replica.Result) (*frame, error) {
+func (s *Server) appendResponse(b submission, r replica.Result) ([]byte, error) {
 	out := make([]byte, 0, 32+8*len(r.Parts))
 	out = appendNumber(out, 1, b.seq)
 	out = appendNumber(out, 2, uint64(r.FirstOffset))
@@ -137,7 +137,7 @@ func (s *Server) appendResponse(b submission, r replica.Result) (*frame, error) 
 		}
 		out = appendBytesField(out, 6, part)
 	}
-	return &frame{out: [][]byte{out}}, nil
+	return out, nil
 }
 
 // appendNumber appends a varint field, unless it is 0.

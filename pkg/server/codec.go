@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/pkg/internal/buffers"
+	"github.com/logd-io/logd/pkg/internal/burst"
 )
 
 // frame is a message in its wire format. The hot methods take and return frames, so that records are neither
@@ -69,6 +70,8 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 			s = append(s, m.room) // empty, and last: freed when all before it is written
 		}
 		return s, nil
+	case burst.Message:
+		return m.Encode(), nil
 	case proto.Message:
 		b, err := proto.Marshal(m)
 		if err != nil {

@@ -158,7 +158,7 @@ type Config struct {
 	MaxConcurrentStreams uint32         // per connection
 	HandshakeTimeout     time.Duration  // TLS and HTTP/2 preface, each
 	ConnectionAge        time.Duration  // ± 10 % jitter
-	SendTimeout          time.Duration  // how long one message may wait for its receiver
+	SendTimeout          time.Duration  // how long one message or burst may wait for its receiver
 	Rates                throttle.Rates // of each principal; nodes and admins have none
 	OffsetsInterval      time.Duration  // between views on WatchCluster when only offsets move
 	// Connections bounds the connections of clients and proxies, half of Kept for

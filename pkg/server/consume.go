@@ -1,11 +1,13 @@
 package server
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -114,12 +116,15 @@ func (s *Server) streamTopic(stream grpc.ServerStream) error {
 // streamFrom sends the records from q.offset on, until the stream ends.
 func (s *Server) streamFrom(stream grpc.ServerStream, q readCall) error {
 	return s.follow(stream, &q, 0, defaultWait, func(ctx context.Context, snd *sender) error {
-		return s.sendSome(ctx, snd, &q, consumeResponse)
+		return s.sendSome(ctx, snd, &q, responder{encode: record.AppendConsumeResponse})
 	})
 }
 
-// responder returns a ConsumeResponse with a copy of the record.
-type responder func(rec []byte, offset record.Offset) *frame
+// responder makes the ConsumeResponses of a stream.
+type responder struct {
+	encode func(to, rec []byte, offset record.Offset) []byte // appends one, with a copy of the record
+	extra  int                                               // the most that encode adds to a plain response
+}
 
 // sendSome waits for the record at q.offset and for the caller's rate. It sends some of the records from
 // there on, and moves q.offset past them.
@@ -137,28 +142,35 @@ func (s *Server) sendSome(ctx context.Context, snd *sender, q *readCall, respond
 		return err
 	}
 	q.by.rates.HasRead(q.by.principal, size(batches))
-	for _, b := range batches {
-		if err := sendRecords(ctx, snd, b, respond); err != nil {
-			return err
-		}
-		q.offset = b.Next()
-	}
-	return nil
+	return sendRecords(ctx, snd, batches, &q.offset, respond)
 }
 
-func sendRecords(ctx context.Context, snd *sender, b record.Batch, respond responder) error {
-	for off, records := b.First, b.Records; off < b.Next(); off++ {
-		rec, rest, err := record.Cut(records)
-		if err != nil {
+// sendRecords sends the records of batches in bursts, and moves *next past each burst.
+func sendRecords(ctx context.Context, snd *sender, batches []record.Batch, next *record.Offset, respond responder) error {
+	var gathered burst.Builder
+	flush := func() error {
+		count := gathered.Count()
+		if err := gathered.Flush(ctx, snd.send); err != nil {
 			return err
 		}
-		if err := snd.send(respond(rec, off)); err != nil {
-			return err
-		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		records = rest
+		*next += record.Offset(count)
+		return context.Cause(ctx)
 	}
-	return nil
+	for _, b := range batches {
+		for off, records := b.First, b.Records; off < b.Next(); off++ {
+			rec, rest, err := record.Cut(records)
+			if err != nil {
+				return cmp.Or(flush(), err)
+			}
+			size := record.ConsumeResponseSize(len(rec), off) + respond.extra
+			if !gathered.Fits(size) {
+				if err := flush(); err != nil {
+					return err
+				}
+			}
+			gathered.Add(size, func(to []byte) []byte { return respond.encode(to, rec, off) })
+			records = rest
+		}
+	}
+	return flush()
 }

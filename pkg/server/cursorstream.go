@@ -72,11 +72,11 @@ func (s *Server) streamCursor(stream grpc.ServerStream, req *logv1.TopicConsumeR
 		q := readCall{nodeProgress: s.progress, by: callerOf(ctx), name: h.At.Topic, id: h.Topic.ID, topic: h.Topic, offset: h.At.Offset}
 		done := h.At
 		done.Offset -= record.Offset(h.Skipped)
-		respond := func(rec []byte, offset record.Offset) *frame {
+		respond := responder{extra: record.MaxDone, encode: func(to, rec []byte, offset record.Offset) []byte {
 			skipped := uint64(offset - done.Offset)
 			done.Offset = offset + 1
-			return &frame{out: [][]byte{cursorResponse(rec, &done, skipped)}}
-		}
+			return record.AppendDone(record.AppendConsumeResponse(to, rec, offset), &done, skipped)
+		}}
 		for err == nil && ctx.Err() == nil {
 			err = s.sendSome(ctx, snd, &q, respond)
 			if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && uint64(q.offset) < e.Lowest {

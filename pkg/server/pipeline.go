@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/buffers"
+	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -35,8 +37,8 @@ type stages struct {
 	prepare func(ctx context.Context, in []byte) (write, error)
 	// submit hands the write to the replica. It does not wait.
 	submit func(w write) (submission, error)
-	// ack returns the acknowledgement of a batch.
-	ack func(b submission, r replica.Result) (*frame, error)
+	// ack returns the encoded acknowledgement of a batch.
+	ack func(b submission, r replica.Result) ([]byte, error)
 }
 
 // pipeline is an ordered stream of batches: one goroutine receives and submits
@@ -176,7 +178,9 @@ func (p *pipeline) endLocked(err error) {
 	p.put(submission{err: err})
 }
 
+// acknowledge sends the outcomes in order, until the stream ends.
 func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
+	out := acks{p: p, snd: snd}
 	var some []submission
 	for {
 		select {
@@ -185,27 +189,44 @@ func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
 			return context.Cause(ctx)
 		}
 		some = p.taken(some)
-		for i, b := range some {
-			some[i] = submission{}
-			if errors.Is(b.err, io.EOF) {
-				return nil
-			}
-			if b.err != nil {
-				return b.err
-			}
-			if err := p.settle(ctx, snd, b); err != nil {
-				return err
-			}
+		over, err := p.settleAll(ctx, &out, some)
+		if err = cmp.Or(out.flush(ctx), err); over || err != nil {
+			return err
 		}
 	}
 }
 
-// settle waits for the outcome of b and sends it.
-func (p *pipeline) settle(ctx context.Context, snd *sender, b submission) error {
+// settleAll settles the batches in order, and clears them. over is true if the stream ends among them, with
+// err as the client's error.
+func (p *pipeline) settleAll(ctx context.Context, out *acks, some []submission) (over bool, err error) {
+	for i, b := range some {
+		some[i] = submission{}
+		if errors.Is(b.err, io.EOF) {
+			return true, nil
+		}
+		if b.err != nil {
+			return true, b.err
+		}
+		if err := p.settle(ctx, out, b); err != nil {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// settle waits for the outcome of b, and adds its acknowledgement to out. It flushes out before it waits.
+func (p *pipeline) settle(ctx context.Context, out *acks, b submission) error {
 	select {
 	case <-b.pending.Done():
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	default:
+		if err := out.flush(ctx); err != nil {
+			return err
+		}
+		select {
+		case <-b.pending.Done():
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
 	r, err := b.pending.Result()
 	b.trace.settled(r, err)
@@ -219,11 +240,44 @@ func (p *pipeline) settle(ctx context.Context, snd *sender, b submission) error 
 	if err != nil {
 		return p.refuse(b, err)
 	}
-	if err := snd.send(ack); err != nil {
+	return out.add(ctx, ack, b.cost)
+}
+
+// acks gathers the acknowledgements that are known at the same time. Their batches count as in flight until
+// they are sent.
+type acks struct {
+	p        *pipeline
+	snd      *sender
+	gathered burst.Builder
+	cost     int64 // of the gathered batches
+}
+
+// add gathers the encoded acknowledgement of a batch.
+func (a *acks) add(ctx context.Context, ack []byte, cost int64) error {
+	if !a.gathered.Fits(len(ack)) {
+		if err := a.flush(ctx); err != nil {
+			return err
+		}
+	}
+	a.gathered.Add(len(ack), func(to []byte) []byte { return append(to, ack...) })
+	a.cost += cost
+	return nil
+}
+
+// flush sends the gathered acknowledgements, and makes room for more batches.
+func (a *acks) flush(ctx context.Context) error {
+	count, cost := a.gathered.Count(), a.cost
+	if count == 0 {
+		return nil
+	}
+	a.cost = 0
+	if err := a.gathered.Flush(ctx, a.snd.send); err != nil {
 		return err
 	}
-	p.room.Release(b.cost)
-	<-p.slots
+	a.p.room.Release(cost)
+	for range count {
+		<-a.p.slots
+	}
 	return nil
 }
 

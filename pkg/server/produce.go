@@ -208,8 +208,8 @@ func (s *Server) produceStream(parse produceParser) streamHandler {
 				p, err := s.submit(w, t)
 				return submission{count: 1, pending: p, trace: t}, err
 			},
-			ack: func(_ submission, r replica.Result) (*frame, error) {
-				return produceResponse(r.FirstOffset), firstRefusal(r)
+			ack: func(_ submission, r replica.Result) ([]byte, error) {
+				return record.AppendProduceResponse(nil, r.FirstOffset), firstRefusal(r)
 			},
 		}).run(s, stream)
 	}

@@ -23,6 +23,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/replica"
@@ -147,6 +148,7 @@ func New(cfg Config) (*Server, error) {
 		}),
 		grpc.WaitForHandlers(true),
 		grpc.ChainUnaryInterceptor(unary...),
+		grpc.StreamInterceptor(burst.Intercept), // runs before the chain
 		grpc.ChainStreamInterceptor(stream...),
 	)...)
 	s.grpc.RegisterService(s.logService(), s)

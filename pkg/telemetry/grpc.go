@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/pkg/internal/burst"
 )
 
 // Calls counts gRPC calls with the names and labels of go-grpc-middleware, such as
@@ -168,7 +170,7 @@ type countedServer struct {
 func (s *countedServer) SendMsg(v any) error {
 	err := s.ServerStream.SendMsg(v)
 	if err == nil {
-		s.m.sent.Inc()
+		s.m.sent.Add(float64(burst.CountOf(v)))
 	}
 	return err
 }

@@ -134,8 +134,8 @@ func (t *Throttle) bounds() (r Rates) {
 	return r
 }
 
-// HasReadLimit returns whether reads are limited.
-func (t *Throttle) HasReadLimit() bool { return t.bounds().Consume != 0 }
+// hasReadLimit returns whether reads are limited.
+func (t *Throttle) hasReadLimit() bool { return t.bounds().Consume != 0 }
 
 // Call counts a call or a new stream. It returns an *Error if that is above the rate.
 func (t *Throttle) Call(principal string) error {
@@ -180,7 +180,7 @@ func (t *Throttle) MayRead(principal string) error {
 
 // HasRead counts n bytes that were sent to the principal.
 func (t *Throttle) HasRead(principal string, n int) {
-	if !t.HasReadLimit() {
+	if !t.hasReadLimit() {
 		return
 	}
 	now := time.Now()
@@ -194,7 +194,7 @@ func (t *Throttle) HasRead(principal string, n int) {
 
 // UntilRead returns how long the principal has to wait before its next read.
 func (t *Throttle) UntilRead(principal string) time.Duration {
-	if !t.HasReadLimit() {
+	if !t.hasReadLimit() {
 		return 0
 	}
 	return t.of(principal).untilRead()
@@ -211,11 +211,11 @@ func (a *account) untilRead() time.Duration {
 // WaitRead blocks a stream until the principal may read, for at most most unless that is 0. It
 // returns whether the principal may read then.
 func (t *Throttle) WaitRead(ctx context.Context, principal string, most time.Duration) (may bool, err error) {
-	if !t.HasReadLimit() {
+	if !t.hasReadLimit() {
 		return true, nil
 	}
 	begun := time.Now()
-	for t.HasReadLimit() {
+	for t.hasReadLimit() {
 		a := t.of(principal)
 		d := a.untilRead()
 		if d <= 0 {

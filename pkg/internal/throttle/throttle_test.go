@@ -58,7 +58,8 @@ x_throttle_principals 0
 	}))
 	var none *throttle.Throttle
 	require.NoError(t, none.Call("a"))
-	require.False(t, none.HasReadLimit())
+	none.HasRead("a", 1)
+	require.Zero(t, none.UntilRead("a"))
 }
 
 func BenchmarkNoRates(b *testing.B) {

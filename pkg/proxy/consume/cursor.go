@@ -8,6 +8,8 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -50,6 +52,22 @@ func (t *tail) skip(err error) bool {
 	t.skipped += outside.Lowest - uint64(t.cursor)
 	t.cursor = record.Offset(outside.Lowest)
 	return true
+}
+
+// deliverWithDone sends each of msgs with its done, while t has its hold.
+func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
+	var m relay.Encoded
+	for response := range msgs.All() {
+		if err := t.hold.await(ctx); err != nil {
+			response.Free()
+			return t.endOf(ctx, err)
+		}
+		m.Data = mem.BufferSlice{response, t.takeDone()}
+		if err := t.send(&m); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // takeDone returns the fields that follow the next record of a tail with a hold.

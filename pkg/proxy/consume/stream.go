@@ -10,6 +10,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/session"
 	"github.com/logd-io/logd/pkg/record"
@@ -117,18 +118,18 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 			}
 			return t.endOf(ctx, err)
 		}
-		if rates.HasReadLimit() {
-			rates.HasRead(principal, c.bytesFrom(t.cursor))
-		}
-		if err := t.deliver(ctx, c); err != nil {
+		msgs := c.from(t.cursor)
+		rates.HasRead(principal, msgs.Bytes())
+		t.noteSource(c)
+		c.release()
+		if err := t.deliver(ctx, msgs); err != nil {
 			return err
 		}
 	}
 }
 
-// deliver sends the records of c from the cursor on, and releases c.
-func (t *tail) deliver(ctx context.Context, c *chunk) error {
-	defer c.release()
+// noteSource notes the node and the position of c, whose records the client gets next.
+func (t *tail) noteSource(c *chunk) {
 	if c.by != t.by {
 		t.by = c.by
 		relay.NoteServed(t.down.Context(), c.by)
@@ -137,23 +138,24 @@ func (t *tail) deliver(ctx context.Context, c *chunk) error {
 	// read through any connection.
 	t.session.Advance(c.shown)
 	t.shown = c.shown
-	var msg relay.Encoded
-	for i := int(t.cursor - c.first); i < len(c.msgs); i++ {
-		msg.Data = c.msgs[i : i+1 : i+1]
-		if t.hold != nil {
-			if err := t.hold.await(ctx); err != nil {
-				return t.endOf(ctx, err)
-			}
-			msg.Data = append(msg.Data, t.takeDone())
-		}
-		c.msgs[i].Ref() // SendMsg releases it
-		if err := t.down.SendMsg(&msg); err != nil {
-			return err
-		}
-		t.cursor++
-		t.started = true
+}
+
+// deliver sends msgs, which begin at the cursor, and frees them.
+func (t *tail) deliver(ctx context.Context, msgs burst.Messages) error {
+	defer msgs.Free()
+	if t.hold != nil {
+		return t.deliverWithDone(ctx, msgs)
 	}
-	t.alone = false
+	return burst.Send(ctx, msgs, t.send)
+}
+
+// send sends the next record, or a burst of them.
+func (t *tail) send(m any) error {
+	if err := t.down.SendMsg(m); err != nil {
+		return err
+	}
+	t.cursor += record.Offset(burst.CountOf(m))
+	t.started, t.alone = true, false
 	return nil
 }
 

@@ -1,7 +1,6 @@
 package produce
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -69,7 +68,7 @@ type produceResponse record.Offset
 
 // Encode makes produceResponse a relay.Encoder.
 func (p produceResponse) Encode() mem.BufferSlice {
-	b := make([]byte, 0, 1+binary.MaxVarintLen64)
+	b := make([]byte, 0, record.MaxProduceResponse)
 	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceResponse(b, record.Offset(p)))}
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/session"
 	"github.com/logd-io/logd/pkg/record"
@@ -196,10 +197,14 @@ func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, at
 
 // tell sends outcomes to a stream's client.
 func tell(ss grpc.ServerStream, s *session.Session, told []outcome) error {
-	for _, o := range told {
+	var b burst.Builder
+	for i, o := range told {
 		s.Appended(o.position, o.duplicate) // before the client can know
-		if err := ss.SendMsg(produceResponse(o.offset)); err != nil {
-			return err
+		b.Add(record.MaxProduceResponse, func(to []byte) []byte { return record.AppendProduceResponse(to, o.offset) })
+		if i == len(told)-1 || !b.Fits(record.MaxProduceResponse) {
+			if err := b.Flush(ss.Context(), ss.SendMsg); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/burst"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
@@ -79,7 +80,7 @@ func NewProxy(t testing.TB, c *Cluster, edit func(*forward.Config)) *Proxy {
 	require.NoError(t, err)
 	p.Forwarder = fwd
 	lis := bufconn.Listen(1 << 20)
-	s := grpc.NewServer(relay.ServerCodec(), grpc.MaxConcurrentStreams(1<<20))
+	s := grpc.NewServer(relay.ServerCodec(), grpc.MaxConcurrentStreams(1<<20), grpc.StreamInterceptor(burst.Intercept))
 	fwd.Register(s)
 	go func() { _ = s.Serve(&addressed{Listener: lis}) }()
 	var conns []*grpc.ClientConn

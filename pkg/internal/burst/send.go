@@ -1,0 +1,99 @@
+package burst
+
+import (
+	"context"
+	"reflect"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
+)
+
+// Send sends m with send, which leads to SendMsg of the stream whose context is ctx. If [Intercept] has
+// prepared that stream, send gets all of m in one call. Otherwise it gets each [Message]. The caller still
+// frees m.
+func Send(ctx context.Context, m Messages, send func(any) error) error {
+	if m.count > 1 && ctx.Value(preparedKey{}) != nil {
+		return send(m)
+	}
+	return sendEach(m, send)
+}
+
+// Flush sends what b has gathered, like [Send], and leaves b empty.
+func (b *Builder) Flush(ctx context.Context, send func(any) error) error {
+	m := b.Take()
+	defer m.Free()
+	return Send(ctx, m, send)
+}
+
+func sendEach(m Messages, send func(any) error) error {
+	for data := range m.All() {
+		if err := send(Message{data}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Message is one encoded message. The server's codec has to know it.
+type Message struct{ data mem.Buffer }
+
+// Encode returns the message's bytes, which gRPC frees.
+func (m Message) Encode() mem.BufferSlice { return mem.BufferSlice{m.data} }
+
+// CountOf returns how many messages the client receives for an argument of SendMsg.
+func CountOf(v any) int {
+	if m, ok := v.(Messages); ok {
+		return m.count
+	}
+	return 1
+}
+
+// Intercept is the stream interceptor that prepares a stream for bursts. It has to be the first of its server.
+// It leaves out streams that compress their messages, and those that gRPC's transport does not carry.
+func Intercept(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	transport, ok := grpc.ServerTransportStreamFromContext(ss.Context()).(interface{ SendCompress() string })
+	if !ok || transport.SendCompress() != "" {
+		return handler(srv, ss)
+	}
+	return handler(srv, &stream{ss, context.WithValue(ss.Context(), preparedKey{}, true)})
+}
+
+type preparedKey struct{}
+
+// stream is a stream whose SendMsg also takes Messages.
+type stream struct {
+	grpc.ServerStream
+	ctx context.Context //nolint:containedctx // what Context answers
+}
+
+func (s *stream) Context() context.Context { return s.ctx }
+
+func (s *stream) SendMsg(v any) error {
+	m, ok := v.(Messages)
+	if !ok {
+		return s.ServerStream.SendMsg(v)
+	}
+	if write(grpc.ServerTransportStreamFromContext(s.ctx), m.data) {
+		return nil
+	}
+	return sendEach(m, s.ServerStream.SendMsg) // if the stream has ended, this reports why
+}
+
+// write queues all of data on a stream of gRPC's transport, or nothing, and returns whether it did. It waits
+// for flow control like SendMsg, which calls the same method. The type of that method's options is internal
+// to gRPC, so only reflection can call it. If a version of gRPC has no such method, write returns false.
+func write(transport any, data mem.Buffer) bool {
+	method := reflect.ValueOf(transport).MethodByName("Write")
+	if !method.IsValid() || !isWrite(method.Type()) {
+		return false
+	}
+	return method.Call([]reflect.Value{
+		reflect.ValueOf([]byte(nil)), reflect.ValueOf(mem.BufferSlice{data}), reflect.New(method.Type().In(2).Elem()),
+	})[0].IsNil()
+}
+
+// isWrite returns whether t is func(prefix []byte, data mem.BufferSlice, options *T) error.
+func isWrite(t reflect.Type) bool {
+	return t.NumIn() == 3 && t.In(0) == reflect.TypeFor[[]byte]() && t.In(1) == reflect.TypeFor[mem.BufferSlice]() &&
+		t.In(2).Kind() == reflect.Pointer && t.NumOut() == 1 && t.Out(0) == reflect.TypeFor[error]()
+}

@@ -1,0 +1,72 @@
+package server
+
+import (
+	"io"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/replica"
+)
+
+// ackStream passes on the one byte of each acknowledgement that it is sent.
+type ackStream struct {
+	grpc.ServerStream
+	sent chan byte
+}
+
+func (s ackStream) SendMsg(m any) error {
+	s.sent <- m.(burst.Message).Encode().Materialize()[0]
+	return nil
+}
+
+// scripted is a Pending whose outcome the test decides.
+type scripted struct {
+	done chan struct{}
+	err  error
+}
+
+func (p *scripted) Done() <-chan struct{}           { return p.done }
+func (p *scripted) Result() (replica.Result, error) { return replica.Result{}, p.err }
+
+func TestGatheredAcknowledgementsWaitForNoLaterBatch(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		p := newPipeline(5, 50, nil, stages{ack: func(b submission, _ replica.Result) ([]byte, error) { return []byte{byte(b.number)}, nil }})
+		var batches []*scripted
+		p.submit = func(write) (submission, error) {
+			batches = append(batches, &scripted{done: make(chan struct{})})
+			return submission{pending: batches[len(batches)-1]}, nil
+		}
+		for range 5 {
+			p.slots <- struct{}{}
+			require.True(t, p.room.TryAcquire(10) && p.take(write{}, 10))
+		}
+		stream, ended := ackStream{sent: make(chan byte, 5)}, make(chan error, 1)
+		sent := func() (numbers []byte) {
+			synctest.Wait()
+			for range len(stream.sent) {
+				numbers = append(numbers, <-stream.sent)
+			}
+			return numbers
+		}
+
+		close(batches[0].done)
+		close(batches[1].done)
+		close(batches[3].done)
+		go func() { ended <- p.acknowledge(t.Context(), newSender(stream)) }()
+		require.Equal(t, []byte{1, 2}, sent())
+		require.Len(t, p.slots, 3)
+		require.True(t, p.room.TryAcquire(20))
+		require.False(t, p.room.TryAcquire(1))
+
+		batches[4].err = io.EOF // as the outcome of a batch, it is no clean end
+		close(batches[4].done)
+		close(batches[2].done)
+		require.Equal(t, []byte{3, 4}, sent())
+		require.ErrorIs(t, <-ended, replica.ErrOutcomeUnknown)
+	})
+}
