@@ -173,7 +173,7 @@ type Limits struct {
 	HandshakeTimeout time.Duration `hcl:"handshake_timeout,optional"`
 	// How long a connection lives, ± 10 %. 0: for ever.
 	ConnectionAge time.Duration `hcl:"connection_age,optional"`
-	// How long a consumer may leave data unread.
+	// How long a consumer may take to read the next 16 KiB, or a larger record.
 	SendTimeout time.Duration `hcl:"send_timeout,optional"`
 
 	// Bytes per second that a principal may produce here. 0: no limit.

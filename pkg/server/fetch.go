@@ -186,7 +186,7 @@ func (s *Server) follow(stream grpc.ServerStream, q *readCall, seen uint64, boun
 
 // tail runs a stream that reads, and sends its headers at once. It cancels the context of work with DRAINING
 // when the server stops, and with PERMISSION_DENIED when the caller loses its right. This takes effect after
-// the message under way.
+// the message or burst under way.
 func (s *Server) tail(stream grpc.ServerStream, work func(context.Context, *sender) error) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(errEnded)

@@ -13,8 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
-// MaxBytes is the size of a burst of several messages: one HTTP/2 frame. A slow client grants about as much
-// at a time, so a server sees its progress as often as with single messages.
+// MaxBytes is the largest size of a burst of several messages: one HTTP/2 frame. A slow client with gRPC's
+// default window grants as much at a time, so a server sees its progress as often as with single messages.
 const MaxBytes = 16 << 10
 
 // prefixBytes is the size of what precedes each message in a gRPC stream:
@@ -50,7 +50,7 @@ func (m Messages) From(n int) Messages {
 	return Messages{m.data.Slice(at, len(data)), m.count - n}
 }
 
-// All yields each message without its prefix. The caller frees it.
+// All yields each message without its prefix. The caller frees each buffer that it gets.
 func (m Messages) All() iter.Seq[mem.Buffer] {
 	return func(yield func(mem.Buffer) bool) {
 		data := m.data.ReadOnlyData()

@@ -49,7 +49,7 @@ func CountOf(v any) int {
 }
 
 // Intercept is the stream interceptor that prepares a stream for bursts. It has to be the first of its server.
-// It leaves out streams that compress their messages, and those that gRPC's transport does not carry.
+// Compressed streams, and calls within the process, get their messages one by one.
 func Intercept(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	transport, ok := grpc.ServerTransportStreamFromContext(ss.Context()).(interface{ SendCompress() string })
 	if !ok || transport.SendCompress() != "" {

@@ -5,7 +5,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// maxRequestEntries is the most entries that the library can be configured to store or send at once.
+// maxRequestEntries is the most entries that the library can store or send at once: the first, and up to
+// 1,024 more if MaxAppendEntries allows that.
 const maxRequestEntries = 1025
 
 // entrySlots receives the entries of one request after the other. It is an array, which the decoder cannot
