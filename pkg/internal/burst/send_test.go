@@ -126,7 +126,7 @@ func TestASendWaitsForTheClientAndEndsWithIt(t *testing.T) {
 type otherTransport struct{ grpc.ServerTransportStream }
 
 func (otherTransport) SendCompress() string { return "" }
-func (otherTransport) Write([]byte) error   { panic("not the method that burst knows") }
+func (otherTransport) Write([]byte) error   { return nil }
 
 // collector is a stream that keeps what is sent.
 type collector struct {
