@@ -71,8 +71,8 @@ func TestDebugOfNobody(t *testing.T) {
 	require.Equal(t, 2, logproxy(t, "debug", "-for", "0s").code)
 }
 
-// The command writes an archive that lists the missing files, even if the process sends too little or
-// too much, the process goes away, or the user does not wait.
+// The command writes an archive that lists the missing files, even if the process sends too little,
+// the process goes away, or the user does not wait.
 func TestDebugOfAProcessInTrouble(t *testing.T) {
 	asked := make(chan struct{}, 2) // 1 each of log and events
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -80,9 +80,8 @@ func TestDebugOfAProcessInTrouble(t *testing.T) {
 		case "/api/status":
 			_, _ = io.WriteString(w, "{}")
 		case "/metrics":
-			for range 17 {
-				_, _ = w.Write(make([]byte, 1<<20)) // the client disconnects at its limit
-			}
+			w.Header().Set("Content-Length", "1000")
+			_, _ = io.WriteString(w, "up 1\n")
 		case "/api/monitor", "/api/events":
 			w.(http.Flusher).Flush()
 			asked <- struct{}{}
@@ -107,8 +106,8 @@ func TestDebugOfAProcessInTrouble(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, out.Bytes(), 0o600))
 	files := clitest.Archive(t, file)
 	require.Contains(t, files, "about.json")
-	require.Len(t, files["metrics-0s.prom"], 16<<20)
-	require.Contains(t, errs.String(), "missing: metrics-0s.prom: cut after 16 MiB\n")
+	require.Equal(t, "up 1\n", files["metrics-0s.prom"])
+	require.Contains(t, errs.String(), "missing: metrics-0s.prom: unexpected EOF\n")
 	for _, name := range []string{"readyz.txt", "goroutines.txt", "heap.pprof"} {
 		require.Contains(t, errs.String(), "missing: "+name+": ")
 		require.NotContains(t, files, name)

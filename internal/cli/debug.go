@@ -227,11 +227,18 @@ type boundedBuffer struct{ b bytes.Buffer }
 
 var errBounded = fmt.Errorf("cut after %d MiB", maxDebugFile>>20)
 
+// Write appends p. At the limit it returns errBounded, and the buffer ends with the last whole line
+// that fits, however the caller divided its writes. A buffer without a line end stays full.
 func (b *boundedBuffer) Write(p []byte) (int, error) {
-	if b.b.Len()+len(p) > maxDebugFile {
-		return 0, errBounded
+	room := maxDebugFile - b.b.Len()
+	if len(p) <= room {
+		return b.b.Write(p)
 	}
-	return b.b.Write(p)
+	b.b.Write(p[:room])
+	if end := bytes.LastIndexByte(b.b.Bytes(), '\n'); end >= 0 {
+		b.b.Truncate(end + 1)
+	}
+	return 0, errBounded
 }
 
 // event is one line of events.jsonl.

@@ -1,7 +1,11 @@
 package cli
 
 import (
+	"archive/tar"
+	"bytes"
 	"context"
+	"io"
+	"slices"
 	"testing"
 	"time"
 
@@ -35,5 +39,35 @@ func TestSamplesOfMetrics(t *testing.T) {
 				require.Equal(t, tc.want, got)
 			})
 		})
+	}
+}
+
+// The content of a file that is too large does not depend on the pieces in which it arrives.
+func TestDebugFileIsCutAtItsLimit(t *testing.T) {
+	line := append(bytes.Repeat([]byte("x"), 999), '\n')
+	for name, tc := range map[string]struct {
+		sent []byte
+		want int
+	}{
+		"lines":       {bytes.Repeat(line, 17_000), 16_777_000},
+		"no line end": {make([]byte, 17_000_000), 16 << 20},
+	} {
+		for _, piece := range []int{32 << 10, 1_000_003} {
+			var archive bytes.Buffer
+			d := &debugRun{tar: tar.NewWriter(&archive)}
+			d.save("large", func(w io.Writer) error {
+				for p := range slices.Chunk(tc.sent, piece) {
+					if _, err := w.Write(p); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+			require.Equal(t, []missingFile{{"large", "cut after 16 MiB"}}, d.about.Missing)
+			header, err := tar.NewReader(&archive).Next()
+			require.NoError(t, err)
+			require.EqualValues(t, tc.want, header.Size, "%s in pieces of %d", name, piece)
+			require.True(t, bytes.HasPrefix(archive.Bytes(), tc.sent[:tc.want]), name)
+		}
 	}
 }
