@@ -1,11 +1,14 @@
 package agent_test
 
 import (
+	"context"
 	"errors"
-	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -88,18 +91,21 @@ func TestACopyEnds(t *testing.T) {
 		n.until("ready", isReady)
 	})
 	t.Run("the copy starts first", func(t *testing.T) {
-		var copied, n *node
-		testutil.Eventually(t, patience, func() error {
-			w := newWorld(t)
-			c := w.alone()
-			copied = w.looking(w.copied(c))
-			began := time.Now()
-			n = w.start(c)
-			if took := time.Since(began); took > time.Second {
-				return fmt.Errorf("the copy looks for two seconds, and the node took %v to start", took)
+		w := newWorld(t)
+		c := w.alone()
+		starting, started := context.WithCancel(t.Context())
+		defer started()
+		var tried atomic.Bool
+		// The copy's first try finds no node. Its second waits for the node, however long that takes to start.
+		copied := w.looking(w.copied(c), func(_ context.Context, network, address string) (net.Conn, error) {
+			if !tried.Swap(true) {
+				return nil, syscall.ECONNREFUSED
 			}
-			return nil
+			<-starting.Done()
+			return new(net.Dialer).DialContext(t.Context(), network, address)
 		})
+		n := w.start(c)
+		started()
 		conflicts(t, copied)
 		n.until("ready", isReady)
 	})
@@ -125,11 +131,11 @@ func TestACopyEnds(t *testing.T) {
 	})
 }
 
-// looking starts a process that looks for the one that was there before it.
-func (w *world) looking(c config.Node) *node {
+// looking starts a process that looks for the one that was there before it. dial may be nil.
+func (w *world) looking(c config.Node, dial func(context.Context, string, string) (net.Conn, error)) *node {
 	w.t.Helper()
 	var log testutil.Log
-	a, err := agent.Open(c, agent.Deps{Version: "test", Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+	a, err := agent.Open(c, agent.Deps{Version: "test", Dial: dial, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
 	require.NoError(w.t, err)
 	n := w.run(a)
 	testutil.Eventually(w.t, patience, func() error {
@@ -146,7 +152,7 @@ func TestLookingForAnotherProcessEnds(t *testing.T) {
 	w := newWorld(t)
 	c := w.alone()
 	require.NoError(t, os.WriteFile(filepath.Join(c.DataDir, "conflict"), []byte(elsewhere(c).BindAddr+":8400\n"), 0o600))
-	n := w.looking(c)
+	n := w.looking(c, nil)
 	n.drain()
 	require.FileExists(t, filepath.Join(c.DataDir, "conflict"), "it has looked to the end")
 }

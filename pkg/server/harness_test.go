@@ -107,8 +107,8 @@ func (r *rig) proxyFor(name, principal string) nodev1.NodeClient {
 		})))
 }
 
-// testBound is the timeout for steps that should take less than a second.
-const testBound = 20 * time.Second
+// testBound only detects a hang. A test with one context takes all its steps within it.
+const testBound = 2 * time.Minute
 
 func ctxOf(t *testing.T) context.Context {
 	return testutil.Context(t, testBound)
