@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/bulktls"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/server"
@@ -26,8 +26,8 @@ const peerTimeout = 5 * time.Second
 // handshake begins TLS on raw and verifies that the peer is the node with that name. If that
 // fails, it closes raw.
 func (a *Agent) handshake(ctx context.Context, raw net.Conn, alpn, name string) (net.Conn, error) {
-	conn := tls.Client(raw, a.tls.Client(alpn, tlsconf.RoleStorage, name))
-	if err := conn.HandshakeContext(ctx); err != nil {
+	conn, err := bulktls.Client(ctx, raw, a.tls.Client(alpn, tlsconf.RoleStorage, name))
+	if err != nil {
 		return nil, errors.Join(tlsconf.Explain(err), raw.Close())
 	}
 	return conn, nil

@@ -1,0 +1,87 @@
+// Package bulktls provides a TLS client that sends a large write with few system calls.
+//
+// crypto/tls makes a system call for each record of 16 KiB. A connection of this package joins the records of
+// one Write, and holds none of them back once that Write has returned.
+package bulktls
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/logd-io/logd/pkg/internal/buffers"
+)
+
+// joinBytes is the most that one system call sends. A connection has that memory only during a Write.
+const joinBytes = 256 << 10
+
+// Client makes a client's handshake on raw, and returns the secure connection. If that fails, the caller
+// closes raw.
+func Client(ctx context.Context, raw net.Conn, conf *tls.Config) (net.Conn, error) {
+	below := &joiner{Conn: raw}
+	secure := tls.Client(below, conf)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		return nil, err
+	}
+	return &conn{Conn: secure, below: below}, nil
+}
+
+// conn is the TLS connection. It tells the joiner below it how large each Write is.
+type conn struct {
+	net.Conn
+	writing sync.Mutex // held during a Write, so that below.expected belongs to one
+	below   *joiner
+}
+
+// Write sends p. After an error the connection takes no more writes, and the peer may lack some of the bytes
+// that Write counts.
+func (c *conn) Write(p []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	c.below.expected.Store(int64(len(p)))
+	return c.Conn.Write(p)
+}
+
+// joiner is the connection that TLS writes its records to, one at a time.
+//
+// It holds records back only while it expects more bytes. A record is longer than its plaintext, so the last
+// record of a Write always ends the wait. TLS thus sees every error, and its Close interrupts every send.
+type joiner struct {
+	net.Conn
+	expected atomic.Int64 // TLS is about to write at least this many bytes
+	held     *[]byte      // records that are not sent yet, from the pool; nil: none
+}
+
+// Write sends record after those that are held, or holds it too.
+func (j *joiner) Write(record []byte) (int, error) {
+	isLast := j.expected.Add(-int64(len(record))) <= 0
+	if j.held != nil && len(*j.held)+len(record) > joinBytes {
+		if err := j.flush(); err != nil {
+			return 0, err
+		}
+	}
+	if j.held == nil {
+		if isLast {
+			return j.Conn.Write(record)
+		}
+		j.held = buffers.Pool.Get(joinBytes)
+		*j.held = (*j.held)[:0]
+	}
+	*j.held = append(*j.held, record...)
+	if isLast {
+		if err := j.flush(); err != nil {
+			return 0, err
+		}
+	}
+	return len(record), nil
+}
+
+// flush sends the held records and frees their memory.
+func (j *joiner) flush() error {
+	_, err := j.Conn.Write(*j.held)
+	buffers.Pool.Put(j.held)
+	j.held = nil
+	return err
+}
