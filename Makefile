@@ -18,7 +18,7 @@ LINT  := $(TOOLS)/golangci-lint
 BUF   := PATH="$(TOOLS):$$PATH" buf
 
 # Time limit of one package's tests, and packages tested at once (TEST_P). Most tests wait
-# more than they compute, but not with the race detector. So neither is one a core.
+# more than they compute, so more packages run than there are cores; fewer with the race detector.
 TEST_TIMEOUT ?= 30m
 TEST_FLAGS   ?=
 FUZZTIME     ?= 30s
@@ -89,7 +89,7 @@ soak: build ## real processes under load, hostile clients, kills and drains, for
 ## --- tests ---
 
 # The longest packages come first, so that none runs alone at the end.
-TESTED = $(if $(filter ./...,$(PKG)),./test/e2e ./pkg/replica ./pkg/devcluster) $(PKG)
+TESTED = $(if $(filter ./...,$(PKG)),./test/e2e ./pkg/replica ./pkg/proxy/produce ./pkg/commitlog ./pkg/devcluster) $(PKG)
 
 # The packages whose tests start clusters, and take longest.
 SLOW = /test/|/pkg/replica$$|/pkg/devcluster|/pkg/agent$$|/cmd/logd$$
@@ -103,7 +103,7 @@ test: ## the tests that need only Go, but the slowest, in a few minutes (PKG, TE
 	$(GO) test -short -vet off -timeout $(TEST_TIMEOUT) -p $(or $(TEST_P),4) $(TEST_FLAGS) $(TESTED)
 
 test-race: ## all tests that need only Go and gcc, the slowest too, with the race detector (PKG, TEST_FLAGS)
-	CGO_ENABLED=1 $(GO) test -race -timeout $(TEST_TIMEOUT) -p $(or $(TEST_P),2) $(TEST_FLAGS) $(TESTED)
+	CGO_ENABLED=1 $(GO) test -race -timeout $(TEST_TIMEOUT) -p $(or $(TEST_P),3) $(TEST_FLAGS) $(TESTED)
 
 # -v, so that a test that was skipped says so. ZooKeeper's jars are looked for where Debian
 # has them, or in LOGD_TEST_ZOOKEEPER, with which they have to be there, and java.
