@@ -1,7 +1,7 @@
 // Package bulktls provides a TLS client that sends a large write with few system calls.
 //
-// crypto/tls makes a system call for each record of 16 KiB. A connection of this package joins the records of
-// one Write, and holds none of them back once that Write has returned.
+// crypto/tls makes a system call for each TLS record of 16 KiB. A connection of this package joins the TLS
+// records of one Write, and sends all of them before that Write returns. Here "record" always means a TLS record.
 package bulktls
 
 import (
@@ -54,7 +54,7 @@ type joiner struct {
 	held     *[]byte      // records that are not sent yet, from the pool; nil: none
 }
 
-// Write sends record after those that are held, or holds it too.
+// Write adds record to the held records. It sends them when the buffer is full or it expects no more bytes.
 func (j *joiner) Write(record []byte) (int, error) {
 	isLast := j.expected.Add(-int64(len(record))) <= 0
 	if j.held != nil && len(*j.held)+len(record) > joinBytes {

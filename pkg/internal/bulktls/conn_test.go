@@ -2,6 +2,7 @@ package bulktls_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"crypto/tls"
 	"io"
@@ -153,5 +154,15 @@ func TestAWriteToAPeerThatDoesNotRead(t *testing.T) {
 			require.ErrorIs(t, <-done, io.ErrClosedPipe)
 			require.Zero(t, time.Since(began))
 		})
+	})
+}
+
+func TestAHandshakeWithASilentPeerEndsWithItsContext(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		node := tlstest.NewCA(t, "prod").Source(t, tlsconf.RoleStorage, "n1")
+		near, far := net.Pipe()
+		defer far.Close()
+		_, err := bulktls.Client(testutil.Context(t, time.Second), near, node.Client(tlsconf.ALPNRaft, tlsconf.RoleStorage, "n1"))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
 }
