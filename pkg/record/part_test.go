@@ -119,7 +119,9 @@ func FuzzProduceBatchRequest(f *testing.F) {
 		}
 		var m logv1.ProduceBatchRequest
 		require.NoError(t, proto.Unmarshal(b, &m))
-		require.Len(t, m.Parts, record.GroupLen(parts))
+		for _, group := range record.Groups(parts) {
+			require.Len(t, group, len(m.Parts))
+		}
 		for i, want := range m.Parts {
 			p := parts[i]
 			require.Equal(t, []any{want.Topic, len(want.Records), want.GetExpectedOffset(), want.ExpectedOffset != nil},

@@ -1,6 +1,9 @@
 package record
 
-import "fmt"
+import (
+	"fmt"
+	"iter"
+)
 
 const (
 	// DefaultTopic is the topic of programs that name none. It always exists.
@@ -59,11 +62,16 @@ type Part struct {
 	Refused bool
 }
 
-// GroupLen returns the number of parts in the first group of parts.
-func GroupLen(parts []Part) int {
-	n := 1
-	for n < len(parts) && parts[n].Joined {
-		n++
+// Groups yields each group of parts, with the index of its first part.
+func Groups(parts []Part) iter.Seq2[int, []Part] {
+	return func(yield func(int, []Part) bool) {
+		for from, to := 0, 1; from < len(parts); from, to = to, to+1 {
+			for to < len(parts) && parts[to].Joined {
+				to++
+			}
+			if !yield(from, parts[from:to]) {
+				return
+			}
+		}
 	}
-	return n
 }

@@ -240,6 +240,13 @@ func (f *fsm) offsetOf(key [16]byte) (offset record.Offset, known bool) {
 	return f.m.OffsetOf(key)
 }
 
+// recall returns the result of the machine's Recall.
+func (f *fsm) recall(group []record.Part) (known []machine.PartOutcome, term uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.m.Recall(group)
+}
+
 func (f *fsm) lowest() record.Position {
 	f.mu.Lock()
 	defer f.mu.Unlock()

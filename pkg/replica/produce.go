@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // Submit queues a batch and never waits. Batches of one caller are appended in the order of its calls.
@@ -55,6 +56,24 @@ func (r *Replica) OffsetOf(key [16]byte) (offset record.Offset, known bool) {
 		return 0, false
 	}
 	return e.fsm.offsetOf(key)
+}
+
+// Recall returns an outcome for each part of a group: a Duplicate with its offset if the log knows the part's
+// request key. It covers every entry but those that this leader has in flight. The error is a *NotLeaderError,
+// or ErrDraining while a new leader has yet to apply the entries of earlier terms.
+func (r *Replica) Recall(group []record.Part) ([]machine.PartOutcome, error) {
+	e := r.engine.Load()
+	if e == nil {
+		return nil, &NotLeaderError{}
+	}
+	known, term := e.fsm.recall(group)
+	switch {
+	case e.raft.State() != raft.Leader:
+		return nil, e.notLeader()
+	case e.raft.CurrentTerm() != term:
+		return nil, ErrDraining
+	}
+	return known, nil
 }
 
 // nextPosition returns the position below which this node's records are readable.

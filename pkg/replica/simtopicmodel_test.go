@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -98,7 +99,7 @@ func partsFor(topic string, parts []record.Part) int {
 
 // judge returns the outcomes of the group of h that begins at from, and changes nothing.
 func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
-	group := h.Parts[from:][:record.GroupLen(h.Parts[from:])]
+	group := maps.Collect(record.Groups(h.Parts))[from]
 	refusal := func(v machine.Verdict, cause int, offset record.Offset) []machine.PartOutcome {
 		return slices.Repeat([]machine.PartOutcome{{Verdict: v, Cause: from + cause, Offset: offset}}, len(group))
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -73,6 +74,47 @@ func TestTopicsAreEnabledOnlyWhenEveryMemberReadsThem(t *testing.T) {
 		format.Store(0)
 		require.NoError(s.t, r.Transfer(ctx, ""))
 		require.NoError(s.t, s.leader().r.CreateTopic(ctx, "a", 0, 0))
+	})
+}
+
+// I32: a new leader that is still storing its first entry may not know its predecessor's last request keys.
+func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		b := forTopic("a", "x")
+		b.Parts[0].Key = record.Key{1}
+		var watching atomic.Bool
+		early := make(chan error, 100)
+		c := newCluster(t, nil)
+		c.made = func(_ string, r *replica.Replica) {
+			r.BeforeStoring(func() {
+				if watching.Load() {
+					_, err := r.Recall(b.Parts)
+					early <- err
+				}
+			})
+		}
+		c.boot(3)
+		first := c.leader()
+		require.NoError(t, first.r.EnableTopics(t.Context()))
+		p, err := first.r.Submit(b)
+		require.NoError(t, err)
+		<-p.Done()
+		c.equal()
+		require.NoError(t, first.stop())
+		watching.Store(true)
+		next := c.leader()
+		watching.Store(false)
+		require.ErrorIs(t, <-early, replica.ErrDraining)
+
+		for _, n := range c.up() {
+			known, err := n.r.Recall(b.Parts)
+			if n != next {
+				require.ErrorAs(t, err, new(*replica.NotLeaderError))
+				continue
+			}
+			require.NoError(t, err)
+			require.Equal(t, []machine.PartOutcome{{Verdict: machine.Duplicate}}, known)
+		}
 	})
 }
 

@@ -89,14 +89,12 @@ func (s *Server) appendParts(ctx context.Context, by caller, parts []record.Part
 	if err := s.leads(ctx); err != nil || s.topics.IsEnabled() {
 		return w, err
 	}
-	for at := 0; at < len(parts); {
-		group := parts[at : at+record.GroupLen(parts[at:])]
+	for at, group := range record.Groups(parts) {
 		if group[0].Refused {
 			err = w.refused[at].err
 		} else if err = s.mayEnable(by, group); err == nil {
 			return w, s.enableFor(ctx, by, group...)
 		}
-		at += len(group)
 	}
 	return w, apierr.Invalid{Field: "parts", Why: "the cluster has not enabled topics: " + err.Error()}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -53,6 +54,8 @@ type Replica interface {
 	Submit(b replica.Batch) (Pending, error)
 	// OffsetOf returns the offset of the record with a request key, if the key is known.
 	OffsetOf(key [16]byte) (offset record.Offset, known bool)
+	// Recall marks the parts of a group whose request key is known as duplicates. It needs the leader.
+	Recall(group []record.Part) ([]machine.PartOutcome, error)
 	WaitPosition(ctx context.Context, position record.Position, bound time.Duration) error
 	// CompareHash returns this node's fingerprint of the state at an announced entry. name is the
 	// certificate name of the asking peer, and digest is that peer's fingerprint.

@@ -70,6 +70,73 @@ func TestADoneFailsOnlyItsGroup(t *testing.T) {
 	require.Equal(t, []uint64{0, 1}, []uint64{r.cursor().Lag, r.queue().Lag})
 }
 
+// I32: a refusal for a reused request id leaves the input open, so the advice to take a new id loses nothing.
+func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
+	r := startTopics(t, everybody)
+	r.fill("orders", "a", "b", "c")
+	got := call(r.alice.Receive(r.ctx, mail(3, 0))).ok(t).Deliveries
+	done := call(r.alice.Consume(r.ctx, billing(""))).ok(t).Done
+	used := asRequest(t, "used")
+	for _, topic := range []string{"out", "default"} {
+		call(r.alice.Produce(used, recordTo(topic, "A"))).ok(t)
+		for _, token := range []string{got[0].Receipt, done} {
+			require.Equal(t, apierr.RequestIDReused{}, call(r.alice.Produce(used, finishing(topic, "B", token))).refusal(t))
+		}
+	}
+	many := batchOf([]string{"out", "A"}, []string{"default", "B"})
+	many.Done = got[0].Receipt
+	require.Equal(t, apierr.RequestIDReused{}, call(r.alice.ProduceBatch(used, many)).refusal(t))
+	require.Equal(t, []uint64{3, 3}, []uint64{r.cursor().Lag, r.queue().Lag})
+
+	call(r.alice.Produce(asRequest(t, "new"), finishing("out", "B", got[0].Receipt))).ok(t)
+	require.Zero(t, call(r.alice.Produce(used, finishing("out", "A", got[1].Receipt))).ok(t).Offset, "the same output")
+	require.Equal(t, []string{"A", "B"}, r.all("out"))
+	require.EqualValues(t, 1, r.queue().Lag)
+}
+
+// I32, for a proxy's batch: the other records may be in the same batch, and the other groups go on.
+func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
+	r := startTopics(t, everybody)
+	r.fill("orders", "a", "b")
+	got := call(r.alice.Receive(r.ctx, mail(2, 0))).ok(t).Deliveries
+	keyed := func(topic, value, done string) *nodev1.Part {
+		p := partOf(topic, value)
+		p.RequestKey, p.Done = []byte("a key of 16 byte"), done
+		return p
+	}
+	stream := call(r.proxy().Append(r.ctx)).ok(t)
+	parts := []*nodev1.Part{
+		keyed("out", "A", ""), keyed("out", "B", ""), keyed("out", "B", got[0].Receipt), keyed("other", "B", got[1].Receipt),
+	}
+	for range 2 {
+		require.Equal(t, []any{0, codes.InvalidArgument, codes.InvalidArgument, 0}, outcomes(t, sendParts(t, stream, 0, parts...).ok(t)))
+		require.EqualValues(t, 1, r.queue().Lag)
+	}
+	require.Equal(t, []any{codes.InvalidArgument, 1}, outcomes(t, sendParts(t, stream, 4, parts[2], partOf("out", "C")).ok(t)))
+	require.EqualValues(t, 1, r.queue().Lag)
+}
+
+// I32: the other record is in flight, so the log cannot tell yet whether the id is free.
+func TestARequestIDUnderWayFinishesNoInput(t *testing.T) {
+	r := startTopics(t, everybody)
+	r.fill("orders", "a")
+	output := finishing("out", "B", call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt)
+	r.hold()
+	ended := make(chan error, 1)
+	produce := func(req *logv1.TopicProduceRequest) *pending {
+		go func() { ended <- call(r.alice.Produce(asRequest(t, "1"), req)).err }()
+		return <-r.arrived
+	}
+	rival := produce(recordAt("out", "A", 7))
+	require.Equal(t, apierr.RequestIDReused{UnderWay: true}, call(r.alice.Produce(asRequest(t, "1"), output)).refusal(t))
+	r.settle(rival, nil)
+	require.IsType(t, apierr.Conflict{}, reasonOf(t, <-ended))
+
+	r.settle(produce(output), nil)
+	require.NoError(t, <-ended)
+	require.Equal(t, []string{"B"}, r.all("out"))
+}
+
 func TestAConsumerEnablesTopicsAndADoneDoesNot(t *testing.T) {
 	const done = "orders~billing~1~1~c"
 	r := startTopics(t, everybody)

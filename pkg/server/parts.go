@@ -18,30 +18,34 @@ type refusal struct {
 	records []byte // the records that the part had
 }
 
-// judge returns the write for parts, and modifies them. A group that this node refuses stays in the batch
-// without its records, so that the producer's sequence moves on and the other groups keep their outcome.
+// judge returns the write for parts, and modifies them.
 func (s *Server) judge(by caller, parts []record.Part) write {
 	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.cfg.Clock().UnixNano()}}
 	room := entry.MaxBatchBytes
-	for at := 0; at < len(parts); {
-		group := parts[at : at+record.GroupLen(parts[at:])]
-		err := s.storeGroup(by, group, w.batch.Timestamp, room)
-		if err != nil && w.refused == nil {
-			w.refused = make([]refusal, len(parts))
+	for at, group := range record.Groups(parts) {
+		if err := s.storeGroup(by, group, w.batch.Timestamp, room); err != nil {
+			w.refuse(at, len(group), err)
 		}
 		for i := range group {
-			p := &group[i]
-			w.batch.Count += p.Count
-			if err != nil {
-				w.refused[at+i] = refusal{err, slices.Clone(p.Records)}
-				p.Refused, p.Records, p.Done = true, nil, nil
-			}
+			w.batch.Count += group[i].Count
 		}
 		room -= partBytes(group)
-		at += len(group)
 	}
 	w.batch.Creator = by.creator(parts...)
 	return w
+}
+
+// refuse refuses the group of n parts that begins with the part at. The group stays in the batch without its
+// records, so that the producer's sequence moves on and the other groups keep their outcome.
+func (w *write) refuse(at, n int, err error) {
+	if w.refused == nil {
+		w.refused = make([]refusal, len(w.batch.Parts))
+	}
+	for i := at; i < at+n; i++ {
+		p := &w.batch.Parts[i]
+		w.refused[i] = refusal{err, slices.Clone(p.Records)}
+		p.Refused, p.Records, p.Done = true, nil, nil
+	}
 }
 
 // storeGroup converts the records of a group to their stored form, in at most room bytes, or returns why the
@@ -88,8 +92,8 @@ func (p *partsPending) Result() (replica.Result, error) {
 		return r, err
 	}
 	r.Parts = slices.Clone(r.Parts)
-	for at := 0; at < len(p.parts); {
-		end := at + record.GroupLen(p.parts[at:])
+	for at, group := range record.Groups(p.parts) {
+		end := at + len(group)
 		for err := p.refusalOf(r, at, end); at < end; at++ {
 			r.Parts[at].Err = err
 			r.Duplicate = r.Duplicate || r.Parts[at].Duplicate

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -166,12 +167,16 @@ func (s *Server) commit(ctx context.Context, parse produceParser, in []byte) (r 
 }
 
 // submit hands a write to the replica, and does not wait for Raft.
-func (s *Server) submit(w write, t *batchTrace) (Pending, error) {
+func (s *Server) submit(w write, t *batchTrace) (p Pending, err error) {
 	w.batch.Commit = t.into()
-	if w.batch.Key != (record.Key{}) {
+	switch {
+	case w.batch.Key != record.Key{}:
 		return s.submitKeyed(w.batch)
+	case slices.ContainsFunc(w.batch.Parts, func(p record.Part) bool { return p.Key != record.Key{} }):
+		p, err = s.submitKeyedParts(&w)
+	default:
+		p, err = s.replica.Submit(w.batch)
 	}
-	p, err := s.replica.Submit(w.batch)
 	if err != nil || len(w.batch.Parts) == 0 {
 		return p, err
 	}

@@ -3,9 +3,9 @@ package server
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"math"
 	"slices"
-	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,22 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
-
-// requests holds the records in flight that came with a request id. Their bytes are bounded, because the
-// replica returns OVERLOADED at its own limit.
-type requests struct {
-	mu      sync.Mutex
-	byKey   map[[16]byte]*request // the last one of each key; guarded by mu
-	queue   []*request            // all, oldest first; guarded by mu
-	watched bool                  // forgetSettled runs; guarded by mu
-}
-
-type request struct {
-	key     [16]byte
-	records []byte
-	pending Pending
-}
 
 // submitKeyed hands a batch without parts, but with a request id, to the replica.
 // A record whose request id belongs to another record is refused with [apierr.RequestIDReused] before it is
@@ -37,7 +23,7 @@ type request struct {
 func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
-	underWay := s.requests.byKey[b.Key]
+	underWay := s.requests.underWay(topicKey{b.Key, record.DefaultTopic})
 	offset, known := s.replica.OffsetOf(b.Key)
 	if underWay != nil || known {
 		s.requests.mu.Unlock() // others do not wait while records are compared
@@ -45,7 +31,7 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 		switch {
 		case known:
 			err = s.reused(record.DefaultTopic, offset, anywhere, b.Records)
-		case !underWay.isDecided() && !hasSameRecords(underWay.records, b.Records):
+		case !hasSameRecords(underWay.parts[0], b.Records):
 			err = apierr.RequestIDReused{UnderWay: true}
 		}
 		s.requests.mu.Lock()
@@ -53,63 +39,70 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 			return nil, err
 		}
 	}
+	fresh := s.requests.add(nil, []record.Part{{Topic: record.DefaultTopic, Key: b.Key, Records: b.Records}})
 	p, err := s.replica.Submit(b)
 	if err != nil {
 		return nil, err
 	}
-	s.remember(&request{b.Key, b.Records, p})
+	s.remember(fresh, p)
 	return &keyedPending{p, s, b.Records}, nil
 }
 
-// remember adds q to the requests until its outcome is known. requests.mu is held.
-func (s *Server) remember(q *request) {
-	r := &s.requests
-	if r.byKey == nil {
-		r.byKey = make(map[[16]byte]*request)
+// submitKeyedParts hands a batch with parts and request ids to the replica.
+//
+// The state machine finishes the input of every group whose key it knows, and does not compare records. So a
+// group with a done is refused here if its request id belongs to other records. A refusal after the commit
+// would leave the input finished without its output. The lock keeps other records with that id from coming
+// between the check and the batch.
+func (s *Server) submitKeyedParts(w *write) (Pending, error) {
+	s.requests.mu.Lock()
+	defer s.requests.mu.Unlock()
+	var fresh []*request
+	for at, group := range record.Groups(w.batch.Parts) {
+		if group[0].Key == (record.Key{}) || group[0].Refused {
+			continue
+		}
+		more := s.requests.add(fresh, group)
+		err := s.checkFinishing(group, more[len(fresh):])
+		switch {
+		case err == nil:
+			fresh = more
+		case errors.As(err, new(apierr.RequestIDReused)) && w.batch.Producer != [16]byte{}:
+			w.refuse(at, len(group), err)
+		default:
+			return nil, err
+		}
 	}
-	r.byKey[q.key] = q
-	r.queue = append(r.queue, q)
-	if !r.watched {
-		r.watched = true
-		s.helpers.Go(s.forgetSettled)
+	p, err := s.replica.Submit(w.batch)
+	if err == nil {
+		s.remember(fresh, p)
 	}
+	return p, err
 }
 
-// forgetSettled removes each request when its outcome is known, whether or not its client
-// still waits, and ends when there is none. Outcomes come in the order of the requests, or
-// nearly so.
-func (s *Server) forgetSettled() {
-	r := &s.requests
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for len(r.queue) > 0 {
-		oldest := r.queue[0]
-		r.mu.Unlock()
-		select {
-		case <-oldest.pending.Done():
-		case <-s.stopping:
-		}
-		r.mu.Lock()
-		if !oldest.isDecided() {
-			return // the server stops, and the requests go with it
-		}
-		if r.byKey[oldest.key] == oldest {
-			delete(r.byKey, oldest.key)
-		}
-		r.queue[0] = nil
-		r.queue = r.queue[1:]
+// checkFinishing returns an error if a group has a done, and its request id belongs to other records in the
+// log or in flight. own are the group's requests. The caller made them before this call, so that a rival that
+// is appended meanwhile is found in one of the two places.
+func (s *Server) checkFinishing(group []record.Part, own []*request) error {
+	if group[0].Done == nil {
+		return nil
 	}
-	r.watched = false
-}
-
-// isDecided reports whether the outcome is known. By then the replica knows the key of an appended batch.
-func (q *request) isDecided() bool {
-	select {
-	case <-q.pending.Done():
-		return true
-	default:
-		return false
+	known, err := s.replica.Recall(group)
+	if err != nil {
+		return err
 	}
+	for i, o := range known {
+		if o.Verdict != machine.Duplicate {
+			continue
+		}
+		if err := s.reused(group[i].Topic, o.Offset, anywhere, group[i].Records); err != nil {
+			return err
+		}
+	}
+	if slices.ContainsFunc(own, func(q *request) bool { return q.contested }) {
+		return apierr.RequestIDReused{UnderWay: true}
+	}
+	return nil
 }
 
 // keyedPending is a Pending that came with a request id. A leader that was just elected may not

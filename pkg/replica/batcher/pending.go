@@ -64,8 +64,8 @@ func (p *Pending) decide(o machine.Outcome, base record.Offset, next record.Posi
 // partResults returns what the outcomes of parts mean for their producer.
 func partResults(parts []record.Part, outcomes []machine.PartOutcome, base record.Offset) []PartResult {
 	results := make([]PartResult, len(parts))
-	for from, to := 0, 0; from < len(parts); from = to {
-		to = from + record.GroupLen(parts[from:])
+	for from, group := range record.Groups(parts) {
+		to := from + len(group)
 		var err error
 		for _, o := range outcomes[from:to] {
 			switch o.Verdict {

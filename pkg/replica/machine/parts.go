@@ -29,11 +29,11 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 		return o
 	}
 	r := rememberedBatch{at: uint64(m.Next), parts: uint8(len(b.Parts))}
-	for from, to := 0, 0; from < len(b.Parts); from = to {
-		to = from + record.GroupLen(b.Parts[from:])
+	for from, group := range record.Groups(b.Parts) {
+		to := from + len(group)
 		m.judge(b, from, to, o.Parts)
 		if done, v := b.Parts[from].Done, o.Parts[from].Verdict; done != nil && (v == Accepted || v == Duplicate) {
-			m.mark(done, made) // a known request key may come with another input, and its client is told of success
+			m.mark(done, made) // also for a known request key: the leader has compared the records (I32)
 		}
 		for i := from; i < to; i++ {
 			if o.Parts[i].Verdict != Accepted {
@@ -76,8 +76,8 @@ func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, made *Re
 // remembers which parts it skipped, but not why, so it judges those again.
 func (m *Machine) repeat(b *entry.Batch, first rememberedBatch, out []PartOutcome) {
 	at := record.Position(first.at)
-	for from, to := 0, 0; from < len(b.Parts); from = to {
-		to = from + record.GroupLen(b.Parts[from:])
+	for from, group := range record.Groups(b.Parts) {
+		to := from + len(group)
 		m.judge(b, from, to, out)
 		for i := from; i < to; i++ {
 			switch {
@@ -152,6 +152,16 @@ func (m *Machine) judge(b *entry.Batch, from, to int, out []PartOutcome) {
 		}
 		out[i] = PartOutcome{Offset: next}
 	}
+}
+
+// Recall returns an outcome for each part of a group: a Duplicate if the machine knows the part by the group's
+// request key. term is that of the last applied entry.
+func (m *Machine) Recall(group []record.Part) (known []PartOutcome, term uint64) {
+	known = make([]PartOutcome, len(group))
+	if m.topics != nil {
+		m.recall(group, known)
+	}
+	return known, m.term
 }
 
 // recall marks as duplicates the parts of a group that the machine knows by the group's request key. It

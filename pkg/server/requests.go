@@ -1,0 +1,125 @@
+package server
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// requests holds the records in flight that came with a request id. Their bytes are bounded, because the
+// replica returns OVERLOADED at its own limit.
+type requests struct {
+	mu      sync.Mutex
+	byKey   map[topicKey]*request // the last one of each key; guarded by mu
+	queue   []*request            // all, oldest first; guarded by mu
+	watched bool                  // forgetSettled runs; guarded by mu
+}
+
+// topicKey is a request key within one topic.
+type topicKey struct {
+	key   record.Key
+	topic string
+}
+
+// request is what a call with a request id sends to one topic.
+type request struct {
+	topicKey
+	parts     [][]byte // the stored records of each part
+	contested bool     // other records with this key were in flight when it came
+	pending   Pending  // nil until it is submitted
+}
+
+// add appends the requests of a group with a request key to fresh, the earlier requests of the same batch.
+// It marks those that are contested. mu is held.
+func (r *requests) add(fresh []*request, group []record.Part) []*request {
+	from := len(fresh)
+	for _, p := range group {
+		key := topicKey{group[0].Key, p.Topic}
+		q := lastWith(fresh[from:], key)
+		if q == nil {
+			q = &request{topicKey: key}
+			fresh = append(fresh, q)
+		}
+		q.parts = append(q.parts, p.Records)
+	}
+	for _, q := range fresh[from:] {
+		last := lastWith(fresh[:from], q.topicKey)
+		if last == nil {
+			last = r.underWay(q.topicKey)
+		}
+		q.contested = last != nil && (last.contested || !slices.EqualFunc(last.parts, q.parts, hasSameRecords))
+	}
+	return fresh
+}
+
+// lastWith returns the last of some that has the key, or nil.
+func lastWith(some []*request, key topicKey) *request {
+	for _, q := range slices.Backward(some) {
+		if q.topicKey == key {
+			return q
+		}
+	}
+	return nil
+}
+
+// underWay returns the last request with the key, or nil if all have their outcome. mu is held.
+func (r *requests) underWay(key topicKey) *request {
+	if q := r.byKey[key]; q != nil && !q.isDecided() {
+		return q
+	}
+	return nil
+}
+
+// remember keeps the requests of a submitted batch until p is done. requests.mu is held.
+func (s *Server) remember(fresh []*request, p Pending) {
+	r := &s.requests
+	if r.byKey == nil {
+		r.byKey = make(map[topicKey]*request)
+	}
+	for _, q := range fresh {
+		q.pending, r.byKey[q.topicKey] = p, q
+	}
+	r.queue = append(r.queue, fresh...)
+	if !r.watched {
+		r.watched = true
+		s.helpers.Go(s.forgetSettled)
+	}
+}
+
+// forgetSettled removes each request when its outcome is known, whether or not its client
+// still waits, and ends when there is none. Outcomes come in the order of the requests, or
+// nearly so.
+func (s *Server) forgetSettled() {
+	r := &s.requests
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for len(r.queue) > 0 {
+		oldest := r.queue[0]
+		r.mu.Unlock()
+		select {
+		case <-oldest.pending.Done():
+		case <-s.stopping:
+		}
+		r.mu.Lock()
+		if !oldest.isDecided() {
+			return // the server stops, and the requests go with it
+		}
+		if r.byKey[oldest.topicKey] == oldest {
+			delete(r.byKey, oldest.topicKey)
+		}
+		r.queue[0] = nil
+		r.queue = r.queue[1:]
+	}
+	r.watched = false
+}
+
+// isDecided reports whether the outcome is known. By then the replica knows the key of an appended batch.
+func (q *request) isDecided() bool {
+	select {
+	case <-q.pending.Done():
+		return true
+	default:
+		return false
+	}
+}
