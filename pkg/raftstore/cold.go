@@ -2,20 +2,26 @@ package raftstore
 
 import (
 	"sync"
+	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-// coldBytes is the size of the cache: as much as Raft reads for one AppendEntries, 64 entries of
-// 256 KiB.
-const coldBytes = 16 << 20
-
-// coldOverhead is the memory that an entry takes besides its data.
-const coldOverhead = 96
+const (
+	// coldBytes is the size of the cache, unless coldEntries take more.
+	coldBytes = 16 << 20
+	// coldEntries is how many entries Raft reads for one AppendEntries: 64, and the one before them. Raft holds
+	// them during its call anyway, and a cache for fewer would drop each just before its next use.
+	coldEntries = 65
+	// coldLinger is how long after the last read from disk the cache is emptied.
+	coldLinger = 10 * time.Second
+	// coldOverhead is the memory that an entry takes besides its data.
+	coldOverhead = 96
+)
 
 // coldCache caches the entries that were last read from disk, for Raft's next call. Raft reads a
 // number of entries, but the transport sends a number of bytes, so Raft reads the rest again at
-// once. Without the cache, every entry for a slow follower would be read from disk four times.
+// once. Without the cache, every entry for a slow follower would be read from disk many times.
 //
 // The cache holds only applied entries. They never change, so that nothing has to be removed when
 // the log is cut or emptied.
@@ -23,7 +29,8 @@ type coldCache struct {
 	mu    sync.Mutex
 	by    map[uint64]commitlog.Entry // by index; guarded by mu
 	order []uint64                   // indexes, the oldest first; guarded by mu
-	bytes int64                      // ≤ coldBytes; guarded by mu
+	bytes int64                      // guarded by mu
+	idle  *time.Timer                // calls clear; nil while the cache is empty; guarded by mu
 }
 
 func (c *coldCache) get(index uint64) (commitlog.Entry, bool) {
@@ -41,14 +48,26 @@ func (c *coldCache) put(e commitlog.Entry) {
 	}
 	if c.by == nil {
 		c.by = make(map[uint64]commitlog.Entry)
+		c.idle = time.AfterFunc(coldLinger, c.clear)
 	}
+	c.idle.Reset(coldLinger)
 	c.by[e.Index] = e
 	c.order = append(c.order, e.Index)
 	c.bytes += int64(len(e.Data)) + coldOverhead
-	for c.bytes > coldBytes {
+	for c.bytes > coldBytes && len(c.order) > coldEntries {
 		old := c.by[c.order[0]]
 		delete(c.by, old.Index)
 		c.order = c.order[1:]
 		c.bytes -= int64(len(old.Data)) + coldOverhead
 	}
+}
+
+// clear frees the memory of the cache.
+func (c *coldCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.idle != nil {
+		c.idle.Stop()
+	}
+	c.by, c.order, c.bytes, c.idle = nil, nil, 0, nil
 }

@@ -2,29 +2,39 @@ package raftstore
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-func TestColdEntriesAreBoundedByBytes(t *testing.T) {
-	var c coldCache
-	const each = 1 << 20
-	for i := range uint64(64) {
-		c.put(commitlog.Entry{Index: i + 1, Data: make([]byte, each)})
-		require.LessOrEqual(t, c.bytes, int64(coldBytes))
-		require.Len(t, c.by, len(c.order))
+// Raft reads 64 entries and the one before for each request, which takes 4 MiB of them.
+func TestColdEntriesAreReadOnceAndBounded(t *testing.T) {
+	for _, size := range []int{100 << 10, 350 << 10, 1 << 20} {
+		testutil.Bubble(t, func(t *testing.T) {
+			const last = 500
+			var c coldCache
+			data, reads := make([]byte, size), 0
+			for sent := 0; sent < last; sent += (4 << 20) / size {
+				for i := sent; i <= min(sent+64, last); i++ {
+					if _, ok := c.get(uint64(i)); !ok {
+						reads++
+						c.put(commitlog.Entry{Index: uint64(i), Data: data})
+					}
+					require.LessOrEqual(t, int(c.bytes), max(coldBytes, coldEntries*(size+coldOverhead)))
+				}
+			}
+			require.Equal(t, last+1, reads)
+
+			time.Sleep(coldLinger + time.Second)
+			_, ok := c.get(last)
+			require.False(t, ok, "an unused cache keeps no memory")
+		})
 	}
-	_, ok := c.get(1)
-	require.False(t, ok, "the oldest went first")
-	_, ok = c.get(64)
-	require.True(t, ok)
-	c.put(commitlog.Entry{Index: 100, Data: make([]byte, coldBytes+1)})
-	require.Empty(t, c.by, "what is larger than all of it is not kept")
-	require.Zero(t, c.bytes)
 }
 
 // A reader is paused after it has read an entry. Meanwhile the entry is cut, and another is stored in its

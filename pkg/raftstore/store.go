@@ -339,5 +339,6 @@ func (s *Store) Close() error {
 		return nil
 	}
 	s.closed = true
+	s.cold.clear()
 	return errors.Join(s.log.Close(), s.stable.close())
 }
