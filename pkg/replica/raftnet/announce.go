@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -142,6 +143,8 @@ func (p *pusher) tell(f *follower, req *raft.AppendEntriesRequest) {
 	defer p.mu.Unlock()
 	f.asks = false
 	switch {
+	case errors.Is(err, errNotReplicated):
+		f.end = 0
 	case err != nil: // sent again when a heartbeat reaches the follower
 	case !resp.Success || resp.Term != req.Term:
 		f.end = 0

@@ -1,10 +1,12 @@
 package raftnet
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// installTimeout bounds the reading of a checkpoint a leader sends.
+// installTimeout bounds the reading of a checkpoint a leader sends, besides its time on the slowest link.
 const installTimeout = 10 * time.Second
 
 // Accept takes a connection of a node whose certificate has that name. A goroutine checks the preface, and
@@ -33,7 +35,7 @@ func (t *Transport) Accept(conn net.Conn, certName string) {
 			}
 			return
 		}
-		in := &inbound{t: t, peer: peer, wire: newWire(conn, forAnswers)}
+		in := &inbound{t: t, peer: peer, wire: newWire(conn, forAnswers), ousted: tracked.ousted}
 		in.report(in.serve())
 	}()
 }
@@ -53,37 +55,52 @@ func (t *Transport) admit(conn *trackedConn, certName string) (string, error) {
 	if err := conn.SetDeadline(time.Time{}); err != nil {
 		return "", err
 	}
-	return pre.From, t.assign(conn, pre.From)
+	oldest, err := t.assign(conn, pre.From)
+	if oldest != nil {
+		close(oldest.ousted)
+		_ = oldest.Conn.Close() // its goroutine ends, and releases it
+	}
+	return pre.From, err
 }
 
-// assign notes the peer of conn. It returns an error if too many other peers have connections.
-func (t *Transport) assign(conn *trackedConn, peer string) error {
+// assign notes the peer of conn. It returns an error if too many other peers have connections. If this peer has
+// too many, it returns the oldest, which the caller ends.
+func (t *Transport) assign(conn *trackedConn, peer string) (oldest *trackedConn, _ error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	others := make(map[string]bool)
+	var own []*trackedConn
 	for c := range t.conns {
-		if c.peer != "" && c.peer != peer {
+		if c.peer == peer {
+			own = append(own, c)
+		} else if c.peer != "" {
 			others[c.peer] = true
 		}
 	}
 	if len(others) >= maxPeers {
-		return fmt.Errorf("more than %d peers", maxPeers)
+		return nil, fmt.Errorf("more than %d peers", maxPeers)
 	}
-	conn.peer = peer
-	return nil
+	t.admitted++
+	conn.peer, conn.number = peer, t.admitted
+	if len(own) >= maxInbound && peer != "" {
+		oldest = slices.MinFunc(own, func(a, b *trackedConn) int { return cmp.Compare(a.number, b.number) })
+		oldest.peer = ""
+	}
+	return oldest, nil
 }
 
 // inbound is a connection on which an authenticated peer sends RPCs. It may stay idle indefinitely, since
 // peers keep a few for the next election.
 type inbound struct {
-	t    *Transport
-	peer string
-	wire *wire
+	t      *Transport
+	peer   string
+	wire   *wire
+	ousted <-chan struct{} // of its trackedConn
 }
 
 // report logs the error that ends the connection, unless one of the two nodes has closed it.
 func (in *inbound) report(err error) {
-	if err != nil && !isClosedConn(err) && !errors.Is(err, io.ErrUnexpectedEOF) && in.t.ctx.Err() == nil {
+	if err = withoutCodec(err); err != nil && !isClosedConn(err) && !errors.Is(err, io.ErrUnexpectedEOF) && in.t.ctx.Err() == nil {
 		in.t.opt.Logger.Error("raft connection failed", "peer", in.peer, "err", err)
 	}
 }
@@ -182,6 +199,8 @@ func (in *inbound) pass(ex *exchange) error {
 	select {
 	case t.rpcs <- ex.rpc:
 		return nil
+	case <-in.ousted:
+		return net.ErrClosed
 	case <-t.ctx.Done():
 		return errTransportClosed
 	}
@@ -193,7 +212,7 @@ func (in *inbound) receive(rpc raft.RPC, req *raft.InstallSnapshotRequest) error
 	if req.Size < 0 || req.Size > raftstore.MaxStateBytes || len(req.Configuration) > raftstore.MaxStateBytes {
 		return fmt.Errorf("checkpoint of %d bytes is too large", req.Size)
 	}
-	if err := in.wire.conn.SetReadDeadline(time.Now().Add(installTimeout)); err != nil {
+	if err := in.wire.conn.SetReadDeadline(time.Now().Add(installTimeout + timeFor(req.Size, lastExtra))); err != nil {
 		return err
 	}
 	state := make([]byte, req.Size)

@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
+	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -46,5 +50,88 @@ func TestPersistEnds(t *testing.T) {
 		wanted.Store(true)
 		time.AfterFunc(time.Second, func() { _ = a.Close() })
 		require.Equal(t, time.Second, took(append1))
+	})
+}
+
+// I15: the codec wraps the errors of a connection, and Raft still sees no timeout.
+func TestATimeoutIsRetried(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		l := newLagging(t, 1, nil)
+		var requests int
+		l.fault = func(raft.RPC, *raft.AppendEntriesRequest) bool { requests++; return requests == 1 }
+		l.replicate(t, 0, 1)
+		require.EqualValues(t, 2, l.dials.Load())
+	})
+}
+
+// resetConn fails like a connection to a machine that has restarted, once isReset is true.
+type resetConn struct {
+	net.Conn
+	isReset *atomic.Bool
+}
+
+func (c resetConn) Read(b []byte) (int, error) {
+	if c.isReset.Swap(false) {
+		return 0, &net.OpError{Op: "read", Err: syscall.ECONNRESET}
+	}
+	return c.Conn.Read(b)
+}
+
+func TestAResetConnectionCostsNoVote(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		a, b := link(t, AllRules)
+		var isReset atomic.Bool
+		dial := a.opt.Dial
+		a.opt.Dial = func(ctx context.Context, id string) (net.Conn, error) {
+			conn, err := dial(ctx, id)
+			return resetConn{conn, &isReset}, err
+		}
+		go func() {
+			for range 3 { // the request on the reset connection arrives too
+				rpc := <-b.Consumer()
+				rpc.Respond(&raft.RequestVoteResponse{Granted: true}, nil)
+			}
+		}()
+		for _, reset := range []bool{false, true} {
+			isReset.Store(reset)
+			var resp raft.RequestVoteResponse
+			require.NoError(t, a.RequestVote(followerID, followerID, &raft.RequestVoteRequest{RPCHeader: rpcHeader(leaderID), Term: 2}, &resp))
+			require.True(t, resp.Granted)
+		}
+		synctest.Wait()
+	})
+}
+
+// I12: while Raft takes no requests, those that their sender has given up do not pile up.
+func TestAbandonedRequestsAreBounded(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		a, b := link(t, AllRules)
+		for term := range uint64(3 * maxInbound) {
+			require.ErrorIs(t, a.call(followerID, &raft.AppendEntriesRequest{Term: term}), os.ErrDeadlineExceeded)
+		}
+		synctest.Wait()
+		var terms []uint64
+		for range maxInbound {
+			terms = append(terms, (<-b.Consumer()).Command.(*raft.AppendEntriesRequest).Term)
+		}
+		require.EqualValues(t, 2*maxInbound, slices.Min(terms), "the newest stay")
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		require.Len(t, b.conns, maxInbound)
+	})
+}
+
+func TestARemovedFollowerIsToldOfNoCommit(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		l := newLagging(t, 1, nil)
+		l.replicate(t, 0, 1)
+		var tries atomic.Int32
+		l.leader.opt.Replicates = func(string, uint64) bool { tries.Add(1); return false }
+		l.leader.push.commit = func() uint64 { return 1 }
+		for range 10 {
+			l.leader.Committed(1)
+			time.Sleep(time.Second)
+		}
+		require.EqualValues(t, 1, tries.Load())
 	})
 }

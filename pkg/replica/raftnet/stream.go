@@ -109,7 +109,8 @@ func (t *Transport) streamFor(f *follower, req *raft.AppendEntriesRequest) (*str
 		}
 		return nil, errNotContinued
 	}
-	if !f.isBehind || time.Now().Before(f.pausedTo) || !t.canFillRequest(req.Entries[fitting(req.Entries, t.opt.MaxBytes):]) {
+	if !f.isBehind || time.Now().Before(f.pausedTo) || t.slow.extra(f.id) > 0 ||
+		!t.canFillRequest(req.Entries[fitting(req.Entries, t.opt.MaxBytes):]) {
 		return nil, nil
 	}
 	conn, err := (&outbound{t: t}).Dial(raft.ServerAddress(f.id), rpcTimeout)

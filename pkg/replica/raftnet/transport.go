@@ -26,7 +26,7 @@ import (
 )
 
 const (
-	// rpcTimeout bounds one RPC's I/O.
+	// rpcTimeout bounds one RPC's I/O, except on slowLinks.
 	rpcTimeout = 2 * time.Second
 	// maxPool is how many idle connections to a peer are kept: heartbeat,
 	// replication, votes.
@@ -38,6 +38,9 @@ const (
 	// maxPeers bounds the peers that one node talks to, and the peers from which it has inbound connections
 	// at a time.
 	maxPeers = 64
+	// maxInbound bounds the inbound connections of one peer, which needs about six. While Raft takes no requests,
+	// each connection that the peer has given up holds one.
+	maxInbound = 16
 )
 
 // Transport is the raft.Transport of one run of Raft. It enforces the Rules. It makes calls with the library's
@@ -45,6 +48,7 @@ const (
 type Transport struct {
 	opt  Options
 	push *pusher // nil without Options.Commit
+	slow slowLinks
 
 	out  *raft.NetworkTransport
 	rpcs chan raft.RPC // unbuffered: a sender waits until Raft takes its RPC
@@ -58,6 +62,8 @@ type Transport struct {
 	mu     sync.Mutex
 	conns  map[*trackedConn]bool // open ones, both directions; guarded by mu
 	closed bool                  // guarded by mu; once true nothing is added
+
+	admitted uint64 // counts the inbound connections; guarded by mu
 }
 
 var (
@@ -288,11 +294,23 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, r
 func (t *Transport) again(call func() error) error {
 	var err error
 	for range maxPool + 1 {
-		if err = call(); err == nil || !isClosedConn(err) || t.ctx.Err() != nil {
+		if err = withoutCodec(call()); err == nil || !isClosedConn(err) || t.ctx.Err() != nil {
 			return err
 		}
 	}
 	return err
+}
+
+// withoutCodec returns the cause of an error of the MessagePack codec, which hides it from errors.Is. It returns
+// any other err unchanged.
+func withoutCodec(err error) error {
+	for {
+		coded, ok := err.(interface{ Cause() error })
+		if !ok || coded.Cause() == nil {
+			return err
+		}
+		err = coded.Cause()
+	}
 }
 
 func isClosedConn(err error) bool {
@@ -336,7 +354,9 @@ func (t *Transport) begin() bool {
 // trackedConn is a connection the transport closes when it closes.
 type trackedConn struct {
 	net.Conn
-	peer    string // id of the peer, for an inbound connection; guarded by Transport.mu
+	peer    string        // id of the peer, for an inbound connection; guarded by Transport.mu
+	number  uint64        // its place among the inbound connections; guarded by Transport.mu
+	ousted  chan struct{} // closed when the connection has to make room for a newer one
 	once    sync.Once
 	release func()
 }
@@ -355,7 +375,7 @@ func (t *Transport) track(conn net.Conn, counted bool) (*trackedConn, error) {
 	if t.closed {
 		return nil, errTransportClosed
 	}
-	c := &trackedConn{Conn: conn}
+	c := &trackedConn{Conn: conn, ousted: make(chan struct{})}
 	c.release = func() {
 		t.mu.Lock()
 		delete(t.conns, c)
@@ -396,7 +416,7 @@ func (o *outbound) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Con
 	if err := sendPreface(tracked, Preface{Cluster: t.opt.Cluster, From: t.opt.ID, To: string(addr)}); err != nil {
 		return nil, errors.Join(err, tracked.Close())
 	}
-	return tracked, nil
+	return &timedConn{Conn: tracked, t: t, peer: string(addr)}, nil
 }
 
 // Accept implements net.Listener: nothing ever comes in here.
