@@ -158,6 +158,8 @@ func writeMirror(w io.Writer, format cli.Format, s *mirror.Status) error {
 		source += " (sealed)"
 	}
 	switch {
+	case s.IsComplete() && s.Dropped > 0:
+		lacks = fmt.Sprintf("no new record, but %d old ones that it has dropped or left out", s.Dropped)
 	case s.IsComplete():
 		lacks = "nothing that the source has acknowledged"
 	case !s.SourceAnswers:

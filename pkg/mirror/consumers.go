@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
@@ -13,7 +15,7 @@ import (
 
 // copyConsumers copies the cursors and queues in a description of the source to the target. It does so
 // only once the target has the records of all topics in that description. So no cursor passes an input
-// whose output in another topic is missing.
+// whose output in another topic is missing, unless that topic is stopped. Queues wait for stopped dead letters.
 func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 	flowing := make(map[uint64]*pair, len(s.now.pairs))
 	for _, p := range s.now.pairs {
@@ -37,6 +39,9 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 			changes, err := differences(t, p.target)
 			if err != nil {
 				return "", err
+			}
+			if dead := s.now.find(p.name + record.DeadSuffix); dead != nil && dead.problem != "" {
+				changes = slices.DeleteFunc(changes, func(c entry.CopiedConsumer) bool { return c.Queue && !c.Remove })
 			}
 			all = append(all, changes...)
 		}
@@ -84,6 +89,50 @@ func differences(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedCons
 		}
 	}
 	return changes, err
+}
+
+// skippingConsumer describes a consumer that would skip records after a promotion, because the copy has dropped
+// them. It returns "" if there is none. A consumer that retention has overtaken in the source too does not count.
+func (p *pair) skippingConsumer() string {
+	lowest, n := record.Offset(p.source.GetLowest()), record.Offset(p.dropped())
+	if n == 0 || p.state != Copying {
+		return ""
+	}
+	consumers, _ := decodeConsumers(p.source) // copyConsumers reports the error
+	for _, name := range slices.SortedFunc(maps.Keys(consumers), record.Consumer.Compare) {
+		first := consumers[name].Next
+		if open := consumers[name].Open; len(open) > 0 {
+			first = open[0].Offset
+		}
+		if first >= lowest && first < lowest+n {
+			return fmt.Sprintf("%s is at offset %d, but the copy begins at %d: let the %s catch up, or delete the copy so that the mirror makes it again",
+				name, first, lowest+n, name.Kind())
+		}
+	}
+	return ""
+}
+
+// createDeadLetterTopics creates the topics that the queues of a promoted target lack for their dead letters.
+// An operator may have deleted such a copy just before the source was lost.
+func (m *Mirror) createDeadLetterTopics(ctx context.Context, c *comparison) error {
+	exists := make(map[string]bool)
+	for _, t := range c.target.GetTopics() {
+		exists[t.GetName()] = true
+	}
+	for _, t := range c.target.GetTopics() {
+		consumers, _ := decodeConsumers(t) // a queue that this version cannot read is left as it is
+		dead := t.GetName() + record.DeadSuffix
+		if exists[dead] || !slices.ContainsFunc(slices.Collect(maps.Keys(consumers)), func(c record.Consumer) bool { return c.Queue }) {
+			continue
+		}
+		if err := m.target.call(ctx, callTimeout, func(ctx context.Context, leader nodev1.MirrorClient) error {
+			_, err := leader.StartTopic(ctx, &nodev1.StartTopicRequest{Topic: dead})
+			return err
+		}); err != nil {
+			return fmt.Errorf("create topic %q for dead letters: %w", dead, err)
+		}
+	}
+	return nil
 }
 
 func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*entry.Progress, error) {

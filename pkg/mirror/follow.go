@@ -178,7 +178,9 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 	var size, bytes, records int
 	for {
 		for _, t := range resp.GetTopics() {
-			bind.Bindings = append(bind.Bindings, (&pair{name: t.GetName(), source: t}).binding())
+			if !s.now.isFlowing(t) { // else a survey has bound it, and the stream's age may be outdated
+				bind.Bindings = append(bind.Bindings, (&pair{name: t.GetName(), source: t}).binding())
+			}
 		}
 		for _, b := range resp.GetBatches() {
 			bytes, records = bytes+len(b.GetRecords()), records+int(b.GetCount())

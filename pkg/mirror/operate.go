@@ -87,8 +87,12 @@ func (m *Mirror) Status(ctx context.Context, peer string) (Status, error) {
 // be repeated after any failure.
 func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, error) {
 	c, silent := m.look(ctx, peer)
-	if c == nil || stateOf(c.link) == entry.Promote {
-		return report(c, silent)
+	if c == nil {
+		return Status{}, silent
+	}
+	if stateOf(c.link) == entry.Promote {
+		s, _ := report(c, silent) // c is not nil
+		return s, m.createDeadLetterTopics(ctx, c)
 	}
 	why := silent
 	if silent == nil {
@@ -110,6 +114,9 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 		s.SourceSealed = true // drain has seen it
 	case why != nil && silent == nil && !errors.Is(why, ErrPromoted):
 		s.Problems = append(s.Problems, "the promotion was forced: "+why.Error())
+	}
+	if err := m.createDeadLetterTopics(ctx, c); err != nil {
+		return s, fmt.Errorf("the target is promoted, but repeat the command: %w", err)
 	}
 	return s, nil
 }

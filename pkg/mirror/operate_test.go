@@ -75,26 +75,15 @@ func TestASkipFailsIfTheSourceDropsMoreWhileTheOperatorDecides(t *testing.T) {
 
 func TestTheWayBackAfterAForcedTakeoverReplacesTheTopicsThatDiffer(t *testing.T) {
 	ctx, a, b := twoSites(t)
-	giveUp := func(s *site) {
-		t.Helper()
-		mail := s.Topic("orders").Queue("mail")
-		got, err := mail.Receive(ctx, client.ReceiveOptions{})
-		require.NoError(t, err)
-		_, err = mail.GiveUp(ctx, "", got[0].GetReceipt())
-		require.NoError(t, err)
-	}
 	a.produce("orders", 3)
 	a.produce("bills", 1)
-	giveUp(a)
+	giveUpNext(t, a.Topic("orders").Queue("mail"))
 	once(a, b)
 	a.produce("bills", 1)
-	giveUp(a)
-	blind := between(a, b)
-	blind.source.given = nil
-	_, err := blind.Promote(ctx, "", true)
-	require.NoError(t, err)
+	giveUpNext(t, a.Topic("orders").Queue("mail"))
+	force(a, b)
 	b.produce("bills", 2)
-	_, err = between(a, b).Seal(ctx)
+	_, err := between(a, b).Seal(ctx)
 	require.NoError(t, err)
 
 	err = between(b, a).Follow(ctx)

@@ -72,6 +72,20 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink) *compa
 	return c
 }
 
+// find returns the pair of that name, or nil.
+func (c *comparison) find(name string) *pair {
+	if i, ok := slices.BinarySearchFunc(c.pairs, name, func(p *pair, name string) int { return cmp.Compare(p.name, name) }); ok {
+		return c.pairs[i]
+	}
+	return nil
+}
+
+// isFlowing reports whether the mirror reads that topic of the source.
+func (c *comparison) isFlowing(t *nodev1.MirrorTopic) bool {
+	p := c.find(t.GetName())
+	return p != nil && p.isFlowing() && p.source.GetId() == t.GetId()
+}
+
 func (p *pair) stop(state State, format string, args ...any) {
 	p.state, p.problem = state, fmt.Sprintf("topic %q: ", p.name)+fmt.Sprintf(format, args...)
 }
@@ -153,6 +167,15 @@ func (p *pair) checkGap() {
 
 // isFlowing reports whether the mirror reads the topic.
 func (p *pair) isFlowing() bool { return p.state == Copying && p.source != nil }
+
+// dropped returns how many of the source's oldest records the copy has dropped or left out.
+func (p *pair) dropped() uint64 {
+	if p.source == nil || p.source.GetId() != p.target.GetOrigin().GetTopicId() || p.state != Copying && p.state != Promoted {
+		return 0
+	}
+	end := min(p.target.GetLowest(), p.next)
+	return end - min(end, p.source.GetLowest())
+}
 
 // isBindingNeeded reports whether the target lacks the copy, or has outdated facts about its origin.
 func (p *pair) isBindingNeeded() bool {

@@ -22,6 +22,7 @@ type Status struct {
 	SourceSealed  bool          `json:"source_sealed"`
 	LagRecords    uint64        `json:"lag_records"`
 	LagSeconds    float64       `json:"lag_seconds"`
+	Dropped       uint64        `json:"dropped_records"` // old records that only the source still has
 	Stopped       int           `json:"stopped_topics"`
 	Problems      []string      `json:"problems"`
 	Topics        []TopicStatus `json:"topics"`
@@ -38,10 +39,11 @@ type TopicStatus struct {
 	LastSeen   *uint64 `json:"last_seen"` // in the source
 	LagRecords uint64  `json:"lag_records"`
 	LagSeconds float64 `json:"lag_seconds"` // the age of the oldest record that the target lacks
+	Dropped    uint64  `json:"dropped_records"`
 	Problem    string  `json:"problem,omitempty"`
 }
 
-// IsComplete reports whether the target has every record that the source has acknowledged, and ever will.
+// IsComplete reports whether the target has copied every record that the source has acknowledged, and ever will.
 func (s *Status) IsComplete() bool { return s.SourceSealed && s.LagRecords == 0 && s.Stopped == 0 }
 
 // Cells returns the topic as a row for people: name, state, last copied, last seen, lag in records and in time.
@@ -79,6 +81,11 @@ func (c *comparison) status() Status {
 		if p.problem != "" {
 			s.Stopped, s.Problems = s.Stopped+1, append(s.Problems, p.problem)
 		}
+		if why := p.skippingConsumer(); why != "" {
+			s.Problems = append(s.Problems, why)
+		}
+		t.Dropped = p.dropped()
+		s.Dropped += t.Dropped
 		s.LagRecords, s.LagSeconds, s.Topics = s.LagRecords+t.LagRecords, max(s.LagSeconds, t.LagSeconds), append(s.Topics, t)
 	}
 	s.Problems = abridge(s.Problems)

@@ -76,7 +76,7 @@ func planConsumers(plan *nodev1.BackupPlan, only string, consumers []*machine.Co
 		}
 		i, hasDead := slices.BinarySearchFunc(topics, c.Topic+record.DeadSuffix, func(t catalog.Topic, name string) int { return cmp.Compare(t.Name, name) })
 		switch {
-		case c.Queue && !hasDead: // only in a mirror's target, until the mirror has made that copy again
+		case c.Queue && !hasDead: // an export leaves such a queue out too
 			continue
 		case c.Queue && only != "":
 			plan.DeadLetters = backupTopic(&topics[i], topics[i].Next)

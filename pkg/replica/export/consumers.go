@@ -35,11 +35,12 @@ func findTopic(topics []Topic, name string) *Topic {
 }
 
 // fitConsumers returns the consumers of the topics. One that is past the end of its topic is put back to that
-// end, since a restored cluster gives the later offsets to other records.
+// end, since a restored cluster gives the later offsets to other records. A queue without its topic for dead
+// letters is left out: only a mirror's target has one, until the mirror has made that copy again.
 func fitConsumers(topics []Topic, consumers []entry.Progress) (fitted []entry.Progress) {
 	for _, p := range consumers {
 		t := findTopic(topics, p.Topic)
-		if t == nil {
+		if t == nil || p.Queue && findTopic(topics, p.Topic+record.DeadSuffix) == nil {
 			continue
 		}
 		p.Next = min(p.Next, t.Next)

@@ -36,9 +36,15 @@ func TestConsumersAreReadAsWritten(t *testing.T) {
 }
 
 func TestNoConsumerIsPastTheEndOfAPartialExport(t *testing.T) {
-	got := NewHeader(someCluster, []Topic{{Name: "a", Next: 6}}, someConsumers...).Consumers
+	got := NewHeader(someCluster, []Topic{{Name: "a", Next: 6}, {Name: "a.dead"}}, someConsumers...).Consumers
 	require.Equal(t, []record.Offset{6, 6}, []record.Offset{got[0].Next, got[1].Next})
 	require.Equal(t, someConsumers[1].Open[:1], got[1].Open)
+}
+
+func TestAQueueWithoutItsDeadLettersStopsNoExport(t *testing.T) {
+	h := NewHeader(someCluster, []Topic{{Name: "a", Next: 10}}, someConsumers...)
+	require.Equal(t, someConsumers[:1], h.Consumers)
+	require.NoError(t, h.checkConsumers())
 }
 
 func TestConsumersThatNoImportCanCreateAreRefused(t *testing.T) {
