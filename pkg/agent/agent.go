@@ -90,7 +90,7 @@ type Agent struct {
 	leader    leaderConn
 	addrs     Addrs
 
-	reloading sync.Mutex // held during Reload and applyRetain
+	reloading sync.Mutex // held during Reload
 	reloader  *reload.Reloader
 	live      atomic.Pointer[config.Node] // cfg with the changes since; replaced only by Reload
 	reloaded  chan struct{}               // one token: live has changed; received only by declare
@@ -248,6 +248,8 @@ func (a *Agent) openReplica() (err error) {
 		Announce:         announce(a.cfg.Raft.AnnounceInterval),
 		Compare:          a.compare,
 		ReadIndex:        a.readIndex,
+		Retain:           retain(a.cfg.Retain),
+		OutdatedAges:     a.outdatedAges,
 		TopicLimits:      topicLimits(a.cfg.Topics),
 		FormatOf:         a.formatOf,
 		HasReaders:       a.readers.HasAny,
@@ -262,7 +264,6 @@ func (a *Agent) openReplica() (err error) {
 		return fmt.Errorf("open the log in %s: %w", dir, err)
 	}
 	a.open.push(a.replica)
-	a.applyRetain()
 	return nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/logd-io/logd/config"
@@ -26,10 +25,6 @@ func (a *Agent) declare(ctx context.Context) error {
 		if len(declared) > 0 {
 			raft, topics = a.replica.Changes(), a.replica.Topics().Changed()
 		}
-		a.reloading.Lock()
-		a.applyRetain()
-		a.reloading.Unlock()
-
 		var retry <-chan time.Time
 		err := a.declareAll(ctx, declared)
 		if err == nil {
@@ -100,19 +95,15 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic) error {
 	return err
 }
 
-// applyRetain gives the replica the setting retain, or no retention while that could delete records
-// of a topic whose declared age is not in force yet. The caller is Open, or holds reloading.
-func (a *Agent) applyRetain() {
-	cfg, ready := a.live.Load(), a.replica.View().Ready
-	isExposed := func(d config.Topic) bool {
-		t, err := a.replica.Topics().Find(d.Name)
-		return d.RetainAge != 0 && (!ready || t.Age == 0 && !errors.Is(err, catalog.ErrNotFound))
+// outdatedAges returns the ages in force of the topics whose blocks are about to replace them with a longer
+// one. The age 0 stands for the setting retain.
+func (a *Agent) outdatedAges() (ages []time.Duration) {
+	for _, d := range a.live.Load().Declared {
+		if t, err := a.replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && t.Age < d.RetainAge {
+			ages = append(ages, t.Age)
+		}
 	}
-	if slices.ContainsFunc(cfg.Declared, isExposed) {
-		a.replica.Retain(replica.Retain{})
-	} else {
-		a.replica.Retain(retain(cfg.Retain))
-	}
+	return ages
 }
 
 // warnOfLoss logs how many records the age in d deletes, judging by this node's log and clock.

@@ -45,7 +45,7 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 					a.warnOfLoss(d)
 				}
 			}
-			a.applyRetain()
+			a.replica.Retain(retain(next.Retain))
 			a.replica.SetTopicLimits(topicLimits(next.Topics))
 			wait.Wake(a.reloaded)
 			a.server.SetRates(rates(next.Limits))

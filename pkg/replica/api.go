@@ -62,6 +62,9 @@ type Config struct {
 
 	// Retain is what the cluster keeps while this node leads. Give all nodes the same.
 	Retain Retain
+	// OutdatedAges returns the ages by which the leader must delete nothing for now, because a topic is about to
+	// get a longer one. The age 0 stands for Retain. It may be nil.
+	OutdatedAges func() []time.Duration
 	// TopicLimits apply while this node leads. Give all nodes the same.
 	TopicLimits TopicLimits
 	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -153,7 +154,7 @@ func (e *engine) retain() {
 		}
 		bounded, cancel := context.WithTimeout(ctx, retainTimeout)
 		e.enforceLimits(bounded)
-		if lowest, ok := r.nextFloor(p, floors[0], now, clock); ok {
+		if lowest, ok := r.nextFloor(p, floors[0], now, clock); ok && !slices.Contains(r.outdatedAges(), 0) {
 			e.raise(bounded, entry.SetLowest(lowest), "lowest", lowest, "was", floors[0])
 		}
 		if raised := r.agedFloors(byAge, floors, now, clock); raised != nil {
@@ -161,6 +162,14 @@ func (e *engine) retain() {
 		}
 		cancel()
 	}
+}
+
+// outdatedAges returns the result of Config.OutdatedAges.
+func (r *Replica) outdatedAges() []time.Duration {
+	if r.cfg.OutdatedAges == nil {
+		return nil
+	}
+	return r.cfg.OutdatedAges()
 }
 
 // nextFloor returns the position to which p raises a floor, if it does.
@@ -177,8 +186,9 @@ func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time
 // such age in byAge.
 func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors map[time.Duration]record.Position, now time.Time, clock bool) (raised []entry.Floor) {
 	maps.DeleteFunc(byAge, func(age time.Duration, _ *retention.Policy) bool { _, used := floors[age]; return !used })
+	outdated := r.outdatedAges()
 	for age, floor := range floors {
-		if age == 0 {
+		if age == 0 || slices.Contains(outdated, age) {
 			continue
 		}
 		if byAge[age] == nil {

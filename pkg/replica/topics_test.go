@@ -154,6 +154,33 @@ func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
 	})
 }
 
+func TestAnOutdatedAgeDeletesNothing(t *testing.T) {
+	var isOver atomic.Bool
+	outdated := func(cfg *replica.Config) {
+		cfg.OutdatedAges = func() []time.Duration {
+			if isOver.Load() {
+				return nil
+			}
+			return []time.Duration{0, 20 * time.Second}
+		}
+	}
+	retention(t, 1, replica.Retain{Age: 10 * time.Second}, outdated, nil, func(s *retaining) {
+		r, ctx := s.leader().r, s.t.Context()
+		for name, age := range map[string]time.Duration{"raised": 20 * time.Second, "other": 30 * time.Second, "plain": 0} {
+			require.NoError(s.t, r.CreateTopic(ctx, name, age, 0))
+			require.NoError(s.t, s.part(forTopic(name, "x")).Err)
+		}
+		time.Sleep(time.Minute)
+		s.keeps("other", 1, 1)
+		s.keeps("plain", 0, 1)
+		require.NoError(s.t, r.SetTopicAge(ctx, "raised", time.Hour))
+		isOver.Store(true)
+		time.Sleep(time.Minute)
+		s.keeps("plain", 1, 1)
+		s.keeps("raised", 0, 1)
+	})
+}
+
 func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
 	retention(t, 1, replica.Retain{Bytes: 1}, nil, nil, func(s *retaining) {
 		r, ctx := s.leader().r, s.t.Context()
