@@ -11,7 +11,7 @@ import (
 )
 
 // batch has records under consecutive sequence numbers. From the time it is first sent until
-// its outcome is known its bytes stay the same, and it is sent again as it is. The exception is
+// it has an outcome or no client, its bytes stay the same, and it is sent again as it is. The exception is
 // a batch with a request id, which may get other numbers: the log knows it by its id.
 //
 //	AppendRequest = head (all fields but the records, then field 5's tag and length) | records

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/pkg/apierr"
@@ -76,6 +77,29 @@ func (a *appender) expire(now int64) (next int64) {
 		next = max(next, now+int64(expireStep))
 	}
 	return next
+}
+
+// dropAbandoned drops the batches in flight if no client waits for any of them, and returns whether it did. No
+// stream is open.
+//
+// Their clients may have repeated the records through another proxy. After a long partition the log would
+// have forgotten those request ids, and would append the records again. The next epoch fences the copies that
+// are still on their way.
+func (a *appender) dropAbandoned() bool {
+	a.expire(a.svc.now())
+	isAwaited := func(b *batch) bool {
+		return slices.ContainsFunc(b.ops, func(o *op) bool { return o != nil && !o.gone })
+	}
+	var res results
+	a.mu.Lock()
+	drops := len(a.inflight) > 0 && !slices.ContainsFunc(a.inflight, isAwaited)
+	if drops {
+		a.fail(&res, len(a.inflight), apierr.OutcomeUnknown{})
+		a.renumber()
+	}
+	a.mu.Unlock()
+	res.deliver(a.svc)
+	return drops
 }
 
 // notSent returns the error for a record that was never sent, with the reason if it is

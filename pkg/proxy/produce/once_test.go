@@ -3,12 +3,15 @@ package produce_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
@@ -108,4 +111,43 @@ func TestSomebodyElsesProducerID(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.Equal(t, []string{"0", "1", "2", "3"}, c.Values())
+}
+
+// X11: the client may have repeated its record elsewhere, so long ago that the log has forgotten the request id.
+func TestAnAbandonedBatchIsNotSentAgain(t *testing.T) {
+	for _, topic := range []string{"t", "default"} {
+		play(t, nil, func(t *testing.T, s scene) {
+			require.NoError(t, s.call(to(topic, "first")).wait())
+			s.a.Set(func() {
+				s.a.OnAppend = func(*nodev1.AppendRequest) error { s.Lead(""); return forwardtest.ErrCut }
+			})
+			require.ErrorAs(t, s.call(to(topic, "given up")).wait(), new(apierr.OutcomeUnknown))
+			time.Sleep(time.Hour)
+			s.Lead("b")
+			require.NoError(t, s.call(to(topic, "last")).wait())
+			require.Equal(t, []string{"first", "last"}, s.TopicValues(topic))
+		})
+	}
+}
+
+// X21: hold_timeout ends an appended record just as its stream's last chance ends. DRAINING would ask the client
+// to send the record again. Either timer may fire first, so the test tries often.
+func TestDrainingHidesNoUnknownOutcome(t *testing.T) {
+	for range 30 {
+		testutil.Bubble(t, func(t *testing.T) {
+			c := forwardtest.NewCluster(t, "a")
+			c.Lead("a")
+			c.Nodes["a"].OnAcked = func(*nodev1.AppendRequest) error { c.Lead(""); return forwardtest.ErrCut }
+			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = time.Second })
+			time.Sleep(time.Millisecond) // the proxy's clock takes 0 for "never"
+			s, err := p.ProduceStream(forwardtest.Context(t, 20*time.Second))
+			require.NoError(t, err)
+			require.NoError(t, s.Send(forwardtest.Request("x")))
+			synctest.Wait()
+			p.Forwarder.EndStreams()
+			_, err = s.Recv()
+			forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, err)
+			require.Equal(t, []string{"x"}, c.Values())
+		})
+	}
 }

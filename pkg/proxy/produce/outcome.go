@@ -80,8 +80,7 @@ func (a *appender) pop() {
 }
 
 // renumber begins the next epoch, in which the batches in flight come first. mu is held.
-// Without request ids there must be none: only then is the outcome of every sequence number
-// known.
+// Without request ids there must be none: a record would get a second number.
 func (a *appender) renumber() {
 	if len(a.inflight) != 0 && a.kind != keyed {
 		panic("produce: renumbering with batches of unknown outcome")

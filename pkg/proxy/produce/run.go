@@ -65,6 +65,9 @@ func (a *appender) run() {
 			tried = nil
 			continue
 		}
+		if a.dropAbandoned() {
+			continue
+		}
 		if failures > 0 {
 			a.svc.metrics.retries.Inc()
 		}

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -173,11 +174,11 @@ func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, at
 			if a := at.Load(); a != nil && a.abandonLane(l) {
 				end = apierr.OutcomeUnknown{}
 			}
-			told, _ = l.taken(told[:0])
-			if err := tell(ss, s, told); err != nil {
-				return err
+			told, failure := l.taken(told[:0])
+			if isUnknown(failure) { // a record has just expired
+				end = failure
 			}
-			return end
+			return cmp.Or(tell(ss, s, told), end)
 		case <-ctx.Done():
 			return status.FromContextError(ctx.Err()).Err()
 		}
