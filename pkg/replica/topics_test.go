@@ -194,7 +194,7 @@ func TestATopicWithAnAgeHoldsTheDiskUntilItIsDeleted(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		s.keeps("audit", 0, 1)
-		require.Equal(s.t, replica.PartResult{Duplicate: true}, s.part(first))
+		require.Equal(s.t, replica.PartResult{Duplicate: true, Resent: true}, s.part(first))
 		holder, _ := r.Topics().Holder()
 		require.Equal(s.t, "audit", holder.Name)
 		extent, err := r.Topics().Extent(holder)

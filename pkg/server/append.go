@@ -91,7 +91,7 @@ func (s *Server) appendParts(ctx context.Context, by caller, parts []record.Part
 	}
 	for at, group := range record.Groups(parts) {
 		if group[0].Refused {
-			err = w.refused[at].err
+			err = w.refused[at]
 		} else if err = s.mayEnable(by, group); err == nil {
 			return w, s.enableFor(ctx, by, group...)
 		}

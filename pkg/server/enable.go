@@ -31,7 +31,7 @@ func (s *Server) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsReque
 }
 
 // enableFor enables topics if there are parts. The caller already has the right on their topics. The switch
-// cannot be undone, so enableFor first refuses a request that would fail after it.
+// cannot be undone, so enableFor first refuses a request that can never succeed. It does not judge conditions.
 func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part) error {
 	if len(parts) == 0 || s.topics.IsEnabled() {
 		return nil

@@ -12,12 +12,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// refusal is why this node has refused a part. The zero value means that it has not.
-type refusal struct {
-	err     error
-	records []byte // the records that the part had
-}
-
 // judge returns the write for parts, and modifies them.
 func (s *Server) judge(by caller, parts []record.Part) write {
 	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.cfg.Clock().UnixNano()}}
@@ -39,11 +33,11 @@ func (s *Server) judge(by caller, parts []record.Part) write {
 // records, so that the producer's sequence moves on and the other groups keep their outcome.
 func (w *write) refuse(at, n int, err error) {
 	if w.refused == nil {
-		w.refused = make([]refusal, len(w.batch.Parts))
+		w.refused = make([]error, len(w.batch.Parts))
 	}
 	for i := at; i < at+n; i++ {
 		p := &w.batch.Parts[i]
-		w.refused[i] = refusal{err, slices.Clone(p.Records)}
+		w.refused[i] = err
 		p.Refused, p.Records, p.Done = true, nil, nil
 	}
 }
@@ -81,7 +75,7 @@ type partsPending struct {
 	Pending
 	s       *Server
 	parts   []record.Part
-	refused []refusal // as in write
+	refused []error // as in write
 }
 
 // Result returns the outcome of each part. FirstOffset is that of the first part, and Duplicate is set
@@ -110,21 +104,17 @@ func (p *partsPending) refusalOf(r replica.Result, at, end int) error {
 	e, refused := errors.AsType[*replica.TopicError](result.Err)
 	switch {
 	case refused && first.Refused:
-		return p.refused[at].err
+		return p.refused[at]
 	case refused && e.Verdict == machine.KeyReused && p.s.reused(e.Topic, e.Next, r.Position, p.parts[e.Part].Records) == nil:
 		// This may be a true repeat, if one of its topics was deleted or a key was forgotten. After a
 		// refusal, the client would send it again under another id.
 		return fmt.Errorf("%w: this request id has appended these records to topic %q at offset %d, but is not known for every part",
 			apierr.OutcomeUnknown{}, e.Topic, e.Next)
-	case result.Err != nil || !result.Duplicate || first.Key == record.Key{}:
+	case result.Err != nil || !result.Duplicate || result.Resent || first.Key == record.Key{}:
 		return result.Err
 	}
 	for i := at; i < end; i++ {
-		records := p.parts[i].Records
-		if first.Refused {
-			records = p.refused[i].records
-		}
-		if err := p.s.reused(p.parts[i].Topic, r.Parts[i].Offset, r.Position, records); err != nil {
+		if err := p.s.reused(p.parts[i].Topic, r.Parts[i].Offset, r.Position, p.parts[i].Records); err != nil {
 			return err
 		}
 	}

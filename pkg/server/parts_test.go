@@ -53,6 +53,20 @@ func TestARequestIDCoversAllRecordsOfABatch(t *testing.T) {
 	require.Equal(t, []string{"0", "1"}, r.all("a"))
 }
 
+// A proxy sends a batch again, after one of its topics was deleted and written anew.
+func TestAResentBatchIsNotComparedWithANewTopic(t *testing.T) {
+	r := startTopics(t, everybody)
+	a, b := partOf("a", "A"), partOf("b", "B")
+	a.RequestKey, b.Joined = []byte("a key of 16 byte"), true
+	stream := call(r.proxy().Append(r.ctx)).ok(t)
+	require.Equal(t, []any{0, 0}, outcomes(t, sendParts(t, stream, 0, a, b).ok(t)))
+	require.NoError(t, r.real.DeleteTopic(r.ctx, "a", 0))
+	require.NoError(t, r.real.CreateTopic(r.ctx, "a", 0, 0))
+	r.fill("a", "new")
+	require.Equal(t, []any{0, 0}, outcomes(t, sendParts(t, stream, 0, a, b).ok(t)))
+	require.Equal(t, []string{"B"}, r.all("b"))
+}
+
 func TestARequestIDForDefaultIsTheSameInBothServices(t *testing.T) {
 	r := startTopics(t, everybody)
 	r.fill("orders", "a", "b")

@@ -24,8 +24,8 @@ const (
 // write is a batch that is ready for the replica.
 type write struct {
 	batch replica.Batch
-	// refused has an element for each part if this node has refused any, and is nil otherwise.
-	refused []refusal
+	// refused says for each part why this node has refused it. It is nil if the node has refused none.
+	refused []error
 	// alone is true if the state machine may well refuse the batch. A ProduceStream then has nothing else in
 	// flight, so that it appends no record after a refusal.
 	alone       bool
@@ -87,7 +87,7 @@ func (s *Server) topicBatch(by caller, in []byte) (write, error) {
 	}
 	w := s.judge(by, parts)
 	if w.refused != nil {
-		return write{}, w.refused[0].err
+		return write{}, w.refused[0]
 	}
 	return w, nil
 }

@@ -65,6 +65,7 @@ type Result struct {
 type PartResult struct {
 	Offset    record.Offset
 	Duplicate bool  // by its batch's sequence, or by its request key
+	Resent    bool  // by its batch's sequence: this very batch has appended it
 	Err       error // a *TopicError, a *dispatch.RefusedError or ErrOutcomeUnknown, the same for a whole group
 }
 

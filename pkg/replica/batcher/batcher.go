@@ -332,7 +332,7 @@ func (b *Batcher) locate(outcomes []machine.Outcome) {
 				continue
 			}
 			if a, err := b.cfg.Log.BatchAt(uint64(p.Position)); err == nil && a.FirstOffset == uint64(p.Position) {
-				o.Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: record.Offset(a.Link.Offset)}
+				o.Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: record.Offset(a.Link.Offset), Resent: true}
 			}
 		}
 	}

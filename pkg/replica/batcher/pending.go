@@ -82,7 +82,7 @@ func partResults(parts []record.Part, outcomes []machine.PartOutcome, base recor
 		}
 		for i := from; i < to; i++ {
 			if results[i].Err = err; err == nil {
-				results[i] = PartResult{Offset: outcomes[i].Offset + base, Duplicate: outcomes[i].Verdict == machine.Duplicate}
+				results[i] = PartResult{Offset: outcomes[i].Offset + base, Duplicate: outcomes[i].Verdict == machine.Duplicate, Resent: outcomes[i].Resent}
 			}
 		}
 	}

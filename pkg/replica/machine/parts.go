@@ -14,6 +14,7 @@ type PartOutcome struct {
 	Verdict  Verdict
 	Offset   record.Offset   // Accepted, Duplicate: of its first record; Conflict: what the cause would have got
 	Position record.Position // Repeated: of its first record
+	Resent   bool            // a Duplicate that was Repeated; the machine never sets it
 	Cause    int             // of a refusal: the number, in the batch, of the part that met it
 }
 
