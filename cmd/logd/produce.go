@@ -158,7 +158,9 @@ func readValues(ctx context.Context, values []string, lines chan<- line) {
 func readLines(ctx context.Context, r io.Reader, lines chan<- line) {
 	scanner := bufio.NewScanner(r)
 	scanner.Buffer(make([]byte, 0, 64<<10), int(config.MiB)) // larger than any record can be
-	scanner.Split(splitLines)
+	scanner.Split(func(data []byte, atEOF bool) (int, []byte, error) {
+		return splitLines(data, atEOF && scanner.Err() == nil) // a failed read may have cut the last line
+	})
 	n := 0
 	for {
 		var l line

@@ -10,7 +10,9 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -281,4 +283,15 @@ func TestConsumeFollowsUntilInterrupted(t *testing.T) {
 	cancel()
 	require.Zero(t, <-done, "ending a tail is no failure")
 	require.Empty(t, errs.String())
+}
+
+func TestALineThatAFailedReadCutsIsNoRecord(t *testing.T) {
+	for end, want := range map[error][]string{io.EOF: {"whole", "amount=25"}, syscall.ECONNRESET: {"whole"}} {
+		lines := make(chan line, 3)
+		readLines(t.Context(), io.MultiReader(strings.NewReader("whole\namount=25"), iotest.ErrReader(end)), lines)
+		for _, text := range want {
+			require.Equal(t, line{text: []byte(text)}, <-lines)
+		}
+		require.ErrorIs(t, (<-lines).err, end)
+	}
 }
