@@ -12,6 +12,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 func queueListCommand() cli.Command {
@@ -233,6 +234,10 @@ func (c *consumerCall) redrive(ctx context.Context, limit uint64) error {
 	sent, err := leader.Topic(c.Topic).Queue(c.Name).Redrive(ctx, limit)
 	if err != nil {
 		return fmt.Errorf("%w (dead letters sent back: %d)", err, sent)
+	}
+	if dead, err := leader.Topic(c.Topic + record.DeadSuffix).Describe(ctx); err == nil && dead.GetLowest() > 0 {
+		fmt.Fprintf(c.env.Stderr, "Retention has deleted the first %d records of %s, whether they were sent back or not. To keep dead letters longer: logd topic set -retain-age\n",
+			dead.GetLowest(), dead.GetName())
 	}
 	return c.format.Answer(c.env.Stdout, redrivenShown{shownConsumer{c.Topic, c.Name}, sent}, fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent))
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func TestWork(t *testing.T) {
-	c, user, _ := oneNode(t)
+	c, user, admin := oneNode(t)
 	user.run("it waits for its topic, and passes any bytes", func(t *testing.T, s shell) {
 		p := s.prepare("work -topic bytes -queue q -- sh -c", `cat; echo "|$LOGD_RECORD_OFFSET|${LOGD_RECORD_KEY-unset}|$LOGD_RECORD_KEY_BASE64|$LOGD_RECORD_HEADERS|$LOGD_RECORD_OMITTED"`)
 		p.Env = append(p.Env, "LOGD_RECORD_KEY=inherited")
@@ -46,6 +46,9 @@ func TestWork(t *testing.T) {
 		require.Equal(t, "ab", s.prepare("work -topic f -queue q cat").start().says("ab").interrupt().ends(0))
 		s.shows("queue describe -topic f slow", `(?s)Lag: 0, from offset 4.*Waiting Workers: 1.*Dead Letters: 2 `)
 		slow.interrupt().ends(0)
+		require.NotContains(t, s.typed(0, "queue redrive -topic f q", ""), "Retention")
+		admin.ok("topic set -retain-age 1s f.dead")
+		untilMatches(t, "Retention has deleted the first 4 records of f.dead", func() string { return s.typed(0, "queue redrive -topic f q", "") })
 		s.ok("queue delete -topic f q")
 		s.ends(1, "queue redrive -topic f q")
 	})

@@ -184,6 +184,17 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 	})
 }
 
+// Workers that went on would create the queue again in the next topic of that name, without its settings.
+func TestWorkEndsWithItsTopic(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, untilCancelled)
+		s.answer(apierr.TopicNotFound{})
+		require.Zero(s, s.answer(&logv1.ReceiveResponse{}).(*logv1.ReceiveRequest).GetWaitMs())
+		require.NotZero(s, s.answer(apierr.TopicNotFound{}).(*logv1.ReceiveRequest).GetWaitMs())
+		require.ErrorAs(s, <-s.ended, new(apierr.TopicNotFound))
+	})
+}
+
 func TestWorkGetsItsNextRecordWithTheAcknowledgement(t *testing.T) {
 	play(t, func(s *scene) {
 		s.work(client.WorkOptions{}, func(context.Context) error { return nil })

@@ -30,8 +30,8 @@ func (t *Topic) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Re
 }
 
 // ProduceAt is ProduceOnce with a condition: it appends the record at exactly that offset, or fails
-// with CONFLICT. A repeat of a record that was appended succeeds. If requestID is empty, ProduceAt
-// takes a random one.
+// with CONFLICT. A repeat of a record that was appended succeeds, whatever offset it names; ProduceBatch
+// returns the offset that the record has. If requestID is empty, ProduceAt takes a random one.
 func (t *Topic) ProduceAt(ctx context.Context, requestID string, offset uint64, rec *logv1.Record) error {
 	req := &logv1.TopicProduceRequest{Topic: t.name, Record: rec, ExpectedOffset: &offset}
 	_, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context) (*logv1.ProduceResponse, error) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -56,7 +57,7 @@ func (o *WorkOptions) delay(attempt uint32) time.Duration {
 // [Client.ProduceDone] appends its output only once.
 //
 // Work waits for the topic to be created, and outlives restarts of servers. It stops receiving when ctx
-// ends, the queue is deleted or the server refuses a call. It then waits for the running calls of fn,
+// ends, the queue or its topic is deleted, or the server refuses a call. It then waits for the running calls of fn,
 // takes up to 15 seconds to acknowledge each, and returns the first failure or else ctx.Err().
 func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Context, *logv1.Delivery) error) error {
 	if opt.OnError == nil {
@@ -87,6 +88,7 @@ type pool struct {
 	fn      func(context.Context, *logv1.Delivery) error
 	stop    context.CancelFunc // ends the receiving
 	polling chan struct{}      // has a token for each worker that receives
+	exists  atomic.Bool        // a Receive has succeeded, so a missing topic must have been deleted
 
 	mu      sync.Mutex
 	running map[record.Mark]*job // by job.key; guarded by mu
@@ -125,9 +127,20 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 	}
 	calling, cancel := outlast(ctx, lateAnswer)
 	defer cancel()
-	again := p.reporting(func(err error) bool { return ctx.Err() == nil && isWorthWaiting(err) })
-	opt := ReceiveOptions{Worker: worker, Wait: longPoll}
-	got, err := repeat(calling, again, func(ctx context.Context) ([]*logv1.Delivery, error) { return p.queue.Receive(ctx, opt) })
+	var existed bool // when the last call began
+	again := p.reporting(func(err error) bool {
+		return ctx.Err() == nil && (canRepeatCall(err) || !existed && isWorthWaiting(err))
+	})
+	got, err := repeat(calling, again, func(ctx context.Context) ([]*logv1.Delivery, error) {
+		opt := ReceiveOptions{Worker: worker}
+		if existed = p.exists.Load(); existed { // the first call does not wait, so an idle pool learns of the queue too
+			opt.Wait = longPoll
+		}
+		return p.queue.Receive(ctx, opt)
+	})
+	if err == nil {
+		p.exists.Store(true)
+	}
 	if err != nil && ctx.Err() == nil {
 		p.stop() // before the next worker has the token, since its call would create a deleted queue again
 		return nil, err

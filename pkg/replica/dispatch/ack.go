@@ -158,6 +158,7 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 		switch lowest, gone := overtaken(failure); {
 		case gone:
 			proposals[i], err = t.raft.Mark(skipTo(r, lowest))
+			proposals[i] = asAlreadyDone(proposals[i])
 		case failure != nil:
 			unread = failure
 		default:
@@ -175,6 +176,21 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 		}
 	}
 	return verdicts, cmp.Or(err, unread)
+}
+
+// asAlreadyDone returns a Proposal that reports AlreadyDone in place of Accepted, so that a worker does not take a
+// record that retention has deleted for a dead letter. It returns nil for nil.
+func asAlreadyDone(p Proposal) Proposal {
+	if p == nil {
+		return nil
+	}
+	return func(ctx context.Context) ([]machine.Verdict, error) {
+		verdicts, err := p(ctx)
+		if err == nil && verdicts[0] == machine.Accepted {
+			return []machine.Verdict{machine.AlreadyDone}, nil
+		}
+		return verdicts, err
+	}
 }
 
 // deadLetter returns the part that appends rec to the dead letters, and gives up the attempt of m.

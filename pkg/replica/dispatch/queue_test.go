@@ -285,7 +285,7 @@ func TestRetentionOvertakesAQueue(t *testing.T) {
 		require.EqualValues(t, 3, lag.Gone)
 		receipt := l.receiveAfter(0, "4/1")
 		l.apply(entry.SetLowest(6))
-		l.ack(dispatch.GiveUp, receipt, machine.Accepted)
+		l.ack(dispatch.GiveUp, receipt, machine.AlreadyDone)
 		l.receive(all, "6/1")
 		require.EqualValues(t, 5, l.state(mail).Skipped)
 	})
