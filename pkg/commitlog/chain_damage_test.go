@@ -134,6 +134,53 @@ func TestFlippedBitsAmongTopics(t *testing.T) {
 	}
 }
 
+// I17: retention deletes what lies below the answers of these searches, on all nodes and for good.
+func TestAFlippedBitRaisesNoAnswerOfASearch(t *testing.T) {
+	mem := memfs.New()
+	whole := switched(t, small(mem), 40)
+	searches := func(l *topicLog) (answers []uint64) {
+		for limit := int64(1); limit < l.Stats().Bytes; limit += l.options.SegmentBytes {
+			answers = append(answers, l.OffsetWithin(limit))
+		}
+		for _, b := range l.batches {
+			answers = append(answers, l.OffsetAt(b.Timestamp))
+		}
+		return answers
+	}
+	want, lowered := searches(whole.on(mem.Kill())), 0
+	for _, name := range whole.files(".off") {
+		for place := 0; place < len(get(t, mem, name)); place += 52 {
+			fs := mem.Kill()
+			l := whole.on(unmapped(fs))
+			require.NoError(t, fs.Corrupt(name, int64(place), 1))
+			for i, got := range searches(l) {
+				require.LessOrEqual(t, got, want[i], "%s at %d", name, place)
+				if got < want[i] {
+					lowered++
+					require.NotEmpty(t, l.DamagedOffsets(), "without a repair, retention would stand still")
+				}
+			}
+		}
+	}
+	require.NotZero(t, lowered)
+}
+
+// A rewind reopens a file whose damage lies below the start. The caller can replay only from the start on.
+func TestARewindNeverEndsTheIndexBelowTheStart(t *testing.T) {
+	for index := uint64(1); index < 12; index++ {
+		mem := memfs.New()
+		l := switched(t, small(mem), 12)
+		require.NoError(t, l.SetStart(l.startAt(index)))
+		l.reopen()
+		require.NoError(t, mem.Corrupt(l.files(".off")[0], 120, 1))
+		require.NoError(t, l.Rewind(l.Start().Offset), index)
+		require.NoError(t, l.Publish(l.batches))
+		l.requireWhole()
+		l.reopen()
+		l.requireWhole()
+	}
+}
+
 // I15: reads go round a wrong skip pointer. They, the scrub and an inspection each report it.
 func TestAWrongSkipPointerIsCaught(t *testing.T) {
 	o := small(memfs.New())

@@ -110,7 +110,7 @@ func (x *offsetIndex) rewind(next uint64) (applied uint64, err error) {
 		}
 	}
 	keep := sort.Search(len(x.recent), func(i int) bool { return x.recent[i].FirstOffset >= next })
-	end := next
+	end := min(next, x.next)
 	if keep > 0 {
 		end = x.recent[keep-1].next()
 	} else if x.current != nil {
@@ -137,7 +137,8 @@ func (x *offsetIndex) rewind(next uint64) (applied uint64, err error) {
 }
 
 // unseal makes the newest sealed file the one that gets the next batch. At any moment, readers find its
-// batches either in sealed or in recent. publishing is held.
+// batches either in sealed or in recent. If damage ends the file below the log's start, unseal removes it, and
+// the index is empty. publishing is held.
 func (x *offsetIndex) unseal() error {
 	sealed := x.sealed[len(x.sealed)-1]
 	f, ok, err := x.openFile(sealed.name)
@@ -154,14 +155,20 @@ func (x *offsetIndex) unseal() error {
 		}
 		return err
 	}
-	x.current = f
+	isUseless := f.next < x.start.Offset
+	if x.current = f; isUseless {
+		x.current, recs = nil, nil
+	}
 	x.mu.Lock()
 	x.sealed = slices.Clone(x.sealed[:len(x.sealed)-1])
 	x.forgetDamage(sealed.first, ^uint64(0))
-	x.recent, x.next = recs, f.next
+	x.recent, x.next = recs, max(f.next, x.start.Offset)
 	x.mu.Unlock()
 	if err := sealed.handle.release(); err != nil {
 		return fmt.Errorf("close %s: %w", sealed.path, err)
+	}
+	if isUseless {
+		return x.remove(f)
 	}
 	return nil
 }

@@ -77,39 +77,6 @@ func (f *offsetFile) search(after func(*batch) bool) (n int, err error) {
 	return n, err
 }
 
-// firstBatch returns the first record of a sealed file. ok is false if the file is
-// closed or damaged.
-func (f *offsetFile) firstBatch() (b batch, ok bool) {
-	if !f.handle.acquire() {
-		return batch{}, false
-	}
-	defer f.handle.drop()
-	b, err := f.at(0)
-	return b, err == nil
-}
-
-// find returns the first offset of the first batch in a sealed file for which in is
-// true. ok is false if there is none. If the file is closed or damaged, it returns
-// the offset that the file begins with.
-func (f *offsetFile) find(in func(*batch) bool) (off uint64, ok bool) {
-	if !f.handle.acquire() {
-		return f.first, true
-	}
-	defer f.handle.drop()
-	n, err := f.search(in)
-	if err != nil {
-		return f.first, true
-	}
-	if n == f.count {
-		return 0, false
-	}
-	b, err := f.at(n)
-	if err != nil {
-		return f.first, true
-	}
-	return b.FirstOffset, true
-}
-
 // load returns all records up to the last one that verifies and follows the one before it.
 // It sets next and newest by that one.
 func (f *offsetFile) load() (recs []batch, err error) {

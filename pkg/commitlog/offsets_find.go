@@ -74,9 +74,9 @@ func (x *offsetIndex) findTime(unixNano int64) uint64 {
 	}
 	f := x.sealed[i]
 	x.mu.RUnlock()
-	off, ok := f.find(late)
+	off, ok := x.findIn(f, late)
 	if !ok {
-		off = f.first // closed meanwhile, or damaged
+		off = f.first
 	}
 	return max(off, lowest)
 }
@@ -93,12 +93,9 @@ func (x *offsetIndex) findEntry(index uint64) uint64 {
 	if len(recent) == 0 || in(&recent[0]) {
 		// n is the first file that begins with such a batch. The one before it may
 		// have some at its end.
-		n := sort.Search(len(sealed), func(i int) bool {
-			b, ok := sealed[i].firstBatch()
-			return ok && in(&b)
-		})
+		n := sort.Search(len(sealed), func(i int) bool { return x.mayBeginWith(sealed[i], in) })
 		if n > 0 {
-			if off, ok := sealed[n-1].find(in); ok {
+			if off, ok := x.findIn(sealed[n-1], in); ok {
 				return max(off, lowest)
 			}
 		}
@@ -107,6 +104,37 @@ func (x *offsetIndex) findEntry(index uint64) uint64 {
 		}
 	}
 	return max(firstOffset(recent, in, next), lowest)
+}
+
+// mayBeginWith reports whether in is true for the first batch of a sealed file, or that batch cannot be read. A
+// search thus errs towards lower offsets, and retention deletes no more because of damage (I17). It notes the
+// damage. The caller holds no lock.
+func (x *offsetIndex) mayBeginWith(f *offsetFile, in func(*batch) bool) bool {
+	if !f.handle.acquire() {
+		return true
+	}
+	defer f.handle.drop()
+	b, err := f.at(0)
+	return x.noteIfDamaged(f, err) != nil || in(&b)
+}
+
+// findIn returns the first offset of the first batch in a sealed file for which in is true. ok is false if there
+// is none. If the file cannot be read, it returns the file's first offset, and notes the damage. The caller
+// holds no lock.
+func (x *offsetIndex) findIn(f *offsetFile, in func(*batch) bool) (off uint64, ok bool) {
+	if !f.handle.acquire() {
+		return f.first, true
+	}
+	defer f.handle.drop()
+	var b batch
+	n, err := f.search(in)
+	if err == nil && n < f.count {
+		b, err = f.at(n)
+	}
+	if x.noteIfDamaged(f, err) != nil {
+		return f.first, true
+	}
+	return b.FirstOffset, n < f.count
 }
 
 // firstOffset returns the first offset of the first batch for which in is true. If there is none, it returns
