@@ -20,8 +20,9 @@ import (
 )
 
 const (
-	// silence is how long a peer may take to send the next part of its entries.
-	silence = 10 * time.Second
+	// transferTime is how long a peer may take to send a checkpoint or the next part of its entries. That is enough
+	// for 4 MiB on the slowest link (I33 of replica). Keepalives notice a dead peer sooner.
+	transferTime = 80 * time.Second
 	// maxCheckpointBytes is more than any checkpoint with its configuration takes.
 	maxCheckpointBytes = 16 << 20
 )
@@ -52,7 +53,7 @@ func (s source) Standing(ctx context.Context, id string) (st repair.Standing, er
 }
 
 func (s source) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
-	return s.ask(ctx, id, silence, func(ctx context.Context, moved func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
+	return s.ask(ctx, id, transferTime, func(ctx context.Context, moved func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
 		stream, err := c.FetchEntries(ctx, &nodev1.FetchEntriesRequest{First: first, Last: last})
 		if err != nil {
 			return err
@@ -84,7 +85,7 @@ func (s source) Entries(ctx context.Context, id string, first, last uint64, take
 }
 
 func (s source) Checkpoint(ctx context.Context, id string, max uint64) (ckpt repair.Checkpoint, err error) {
-	err = s.ask(ctx, id, silence, func(ctx context.Context, _ func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
+	err = s.ask(ctx, id, transferTime, func(ctx context.Context, _ func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
 		resp, err := c.FetchCheckpoint(ctx, &nodev1.FetchCheckpointRequest{MaxIndex: max}, grpc.MaxCallRecvMsgSize(maxCheckpointBytes))
 		ckpt = repair.Checkpoint{
 			Index: resp.GetIndex(), Term: resp.GetTerm(), Next: record.Position(resp.GetNextOffset()), Bytes: resp.GetLogBytes(),
@@ -96,7 +97,7 @@ func (s source) Checkpoint(ctx context.Context, id string, max uint64) (ckpt rep
 }
 
 // ask connects to a node, verifies its id and cluster, and calls f with its stats. It cancels the
-// call if patience passes without a call of moved.
+// call if the stats take longer than peerTimeout, or if patience then passes without a call of moved.
 func (s source) ask(ctx context.Context, id string, patience time.Duration,
 	f func(ctx context.Context, moved func(), c nodev1.NodeClient, stats *nodev1.StatsResponse) error) error {
 	addr := s.address(id)
@@ -105,7 +106,7 @@ func (s source) ask(ctx context.Context, id string, patience time.Duration,
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	late := time.AfterFunc(patience, func() { cancel(fmt.Errorf("%s has sent nothing for %v", id, patience)) })
+	late := time.AfterFunc(peerTimeout, func() { cancel(fmt.Errorf("%s has not answered in time", id)) })
 	defer late.Stop()
 	moved := func() { late.Reset(patience) }
 	conn, err := s.connect(addr, identity.NameOf(id))

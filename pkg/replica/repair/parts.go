@@ -297,8 +297,6 @@ func (r *Repairer) stable(ctx context.Context, known []string) error {
 func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
 	log := r.Store.Log()
 	return each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
-		ctx, cancel := context.WithTimeout(ctx, 2*answerTimeout)
-		defer cancel()
 		for _, max := range []uint64{log.Last(), log.Start().Index} {
 			c, err := r.Source.Checkpoint(ctx, id, max)
 			if err != nil {

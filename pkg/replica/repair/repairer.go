@@ -27,7 +27,7 @@ const (
 	// firstPause and lastPause bound the pause between two attempts to repair.
 	firstPause = 50 * time.Millisecond
 	lastPause  = 5 * time.Second
-	// answerTimeout bounds one request to a peer. A transfer of entries that makes progress is not cut off.
+	// answerTimeout bounds one request to a peer. The Source bounds transfers of entries and checkpoints itself.
 	answerTimeout = 5 * time.Second
 )
 
