@@ -499,6 +499,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The mirror at {{ $labels.instance }} is behind, or does not reach a cluster.
+          summary: The mirror at {{ $labels.instance }} is behind, does not reach a cluster, or lacks old records that a consumer needs.
           description: A takeover without the source would lose more than `max_lag` allows.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdmirrorbehind

@@ -92,21 +92,22 @@ func differences(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedCons
 }
 
 // skippingConsumer describes a consumer that would skip records after a promotion, because the copy has dropped
-// them. It returns "" if there is none. A consumer that retention has overtaken in the source too does not count.
+// them. It returns "" if there is none.
+//
+// Retention never runs in step in both clusters, and a forgotten consumer always stands at the oldest record. So one
+// that retention has overtaken in the source counts only if the copy lacks more than a tenth of the records.
 func (p *pair) skippingConsumer() string {
-	lowest, n := record.Offset(p.source.GetLowest()), record.Offset(p.dropped())
-	if n == 0 || p.state != Copying {
+	if p.dropped() == 0 || p.state != Copying {
 		return ""
 	}
+	lowest := record.Offset(p.source.GetLowest())
+	begin, lacksMuch := lowest+record.Offset(p.dropped()), p.dropped() > (p.source.GetNext()-p.source.GetLowest())/10
+	isDropped := func(o entry.Open) bool { return o.Offset >= lowest && o.Offset < begin }
 	consumers, _ := decodeConsumers(p.source) // copyConsumers reports the error
 	for _, name := range slices.SortedFunc(maps.Keys(consumers), record.Consumer.Compare) {
-		first := consumers[name].Next
-		if open := consumers[name].Open; len(open) > 0 {
-			first = open[0].Offset
-		}
-		if first >= lowest && first < lowest+n {
-			return fmt.Sprintf("%s is at offset %d, but the copy begins at %d: let the %s catch up, or delete the copy so that the mirror makes it again",
-				name, first, lowest+n, name.Kind())
+		if c := consumers[name]; c.Next < begin && (c.Next >= lowest || lacksMuch) || slices.ContainsFunc(c.Open, isDropped) {
+			return fmt.Sprintf("%s has not finished the offsets below %d, which the target has dropped or left out: "+
+				"let it catch up, move it or delete it, and check that the target retains as much as the source", name, begin)
 		}
 	}
 	return ""

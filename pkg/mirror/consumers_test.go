@@ -8,6 +8,8 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // force promotes to as if from were lost.
@@ -31,27 +33,50 @@ func giveUpNext(t *testing.T, q *client.Queue) {
 
 func TestAPlannedTakeoverLetsNoConsumerSkipWhatTheTargetDropped(t *testing.T) {
 	ctx, a, b := twoSites(t)
-	a.produce("orders", 1)
-	_, err := a.Topic("orders").Cursor("abandoned").Rewind(ctx, 0)
-	require.NoError(t, err)
-	a.expire("orders")
 	a.produce("orders", 5)
 	billing := a.Topic("orders").Cursor("billing")
-	_, err = billing.Rewind(ctx, 5)
+	_, err := billing.Rewind(ctx, 4)
 	require.NoError(t, err)
 	require.Empty(t, once(a, b).Problems)
 	b.expire("orders")
 
 	s, err := between(a, b).Promote(ctx, "", false)
 	require.ErrorIs(t, err, ErrIncomplete)
-	require.ErrorContains(t, err, `cursor "billing" of topic "orders" is at offset 5, but the copy begins at 6`)
+	require.ErrorContains(t, err, `cursor "billing" of topic "orders" has not finished the offsets below 5`)
 	require.False(t, s.SourceSealed)
 
-	_, err = billing.Rewind(ctx, 6)
+	_, err = billing.Rewind(ctx, 5)
 	require.NoError(t, err)
 	s, err = between(a, b).Promote(ctx, "", false)
 	require.NoError(t, err)
 	require.Equal(t, []uint64{5, 5}, []uint64{s.Dropped, topicOf(s, "orders").Dropped})
+}
+
+func TestWhichConsumersWouldSkip(t *testing.T) {
+	for name, tc := range map[string]struct {
+		begin uint64 // of the copy; the source has the offsets 100 to 199
+		next  record.Offset
+		open  []entry.Open
+		skips bool
+	}{
+		"at the first record of both":        {begin: 100, next: 100},
+		"at the first record of the source":  {begin: 101, next: 100, skips: true},
+		"at the first record of the copy":    {begin: 150, next: 150},
+		"overtaken, and the copy is near":    {begin: 110, next: 7},
+		"overtaken, and the copy lacks much": {begin: 111, next: 7, skips: true},
+		"an open record is gone in both":     {begin: 150, next: 160, open: []entry.Open{{Offset: 7}}},
+		"an open record is gone in the copy": {begin: 150, next: 160, open: []entry.Open{{Offset: 7}, {Offset: 149}}, skips: true},
+	} {
+		queue := entry.Progress{
+			Consumer: record.Consumer{Topic: "t", Name: "q", Queue: true}, Next: tc.next, Open: tc.open,
+			Settings: entry.Settings{Lease: time.Second, MaxAttempts: 1, MaxOpen: 10},
+		}
+		p := &pair{
+			state: Copying, next: 200, target: &nodev1.MirrorTopic{Lowest: tc.begin},
+			source: &nodev1.MirrorTopic{Lowest: 100, Next: 200, Consumers: [][]byte{queue.Append(nil)}},
+		}
+		require.Equal(t, tc.skips, p.skippingConsumer() != "", name)
+	}
 }
 
 // The stream describes a new topic when it meets it, and a mirror that lags gets that message late.

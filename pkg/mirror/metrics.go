@@ -15,7 +15,7 @@ func (m *Mirror) register(reg prometheus.Registerer) error {
 		return reg.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(n.Load()) }))
 	}
 	return errors.Join(
-		gauge("logd_mirror_ready", "1 while the mirror reaches both clusters, copies every topic, and is within max_lag.",
+		gauge("logd_mirror_ready", "1 while the mirror reaches both clusters, copies every topic, is within max_lag, and has the records that consumers need.",
 			func(s Status) float64 { return float64(1 - min(len(s.Problems), 1)) }),
 		gauge("logd_mirror_lag_records", "Records that the target lacks.", func(s Status) float64 { return float64(s.LagRecords) }),
 		gauge("logd_mirror_lag_seconds", "Age of the oldest record that the target lacks, plus the time for which a cluster has not answered.",

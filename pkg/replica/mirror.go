@@ -15,7 +15,8 @@ func (r *Replica) StartTopic(ctx context.Context, name string, first record.Offs
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Start, Name: name, First: first})
 }
 
-// ChangeMirror commits c and returns the verdict on it, also while the disk is below its reserve. It enables topics first.
+// ChangeMirror commits c and returns the verdict on it, also while the disk is below its reserve. Only a Bind,
+// which a running mirror repeats, leaves the last of that reserve alone. It enables topics first.
 func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error) {
 	if err := c.Check(); err != nil {
 		return 0, err
@@ -25,6 +26,9 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	}
 	e, err := r.writer()
 	if err != nil {
+		return 0, err
+	}
+	if err := e.room(); err != nil && c.Op == entry.Bind && r.reserve.IsSpent() {
 		return 0, err
 	}
 	return e.control(ctx, entry.ChangeMirror(c), c.String())

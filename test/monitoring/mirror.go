@@ -12,7 +12,7 @@ func mirrorAlerts() []Rule {
 			"They go on only when an operator acts."),
 		alert(warning, "LogdMirrorBehind", "5m",
 			`logd_mirror_ready == 0 and logd_mirror_stopped_topics == 0`,
-			"The mirror at {{ $labels.instance }} is behind, or does not reach a cluster.",
+			"The mirror at {{ $labels.instance }} is behind, does not reach a cluster, or lacks old records that a consumer needs.",
 			"A takeover without the source would lose more than `max_lag` allows."),
 	}
 }
