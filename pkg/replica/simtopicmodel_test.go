@@ -168,10 +168,15 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 // repeatParts returns the outcomes of the parts of a repeated batch.
 func (m *simModel) repeatParts(h *entry.Batch, placed map[int]record.Position) (out []machine.PartOutcome) {
 	for from := 0; from < len(h.Parts); from = len(out) {
+		isOpen := false
+		if done := h.Parts[from].Done; done != nil {
+			v, _ := m.judgeMark(done)
+			isOpen = v == machine.Accepted
+		}
 		for _, o := range m.judge(h, from) {
 			if at, ok := placed[len(out)]; ok {
 				o = machine.PartOutcome{Verdict: machine.Repeated, Position: at}
-			} else if o.Verdict == machine.Accepted {
+			} else if o.Verdict == machine.Accepted || o.Verdict == machine.Duplicate && isOpen {
 				o = machine.PartOutcome{Verdict: machine.Lapsed, Cause: from}
 			}
 			out = append(out, o)

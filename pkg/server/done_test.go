@@ -116,6 +116,22 @@ func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
 	require.EqualValues(t, 1, r.queue().Lag)
 }
 
+// The answer to a refused group is lost, and its output is appended elsewhere before the proxy sends it again.
+func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
+	r := startTopics(t, everybody)
+	r.fill("orders", "a")
+	output, other := partOf("out", "A"), partOf("out", "A")
+	output.RequestKey, other.RequestKey = []byte("a key of 16 byte"), []byte("a key of 16 byte")
+	output.Done, output.ExpectedOffset = call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt, new(uint64(7))
+	stream := call(r.proxy().Append(r.ctx)).ok(t)
+	require.NotEqual(t, []any{0}, outcomes(t, sendParts(t, stream, 0, output).ok(t)))
+	require.Equal(t, []any{0}, outcomes(t, sendParts(t, stream, 1, other).ok(t)))
+
+	require.Equal(t, []any{codes.Unavailable}, outcomes(t, sendParts(t, stream, 0, output).ok(t)))
+	require.Equal(t, []any{0}, outcomes(t, sendParts(t, stream, 2, output).ok(t)))
+	require.Zero(t, r.queue().Lag)
+}
+
 // I32: the other record is in flight, so the log cannot tell yet whether the id is free.
 func TestARequestIDUnderWayFinishesNoInput(t *testing.T) {
 	r := startTopics(t, everybody)

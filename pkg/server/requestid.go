@@ -26,7 +26,7 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 	underWay := s.requests.underWay(topicKey{b.Key, record.DefaultTopic})
 	offset, known := s.replica.OffsetOf(b.Key)
 	if underWay != nil || known {
-		s.requests.mu.Unlock() // others do not wait while records are compared
+		s.requests.mu.Unlock() // others do not wait while the log is read
 		var err error
 		switch {
 		case known:

@@ -74,18 +74,20 @@ func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, made *Re
 }
 
 // repeat fills in the outcomes of a batch that was applied before, and changes nothing. The machine
-// remembers which parts it skipped, but not why, so it judges those again.
+// remembers which parts it skipped, but not why, so it judges those again. A duplicate whose input is
+// still open was refused the first time.
 func (m *Machine) repeat(b *entry.Batch, first rememberedBatch, out []PartOutcome) {
 	at := record.Position(first.at)
 	for from, group := range record.Groups(b.Parts) {
 		to := from + len(group)
 		m.judge(b, from, to, out)
+		done := group[0].Done
 		for i := from; i < to; i++ {
 			switch {
 			case first.skipped&(1<<i) == 0:
 				out[i] = PartOutcome{Verdict: Repeated, Position: at}
 				at += record.Position(b.Parts[i].Count)
-			case out[i].Verdict == Accepted:
+			case out[i].Verdict == Accepted, out[i].Verdict == Duplicate && done != nil && m.judgeMark(done) == Accepted:
 				out[i] = PartOutcome{Verdict: Lapsed, Cause: from}
 			}
 		}
