@@ -14,11 +14,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 func strangersAreRefused(w world) {
@@ -127,6 +130,45 @@ func unreadTailsEnd(w world) {
 	_, first := io.Copy(io.Discard, lists[0].rest)
 	_, second := io.Copy(io.Discard, lists[1].rest)
 	require.NotEqual(w, first == nil, second == nil, "one list is whole, and the other ends with an error")
+}
+
+// A tail that asked for the offsets again after each refusal of its stream would take the rate from the others.
+func tailsShareARate(w world) {
+	const at, tails = "/v1/topics/crowd/records", 20
+	w.start().post(at, "a").has(200)
+	s := w.start(func(c *config.Proxy) { c.Limits.RequestRate = 10 })
+	var crowd errgroup.Group
+	for range tails {
+		crowd.Go(func() error {
+			tail, err := s.send("GET", at+"?from=0&n=1", "", asEvents)
+			if err == nil {
+				_, err = io.Copy(io.Discard, tail.rest)
+			}
+			return err
+		})
+	}
+	require.NoError(w, crowd.Wait())
+	for _, method := range []string{"GetOffsets", "ConsumeStream"} {
+		s.shows("/metrics", fmt.Sprintf(`logproxy_requests_total{code="OK",method="[^"]*%s",.*} %d`, method, tails))
+	}
+}
+
+// X39.
+func aCutListOfHTTP10IsNoJSON(w world) {
+	const at = "/v1/topics/cut/records"
+	s := w.start()
+	for range 12 { // far more than the buffers on the way take
+		s.post(at, string(make([]byte, 900_000))).has(200)
+	}
+	list := bufio.NewReader(s.say("GET " + at + " HTTP/1.0\r\n\r\n"))
+	resp, err := http.ReadResponse(list, nil)
+	require.NoError(w, err)
+	defer resp.Body.Close()
+	require.Equal(w, 200, resp.StatusCode)
+	_, err = w.topics(w.cluster.Nodes()[0].Addr(), w.tls(tlsconf.RoleAdmin)).DeleteTopic(w.Context(), &logv1.DeleteTopicRequest{Topic: "cut"})
+	require.NoError(w, err)
+	body := readAll(w.T, resp.Body)
+	require.Regexp(w, "}\nthe list is incomplete\n$", body[max(0, len(body)-100):])
 }
 
 func callsAreTraced(w world) {

@@ -3,6 +3,7 @@ package httpdoor
 import (
 	"cmp"
 	"context"
+	"io"
 	"math"
 	"net/http"
 	"strconv"
@@ -137,6 +138,9 @@ func (x *exchange) listRecords(ctx context.Context) error {
 	return err
 }
 
+// cutLine ends a failed list where the protocol cannot. It is no JSON, so no client takes it for a record.
+const cutLine = "the list is incomplete\n"
+
 // list answers with the selected records that exist, as JSON lines.
 func (x *exchange) list(ctx context.Context, sel selection) error {
 	s, err := x.locate(ctx, sel)
@@ -166,6 +170,10 @@ func (x *exchange) list(ctx context.Context, sel selection) error {
 		return writeJSON(x.w, showRecord(r))
 	})
 	if err != nil && begun {
+		if !x.r.ProtoAtLeast(1, 1) { // every body of HTTP/1.0 ends with its connection
+			_, _ = io.WriteString(x.w, cutLine) // if these fail, the client has gone
+			_ = http.NewResponseController(x.w).Flush()
+		}
 		x.abort() // so that the client cannot take a part of the list for all of it
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"net/http"
 	"strconv"
 	"strings"
@@ -137,10 +138,28 @@ func (t *liveTail) deliver(ctx context.Context) error {
 	if err := t.out.send("", t.eventID(s.first), nil); err != nil {
 		return err
 	}
-	return t.follow(ctx, s, t.sel.n, func(r *logv1.Record) error {
-		t.sel.from.Offset, t.sel.n = r.GetOffset()+1, t.sel.n-1
-		return t.out.send("", t.eventID(record.Offset(r.GetOffset())+1), showRecord(r))
-	})
+	return t.sendRecords(ctx)
+}
+
+// sendRecords sends the records from the tail's place on. At the principal's rate it repeats only its own call: a
+// crowd of tails that each needed two calls in a row would spend the whole rate on the first.
+func (t *liveTail) sendRecords(ctx context.Context) error {
+	for {
+		err := t.follow(ctx, span{topicID: t.sel.topicID, first: record.Offset(t.sel.from.Offset)}, t.sel.n, func(r *logv1.Record) error {
+			t.sel.from.Offset, t.sel.n = r.GetOffset()+1, t.sel.n-1
+			return t.out.send("", t.eventID(record.Offset(r.GetOffset())+1), showRecord(r))
+		})
+		info, _ := apierr.From(err)
+		if info.Reason != apierr.ReasonOverloaded || info.Metadata[apierr.KeyLimit] == "" {
+			return err
+		}
+		if err := t.out.waiting(string(info.Reason)); err != nil {
+			return err
+		}
+		if err := wait.Sleep(ctx, shortestPause+rand.N(longestPause)); err != nil {
+			return err
+		}
+	}
 }
 
 // prepareRetry sets where the tail goes on after err, and tells the client. It returns an error if

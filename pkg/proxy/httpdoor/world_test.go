@@ -57,6 +57,8 @@ func TestDoor(t *testing.T) {
 		"slow and huge":             slowAndHugeRequestsEnd,
 		"limits":                    limitsHold,
 		"unread tails":              unreadTailsEnd,
+		"tails at a rate":           tailsShareARate,
+		"a cut list of HTTP 1.0":    aCutListOfHTTP10IsNoJSON,
 		"traces":                    callsAreTraced,
 		"drain":                     drainAnswersAndEnds,
 		"protocols":                 protocolsShareThePort,
