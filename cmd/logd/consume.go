@@ -88,8 +88,12 @@ consume -linearizable -from 4711`,
 				} else {
 					err = consume(ctx, topic.on(c), connect.Timeout, start, *follow, *limit, show)
 				}
-				if ctx.Err() != nil {
-					err = nil // users end the command by an interrupt
+				switch {
+				case err == nil || ctx.Err() == nil:
+				case *follow:
+					err = nil // users end a tail by an interrupt
+				default:
+					err = errors.New("interrupted before the last record")
 				}
 				return errors.Join(err, out.Close())
 			}

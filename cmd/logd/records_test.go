@@ -295,3 +295,16 @@ func TestALineThatAFailedReadCutsIsNoRecord(t *testing.T) {
 		require.ErrorIs(t, (<-lines).err, end)
 	}
 }
+
+// A script must not take a part of the records for all of them. An interrupt is how a tail ends.
+func TestAnInterruptedConsumeFailsUnlessItFollows(t *testing.T) {
+	_, user, _ := oneNode(t)
+	user.typed(0, "produce -topic t", strings.Repeat(strings.Repeat("x", 1000)+"\n", 20_000))
+	for line, code := range map[string]int{"consume -topic t": 1, "consume -topic t -from 0 -follow": 0} {
+		ctx, interrupt := context.WithCancel(t.Context())
+		var errs bytes.Buffer
+		env := cli.Env{Stdout: hookedOutput(func(string) error { interrupt(); return nil }), Stderr: &errs, Environ: user.environ}
+		require.Equal(t, code, cli.Main(ctx, "logd", "1", commands(telemetry.Build{}), env, strings.Fields(line)), errs.String())
+		interrupt()
+	}
+}
