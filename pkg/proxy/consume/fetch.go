@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"google.golang.org/grpc"
 
@@ -90,8 +89,8 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 	every, done := svc.pacer.begin(r, up, func() { cancel(errClosed) })
 	defer done()
 	patience := svc.cfg.StallTimeout + 2*(every-heartbeat)
-	stall := time.AfterFunc(patience, func() { cancel(errStalled) })
-	defer stall.Stop()
+	stall := startSilenceTimer(up, patience, func() { cancel(errStalled) })
+	defer stall.stop()
 
 	failed := func(err error) error {
 		if cause := context.Cause(ctx); errors.Is(cause, errStalled) || errors.Is(cause, errClosed) {
@@ -115,7 +114,7 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 	var m relay.Received
 	defer func() { m.Free() }()
 	for first := true; ; {
-		if !stall.Reset(patience) && context.Cause(ctx) != nil {
+		if stall.restart(); context.Cause(ctx) != nil {
 			return failed(context.Cause(ctx))
 		}
 		if err := cs.RecvMsg(&m); err != nil {
@@ -128,7 +127,7 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 			return errResettle
 		}
 		// While all readers are slow, nothing is asked of the node, so it is not late.
-		stall.Stop()
+		stall.stop()
 		before := p.at
 		err := record.EachBatch(m.Bytes(), func(b record.Batch) error {
 			if first {

@@ -152,16 +152,12 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 		if tries++; tries > 1 {
 			r.svc.metrics.readRetries.Inc()
 		}
-		try, cancel := context.WithTimeout(r.svc.relay.ForCluster(ctx), r.svc.cfg.AttemptTimeout)
 		deadline, _ := ctx.Deadline() // there is one: ctx is bounded
 		patient := time.Until(deadline) >= minPatience
 		if r.by != nil {
 			*r.by = up.ID()
 		}
-		release := up.Acquire()
-		err = call(try, up, isLeader)
-		release()
-		cancel()
+		err = r.attempt(ctx, up, func(ctx context.Context) error { return call(ctx, up, isLeader) })
 		if status.Code(err) == codes.DeadlineExceeded && time.Until(deadline) <= deadlineSkew {
 			<-ctx.Done() // the node saw the client's deadline pass a little earlier
 		}
@@ -189,6 +185,22 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 			return refusal
 		}
 	}
+}
+
+// errLate ends an attempt whose node is silent.
+var errLate = status.Error(codes.DeadlineExceeded, "the node has not answered in time")
+
+// attempt runs call at up, and ends it when the node is silent for AttemptTimeout.
+func (r *reader) attempt(ctx context.Context, up route.Upstream, call func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(r.svc.relay.ForCluster(ctx))
+	defer cancel(nil)
+	defer startSilenceTimer(up, r.svc.cfg.AttemptTimeout, func() { cancel(errLate) }).stop()
+	defer up.Acquire()()
+	err := call(ctx)
+	if status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), errLate) {
+		return errLate
+	}
+	return err
 }
 
 // failed returns the error of a read that no node has answered in time. It prefers the error that the nodes

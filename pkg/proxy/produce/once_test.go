@@ -2,6 +2,7 @@ package produce_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -148,6 +149,17 @@ func TestDrainingHidesNoUnknownOutcome(t *testing.T) {
 			_, err = s.Recv()
 			forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, err)
 			require.Equal(t, []string{"x"}, c.Values())
+		})
+	}
+}
+
+func TestALargeBatchHasTimeForItsWay(t *testing.T) {
+	for size, streams := range map[int]int{1: 2, 1_000_000: 1} {
+		play(t, nil, func(t *testing.T, s scene) {
+			s.a.Freeze()
+			time.AfterFunc(5*time.Second, s.a.Thaw)
+			s.call(to("default", strings.Repeat("x", size))).gets(0)
+			s.a.Set(func() { require.Equal(t, streams, s.a.Streams) })
 		})
 	}
 }

@@ -20,6 +20,8 @@ type Upstream interface {
 	Acquire() (release func())
 	// Answered records that the node has answered a read, even if with an error.
 	Answered()
+	// Received returns how many bytes have come from the node.
+	Received() int64
 }
 
 // Lasting is the option of a unary call that may take long. Conn keeps room for short calls beside these.

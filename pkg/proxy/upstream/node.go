@@ -50,6 +50,7 @@ type Node struct {
 	inFlight atomic.Int64
 	calls    atomic.Int64
 	answers  atomic.Int64  // never decreases
+	received atomic.Int64  // bytes, on all its connections
 	idle     chan struct{} // capacity 1: inFlight has come down to 0 since it was last drained
 }
 
@@ -63,8 +64,9 @@ func Name(id string) string {
 
 // open returns the Node of id at addr and starts connecting. It does not wait.
 func open(id, addr string, creds credentials.TransportCredentials, extra []grpc.DialOption) (*Node, error) {
+	n := &Node{id: id, addr: addr, idle: make(chan struct{}, 1)}
 	opts := append([]grpc.DialOption{
-		grpc.WithTransportCredentials(creds),
+		grpc.WithTransportCredentials(countingCreds{creds, &n.received}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
 				BaseDelay: backoffBase, Multiplier: 1.6, Jitter: 0.2, MaxDelay: backoffMax,
@@ -94,7 +96,8 @@ func open(id, addr string, creds credentials.TransportCredentials, extra []grpc.
 		return nil, fmt.Errorf("upstream %s at %s: %w", id, addr, err)
 	}
 	conn.Connect()
-	return &Node{id: id, addr: addr, conn: &conns{ClientConn: conn, dial: dial}, idle: make(chan struct{}, 1)}, nil
+	n.conn = &conns{ClientConn: conn, dial: dial}
+	return n, nil
 }
 
 // ID returns the node id. It is empty for an address whose node is not known yet.
@@ -116,6 +119,9 @@ func (n *Node) Answered() { n.answers.Add(1) }
 
 // Answers returns how often Answered was called.
 func (n *Node) Answers() int64 { return n.answers.Load() }
+
+// Received returns how many bytes have come from the node.
+func (n *Node) Received() int64 { return n.received.Load() }
 
 // Calls returns how often Acquire was called.
 func (n *Node) Calls() int64 { return n.calls.Load() }

@@ -3,6 +3,7 @@ package upstream_test
 import (
 	"context"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -120,6 +121,15 @@ func TestCredentialsAreAskedForTheNameInTheID(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, seed.Close())
 	require.Equal(t, []string{"n1", ""}, asked)
+}
+
+func TestANodeCountsTheBytesThatCome(t *testing.T) {
+	_, addr, _ := serve(t, "127.0.0.1:0", strings.Repeat("n", 100_000))
+	n, err := pool(t, upstream.Config{}).Ensure("n1.0000000a", addr)
+	require.NoError(t, err)
+	_, err = nodev1.NewNodeClient(n.Conn()).Stats(t.Context(), &nodev1.StatsRequest{}, grpc.WaitForReady(true))
+	require.NoError(t, err)
+	require.InDelta(t, 100_000, n.Received(), 1000)
 }
 
 func TestOneNodeAnID(t *testing.T) {

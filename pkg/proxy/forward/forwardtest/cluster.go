@@ -74,6 +74,7 @@ type Node struct {
 
 	inflight atomic.Int64
 	Answers  atomic.Int64 // calls of Answered
+	Sent     atomic.Int64 // the result of Received, which only tests change
 
 	Mu          sync.Mutex
 	dead        chan struct{}                       // closed: calls fail as with a broken connection
@@ -142,6 +143,7 @@ func (n *Node) ID() string                     { return n.id }
 func (n *Node) InFlight() int64                { return n.inflight.Load() }
 func (n *Node) Addr() string                   { return n.id + ":8400" }
 func (n *Node) Conn() grpc.ClientConnInterface { return n.conn }
+func (n *Node) Received() int64                { return n.Sent.Load() }
 func (n *Node) Answered()                      { n.Answers.Add(1) }
 
 func (n *Node) Acquire() func() {

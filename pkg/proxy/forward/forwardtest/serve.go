@@ -22,6 +22,7 @@ func (BareNode) InFlight() int64                  { return 0 }
 func (BareNode) Addr() string                     { return "" }
 func (n BareNode) Conn() grpc.ClientConnInterface { return n.ClientConn }
 func (BareNode) Acquire() func()                  { return func() {} }
+func (BareNode) Received() int64                  { return 0 }
 func (BareNode) Answered()                        {}
 
 // ServeThrough serves leader over TCP, and returns a connection to it, and one to a Forwarder

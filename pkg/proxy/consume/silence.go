@@ -1,0 +1,69 @@
+package consume
+
+import (
+	"sync"
+	"time"
+
+	"github.com/logd-io/logd/pkg/proxy/route"
+)
+
+const (
+	// busyBytes is how much a node has to send within one timeout for its link to count as busy.
+	busyBytes = 16 << 10
+	// longestTransfer is how long a message may take on a busy link. After that its call counts as stuck.
+	longestTransfer = time.Minute
+)
+
+// silenceTimer is a timeout for one message of a node, which waits while the node's link is busy. On a slow or
+// shared link the message is then still arriving, and asking again would only begin it anew.
+type silenceTimer struct {
+	up      route.Upstream
+	timeout time.Duration
+	expire  func()
+
+	mu       sync.Mutex
+	timer    *time.Timer // guarded by mu
+	began    time.Time   // zero while it is stopped; guarded by mu
+	received int64       // of up, when the timer was last set; guarded by mu
+}
+
+// startSilenceTimer returns a running timer, which calls expire at most once for each start.
+func startSilenceTimer(up route.Upstream, timeout time.Duration, expire func()) *silenceTimer {
+	s := &silenceTimer{up: up, timeout: timeout, expire: expire}
+	s.restart()
+	return s
+}
+
+// restart begins the wait for another message.
+func (s *silenceTimer) restart() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.began, s.received = time.Now(), s.up.Received()
+	if s.timer == nil {
+		s.timer = time.AfterFunc(s.timeout, s.check)
+	} else {
+		s.timer.Reset(s.timeout)
+	}
+}
+
+// stop ends the wait.
+func (s *silenceTimer) stop() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.began = time.Time{}
+	s.timer.Stop()
+}
+
+// check calls expire, or waits for another timeout if the link was busy.
+func (s *silenceTimer) check() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch received, waited := s.up.Received(), time.Since(s.began); {
+	case s.began.IsZero() || waited < s.timeout: // stop or restart came between
+	case received-s.received >= busyBytes && waited < longestTransfer:
+		s.received = received
+		s.timer.Reset(s.timeout)
+	default:
+		s.expire()
+	}
+}
