@@ -135,7 +135,7 @@ func TestFlippedBitsAmongTopics(t *testing.T) {
 }
 
 // I17: retention deletes what lies below the answers of these searches, on all nodes and for good.
-func TestAFlippedBitRaisesNoAnswerOfASearch(t *testing.T) {
+func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
 	mem := memfs.New()
 	whole := switched(t, small(mem), 40)
 	searches := func(l *topicLog) (answers []uint64) {
@@ -147,18 +147,30 @@ func TestAFlippedBitRaisesNoAnswerOfASearch(t *testing.T) {
 		}
 		return answers
 	}
-	want, lowered := searches(whole.on(mem.Kill())), 0
-	for _, name := range whole.files(".off") {
-		for place := 0; place < len(get(t, mem, name)); place += 52 {
-			fs := mem.Kill()
-			l := whole.on(unmapped(fs))
-			require.NoError(t, fs.Corrupt(name, int64(place), 1))
-			for i, got := range searches(l) {
-				require.LessOrEqual(t, got, want[i], "%s at %d", name, place)
-				if got < want[i] {
-					lowered++
-					require.NotEmpty(t, l.DamagedOffsets(), "without a repair, retention would stand still")
-				}
+	want, lowered, files := searches(whole.on(mem.Kill())), 0, whole.files(".off")
+	try := func(name string, place int, data []byte) {
+		fs := mem.Kill()
+		l := whole.on(unmapped(fs))
+		for i, was := range get(t, mem, name)[place:][:len(data)] {
+			require.NoError(t, fs.Corrupt(name, int64(place+i), was^data[i]))
+		}
+		for i, got := range searches(l) {
+			require.LessOrEqual(t, got, want[i], "%s at %d", name, place)
+			if got < want[i] {
+				lowered++
+				require.NotEmpty(t, l.DamagedOffsets(), "without a repair, retention would stand still")
+			}
+		}
+	}
+	for _, name := range files {
+		for data, place := get(t, mem, name), 0; place < len(data); place += 52 {
+			try(name, place, []byte{data[place] ^ 1})
+		}
+	}
+	for _, name := range files[2 : len(files)-1] { // two whole records of an old or a new file land in the wrong one
+		for _, from := range []string{files[2], files[len(files)-2]} {
+			for place := 104; place < 4*104; place += 104 {
+				try(name, place, get(t, mem, from)[104:3*104])
 			}
 		}
 	}

@@ -63,6 +63,27 @@ func (f *offsetFile) read(n int, b *batch) error {
 	return nil
 }
 
+// atChecked returns record n of a sealed file, and verifies that it begins where the one before it ends. A record's
+// checksum does not cover its place, so a misdirected write could otherwise mislead a search. For n = count it
+// returns an empty batch at the file's end.
+func (f *offsetFile) atChecked(n int) (b batch, err error) {
+	begin := f.first
+	if n > 0 {
+		if err := f.read(n-1, &b); err != nil {
+			return batch{}, err
+		}
+		begin = b.next()
+	}
+	b = batch{Applied: Applied{FirstOffset: f.next}}
+	if n < f.count {
+		err = f.read(n, &b)
+	}
+	if err == nil && b.FirstOffset != begin && !f.trust {
+		err = &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record does not follow the one before it"}
+	}
+	return b, err
+}
+
 // search returns the number of the first record for which after is true, and count if there is
 // none. after must be false up to some record, and true from there on.
 func (f *offsetFile) search(after func(*batch) bool) (n int, err error) {

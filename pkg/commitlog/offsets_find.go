@@ -114,7 +114,7 @@ func (x *offsetIndex) mayBeginWith(f *offsetFile, in func(*batch) bool) bool {
 		return true
 	}
 	defer f.handle.drop()
-	b, err := f.at(0)
+	b, err := f.atChecked(0)
 	return x.noteIfDamaged(f, err) != nil || in(&b)
 }
 
@@ -128,8 +128,11 @@ func (x *offsetIndex) findIn(f *offsetFile, in func(*batch) bool) (off uint64, o
 	defer f.handle.drop()
 	var b batch
 	n, err := f.search(in)
-	if err == nil && n < f.count {
-		b, err = f.at(n)
+	if err == nil {
+		b, err = f.atChecked(n)
+	}
+	if err == nil && (b.FirstOffset < f.first || b.FirstOffset > f.next) {
+		err = &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record belongs to another file"}
 	}
 	if x.noteIfDamaged(f, err) != nil {
 		return f.first, true
