@@ -44,6 +44,7 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 		}
 		return nil, ErrTopicsDisabled
 	}
+	b.Timestamp = r.stamps.Correct(b.Timestamp)
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
 	return e.batch.Submit(b)
 }

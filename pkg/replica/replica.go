@@ -58,7 +58,8 @@ type Replica struct {
 	transfers atomic.Int32 // Transfers under way
 
 	clocks   retention.Clocks // of the other nodes
-	keep     retainSetting    // the current retention limits
+	stamps   retention.Stamper
+	keep     retainSetting // the current retention limits
 	limits   atomic.Pointer[TopicLimits]
 	retained *retentionMetrics
 

@@ -29,6 +29,9 @@ func (r *Replica) Retain(keep Retain) { r.keep.set(keep) }
 // NoteClock takes a reading of another node's clock, as retention.Clocks.Note does.
 func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
 	r.clocks.Note(id, clock, sent, received)
+	if now, ok := r.clocks.MajorityTime(r.cfg.ID, votersOf(r.View().Peers)); ok && r.rules.clocks {
+		r.stamps.Set(now)
+	}
 }
 
 // Loss describes the records that a change of Retain deletes at once.

@@ -474,3 +474,19 @@ func TestLowestIsNeverBeyondTheEnd(t *testing.T) {
 		require.Equal(t, []string{"record 5"}, msgs)
 	}
 }
+
+// I18: the stamps of a leader whose clock is behind would look old once the clock is right.
+func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
+	retention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retaining) {
+		time.Sleep(11 * time.Minute)
+		l := s.leader()
+		require.EqualValues(s.t, 1, l.r.Log().Lowest())
+		s.skewed(l.id, -48*time.Hour)
+		s.putAs(l, [16]byte{2})
+		s.skewed(l.id, 0)
+		time.Sleep(9 * time.Minute)
+		require.EqualValues(s.t, 1, l.r.Log().Lowest())
+		time.Sleep(2 * time.Minute)
+		require.EqualValues(s.t, 2, l.r.Log().Lowest())
+	})
+}

@@ -2,7 +2,9 @@ package retention
 
 import (
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -61,6 +63,45 @@ func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool
 		}
 	}
 	return 2*agreeing > len(voters)
+}
+
+// MajorityTime returns a time that the clocks of a majority of voters have certainly reached, without this
+// node's own. ok is false if too few have reported theirs.
+func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var times []time.Time
+	for _, id := range voters {
+		if g, known := c.byID[id]; known && id != self && time.Since(g.received) <= clockAge {
+			times = append(times, g.clock.Add(time.Since(g.received)))
+		}
+	}
+	spare := len(times) - (len(voters)/2 + 1)
+	if spare < 0 {
+		return time.Time{}, false
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return times[spare], true
+}
+
+// Stamper corrects the timestamps of a leader whose clock is behind. Retention would otherwise take new records for
+// old ones as soon as the clock is right. The zero value corrects none.
+type Stamper struct{ majority atomic.Pointer[reading] }
+
+// Set takes the result of Clocks.MajorityTime.
+func (s *Stamper) Set(majority time.Time) {
+	s.majority.Store(&reading{clock: majority, received: time.Now()})
+}
+
+// Correct returns stamp, or the majority's time if that is more than clockTolerance later. Both are in unix ns.
+func (s *Stamper) Correct(stamp int64) int64 {
+	if g := s.majority.Load(); g != nil {
+		age := time.Since(g.received)
+		if now := g.clock.Add(age).UnixNano(); age <= clockAge && now-int64(clockTolerance) > stamp {
+			return now
+		}
+	}
+	return stamp
 }
 
 // Differences describes, for the operator, how each other voter's clock differs from now.
