@@ -89,7 +89,7 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 	every, done := svc.pacer.begin(r, up, func() { cancel(errClosed) })
 	defer done()
 	patience := svc.cfg.StallTimeout + 2*(every-heartbeat)
-	stall := startSilenceTimer(up, patience, func() { cancel(errStalled) })
+	stall := startSilenceTimer(up, patience, longestTransfer, func() { cancel(errStalled) })
 	defer stall.stop()
 
 	failed := func(err error) error {

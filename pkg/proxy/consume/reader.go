@@ -190,11 +190,13 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 // errLate ends an attempt whose node is silent.
 var errLate = status.Error(codes.DeadlineExceeded, "the node has not answered in time")
 
-// attempt runs call at up, and ends it when the node is silent for AttemptTimeout.
+// attempt runs call at up, and ends it when the node is silent for AttemptTimeout. On a busy link the call gets
+// half of the remaining time, so that another node can still answer if it is stuck.
 func (r *reader) attempt(ctx context.Context, up route.Upstream, call func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(r.svc.relay.ForCluster(ctx))
 	defer cancel(nil)
-	defer startSilenceTimer(up, r.svc.cfg.AttemptTimeout, func() { cancel(errLate) }).stop()
+	deadline, _ := ctx.Deadline()
+	defer startSilenceTimer(up, r.svc.cfg.AttemptTimeout, time.Until(deadline)/2, func() { cancel(errLate) }).stop()
 	defer up.Acquire()()
 	err := call(ctx)
 	if status.Code(err) == codes.Canceled && errors.Is(context.Cause(ctx), errLate) {

@@ -10,7 +10,7 @@ import (
 const (
 	// busyBytes is how much a node has to send within one timeout for its link to count as busy.
 	busyBytes = 16 << 10
-	// longestTransfer is how long a message may take on a busy link. After that its call counts as stuck.
+	// longestTransfer is how long a stream's message may take on a busy link. After that the stream counts as stuck.
 	longestTransfer = time.Minute
 )
 
@@ -19,6 +19,7 @@ const (
 type silenceTimer struct {
 	up      route.Upstream
 	timeout time.Duration
+	longest time.Duration // of the wait on a busy link
 	expire  func()
 
 	mu       sync.Mutex
@@ -28,8 +29,8 @@ type silenceTimer struct {
 }
 
 // startSilenceTimer returns a running timer, which calls expire at most once for each start.
-func startSilenceTimer(up route.Upstream, timeout time.Duration, expire func()) *silenceTimer {
-	s := &silenceTimer{up: up, timeout: timeout, expire: expire}
+func startSilenceTimer(up route.Upstream, timeout, longest time.Duration, expire func()) *silenceTimer {
+	s := &silenceTimer{up: up, timeout: timeout, longest: longest, expire: expire}
 	s.restart()
 	return s
 }
@@ -60,7 +61,7 @@ func (s *silenceTimer) check() {
 	defer s.mu.Unlock()
 	switch received, waited := s.up.Received(), time.Since(s.began); {
 	case s.began.IsZero() || waited < s.timeout: // stop or restart came between
-	case received-s.received >= busyBytes && waited < longestTransfer:
+	case received-s.received >= busyBytes && waited < s.longest:
 		s.received = received
 		s.timer.Reset(s.timeout)
 	default:

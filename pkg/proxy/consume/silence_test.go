@@ -11,7 +11,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// A follower's message takes long. The proxy waits for it while that node's bytes arrive, for at most a minute.
+// A follower's message takes long. The proxy waits for it while that node's bytes arrive, but not for ever.
 func TestAReadWaitsOnABusyLink(t *testing.T) {
 	for name, tc := range map[string]struct {
 		perSecond   int64
@@ -19,7 +19,8 @@ func TestAReadWaitsOnABusyLink(t *testing.T) {
 		isStream    bool
 	}{
 		"a stream on a slow link":   {64 << 10, 8 * time.Second, 8 * time.Second, true},
-		"a call on a slow link":     {64 << 10, 8 * time.Second, 8 * time.Second, false},
+		"a call on a slow link":     {64 << 10, 4 * time.Second, 4 * time.Second, false},
+		"a call that is stuck":      {64 << 10, time.Hour, 5 * time.Second, false},
 		"a stream of a silent node": {100, time.Hour, time.Second, true},
 		"a call to a silent node":   {100, time.Hour, time.Second, false},
 		"a stream that is stuck":    {64 << 10, time.Hour, time.Minute, true},

@@ -154,12 +154,12 @@ func TestDrainingHidesNoUnknownOutcome(t *testing.T) {
 }
 
 func TestALargeBatchHasTimeForItsWay(t *testing.T) {
-	for size, streams := range map[int]int{1: 2, 1_000_000: 1} {
+	for _, tc := range []struct{ size, seconds, streams int }{{1, 4, 2}, {1_000_000, 4, 1}, {1_000_000, 6, 2}} {
 		play(t, nil, func(t *testing.T, s scene) {
 			s.a.Freeze()
-			time.AfterFunc(5*time.Second, s.a.Thaw)
-			s.call(to("default", strings.Repeat("x", size))).gets(0)
-			s.a.Set(func() { require.Equal(t, streams, s.a.Streams) })
+			time.AfterFunc(time.Duration(tc.seconds)*time.Second, s.a.Thaw)
+			s.call(to("default", strings.Repeat("x", tc.size))).gets(0)
+			s.a.Set(func() { require.Equal(t, tc.streams, s.a.Streams) })
 		})
 	}
 }

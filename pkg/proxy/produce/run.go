@@ -13,8 +13,8 @@ import (
 )
 
 // sendPerKiB is the time that a batch gets for its way to the leader, besides AckTimeout. Otherwise a large
-// batch on a slow link would be sent again and again.
-const sendPerKiB = time.Second / 128
+// batch on a slow link would be sent again and again. Half of the hold timeout is left for a second try.
+const sendPerKiB = time.Second / 64
 
 // hint is the leader that a node named in a refusal. It applies until a table has that leader or a later term.
 type hint struct {
@@ -200,7 +200,7 @@ func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 		late := busy
 		if len(a.inflight) > 0 {
 			late = max(late, a.inflight[0].sentAt)
-			ack = max(ack, min(ack+int64(a.inflight[0].bytes>>10)*int64(sendPerKiB), int64(a.svc.relay.HoldTimeout)))
+			ack = max(ack, min(ack+int64(a.inflight[0].bytes>>10)*int64(sendPerKiB), int64(a.svc.relay.HoldTimeout/2)))
 		}
 		if late += ack; late <= now {
 			if a.stalled == 0 {
