@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/autopilot"
 	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/pkg/server"
 )
 
 func (a *Agent) openGossip() error {
@@ -139,10 +140,18 @@ func serverHealth(h autopilot.Server) *nodev1.ServerHealth {
 	}
 }
 
-// answers returns nil if a node with that id answers.
+// answers returns nil if a node with that id answers, and its disk is above the reserve.
 func (a *Agent) answers(ctx context.Context, id string) error {
-	_, err := a.health(ctx, id)
-	return err
+	st, err := a.stats(ctx, id)
+	switch {
+	case err != nil:
+		return err
+	case st.GetNodeId() != id:
+		return fmt.Errorf("%s has answered for %s", st.GetNodeId(), id)
+	case st.GetDiskLow():
+		return server.ErrDiskLow
+	}
+	return nil
 }
 
 // health asks another node for what autopilot needs to know. It also notes that node's clock, for

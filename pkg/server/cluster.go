@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -315,6 +316,8 @@ func (s *Server) TransferLeadership(ctx context.Context, req *nodev1.TransferLea
 // RemovePeer takes a node out of the configuration. A leader does not remove
 // itself: its clients would learn nothing.
 func (s *Server) RemovePeer(ctx context.Context, req *nodev1.RemovePeerRequest) (*nodev1.RemovePeerResponse, error) {
+	s.removals.Lock()
+	defer s.removals.Unlock()
 	if err := s.leaderOnly(); err != nil {
 		return nil, err
 	}
@@ -335,10 +338,15 @@ func (s *Server) RemovePeer(ctx context.Context, req *nodev1.RemovePeerRequest) 
 	return &nodev1.RemovePeerResponse{}, nil
 }
 
+// ErrDiskLow is the result of Config.Answers for a node that answers, but is below its reserve of disk space.
+var ErrDiskLow = errors.New("low on disk space")
+
 // bearable refuses a removal that the remaining voters could not commit because too few of them answer. This
 // happens when an operator names a live node instead of a dead one. Raft uses the new configuration at once,
 // so the cluster would have no leader until the others are back, although the removed node is alive. bearable
 // asks the voters directly, because a new leader does not know yet which nodes are dead.
+//
+// A voter with a low disk may take no entries. It counts only if the removed node is no better.
 func (s *Server) bearable(ctx context.Context, id string) error {
 	if s.cfg.Answers == nil {
 		return nil
@@ -352,15 +360,21 @@ func (s *Server) bearable(ctx context.Context, id string) error {
 			others = append(others, p.ID)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	ask := func(id string) error {
+		ctx, cancel := context.WithTimeout(ctx, answerTime)
+		defer cancel()
+		return s.cfg.Answers(ctx, id)
+	}
+	isAble := sync.OnceValue(func() bool { return ask(id) == nil })
 	type answer struct {
 		id  string
 		err error
 	}
 	answers := make(chan answer, len(others)) // one each: no goroutine waits to answer
 	for _, other := range others {
-		s.helpers.Go(func() { answers <- answer{other, s.cfg.Answers(ctx, other)} })
+		s.helpers.Go(func() { answers <- answer{other, ask(other)} })
 	}
 	need := (len(others) + 1) / 2 // and this node, of len(others)+1
 	var silent []string
@@ -368,7 +382,7 @@ func (s *Server) bearable(ctx context.Context, id string) error {
 		if need == 0 {
 			return nil
 		}
-		if a := <-answers; a.err == nil {
+		if a := <-answers; a.err == nil || errors.Is(a.err, ErrDiskLow) && !isAble() {
 			need--
 		} else {
 			silent = append(silent, a.id)
@@ -379,5 +393,5 @@ func (s *Server) bearable(ctx context.Context, id string) error {
 	}
 	slices.Sort(silent)
 	return apierr.Invalid{Field: "id", Why: fmt.Sprintf(
-		"without %s too few voters would be left to go on: %s does not answer; bring that back first, or remove it and not %s", id, strings.Join(silent, ", "), id)}
+		"without %s too few voters would be left to go on: %s does not answer, or is low on disk space; bring that back first, or remove it and not %s", id, strings.Join(silent, ", "), id)}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -221,6 +223,54 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 }
 
 // With one of three voters dead, removing a live one would lose the majority. The operator meant the dead one.
+func TestAVoterWithALowDiskReplacesNoAbleOne(t *testing.T) {
+	const low = "n3.00000003"
+	for removed, refused := range map[error]bool{nil: true, server.ErrDiskLow: false, errors.New("gone"): false} {
+		r := start(t, func(c *server.Config) {
+			c.Answers = func(_ context.Context, id string) error {
+				return map[string]error{low: server.ErrDiskLow, otherID: removed}[id]
+			}
+		})
+		r.set(func(v *replica.View) { v.Peers = append(v.Peers, replica.Peer{ID: low, Voter: true}) })
+		_, err := r.admin().RemovePeer(ctxOf(t), &nodev1.RemovePeerRequest{Id: otherID})
+		require.Equal(t, refused, err != nil, err)
+	}
+}
+
+// Each of two removals could count on the voter that the other one removes.
+func TestRemovalsTakeTurns(t *testing.T) {
+	const third, dead = "n3.00000003", "n4.00000004"
+	var r *rig
+	r = start(t, func(c *server.Config) {
+		c.Answers = func(_ context.Context, id string) error { return map[string]error{dead: errors.New("gone")}[id] }
+		c.Replica = removing{c.Replica, func(id string) {
+			r.set(func(v *replica.View) {
+				v.Peers = slices.DeleteFunc(slices.Clone(v.Peers), func(p replica.Peer) bool { return p.ID == id })
+			})
+		}}
+	})
+	admin := r.admin()
+	for range 200 {
+		r.set(func(v *replica.View) {
+			v.Peers = []replica.Peer{{ID: selfID, Voter: true}, {ID: otherID, Voter: true}, {ID: third, Voter: true}, {ID: dead, Voter: true}}
+		})
+		var both sync.WaitGroup
+		for _, id := range []string{otherID, third} {
+			both.Go(func() { _, _ = admin.RemovePeer(t.Context(), &nodev1.RemovePeerRequest{Id: id}) }) // one is refused
+		}
+		both.Wait()
+		require.Len(t, r.View().Peers, 3)
+	}
+}
+
+// removing is a replica that passes removals to a function.
+type removing struct {
+	server.Replica
+	remove func(id string)
+}
+
+func (r removing) RemovePeer(_ context.Context, id string) error { r.remove(id); return nil }
+
 func TestRemovalThatNobodyCouldCommitIsRefused(t *testing.T) {
 	const third, fourth = "n3.00000003", "n4.00000004"
 	var dead atomic.Pointer[string]

@@ -149,7 +149,7 @@ type Config struct {
 	// Autopilot returns this node's assessment of the servers while it leads, and nil otherwise.
 	// Nil: Stats omits it.
 	Autopilot func() *nodev1.Autopilot
-	// Answers returns nil if another node answers a call. Nil: no node is asked before a removal.
+	// Answers returns nil if another node answers a call, or ErrDiskLow. Nil: no node is asked before a removal.
 	Answers func(ctx context.Context, id string) error
 	// Readers counts the calls that read. Nil: they are not counted.
 	Readers *Readers

@@ -60,7 +60,8 @@ type Server struct {
 	// call returns. Close waits for them.
 	helpers sync.WaitGroup
 
-	joins sync.Mutex // held while a Join reads and then changes the configuration
+	removals sync.Mutex // held while a RemovePeer checks the voters and then changes the configuration
+	joins    sync.Mutex // held while a Join reads and then changes the configuration
 
 	clients  clients  // the connections of clients
 	growth   growth   // signals the log's growth to callers of WatchCluster
