@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -32,7 +33,7 @@ func runNode(t *testing.T, home string, cluster string, voters []string, use fun
 	id, err := datadir.LoadNodeID(vfs.OS{}, home, "n1")
 	require.NoError(t, err)
 	r, err := replica.Open(replica.Config{
-		ID: id, FS: vfs.OS{}, Dir: filepath.Join(home, raftDir), SegmentBytes: 1 << 20, Heartbeat: time.Second, ScrubRate: 1 << 20,
+		ID: id, FS: vfs.OS{}, Dir: filepath.Join(home, raftDir), SegmentBytes: 1 << 20, CheckpointBytes: 4 << 20, Heartbeat: time.Second, ScrubRate: 1 << 20,
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("alone") },
 	})
 	require.NoError(t, err)
@@ -228,6 +229,10 @@ func TestExportAndImportThroughFiles(t *testing.T) {
 	require.Contains(t, got.stderr, "not a whole export")
 	require.NoDirExists(t, made, "a file is checked before anything is made")
 
+	require.Equal(t, 1, logd(t, string(whole[:len(whole)-1]), "inspect", "import", "-name", "n1", made).code)
+	require.Contains(t, logd(t, "", "inspect", "export", "-o", file+".half", made).stderr, "import")
+	require.NoFileExists(t, file+".half")
+
 	made = filepath.Join(t.TempDir(), "m1")
 	got = logd(t, string(whole), "inspect", "import", "-name", "n1", "-format", "json", made)
 	require.Equal(t, 0, got.code, got.stderr)
@@ -255,6 +260,35 @@ func recordLines(dump string) (lines []string) {
 	return lines
 }
 
+// A start does not read old segments, and the rebuilt cluster would have no other copy of them.
+func TestRecoverPrefersAWholeSurvivor(t *testing.T) {
+	whole := filepath.Join(t.TempDir(), "n1")
+	runNode(t, whole, inspectedCluster, []string{}, func(r *replica.Replica) {
+		produceTo(t, r, &logv1.Record{Value: []byte("to be damaged")})
+		for range 6 {
+			produceTo(t, r, &logv1.Record{Value: make([]byte, 900<<10)})
+		}
+		require.Eventually(t, func() bool {
+			found, _ := filepath.Glob(filepath.Join(whole, raftDir, "checkpoints", "*.ckp"))
+			return found != nil
+		}, patience, time.Millisecond)
+	})
+	damaged := filepath.Join(t.TempDir(), "n1")
+	require.NoError(t, os.CopyFS(damaged, os.DirFS(whole)))
+	segments, err := filepath.Glob(filepath.Join(damaged, raftDir, "log", "*.seg"))
+	require.NoError(t, err)
+	first, err := os.ReadFile(segments[0])
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(segments[0], bytes.Replace(first, []byte("to be damaged"), []byte("to be DAMAGED"), 1), 0o600))
+
+	got := logd(t, "", "recover", "-dry-run", "-compare", whole, damaged)
+	require.Regexp(t, `(?s)\(this one\).* damaged: entry \d+ cannot be read.*has the most`, got.stdout, got.stderr)
+	got = logd(t, "", "recover", "-yes", damaged)
+	require.Equal(t, 1, got.code)
+	require.Contains(t, got.stderr, "nothing was changed")
+	require.Equal(t, 0, logd(t, "", "recover", "-yes", "-accept-damage", damaged).code)
+}
+
 func TestRecoverAsksAndThenGoesOn(t *testing.T) {
 	home, id := stoppedNode(t)
 	// Two more voters, which are gone for good.
@@ -275,6 +309,9 @@ func TestRecoverAsksAndThenGoesOn(t *testing.T) {
 	require.Equal(t, id, plan.NodeID)
 	require.Equal(t, inspectedCluster, plan.FormerID)
 	require.False(t, plan.Recovered)
+	notAListing := filepath.Join(t.TempDir(), "plan.json")
+	require.NoError(t, os.WriteFile(notAListing, []byte(got.stdout), 0o600))
+	require.Contains(t, logd(t, "", "recover", "-dry-run", "-compare", notAListing, home).stderr, "is not the output of")
 	require.Equal(t, 2, logd(t, id+"\n", "recover", "-format", "json", home).code, "who would answer?")
 	got = logd(t, "no\n", "recover", "-compare", other, home)
 	require.Equal(t, 1, got.code)

@@ -68,6 +68,10 @@ func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file, topi
 	_, err = fmt.Fprintf(env.Stderr, "==> Exported %s of cluster %s in %d batches.\n%s"+
 		"    This node knows the log to be committed up to entry %d; others may have more.\n",
 		contentsText(x.Topics), o.Cluster, x.Batches, savedConsumersLine(x.Consumers), x.Commit)
+	if next, failure := o.NextStart(); err == nil && failure == nil && next.Last > x.Commit {
+		_, err = fmt.Fprintf(env.Stderr, "    The export lacks the entries %d to %d of this node, which may have acknowledged records. Export the last leader,\n"+
+			"    or run logd recover on a copy of this directory, start it once and back it up.\n", x.Commit+1, next.Last)
+	}
 	return err
 }
 
@@ -78,7 +82,8 @@ func inspectImportCommand() cli.Command {
 		Args:     "<data dir>",
 		Long: `Makes a data directory for a node that is a new cluster with a new uuid, and restores the
 topics, records, cursors and queues of a backup with their old offsets. Other nodes can then
-join it with empty data directories. -name must be the name in the node's certificate.
+join it with empty data directories, and without bootstrap_expect. -name must be the name in the
+node's certificate.
 
 A backup does not contain what the cluster knew about producers. If a producer repeats an old
 batch, the batch is appended again. The command refuses an incomplete or damaged backup. If
@@ -157,5 +162,9 @@ func inspectImport(ctx context.Context, env cli.Env, file, name, dir string, for
 	if n := len(s.Consumers); n > 0 {
 		facts = append(facts, cli.Fact{Name: "Cursors and Queues", Value: fmt.Sprint(n)})
 	}
-	return cli.WriteFacts(env.Stdout, "Imported", facts)
+	if err := cli.WriteFacts(env.Stdout, "Imported", facts); err != nil {
+		return err
+	}
+	_, err = io.WriteString(env.Stderr, joinAdvice)
+	return err
 }

@@ -53,13 +53,18 @@ type verifyResult struct {
 	Damage  []inspectedDamage `json:"damage"`
 }
 
-func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, format cli.Format) error {
+// verify runs o.Verify, and shows its progress.
+func verify(ctx context.Context, env cli.Env, o *offline.Node) (*offline.Verdict, error) {
 	meter := showEntries(env, "verifying")
-	v, err := o.Verify(func(index, last uint64) error {
+	defer meter.Stop()
+	return o.Verify(func(index, last uint64) error {
 		meter.at(index, last)
 		return context.Cause(ctx)
 	})
-	meter.Stop()
+}
+
+func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, format cli.Format) error {
+	v, err := verify(ctx, env, o)
 	if err != nil {
 		return err
 	}

@@ -27,11 +27,15 @@ func recoverCommand() cli.Command {
 		Args:     "<data dir>",
 		Long: `Use this command if a cluster has lost more than half of its voters for good. It makes one
 stopped survivor the only node of a new cluster, which begins with all data of that node. Then
-you wipe the other nodes, and they join as new ones.
+you start the other nodes empty and without bootstrap_expect, and they join as new ones.
 
 Records are lost if they were acknowledged by a majority without this node. If there are
 several survivors, choose the one with the most data: the highest term of the last entry and,
 if that is equal, the highest index. -compare shows that.
+
+The command reads the whole log of this node and of each directory in -compare, and refuses
+a node with damaged entries. For a survivor that you compare by its listing, run 'logd inspect
+verify' yourself.
 
 The new cluster has a new uuid. So nodes of the old cluster cannot connect to it if they come
 back, and you have to restart the proxies. But the old nodes could then continue as the old
@@ -49,10 +53,11 @@ recover -yes /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			yes := fs.Bool("yes", false, "do not ask")
 			dry := fs.Bool("dry-run", false, "show what the command would do, but change nothing")
+			damaged := fs.Bool("accept-damage", false, "go on although entries are damaged: their records are lost, and no node can join until retention removes them")
 			format := cli.FormatFlag(fs)
 			var others listFlag
 			fs.Var(&others, "compare", "`file|dir`: another survivor, as its data directory or what 'logd inspect list -format json' wrote.\nMay be repeated")
-			return func(_ context.Context, args []string) error {
+			return func(ctx context.Context, args []string) error {
 				if *format == cli.JSON && !*yes && !*dry {
 					return cli.Usagef("-format json cannot ask for confirmation: add -dry-run or -yes")
 				}
@@ -60,8 +65,8 @@ recover -yes /var/lib/logd/data`,
 				if err != nil {
 					return err
 				}
-				r := rebuild{env: env, dir: args[0], o: o, yes: *yes, dry: *dry, format: *format}
-				return errors.Join(r.run(others), o.Close())
+				r := rebuild{env: env, dir: args[0], o: o, yes: *yes, dry: *dry, acceptsDamage: *damaged, format: *format}
+				return errors.Join(r.run(ctx, others), o.Close())
 			}
 		},
 	}
@@ -79,6 +84,8 @@ type rebuild struct {
 	o        *offline.Node
 	yes, dry bool
 	format   cli.Format
+
+	acceptsDamage bool
 }
 
 // The types for -format json.
@@ -103,8 +110,8 @@ type (
 	}
 )
 
-func (r *rebuild) run(compare []string) error {
-	others, err := survivors(compare)
+func (r *rebuild) run(ctx context.Context, compare []string) error {
+	others, err := survivors(ctx, r.env, compare)
 	if err != nil {
 		return err
 	}
@@ -112,11 +119,14 @@ func (r *rebuild) run(compare []string) error {
 	if err != nil {
 		return err
 	}
-	next, err := r.o.NextStart()
+	self, err := examine(ctx, r.env, r.dir, r.o)
 	if err != nil {
 		return err
 	}
-	found, behind := r.compare(plan, next, others)
+	if damage := self.NextStart.Refused; damage != "" && !r.dry && !r.acceptsDamage {
+		return fmt.Errorf("nothing was changed: %s. The new cluster would have no other copy, so choose another survivor, or see -accept-damage", damage)
+	}
+	found, behind := compareSurvivors(plan, self, others)
 	shown := rebuildShown{found, plan.NodeID, plan.Cluster, plan.Former, !r.dry}
 	if r.format == cli.JSON {
 		if !r.dry {
@@ -144,13 +154,18 @@ func (r *rebuild) run(compare []string) error {
 	if err := r.o.Rebuild(plan); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(r.env.Stdout, "==> Recovered: %s is cluster %s now.\n    Start it. Then wipe the data directories of the other nodes, and start them: they join it. Restart the proxies.\n",
-		plan.NodeID, plan.Cluster)
+	_, err = fmt.Fprintf(r.env.Stdout, "==> Recovered: %s is cluster %s now.\n"+
+		"    Start it. Move the data directories of the other nodes aside, and keep them until these nodes vote.\n%s    Then restart the proxies.\n",
+		plan.NodeID, plan.Cluster, joinAdvice)
 	return err
 }
 
+// joinAdvice tells how other nodes join a node that is a cluster by itself. Empty nodes with bootstrap_expect may
+// find each other first.
+const joinAdvice = "    Remove bootstrap_expect from the other nodes, or they may begin a second cluster. Start them empty: they join this one.\n"
+
 // survivors reads the descriptions of the other survivors.
-func survivors(compare []string) (others []inspection, err error) {
+func survivors(ctx context.Context, env cli.Env, compare []string) (others []inspection, err error) {
 	for _, path := range compare {
 		info, err := os.Stat(path)
 		if err != nil {
@@ -158,7 +173,7 @@ func survivors(compare []string) (others []inspection, err error) {
 		}
 		var d inspection
 		if info.IsDir() {
-			d, err = survivor(path)
+			d, err = survivor(ctx, env, path)
 		} else {
 			var b []byte
 			if b, err = os.ReadFile(path); err == nil {
@@ -166,6 +181,9 @@ func survivors(compare []string) (others []inspection, err error) {
 			}
 			if err == nil {
 				err = json.Unmarshal(b, &d)
+			}
+			if err == nil && d.DataDir == "" {
+				err = errors.New("it is not the output of 'logd inspect list -format json'")
 			}
 		}
 		if err != nil {
@@ -176,23 +194,35 @@ func survivors(compare []string) (others []inspection, err error) {
 	return others, nil
 }
 
-func survivor(dir string) (inspection, error) {
+func survivor(ctx context.Context, env cli.Env, dir string) (inspection, error) {
 	o, err := openOffline([]string{dir})
 	if err != nil {
 		return inspection{}, err
 	}
-	next, err := o.NextStart()
-	d := listing(dir, o, next)
+	d, err := examine(ctx, env, dir, o)
 	return d, errors.Join(err, o.Close())
 }
 
-// compare describes the data of each survivor, this one first. behind is true if another one has
-// more.
-func (r *rebuild) compare(plan *datadir.Task, next offline.NextStart, others []inspection) (found []survivorShown, behind bool) {
-	self := listing(r.dir, r.o, next)
+// examine reads a survivor's whole log, and returns its listing. NextStart.Refused also names damaged entries that
+// would not stop a start.
+func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (inspection, error) {
+	v, err := verify(ctx, env, o)
+	if err != nil {
+		return inspection{}, err
+	}
+	d := listing(dir, o, v.Next)
+	if f, ok := o.DamagedEntry(v); ok && d.NextStart.Refused == "" {
+		d.NextStart.Refused = fmt.Sprintf("entry %d cannot be read (%s: %s)", f.Index, f.Path, f.What)
+	}
+	return d, nil
+}
+
+// compareSurvivors describes the data of each survivor, self first. behind is true if another one has more, or
+// is whole where self is damaged.
+func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) (found []survivorShown, behind bool) {
 	best := self
 	for _, d := range others {
-		if d.NextStart.Refused == "" && d.Cluster == plan.Former && isMoreComplete(&d, &best) {
+		if d.NextStart.Refused == "" && d.Cluster == plan.Former && (best.NextStart.Refused != "" || isMoreComplete(&d, &best)) {
 			best, behind = d, true
 		}
 	}
@@ -235,7 +265,7 @@ func (r *rebuild) show(plan *datadir.Task, found []survivorShown) error {
 by appending entries %d and %d of term %d to its log. All of its entries count as
 committed from then on. Records that other nodes acknowledged and this one
 lacks are lost. The nodes of cluster %s
-must not come back: wipe them.
+must not start on their data again.
 `, plan.NodeID, plan.Cluster, plan.Index, plan.Index+1, plan.Term, plan.Former)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
@@ -24,6 +25,9 @@ type Exported struct {
 // from and to are as for export.Narrow. The cluster may have newer records than this node knows of.
 // Damage, or a missing record, is an error, and the output then has no end and is no export.
 func (o *Node) Export(w io.Writer, topic string, from, to record.Offset, progress func(index, last uint64) error) (Exported, error) {
+	if o.Task != nil && o.Task.Kind != datadir.TaskRecover {
+		return Exported{}, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
+	}
 	commit, err := o.committed()
 	if err != nil {
 		return Exported{}, err

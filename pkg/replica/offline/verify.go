@@ -52,6 +52,18 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 	return &a.v, nil
 }
 
+// DamagedEntry returns the first finding of v about entries that the log should have, and that only another node
+// could repair. A torn write at the log's end is none.
+func (o *Node) DamagedEntry(v *Verdict) (_ commitlog.Finding, found bool) {
+	for _, f := range v.Findings {
+		isOfFrames := f.Kind == commitlog.FindHeader || f.Kind == commitlog.FindPayload
+		if f.Index <= v.Next.Last && (f.Kind == commitlog.FindMissing || isOfFrames && f.Index > o.Store.Log.Start.Index) {
+			return f, true
+		}
+	}
+	return commitlog.Finding{}, false
+}
+
 // audit replays entries beside the offset index and the checkpoints.
 type audit struct {
 	o        *Node
