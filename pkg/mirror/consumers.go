@@ -94,7 +94,7 @@ func differences(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedCons
 // skippingConsumer describes a consumer that would skip records after a promotion, because the copy has dropped
 // them. It returns "" if there is none.
 //
-// Retention never runs in step in both clusters, and a forgotten consumer always stands at the oldest record. So one
+// Retention never runs in step in both clusters, and an abandoned consumer always stands at the oldest record. So one
 // that retention has overtaken in the source counts only if the copy lacks more than a tenth of the records.
 func (p *pair) skippingConsumer() string {
 	if p.dropped() == 0 || p.state != Copying {

@@ -15,8 +15,8 @@ func (r *Replica) StartTopic(ctx context.Context, name string, first record.Offs
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Start, Name: name, First: first})
 }
 
-// ChangeMirror commits c and returns the verdict on it, also while the disk is below its reserve. Only a Bind,
-// which a running mirror repeats, leaves the last of that reserve alone. It enables topics first.
+// ChangeMirror commits c and returns the verdict on it, also while the disk is below its reserve. It refuses a Bind,
+// which a running mirror repeats, once that reserve is nearly used up. It enables topics first.
 func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error) {
 	if err := c.Check(); err != nil {
 		return 0, err

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -76,6 +77,8 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 			}
 		}
 		require.Greater(t, d.leader().r.Stats().DiskFree, uint64(diskReserve/32))
+		_, err := d.leader().r.ChangeMirror(ctx, entry.MirrorChange{Op: entry.Bind, Peer: otherCluster})
+		require.ErrorAs(t, err, new(*replica.DiskLowError), "nor does a mirror take the rest")
 
 		leave(diskBytes / 2)
 		consumers = d.leader().r.Consumers()
