@@ -25,7 +25,10 @@ func TestColdEntriesAreReadOnceAndBounded(t *testing.T) {
 						reads++
 						c.put(commitlog.Entry{Index: uint64(i), Data: data})
 					}
-					require.LessOrEqual(t, int(c.bytes), max(coldBytes, coldEntries*(size+coldOverhead)))
+					c.mu.Lock()
+					held := int(c.bytes)
+					c.mu.Unlock()
+					require.LessOrEqual(t, held, max(coldBytes, coldEntries*(size+coldOverhead)))
 				}
 			}
 			require.Equal(t, last+1, reads)
