@@ -289,6 +289,30 @@ func TestRecoverPrefersAWholeSurvivor(t *testing.T) {
 	require.Equal(t, 0, logd(t, "", "recover", "-yes", "-accept-damage", damaged).code)
 }
 
+func TestAnInterruptedRecoverIsRepeated(t *testing.T) {
+	home, _ := stoppedNode(t)
+	o, err := openOffline([]string{home})
+	require.NoError(t, err)
+	plan, err := o.PlanRebuild("22222222-0000-4000-8000-000000000002")
+	require.NoError(t, err)
+	require.NoError(t, o.Close())
+	require.NoError(t, plan.Begin(vfs.OS{}, filepath.Join(home, raftDir)))
+
+	got := logd(t, "", "recover", "-yes", home)
+	require.Equal(t, 0, got.code, got.stderr)
+	require.Contains(t, got.stdout, "is cluster "+plan.Cluster)
+}
+
+// An operator who took the whole survivor for the longest would give up records without knowing it.
+func TestAWholeSurvivorHasTheMostOnlyIfItIsAsLong(t *testing.T) {
+	self := inspection{DataDir: "a", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 10, Refused: "a bit"}}
+	for last, says := range map[uint64]string{9: "", 10: "has the most", 11: "has the most"} {
+		whole := inspection{DataDir: "b", Cluster: inspectedCluster, NextStart: inspectedNext{Last: last}}
+		found, _ := compareSurvivors(&datadir.Task{Former: inspectedCluster}, self, []inspection{whole})
+		require.Equal(t, says, found[1].Says, last)
+	}
+}
+
 func TestRecoverAsksAndThenGoesOn(t *testing.T) {
 	home, id := stoppedNode(t)
 	// Two more voters, which are gone for good.

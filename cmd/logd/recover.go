@@ -53,7 +53,7 @@ recover -yes /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			yes := fs.Bool("yes", false, "do not ask")
 			dry := fs.Bool("dry-run", false, "show what the command would do, but change nothing")
-			damaged := fs.Bool("accept-damage", false, "go on although entries are damaged: their records are lost, and no node can join until retention removes them")
+			damaged := fs.Bool("accept-damage", false, "go on although entries are damaged: their records are lost, and new nodes cannot catch up past them")
 			format := cli.FormatFlag(fs)
 			var others listFlag
 			fs.Var(&others, "compare", "`file|dir`: another survivor, as its data directory or what 'logd inspect list -format json' wrote.\nMay be repeated")
@@ -124,7 +124,7 @@ func (r *rebuild) run(ctx context.Context, compare []string) error {
 		return err
 	}
 	if damage := self.NextStart.Refused; damage != "" && !r.dry && !r.acceptsDamage {
-		return fmt.Errorf("nothing was changed: %s. The new cluster would have no other copy, so choose another survivor, or see -accept-damage", damage)
+		return fmt.Errorf("nothing was changed: %s. The new cluster would have no other copy, so compare the other survivors with -dry-run -compare, or see -accept-damage", damage)
 	}
 	found, behind := compareSurvivors(plan, self, others)
 	shown := rebuildShown{found, plan.NodeID, plan.Cluster, plan.Former, !r.dry}
@@ -218,11 +218,12 @@ func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (ins
 }
 
 // compareSurvivors describes the data of each survivor, self first. behind is true if another one has more, or
-// is whole where self is damaged.
+// as much without damage.
 func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) (found []survivorShown, behind bool) {
 	best := self
 	for _, d := range others {
-		if d.NextStart.Refused == "" && d.Cluster == plan.Former && (best.NextStart.Refused != "" || isMoreComplete(&d, &best)) {
+		isBetter := isMoreComplete(&d, &best) || best.NextStart.Refused != "" && !isMoreComplete(&best, &d)
+		if d.NextStart.Refused == "" && d.Cluster == plan.Former && isBetter {
 			best, behind = d, true
 		}
 	}
