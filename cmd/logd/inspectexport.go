@@ -69,8 +69,8 @@ func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file, topi
 		"    This node knows the log to be committed up to entry %d; others may have more.\n",
 		contentsText(x.Topics), o.Cluster, x.Batches, savedConsumersLine(x.Consumers), x.Commit)
 	if next, failure := o.NextStart(); err == nil && failure == nil && next.Last > x.Commit {
-		_, err = fmt.Fprintf(env.Stderr, "    The export lacks the entries %d to %d of this node, which may have acknowledged records. Export the last leader,\n"+
-			"    or run logd recover on a copy of this directory, start it once and back it up.\n", x.Commit+1, next.Last)
+		_, err = fmt.Fprintf(env.Stderr, "    The export lacks the entries %d to %d of this node, which may have acknowledged records.\n"+
+			"    The last leader knows whether they are committed: export that node if you can.\n", x.Commit+1, next.Last)
 	}
 	return err
 }

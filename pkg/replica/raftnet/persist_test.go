@@ -102,7 +102,7 @@ func TestAResetConnectionCostsNoVote(t *testing.T) {
 	})
 }
 
-// I12: while Raft takes no requests, those that their sender has given up do not pile up.
+// I12: a follower whose Raft is stalled keeps only the newest requests that the leader has given up.
 func TestAbandonedRequestsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		a, b := link(t, AllRules)
