@@ -614,8 +614,8 @@ groups:
     annotations:
       description: A takeover without the source would lose more than `max_lag` allows.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdmirrorbehind
-      summary: The mirror at {{ $labels.instance }} is behind, or does not reach a
-        cluster.
+      summary: The mirror at {{ $labels.instance }} is behind, does not reach a cluster,
+        or lacks old records that a consumer needs.
     expr: logd_mirror_ready == 0 and logd_mirror_stopped_topics == 0
     for: 5m
     labels:
