@@ -182,15 +182,23 @@ func (a *Admin) Ready(ctx context.Context) error {
 // askPace is the time between two questions for readiness, which HTTP does not announce.
 const askPace = 100 * time.Millisecond
 
-// WaitReady blocks until the process can serve or ctx ends. In the latter case, the error says
-// why the process cannot serve. It always asks at least once.
-func (a *Admin) WaitReady(ctx context.Context) error {
+// Condition returns nil if the process behind a meets it, and otherwise the reason why not.
+type Condition func(ctx context.Context, a *Admin) error
+
+// WaitReady blocks until the process can serve and meets the conditions, or ctx ends. In the latter
+// case, the error gives the reason. It always asks at least once.
+func (a *Admin) WaitReady(ctx context.Context, conditions ...Condition) error {
 	tick := time.NewTicker(askPace)
 	defer tick.Stop()
 	for {
 		// A question may outlive ctx by the timeout of the client, since its answer is the reason
 		// to report.
 		err := a.Ready(context.WithoutCancel(ctx))
+		for _, meets := range conditions {
+			if err == nil {
+				err = meets(context.WithoutCancel(ctx), a)
+			}
+		}
 		var other *otherError
 		if err == nil || errors.As(err, &other) {
 			return err

@@ -7,8 +7,8 @@ import (
 )
 
 // WaitAction adds -timeout, and returns the action of the wait command. The action blocks until
-// the process behind admin is ready or the timeout has passed.
-func WaitAction(fs *flag.FlagSet, admin *AdminConnect) Action {
+// the process behind admin is ready and meets the conditions, or the timeout has passed.
+func WaitAction(fs *flag.FlagSet, admin *AdminConnect, conditions ...Condition) Action {
 	timeout := fs.Duration("timeout", time.Minute, "longest `duration` to wait; 0 asks only once. Default: 1m")
 	return func(ctx context.Context, _ []string) error {
 		a, err := admin.Open()
@@ -17,6 +17,6 @@ func WaitAction(fs *flag.FlagSet, admin *AdminConnect) Action {
 		}
 		bound, cancel := context.WithTimeout(ctx, *timeout)
 		defer cancel()
-		return a.WaitReady(bound)
+		return a.WaitReady(bound, conditions...)
 	}
 }

@@ -1,0 +1,32 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/agent"
+)
+
+func TestWaitForAVote(t *testing.T) {
+	var asked atomic.Int64
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/api/status" {
+			members := []agent.Member{{ID: "n1.01", Voter: true}, {ID: "n2.02", Voter: asked.Add(1) > 3}}
+			_ = json.NewEncoder(w).Encode(agent.Status{ID: "n2.02", Members: members})
+		}
+	}))
+	defer node.Close()
+	admin := node.Listener.Addr().String()
+
+	require.Equal(t, result{}, logd(t, "", "wait", "-admin", admin, "-timeout", "0"))
+	got := logd(t, "", "wait", "-admin", admin, "-timeout", "0", "-voter")
+	require.Equal(t, 1, got.code)
+	require.Contains(t, got.stderr, "does not vote yet")
+	require.Equal(t, result{}, logd(t, "", "wait", "-admin", admin, "-voter"))
+	require.EqualValues(t, 4, asked.Load())
+}
