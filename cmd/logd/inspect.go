@@ -50,6 +50,7 @@ type (
 		NodeID      string             `json:"node_id"`
 		Cluster     string             `json:"cluster_id"`
 		Unfinished  string             `json:"unfinished,omitempty"`
+		Diverged    string             `json:"diverged,omitempty"`
 		Term        uint64             `json:"term"`
 		VotedFor    string             `json:"voted_for,omitempty"`
 		VotedIn     uint64             `json:"voted_term,omitempty"`
@@ -155,6 +156,9 @@ func listing(dir string, o *offline.Node, next offline.NextStart) inspection {
 	}
 	if o.Task != nil {
 		d.Unfinished = o.Task.Kind
+	}
+	if o.Diverged != nil {
+		d.Diverged = o.Diverged.Error()
 	}
 	if next.Refused != nil {
 		d.NextStart.Refused = next.Refused.Error()

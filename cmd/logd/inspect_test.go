@@ -289,6 +289,20 @@ func TestRecoverPrefersAWholeSurvivor(t *testing.T) {
 	require.Equal(t, 0, logd(t, "", "recover", "-yes", "-accept-damage", damaged).code)
 }
 
+func TestOfflineCommandsNameADivergedNode(t *testing.T) {
+	sound, _ := stoppedNode(t)
+	diverged := filepath.Join(t.TempDir(), "n1")
+	require.NoError(t, os.CopyFS(diverged, os.DirFS(sound)))
+	runNode(t, diverged, inspectedCluster, nil, func(r *replica.Replica) { produceTo(t, r, &logv1.Record{Value: []byte("more")}) })
+	require.NoError(t, (&datadir.DivergenceError{Node: "n1", Votes: 2, Voters: 3}).Save(vfs.OS{}, filepath.Join(diverged, raftDir)))
+
+	require.Regexp(t, `Diverged: .*differs from that of 2 of 3 voters`, logd(t, "", "inspect", "list", diverged).stdout)
+	require.Contains(t, logd(t, "", "inspect", "export", diverged).stderr, "has diverged")
+	require.NotContains(t, logd(t, "", "inspect", "export", sound).stderr, "diverged")
+	got := logd(t, "", "recover", "-dry-run", "-compare", diverged, sound)
+	require.Regexp(t, `\(this one\).*has the most\n.* diverged\n`, got.stdout, got.stderr)
+}
+
 func TestAnInterruptedRecoverIsRepeated(t *testing.T) {
 	home, _ := stoppedNode(t)
 	o, err := openOffline([]string{home})

@@ -72,6 +72,9 @@ func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file, topi
 		_, err = fmt.Fprintf(env.Stderr, "    The export lacks the entries %d to %d of this node, which may have acknowledged records.\n"+
 			"    The last leader knows whether they are committed: export that node if you can.\n", x.Commit+1, next.Last)
 	}
+	if err == nil && o.Diverged != nil {
+		_, err = fmt.Fprintln(env.Stderr, "    This node has diverged, so its records may differ from the cluster's. 'logd inspect list' gives the reason.")
+	}
 	return err
 }
 

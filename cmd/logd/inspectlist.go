@@ -114,6 +114,9 @@ func writeListing(env cli.Env, d *inspection) error {
 	if d.Unfinished != "" {
 		facts = append(facts, cli.Fact{Name: "Unfinished", Value: d.Unfinished})
 	}
+	if d.Diverged != "" {
+		facts = append(facts, cli.Fact{Name: "Diverged", Value: d.Diverged})
+	}
 	if err := cli.WriteFacts(env.Stdout, d.DataDir, facts); err != nil {
 		return err
 	}

@@ -106,7 +106,7 @@ type (
 		CommitKnown uint64 `json:"commit_known_index"`
 		NextOffset  uint64 `json:"next_offset"` // of the topic "default"
 		Position    uint64 `json:"position"`
-		Says        string `json:"says"` // has the most, of another cluster, damaged: why; or nothing
+		Says        string `json:"says"` // has the most, of another cluster, diverged, damaged: why; or nothing
 	}
 )
 
@@ -223,7 +223,7 @@ func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) 
 	best := self
 	for _, d := range others {
 		isBetter := isMoreComplete(&d, &best) || best.NextStart.Refused != "" && !isMoreComplete(&best, &d)
-		if d.NextStart.Refused == "" && d.Cluster == plan.Former && isBetter {
+		if d.NextStart.Refused == "" && d.Diverged == "" && d.Cluster == plan.Former && isBetter {
 			best, behind = d, true
 		}
 	}
@@ -232,6 +232,8 @@ func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) 
 		switch {
 		case d.NextStart.Refused != "":
 			says = "damaged: " + d.NextStart.Refused
+		case d.Diverged != "":
+			says = "diverged"
 		case d.Cluster != plan.Former && i > 0:
 			says = "of another cluster"
 		case d.DataDir == best.DataDir && d.NodeID == best.NodeID:

@@ -54,6 +54,8 @@ type Node struct {
 	Task    *datadir.Task      // recover or import, begun and not finished; nil: none
 	Scrub   *datadir.ScrubNote // progress of the search for damage; nil if unknown
 	Store   *raftstore.Inspection
+	// Diverged is the reason why the node may not start on this data again; nil: there is none.
+	Diverged error
 
 	below    vfs.FS
 	home     string // the node's data directory
@@ -93,6 +95,7 @@ func Open(fsys vfs.FS, home, dir string) (_ *Node, err error) {
 	if o.Scrub, err = datadir.ReadScrubNote(view, o.dir); err != nil {
 		o.find(FindScrub, path.Join(o.dir, datadir.ScrubFile), 0, err.Error())
 	}
+	o.Diverged = datadir.CheckDiverged(view, o.dir)
 	if o.Store, err = raftstore.Inspect(view, o.dir, o.found); err != nil {
 		return nil, err
 	}

@@ -32,8 +32,8 @@ func (o *Node) PlanRebuild(cluster string) (*datadir.Task, error) {
 	case cluster == o.Cluster || identity.CheckCluster(cluster) != nil:
 		return nil, &record.InvalidError{Field: "cluster", Why: fmt.Sprintf("%q is not the uuid of another cluster", cluster)}
 	}
-	if err := datadir.CheckDiverged(o.below, o.dir); err != nil {
-		return nil, err
+	if o.Diverged != nil {
+		return nil, o.Diverged
 	}
 	next, err := o.NextStart()
 	switch {
