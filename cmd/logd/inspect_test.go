@@ -327,6 +327,16 @@ func TestAWholeSurvivorHasTheMostOnlyIfItIsAsLong(t *testing.T) {
 	}
 }
 
+func TestRecoverWarnsOfADamagedSurvivorThatMayBeLonger(t *testing.T) {
+	self := inspection{DataDir: "a", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 10}}
+	for last, says := range map[uint64]string{0: "", 9: "has the most", 10: "has the most", 11: ""} {
+		damaged := inspection{DataDir: "b", Cluster: inspectedCluster, NextStart: inspectedNext{Last: last, Refused: "a bit"}}
+		found, behind := compareSurvivors(&datadir.Task{Former: inspectedCluster}, self, []inspection{damaged})
+		require.Equal(t, says, found[0].Says, last)
+		require.Equal(t, says == "", behind, last)
+	}
+}
+
 func TestRecoverAsksAndThenGoesOn(t *testing.T) {
 	home, id := stoppedNode(t)
 	// Two more voters, which are gone for good.

@@ -144,7 +144,7 @@ func (r *rebuild) run(ctx context.Context, compare []string) error {
 		return nil
 	case r.yes:
 	case behind:
-		fmt.Fprintf(r.env.Stdout, "\nAnother survivor has more data than this one. ")
+		fmt.Fprintf(r.env.Stdout, "\nAnother survivor has more data than this one, or may have. ")
 		fallthrough
 	default:
 		if err := confirm(r.env, plan.NodeID); err != nil {
@@ -217,13 +217,17 @@ func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (ins
 	return d, nil
 }
 
-// compareSurvivors describes the data of each survivor, self first. behind is true if another one has more, or
-// as much without damage.
+// compareSurvivors describes the data of each survivor, self first. behind is true if another one may have more,
+// or has as much without damage. A whole survivor has the most only if no damaged one may be longer.
 func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) (found []survivorShown, behind bool) {
-	best := self
+	best, hasUnknown := self, false
 	for _, d := range others {
-		isBetter := isMoreComplete(&d, &best) || best.NextStart.Refused != "" && !isMoreComplete(&best, &d)
-		if d.NextStart.Refused == "" && d.Diverged == "" && d.Cluster == plan.Former && isBetter {
+		if d.Diverged != "" || d.Cluster != plan.Former {
+			continue
+		}
+		isWhole := d.NextStart.Refused == ""
+		hasUnknown = hasUnknown || !isWhole && d.NextStart.Last == 0 // its log does not open
+		if isMoreComplete(&d, &best) || isWhole && best.NextStart.Refused != "" && !isMoreComplete(&best, &d) {
 			best, behind = d, true
 		}
 	}
@@ -236,14 +240,14 @@ func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) 
 			says = "diverged"
 		case d.Cluster != plan.Former && i > 0:
 			says = "of another cluster"
-		case d.DataDir == best.DataDir && d.NodeID == best.NodeID:
+		case d.DataDir == best.DataDir && d.NodeID == best.NodeID && !hasUnknown:
 			says = "has the most"
 		}
 		n := d.NextStart
 		position := max(uint64(n.NextPosition), n.Next) // the listing of a version without topics has only the offset
 		found = append(found, survivorShown{d.NodeID, d.DataDir, d.Cluster, n.LastTerm, n.Last, n.CommitKnown, n.Next, position, says})
 	}
-	return found, behind
+	return found, behind || hasUnknown
 }
 
 // show prints the survivors and what the command would do.
