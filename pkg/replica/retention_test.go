@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -488,5 +489,45 @@ func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
 		require.EqualValues(s.t, 1, l.r.Log().Lowest())
 		time.Sleep(2 * time.Minute)
 		require.EqualValues(s.t, 2, l.r.Log().Lowest())
+	})
+}
+
+func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T) {
+	retention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retaining) {
+		time.Sleep(11 * time.Minute)
+		l := s.leader()
+		up := s.up()
+		up[(slices.Index(up, l)+1)%len(up)].lose(1)
+		time.Sleep(15 * time.Second)
+		s.skewed(l.id, -48*time.Hour)
+		s.putAs(l, [16]byte{2})
+		s.skewed(l.id, 0)
+		time.Sleep(9 * time.Minute)
+		require.EqualValues(s.t, 1, l.r.Log().Lowest())
+	})
+}
+
+func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
+	retention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, nil, func(s *retaining) {
+		l := s.leader()
+		up := s.up()
+		s.skewed(up[(slices.Index(up, l)+1)%len(up)].id, 48*time.Hour)
+		time.Sleep(time.Minute)
+		s.putAs(l, [16]byte{2})
+		time.Sleep(11 * time.Minute)
+		require.EqualValues(s.t, 2, l.r.Log().Lowest())
+	})
+}
+
+func TestAClockThatIsBehindRevivesNoDeletedTopic(t *testing.T) {
+	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+		l := s.leader()
+		require.NoError(s.t, l.r.CreateTopic(s.t.Context(), "a", 0, 0))
+		s.skewed(l.id, -2*time.Hour)
+		time.Sleep(5 * time.Second)
+		require.NoError(s.t, l.r.DeleteTopic(s.t.Context(), "a", 0))
+		b := forTopic("a", "x")
+		b.Timestamp = s.clock(l.id).UnixNano()
+		require.ErrorContains(s.t, s.part(b).Err, "deleted")
 	})
 }

@@ -154,7 +154,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 			return err
 		}
 	}
-	c.Time = r.cfg.Clock().UnixNano()
+	c.Time = r.stamps.Correct(r.cfg.Clock().UnixNano()) // the machine compares it with the stamps of batches
 	v, err := e.control(ctx, entry.ChangeTopic(c), c.String())
 	if err != nil {
 		return err

@@ -66,7 +66,9 @@ func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool
 }
 
 // MajorityTime returns a time that the clocks of a majority of voters have certainly reached, without this
-// node's own. ok is false if too few have reported theirs.
+// node's own. If the voters that have reported are a majority only with this node, it returns their earliest
+// time: a stamp that is too late keeps records longer, and one that is too early loses them. ok is false if fewer
+// have reported.
 func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,12 +78,11 @@ func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok boo
 			times = append(times, g.clock.Add(time.Since(g.received)))
 		}
 	}
-	spare := len(times) - (len(voters)/2 + 1)
-	if spare < 0 {
+	if len(times) < max(len(voters)/2, 1) {
 		return time.Time{}, false
 	}
 	slices.SortFunc(times, time.Time.Compare)
-	return times[spare], true
+	return times[max(len(times)-(len(voters)/2+1), 0)], true
 }
 
 // Stamper corrects the timestamps of a leader whose clock is behind. Retention would otherwise take new records for
