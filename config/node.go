@@ -123,8 +123,8 @@ type Log struct {
 	ScrubRate Size `hcl:"scrub_rate,optional"`
 }
 
-// Retain is what the cluster keeps. The leader's settings apply: use the same on all nodes. 0: no limit.
-// Lowering a limit deletes at once. Topics with an age of their own are exempt.
+// Retain is what the cluster keeps. Use the same on all nodes. 0: no limit.
+// Lowering a limit deletes as soon as the leader and a majority of voters have it. Topics with an age of their own are exempt.
 type Retain struct {
 	// The maximum age of records, by the leader's clock and not their timestamps. It applies only while a
 	// majority's clocks are within a minute of the leader's.

@@ -30,6 +30,7 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/registrar"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/retention"
 	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -93,7 +94,10 @@ type Agent struct {
 	reloading sync.Mutex // held during Reload
 	reloader  *reload.Reloader
 	live      atomic.Pointer[config.Node] // cfg with the changes since; replaced only by Reload
-	reloaded  chan struct{}               // one token: live has changed; received only by declare
+	redeclare chan struct{}               // one token: live or reports have changed; received only by declare
+
+	retention atomic.Pointer[retention.Settings] // of live
+	reports   retention.Reports                  // of the other nodes, while this one leads
 
 	undeclared atomic.Pointer[string]     // why this leader cannot apply a topic block; nil: it can
 	usage      atomic.Pointer[topicUsage] // as the observer saw it last
@@ -116,10 +120,11 @@ func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 	setDefaults(&deps)
 	a := &Agent{
 		cfg: cfg, deps: deps, logger: deps.Logger, process: rand.Text(),
-		readiness: make(chan struct{}, 1), reloaded: make(chan struct{}, 1), events: events.New(), began: time.Now(),
+		readiness: make(chan struct{}, 1), redeclare: make(chan struct{}, 1), events: events.New(), began: time.Now(),
 	}
 	a.live.Store(&cfg)
 	a.usage.Store(&topicUsage{})
+	a.retention.Store(retentionOf(&a.cfg))
 	a.hold = &hold{process: a.process, look: a.currentHold}
 	a.open.push(deps.Tracing) // released last, so that the shutdown is traced
 	defer func() {
@@ -249,6 +254,7 @@ func (a *Agent) openReplica() (err error) {
 		Compare:          a.compare,
 		ReadIndex:        a.readIndex,
 		Retain:           retain(a.cfg.Retain),
+		AgreedRetain:     func() replica.Retain { return a.agreement().Limits() },
 		OutdatedAges:     a.outdatedAges,
 		TopicLimits:      topicLimits(a.cfg.Topics),
 		FormatOf:         a.formatOf,
@@ -294,6 +300,7 @@ func (a *Agent) openServer() (err error) {
 		NodeID:               a.id,
 		Version:              a.deps.Version,
 		Process:              a.process,
+		Retention:            a.tellRetention,
 		Hold:                 a.hold.tell,
 		Replica:              submitter{a.replica},
 		Log:                  a.replica.Log(),

@@ -36,7 +36,7 @@ func (a *Agent) declare(ctx context.Context) error {
 		select {
 		case <-raft:
 		case <-topics:
-		case <-a.reloaded:
+		case <-a.redeclare:
 		case <-retry:
 		case <-ctx.Done():
 			return nil
@@ -56,11 +56,12 @@ func (a *Agent) declaredAge(name string) (time.Duration, bool) {
 
 // declareAll applies the blocks while this node leads, and returns the first failure.
 func (a *Agent) declareAll(ctx context.Context, declared []config.Topic) (first error) {
+	agreement := a.agreement()
 	for _, d := range declared {
 		if v := a.replica.View(); !v.IsLeader || !v.Ready {
 			return nil
 		}
-		err := a.declareOne(ctx, d)
+		err := a.declareOne(ctx, d, agreement.TopicAge(d.Name))
 		if err != nil && first == nil {
 			first = fmt.Errorf("the block topic %q is not in force: %w", d.Name, err)
 		}
@@ -71,10 +72,18 @@ func (a *Agent) declareAll(ctx context.Context, declared []config.Topic) (first 
 	return first
 }
 
-func (a *Agent) declareOne(ctx context.Context, d config.Topic) error {
+var errNoMajority = errors.New("no majority of voters has a retain_age for this topic")
+
+// declareOne applies a block, with the age that a majority agrees to. If that is 0, it makes no change that could
+// delete records.
+func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Duration) error {
+	d.RetainAge = max(d.RetainAge, agreed)
 	t, err := a.replica.Topics().Find(d.Name)
 	if err == nil && (d.RetainAge == 0 || d.RetainAge == t.Age) {
 		return nil
+	}
+	if err == nil && agreed == 0 && (t.Age == 0 || d.RetainAge < t.Age) {
+		return errNoMajority
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()

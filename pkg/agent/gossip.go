@@ -154,8 +154,8 @@ func (a *Agent) answers(ctx context.Context, id string) error {
 	return nil
 }
 
-// health asks another node for what autopilot needs to know. It also notes that node's clock, for
-// retention by age.
+// health asks another node for what autopilot needs to know. It also notes that node's clock and
+// settings, for retention.
 func (a *Agent) health(ctx context.Context, id string) (autopilot.Stats, error) {
 	sent := time.Now()
 	st, err := a.stats(ctx, id)
@@ -168,6 +168,7 @@ func (a *Agent) health(ctx context.Context, id string) (autopilot.Stats, error) 
 	if got := st.GetNodeId(); got != id { // a new node under the old name and address
 		return autopilot.Stats{}, fmt.Errorf("stats of %s: %s answered", id, got)
 	}
+	a.noteRetention(id, st.GetRetention())
 	if ns := st.GetClockUnixNano(); ns != 0 {
 		a.replica.NoteClock(id, time.Unix(0, ns), sent, time.Now())
 	}

@@ -45,9 +45,10 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 					a.warnOfLoss(d)
 				}
 			}
+			a.retention.Store(retentionOf(&next))
 			a.replica.Retain(retain(next.Retain))
 			a.replica.SetTopicLimits(topicLimits(next.Topics))
-			wait.Wake(a.reloaded)
+			wait.Wake(a.redeclare)
 			a.server.SetRates(rates(next.Limits))
 		}, nil
 	}))
@@ -71,10 +72,6 @@ func (a *Agent) warnOfRetain(to replica.Retain) {
 				n, loss.Bytes, numbering(a.replica.Topics().IsEnabled()), loss.From, loss.To, loss.Left),
 		})
 	}
-}
-
-func retain(c config.Retain) replica.Retain {
-	return replica.Retain{Age: c.Age, Bytes: int64(c.Size)}
 }
 
 func rates(c config.Limits) throttle.Rates {

@@ -29,13 +29,14 @@ type topicUsage struct {
 	room       uint64            // the bytes that the log may take
 	roomBy     string            // the limit from which room follows
 	undeclared string            // why a topic block is not in force; empty: all are, or this node does not lead
+	differing  string            // the warning that voters have other settings of retention; empty: none has
 	warnings   map[string]string // by the kind of their event
 }
 
 // measureTopics returns the usage of this moment, without warnings.
 func (a *Agent) measureTopics() *topicUsage {
 	topics, st := a.replica.Topics(), a.replica.Stats()
-	u := &topicUsage{Usage: topics.Usage(), roomBy: "the disk"}
+	u := &topicUsage{Usage: topics.Usage(), roomBy: "the disk", differing: a.retentionWarning()}
 	u.MaxTopics = cmp.Or(u.MaxTopics, int(a.replica.TopicLimits().Max))
 	u.room = unknownRoom
 	if st.DiskReserve != 0 { // the disk has been measured; DiskFree includes the log's unused space
@@ -93,6 +94,7 @@ func (a *Agent) lookAtTopics(u *topicUsage) {
 			u.pinner, adminpage.Bytes(u.pinned), u.roomBy, adminpage.Bytes(u.room)),
 		"topics with an age of their own leave the log enough space again")
 	check("topic_block", u.blocksFailing(), 1, u.undeclared, "this node has no topic block left to apply")
+	check("retain_differs", min(uint64(len(u.differing)), 1), 1, u.differing, "this node sees no voter with other settings of retention any more")
 	a.usage.Store(u)
 }
 

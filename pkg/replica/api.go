@@ -62,6 +62,9 @@ type Config struct {
 
 	// Retain is what the cluster keeps while this node leads. Give all nodes the same.
 	Retain Retain
+	// AgreedRetain returns the limits that a majority of voters agrees to. The leader applies them in place of a
+	// Retain that has limits. It may be nil.
+	AgreedRetain func() Retain
 	// OutdatedAges returns the ages by which the leader must delete nothing for now, because a topic is about to
 	// get a longer one. The age 0 stands for Retain. It may be nil.
 	OutdatedAges func() []time.Duration

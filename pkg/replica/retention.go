@@ -44,17 +44,20 @@ type Loss struct {
 // Records returns how many records are deleted.
 func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 
-// Loss returns what the limits to would delete beyond the current limits. It uses this node's log and
+// Loss returns what those limits in to would delete that differ from the current ones. It uses this node's log and
 // clock, whether the node leads or not. An error concerns only the limit on age, and the result is then too
 // low. With topics, the figures include records of topics with an age of
 // their own, although those stay.
 func (r *Replica) Loss(to Retain) (Loss, error) {
 	log, now := flooredLog{r.store.Log(), r.topics.Floors()[0]}, r.cfg.Clock()
 	is, _ := r.keep.get()
-	from, err := (&retention.Policy{Limits: is}).Decide(log, now, true)
-	if err != nil {
-		return Loss{}, err
+	if to.Age == is.Age {
+		to.Age = 0
 	}
+	if to.Bytes == is.Bytes {
+		to.Bytes = 0
+	}
+	from := record.Position(log.Lowest()) // a follower's current limits may never have been in force
 	below, err := (&retention.Policy{Limits: to}).Decide(log, now, true)
 	if below <= from {
 		return Loss{From: from, To: from}, err
@@ -134,6 +137,9 @@ func (e *engine) retain() {
 			p, paused = nil, false
 			r.retained.paused.Set(0)
 			continue
+		}
+		if keep != (Retain{}) && r.cfg.AgreedRetain != nil {
+			keep = r.cfg.AgreedRetain()
 		}
 		if p == nil || term != v.Term || p.Limits != keep {
 			p, term, since, paused = &retention.Policy{Limits: keep}, v.Term, time.Now(), false

@@ -531,3 +531,16 @@ func TestAClockThatIsBehindRevivesNoDeletedTopic(t *testing.T) {
 		require.ErrorContains(s.t, s.part(b).Err, "deleted")
 	})
 }
+
+// An operator tries one limit on a follower, and then corrects it to a milder one.
+func TestLossCountsFromWhatTheClusterKeeps(t *testing.T) {
+	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+		time.Sleep(time.Hour)
+		up := s.up()
+		follower := up[(slices.Index(up, s.leader())+1)%len(up)].r
+		follower.Retain(replica.Retain{Age: time.Second})
+		loss, err := follower.Loss(replica.Retain{Age: time.Minute})
+		require.NoError(s.t, err)
+		require.EqualValues(s.t, 1, loss.Records())
+	})
+}

@@ -269,7 +269,7 @@ func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 		LogBytes: uint64(max(st.LogBytes, 0)), Segments: uint32(st.Segments), Version: s.cfg.Version, Peers: s.peers(v),
 		DiskFreeBytes: st.DiskFree, DiskLow: st.DiskLow,
 		ClockUnixNano: s.cfg.Clock().UnixNano(), DamagedEntries: st.Damaged,
-		Autopilot: pilot, Process: s.cfg.Process, Hold: s.cfg.Hold(), Format: replica.Format,
+		Autopilot: pilot, Process: s.cfg.Process, Hold: s.cfg.Hold(), Format: replica.Format, Retention: s.cfg.Retention(),
 	}, nil
 }
 

@@ -130,6 +130,8 @@ type Config struct {
 	Process string // random; differs at each start of the node
 	// Hold returns how firmly the process holds NodeID. Nil: Stats omits it.
 	Hold func() *nodev1.Hold
+	// Retention returns the node's settings that delete records. Nil: Stats omits them.
+	Retention func() *nodev1.Retention
 
 	Replica  Replica
 	Log      Log
@@ -196,6 +198,9 @@ func (c *Config) fill() {
 	}
 	if c.Logger == nil {
 		c.Logger = hclog.NewNullLogger()
+	}
+	if c.Retention == nil {
+		c.Retention = func() *nodev1.Retention { return nil }
 	}
 	if c.Hold == nil {
 		c.Hold = func() *nodev1.Hold { return nil }

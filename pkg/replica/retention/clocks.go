@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// clockAge is how old a reading of another node's clock may be.
-const clockAge = 10 * time.Second
+// readingAge is how old a reading of another node's clock or settings may be.
+const readingAge = 10 * time.Second
 
 // reading is the time that another node reported between sent and received. Those two carry a monotonic
 // reading, so this node's own clock may jump.
@@ -38,7 +38,7 @@ func (c *Clocks) Note(id string, clock, sent, received time.Time) {
 		c.byID = make(map[string]reading)
 	}
 	for id, g := range c.byID { // nodes come and go
-		if time.Since(g.received) > clockAge {
+		if time.Since(g.received) > readingAge {
 			delete(c.byID, id)
 		}
 	}
@@ -56,7 +56,7 @@ func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool
 		switch {
 		case id == self:
 			agreeing++
-		case ok && time.Since(g.received) <= clockAge:
+		case ok && time.Since(g.received) <= readingAge:
 			if least, most := g.between(now); least >= -clockTolerance && most <= clockTolerance {
 				agreeing++
 			}
@@ -74,7 +74,7 @@ func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok boo
 	defer c.mu.Unlock()
 	var times []time.Time
 	for _, id := range voters {
-		if g, known := c.byID[id]; known && id != self && time.Since(g.received) <= clockAge {
+		if g, known := c.byID[id]; known && id != self && time.Since(g.received) <= readingAge {
 			times = append(times, g.clock.Add(time.Since(g.received)))
 		}
 	}
@@ -98,7 +98,7 @@ func (s *Stamper) Set(majority time.Time) {
 func (s *Stamper) Correct(stamp int64) int64 {
 	if g := s.majority.Load(); g != nil {
 		age := time.Since(g.received)
-		if now := g.clock.Add(age).UnixNano(); age <= clockAge && now-int64(clockTolerance) > stamp {
+		if now := g.clock.Add(age).UnixNano(); age <= readingAge && now-int64(clockTolerance) > stamp {
 			return now
 		}
 	}
@@ -114,7 +114,7 @@ func (c *Clocks) Differences(self string, voters []string, now time.Time) (all [
 			continue
 		}
 		g, ok := c.byID[id]
-		if !ok || time.Since(g.received) > clockAge {
+		if !ok || time.Since(g.received) > readingAge {
 			all = append(all, id+": unknown")
 			continue
 		}

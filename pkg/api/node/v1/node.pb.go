@@ -2113,7 +2113,9 @@ type StatsResponse struct {
 	// How firmly this process holds the node's id. Missing: it is too old to tell.
 	Hold *Hold `protobuf:"bytes,26,opt,name=hold,proto3" json:"hold,omitempty"`
 	// The newest format of entries and checkpoints that this node reads. 0 means 1.
-	Format        uint32 `protobuf:"varint,27,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,27,opt,name=format,proto3" json:"format,omitempty"`
+	// Missing: the node is too old to tell.
+	Retention     *Retention `protobuf:"bytes,28,opt,name=retention,proto3" json:"retention,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2337,6 +2339,75 @@ func (x *StatsResponse) GetFormat() uint32 {
 	return 0
 }
 
+func (x *StatsResponse) GetRetention() *Retention {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
+// The settings of a node that delete records. 0 is no limit.
+type Retention struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	AgeNanos int64                  `protobuf:"varint,1,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
+	Bytes    int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The ages in its topic blocks, by the 64-bit FNV-1a hash of the topic's name.
+	TopicAgeNanos map[uint64]int64 `protobuf:"bytes,3,rep,name=topic_age_nanos,json=topicAgeNanos,proto3" json:"topic_age_nanos,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retention) Reset() {
+	*x = Retention{}
+	mi := &file_node_v1_node_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retention) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retention) ProtoMessage() {}
+
+func (x *Retention) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retention.ProtoReflect.Descriptor instead.
+func (*Retention) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *Retention) GetAgeNanos() int64 {
+	if x != nil {
+		return x.AgeNanos
+	}
+	return 0
+}
+
+func (x *Retention) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Retention) GetTopicAgeNanos() map[uint64]int64 {
+	if x != nil {
+		return x.TopicAgeNanos
+	}
+	return nil
+}
+
 // Hold decides which of two processes with one node id goes on: the one whose fields are
 // greater, the first that differs counting, and of two equal ones that whose process is
 // smaller. No field shrinks while a process runs.
@@ -2356,7 +2427,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2368,7 +2439,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[31]
+	mi := &file_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2381,7 +2452,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Hold) GetTerm() uint64 {
@@ -2426,7 +2497,7 @@ type Autopilot struct {
 
 func (x *Autopilot) Reset() {
 	*x = Autopilot{}
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2509,7 @@ func (x *Autopilot) String() string {
 func (*Autopilot) ProtoMessage() {}
 
 func (x *Autopilot) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[32]
+	mi := &file_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2522,7 @@ func (x *Autopilot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autopilot.ProtoReflect.Descriptor instead.
 func (*Autopilot) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Autopilot) GetHealthy() bool {
@@ -2498,7 +2569,7 @@ type ServerHealth struct {
 
 func (x *ServerHealth) Reset() {
 	*x = ServerHealth{}
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2581,7 @@ func (x *ServerHealth) String() string {
 func (*ServerHealth) ProtoMessage() {}
 
 func (x *ServerHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[33]
+	mi := &file_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2594,7 @@ func (x *ServerHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerHealth.ProtoReflect.Descriptor instead.
 func (*ServerHealth) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ServerHealth) GetId() string {
@@ -2607,7 +2678,7 @@ type FetchEntriesRequest struct {
 
 func (x *FetchEntriesRequest) Reset() {
 	*x = FetchEntriesRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2690,7 @@ func (x *FetchEntriesRequest) String() string {
 func (*FetchEntriesRequest) ProtoMessage() {}
 
 func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[34]
+	mi := &file_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2703,7 @@ func (x *FetchEntriesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesRequest.ProtoReflect.Descriptor instead.
 func (*FetchEntriesRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FetchEntriesRequest) GetFirst() uint64 {
@@ -2664,7 +2735,7 @@ type FetchEntriesResponse struct {
 
 func (x *FetchEntriesResponse) Reset() {
 	*x = FetchEntriesResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2676,7 +2747,7 @@ func (x *FetchEntriesResponse) String() string {
 func (*FetchEntriesResponse) ProtoMessage() {}
 
 func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[35]
+	mi := &file_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2689,7 +2760,7 @@ func (x *FetchEntriesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEntriesResponse.ProtoReflect.Descriptor instead.
 func (*FetchEntriesResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FetchEntriesResponse) GetEntries() []*Entry {
@@ -2737,7 +2808,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2820,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[36]
+	mi := &file_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2833,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Entry) GetIndex() uint64 {
@@ -2816,7 +2887,7 @@ type FetchCheckpointRequest struct {
 
 func (x *FetchCheckpointRequest) Reset() {
 	*x = FetchCheckpointRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +2899,7 @@ func (x *FetchCheckpointRequest) String() string {
 func (*FetchCheckpointRequest) ProtoMessage() {}
 
 func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[37]
+	mi := &file_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +2912,7 @@ func (x *FetchCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FetchCheckpointRequest) GetMaxIndex() uint64 {
@@ -2868,7 +2939,7 @@ type FetchCheckpointResponse struct {
 
 func (x *FetchCheckpointResponse) Reset() {
 	*x = FetchCheckpointResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +2951,7 @@ func (x *FetchCheckpointResponse) String() string {
 func (*FetchCheckpointResponse) ProtoMessage() {}
 
 func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[38]
+	mi := &file_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +2964,7 @@ func (x *FetchCheckpointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchCheckpointResponse.ProtoReflect.Descriptor instead.
 func (*FetchCheckpointResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FetchCheckpointResponse) GetIndex() uint64 {
@@ -2953,7 +3024,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2965,7 +3036,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[39]
+	mi := &file_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2978,7 +3049,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 type ReadIndexResponse struct {
@@ -2994,7 +3065,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3006,7 +3077,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[40]
+	mi := &file_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3019,7 +3090,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReadIndexResponse) GetTerm() uint64 {
@@ -3054,7 +3125,7 @@ type CompareHashRequest struct {
 
 func (x *CompareHashRequest) Reset() {
 	*x = CompareHashRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3137,7 @@ func (x *CompareHashRequest) String() string {
 func (*CompareHashRequest) ProtoMessage() {}
 
 func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[41]
+	mi := &file_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3150,7 @@ func (x *CompareHashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashRequest.ProtoReflect.Descriptor instead.
 func (*CompareHashRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CompareHashRequest) GetIndex() uint64 {
@@ -3107,7 +3178,7 @@ type CompareHashResponse struct {
 
 func (x *CompareHashResponse) Reset() {
 	*x = CompareHashResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3119,7 +3190,7 @@ func (x *CompareHashResponse) String() string {
 func (*CompareHashResponse) ProtoMessage() {}
 
 func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[42]
+	mi := &file_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3132,7 +3203,7 @@ func (x *CompareHashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompareHashResponse.ProtoReflect.Descriptor instead.
 func (*CompareHashResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CompareHashResponse) GetKnown() bool {
@@ -3162,7 +3233,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3174,7 +3245,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[43]
+	mi := &file_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3187,7 +3258,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TransferLeadershipRequest) GetTargetId() string {
@@ -3213,7 +3284,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3225,7 +3296,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[44]
+	mi := &file_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3238,7 +3309,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -3257,7 +3328,7 @@ type RemovePeerRequest struct {
 
 func (x *RemovePeerRequest) Reset() {
 	*x = RemovePeerRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3269,7 +3340,7 @@ func (x *RemovePeerRequest) String() string {
 func (*RemovePeerRequest) ProtoMessage() {}
 
 func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[45]
+	mi := &file_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3282,7 +3353,7 @@ func (x *RemovePeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerRequest.ProtoReflect.Descriptor instead.
 func (*RemovePeerRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RemovePeerRequest) GetId() string {
@@ -3300,7 +3371,7 @@ type RemovePeerResponse struct {
 
 func (x *RemovePeerResponse) Reset() {
 	*x = RemovePeerResponse{}
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3383,7 @@ func (x *RemovePeerResponse) String() string {
 func (*RemovePeerResponse) ProtoMessage() {}
 
 func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[46]
+	mi := &file_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3396,7 @@ func (x *RemovePeerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePeerResponse.ProtoReflect.Descriptor instead.
 func (*RemovePeerResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 type ListKeysRequest struct {
@@ -3336,7 +3407,7 @@ type ListKeysRequest struct {
 
 func (x *ListKeysRequest) Reset() {
 	*x = ListKeysRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3348,7 +3419,7 @@ func (x *ListKeysRequest) String() string {
 func (*ListKeysRequest) ProtoMessage() {}
 
 func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[47]
+	mi := &file_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3361,7 +3432,7 @@ func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListKeysRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 type InstallKeyRequest struct {
@@ -3374,7 +3445,7 @@ type InstallKeyRequest struct {
 
 func (x *InstallKeyRequest) Reset() {
 	*x = InstallKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3386,7 +3457,7 @@ func (x *InstallKeyRequest) String() string {
 func (*InstallKeyRequest) ProtoMessage() {}
 
 func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[48]
+	mi := &file_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3399,7 +3470,7 @@ func (x *InstallKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InstallKeyRequest.ProtoReflect.Descriptor instead.
 func (*InstallKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *InstallKeyRequest) GetKey() []byte {
@@ -3420,7 +3491,7 @@ type UseKeyRequest struct {
 
 func (x *UseKeyRequest) Reset() {
 	*x = UseKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3503,7 @@ func (x *UseKeyRequest) String() string {
 func (*UseKeyRequest) ProtoMessage() {}
 
 func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[49]
+	mi := &file_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3516,7 @@ func (x *UseKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseKeyRequest.ProtoReflect.Descriptor instead.
 func (*UseKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UseKeyRequest) GetId() string {
@@ -3473,7 +3544,7 @@ type RemoveKeyRequest struct {
 
 func (x *RemoveKeyRequest) Reset() {
 	*x = RemoveKeyRequest{}
-	mi := &file_node_v1_node_proto_msgTypes[50]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3485,7 +3556,7 @@ func (x *RemoveKeyRequest) String() string {
 func (*RemoveKeyRequest) ProtoMessage() {}
 
 func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[50]
+	mi := &file_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3498,7 +3569,7 @@ func (x *RemoveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveKeyRequest.ProtoReflect.Descriptor instead.
 func (*RemoveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RemoveKeyRequest) GetId() string {
@@ -3530,7 +3601,7 @@ type Keyring struct {
 
 func (x *Keyring) Reset() {
 	*x = Keyring{}
-	mi := &file_node_v1_node_proto_msgTypes[51]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3542,7 +3613,7 @@ func (x *Keyring) String() string {
 func (*Keyring) ProtoMessage() {}
 
 func (x *Keyring) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[51]
+	mi := &file_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3555,7 +3626,7 @@ func (x *Keyring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyring.ProtoReflect.Descriptor instead.
 func (*Keyring) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Keyring) GetKeys() []*GossipKey {
@@ -3600,7 +3671,7 @@ type GossipKey struct {
 
 func (x *GossipKey) Reset() {
 	*x = GossipKey{}
-	mi := &file_node_v1_node_proto_msgTypes[52]
+	mi := &file_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3612,7 +3683,7 @@ func (x *GossipKey) String() string {
 func (*GossipKey) ProtoMessage() {}
 
 func (x *GossipKey) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[52]
+	mi := &file_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3625,7 +3696,7 @@ func (x *GossipKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKey.ProtoReflect.Descriptor instead.
 func (*GossipKey) Descriptor() ([]byte, []int) {
-	return file_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *GossipKey) GetId() string {
@@ -3814,7 +3885,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tinitiator\x18\x02 \x01(\tR\tinitiator\x12\x18\n" +
 	"\aservers\x18\x03 \x03(\tR\aservers\"\x11\n" +
 	"\x0fPromiseResponse\"\x0e\n" +
-	"\fStatsRequest\"\xd2\x06\n" +
+	"\fStatsRequest\"\x84\a\n" +
 	"\rStatsResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -3846,7 +3917,15 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tautopilot\x18\x18 \x01(\v2\x12.node.v1.AutopilotR\tautopilot\x12\x18\n" +
 	"\aprocess\x18\x19 \x01(\tR\aprocess\x12!\n" +
 	"\x04hold\x18\x1a \x01(\v2\r.node.v1.HoldR\x04hold\x12\x16\n" +
-	"\x06format\x18\x1b \x01(\rR\x06format\"\\\n" +
+	"\x06format\x18\x1b \x01(\rR\x06format\x120\n" +
+	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\"\xcf\x01\n" +
+	"\tRetention\x12\x1b\n" +
+	"\tage_nanos\x18\x01 \x01(\x03R\bageNanos\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12M\n" +
+	"\x0ftopic_age_nanos\x18\x03 \x03(\v2%.node.v1.Retention.TopicAgeNanosEntryR\rtopicAgeNanos\x1a@\n" +
+	"\x12TopicAgeNanosEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\\\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
@@ -3981,7 +4060,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -4014,28 +4093,30 @@ var file_node_v1_node_proto_goTypes = []any{
 	(*PromiseResponse)(nil),            // 28: node.v1.PromiseResponse
 	(*StatsRequest)(nil),               // 29: node.v1.StatsRequest
 	(*StatsResponse)(nil),              // 30: node.v1.StatsResponse
-	(*Hold)(nil),                       // 31: node.v1.Hold
-	(*Autopilot)(nil),                  // 32: node.v1.Autopilot
-	(*ServerHealth)(nil),               // 33: node.v1.ServerHealth
-	(*FetchEntriesRequest)(nil),        // 34: node.v1.FetchEntriesRequest
-	(*FetchEntriesResponse)(nil),       // 35: node.v1.FetchEntriesResponse
-	(*Entry)(nil),                      // 36: node.v1.Entry
-	(*FetchCheckpointRequest)(nil),     // 37: node.v1.FetchCheckpointRequest
-	(*FetchCheckpointResponse)(nil),    // 38: node.v1.FetchCheckpointResponse
-	(*ReadIndexRequest)(nil),           // 39: node.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 40: node.v1.ReadIndexResponse
-	(*CompareHashRequest)(nil),         // 41: node.v1.CompareHashRequest
-	(*CompareHashResponse)(nil),        // 42: node.v1.CompareHashResponse
-	(*TransferLeadershipRequest)(nil),  // 43: node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 44: node.v1.TransferLeadershipResponse
-	(*RemovePeerRequest)(nil),          // 45: node.v1.RemovePeerRequest
-	(*RemovePeerResponse)(nil),         // 46: node.v1.RemovePeerResponse
-	(*ListKeysRequest)(nil),            // 47: node.v1.ListKeysRequest
-	(*InstallKeyRequest)(nil),          // 48: node.v1.InstallKeyRequest
-	(*UseKeyRequest)(nil),              // 49: node.v1.UseKeyRequest
-	(*RemoveKeyRequest)(nil),           // 50: node.v1.RemoveKeyRequest
-	(*Keyring)(nil),                    // 51: node.v1.Keyring
-	(*GossipKey)(nil),                  // 52: node.v1.GossipKey
+	(*Retention)(nil),                  // 31: node.v1.Retention
+	(*Hold)(nil),                       // 32: node.v1.Hold
+	(*Autopilot)(nil),                  // 33: node.v1.Autopilot
+	(*ServerHealth)(nil),               // 34: node.v1.ServerHealth
+	(*FetchEntriesRequest)(nil),        // 35: node.v1.FetchEntriesRequest
+	(*FetchEntriesResponse)(nil),       // 36: node.v1.FetchEntriesResponse
+	(*Entry)(nil),                      // 37: node.v1.Entry
+	(*FetchCheckpointRequest)(nil),     // 38: node.v1.FetchCheckpointRequest
+	(*FetchCheckpointResponse)(nil),    // 39: node.v1.FetchCheckpointResponse
+	(*ReadIndexRequest)(nil),           // 40: node.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 41: node.v1.ReadIndexResponse
+	(*CompareHashRequest)(nil),         // 42: node.v1.CompareHashRequest
+	(*CompareHashResponse)(nil),        // 43: node.v1.CompareHashResponse
+	(*TransferLeadershipRequest)(nil),  // 44: node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 45: node.v1.TransferLeadershipResponse
+	(*RemovePeerRequest)(nil),          // 46: node.v1.RemovePeerRequest
+	(*RemovePeerResponse)(nil),         // 47: node.v1.RemovePeerResponse
+	(*ListKeysRequest)(nil),            // 48: node.v1.ListKeysRequest
+	(*InstallKeyRequest)(nil),          // 49: node.v1.InstallKeyRequest
+	(*UseKeyRequest)(nil),              // 50: node.v1.UseKeyRequest
+	(*RemoveKeyRequest)(nil),           // 51: node.v1.RemoveKeyRequest
+	(*Keyring)(nil),                    // 52: node.v1.Keyring
+	(*GossipKey)(nil),                  // 53: node.v1.GossipKey
+	nil,                                // 54: node.v1.Retention.TopicAgeNanosEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
@@ -4048,68 +4129,70 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	19, // 7: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
 	24, // 8: node.v1.ClusterView.peers:type_name -> node.v1.Peer
 	24, // 9: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	32, // 10: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	31, // 11: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	33, // 12: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	36, // 13: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	52, // 14: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 15: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	11, // 16: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	11, // 17: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	20, // 18: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	11, // 19: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	11, // 20: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	20, // 21: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	3,  // 22: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	8,  // 23: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	5,  // 24: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	14, // 25: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	17, // 26: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	22, // 27: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	25, // 28: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	27, // 29: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	29, // 30: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	34, // 31: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	37, // 32: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	39, // 33: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	41, // 34: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	43, // 35: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	45, // 36: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	47, // 37: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	48, // 38: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	49, // 39: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	50, // 40: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	10, // 41: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	12, // 42: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	12, // 43: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	21, // 44: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	12, // 45: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	12, // 46: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	21, // 47: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	4,  // 48: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	9,  // 49: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	6,  // 50: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	15, // 51: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	18, // 52: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	23, // 53: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	26, // 54: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	28, // 55: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	30, // 56: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	35, // 57: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	38, // 58: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	40, // 59: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	42, // 60: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	44, // 61: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	46, // 62: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	51, // 63: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	51, // 64: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	51, // 65: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	51, // 66: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	41, // [41:67] is the sub-list for method output_type
-	15, // [15:41] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	33, // 10: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	32, // 11: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	31, // 12: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
+	54, // 13: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
+	34, // 14: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	37, // 15: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	53, // 16: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 17: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	11, // 18: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	11, // 19: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	20, // 20: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	11, // 21: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	11, // 22: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	20, // 23: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	3,  // 24: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	8,  // 25: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	5,  // 26: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	14, // 27: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	17, // 28: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	22, // 29: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	25, // 30: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	27, // 31: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	29, // 32: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	35, // 33: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	38, // 34: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	40, // 35: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	42, // 36: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	44, // 37: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	46, // 38: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	48, // 39: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	49, // 40: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	50, // 41: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	51, // 42: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	10, // 43: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	12, // 44: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	12, // 45: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	21, // 46: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	12, // 47: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	12, // 48: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	21, // 49: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	4,  // 50: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	9,  // 51: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	6,  // 52: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	15, // 53: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	18, // 54: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	23, // 55: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	26, // 56: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	28, // 57: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	30, // 58: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	36, // 59: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	39, // 60: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	41, // 61: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	43, // 62: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	45, // 63: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	47, // 64: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	52, // 65: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	52, // 66: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	52, // 67: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	52, // 68: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	43, // [43:69] is the sub-list for method output_type
+	17, // [17:43] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -4127,7 +4210,7 @@ func file_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,52 @@
+package agent_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/tlsconf"
+)
+
+// One node has missed the reload that raised every limit, and is then elected.
+func TestANodeWithOldSettingsDeletesNothing(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	var all []*operatedNode
+	for i := range 3 {
+		c := w.config(fmt.Sprint("n", i), 3)
+		c.Retain.Age = 9 * time.Hour
+		c.Declared = []config.Topic{{Name: "audit", RetainAge: 9 * time.Hour}, {Name: "brief", RetainAge: time.Hour}}
+		all = append(all, w.operate(c))
+	}
+	first := leaderOf(t, all[0].node, all[1].node, all[2].node)
+	i := slices.IndexFunc(all, func(o *operatedNode) bool { return o.node == first })
+	leader, stale, third := all[i], all[(i+1)%3], all[(i+2)%3]
+	leader.lists("audit 0-0 9h", "brief 0-0 1h", "default 0-0 0h")
+	leader.write("audit", 1, 1)
+	leader.write("default", 1, 1)
+
+	stale.cfg.Retain.Age = time.Hour
+	stale.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: time.Hour}, {Name: "brief", RetainAge: time.Hour}}
+	stale.reload()
+	leader.shows("/api/status", "differs between this leader and "+stale.ID())
+	_, err := nodev1.NewNodeClient(w.dial(first, tlsconf.RoleAdmin)).TransferLeadership(leader.ctx, &nodev1.TransferLeadershipRequest{TargetId: stale.ID()})
+	require.NoError(t, err)
+	stale.until("leads", func(v replica.View) bool { return v.IsLeader && v.Ready })
+
+	stale.write("brief", 1, 1)
+	for _, o := range all {
+		o.ahead.Store(int64(2 * time.Hour))
+	}
+	stale.lists("audit 0-1 9h", "brief 1-1 1h", "default 0-1 0h")
+
+	third.cfg.Retain, third.cfg.Declared = stale.cfg.Retain, stale.cfg.Declared
+	third.reload()
+	stale.lists("audit 1-1 1h", "brief 1-1 1h", "default 1-1 0h")
+}

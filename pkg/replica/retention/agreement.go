@@ -1,0 +1,118 @@
+package retention
+
+import (
+	"cmp"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Settings are the parts of one node's configuration that delete records. They are immutable.
+type Settings struct {
+	Limits
+	// TopicAges has the positive ages of the topic blocks, by TopicKey.
+	TopicAges map[uint64]int64
+}
+
+// TopicKey returns the key of a topic in Settings. A hash keeps the name from callers that may not list the topic.
+func TopicKey(name string) uint64 {
+	h := fnv.New64a()
+	h.Write([]byte(name))
+	return h.Sum64()
+}
+
+func (s *Settings) equals(o *Settings) bool {
+	if s == nil || o == nil {
+		return s == o
+	}
+	return s.Limits == o.Limits && maps.Equal(s.TopicAges, o.TopicAges)
+}
+
+// Reports are the newest settings that the other nodes have reported. The zero value has none.
+type Reports struct {
+	mu   sync.Mutex
+	byID map[string]report // guarded by mu
+}
+
+type report struct {
+	settings *Settings
+	received time.Time
+}
+
+func (r report) isStale() bool { return time.Since(r.received) > readingAge }
+
+// Note records the settings of node id, and reports whether they are news. s is nil for a version that does not
+// report them.
+func (r *Reports) Note(id string, s *Settings) (isNews bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byID == nil {
+		r.byID = make(map[string]report)
+	}
+	maps.DeleteFunc(r.byID, func(_ string, was report) bool { return was.isStale() })
+	was, known := r.byID[id]
+	r.byID[id] = report{s, time.Now()}
+	return !known || !was.settings.equals(s)
+}
+
+// Agreement returns what the leader self, whose settings are own, knows of the voters. A version that reports no
+// settings agrees with the leader.
+func (r *Reports) Agreement(self string, own *Settings, voters []string) Agreement {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	a := Agreement{own: own, majority: len(voters)/2 + 1}
+	for _, id := range voters {
+		switch got, known := r.byID[id]; {
+		case id == self:
+			a.all = append(a.all, own)
+		case known && !got.isStale():
+			s := cmp.Or(got.settings, own)
+			if a.all = append(a.all, s); !s.equals(own) {
+				a.Differing = append(a.Differing, id)
+			}
+		}
+	}
+	return a
+}
+
+// Agreement limits a leader to deleting what both it and a majority of voters would delete. A node that has missed a
+// change of the configuration then deletes nothing by its old settings when it is elected.
+type Agreement struct {
+	Differing []string // the voters whose settings are not the leader's
+
+	own      *Settings
+	all      []*Settings // of the voters that have reported, and of the leader
+	majority int
+}
+
+// Limits returns the limits that the leader may apply.
+func (a Agreement) Limits() Limits {
+	return Limits{
+		Age:   time.Duration(a.agreed(func(s *Settings) int64 { return int64(s.Age) })),
+		Bytes: a.agreed(func(s *Settings) int64 { return s.Bytes }),
+	}
+}
+
+// TopicAge returns the age that the leader may give a topic. It is 0 unless a majority has an age for it.
+func (a Agreement) TopicAge(name string) time.Duration {
+	key := TopicKey(name)
+	return time.Duration(a.agreed(func(s *Settings) int64 { return s.TopicAges[key] }))
+}
+
+// agreed returns the lowest limit that is at least the leader's and a majority's. 0 is no limit.
+func (a Agreement) agreed(limitOf func(*Settings) int64) int64 {
+	var limits []int64
+	for _, s := range a.all {
+		if n := limitOf(s); n > 0 {
+			limits = append(limits, n)
+		}
+	}
+	own := limitOf(a.own)
+	if own <= 0 || len(limits) < a.majority {
+		return 0
+	}
+	slices.Sort(limits)
+	return max(own, limits[a.majority-1])
+}
