@@ -1,13 +1,17 @@
 package commitlog_test
 
 import (
+	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -155,6 +159,52 @@ func TestRollOnAFullDisk(t *testing.T) {
 	require.NoError(t, l.Close())
 	requireEntries(t, open(t, small(mem.Crash(1))), want)
 	require.Empty(t, fatal)
+}
+
+// halfAllocating is a full ext4: a refused allocation keeps the blocks that fitted.
+type halfAllocating struct {
+	vfs.FS
+	isFull  bool
+	refused int
+}
+
+type halfAllocated struct {
+	vfs.File
+	disk *halfAllocating
+}
+
+func (d *halfAllocating) Create(name string) (vfs.File, error) {
+	f, err := d.FS.Create(name)
+	return halfAllocated{f, d}, err
+}
+
+func (d *halfAllocating) Free(string) (uint64, error) { return 0, nil }
+
+func (f halfAllocated) Allocate(size int64) error {
+	if !f.disk.isFull {
+		return f.File.Allocate(size)
+	}
+	f.disk.refused++
+	return errors.Join(f.File.Allocate(size/2), syscall.ENOSPC)
+}
+
+func TestARefusedSpareTakesNoSpace(t *testing.T) {
+	disk := &halfAllocating{FS: memfs.New()}
+	options := small(disk)
+	options.SegmentBytes = 4096
+	l := open(t, options)
+	all := entries(1, 30, 1, 60)
+	for i := range all {
+		require.NoError(t, l.Append(all[i:i+1]))
+		disk.isFull = true
+	}
+	require.Equal(t, 1, disk.refused)
+	names, err := disk.List(options.Dir)
+	require.NoError(t, err)
+	spare := names[slices.IndexFunc(names, func(name string) bool { return path.Ext(name) == ".free" })]
+	info, err := disk.Stat(path.Join(options.Dir, spare))
+	require.NoError(t, err)
+	require.Zero(t, info.Size)
 }
 
 // A log opens on a full disk, after a stop and after a kill in the middle of its work. It

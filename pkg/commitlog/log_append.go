@@ -121,6 +121,12 @@ func (l *Log) prepareNext() error {
 	if ready || l.active.end < l.active.size/2 {
 		return nil
 	}
+	if l.spares.wasRefused { // each try takes the disk's last byte for a moment
+		if free, err := l.disk.fs.Free(l.disk.dir); err == nil && free < uint64(l.options.SegmentBytes) {
+			l.metrics.noSpace.Inc()
+			return nil
+		}
+	}
 	var full *NoSpaceError
 	err := l.spares.allocate(0, l.options.SegmentBytes)
 	if errors.As(err, &full) {

@@ -26,6 +26,7 @@ type spares struct {
 
 	list        []spare
 	lastCounter uint32 // upper half of the newest segment id
+	wasRefused  bool   // the last allocation met a full disk
 
 	ready atomic.Bool  // the next segment is preallocated
 	bytes atomic.Int64 // preallocated
@@ -73,7 +74,11 @@ func (s *spares) allocate(nth int, size int64) error {
 	if sp.size >= size {
 		return nil
 	}
-	if err := sp.file.Allocate(size); err != nil {
+	err := sp.file.Allocate(size)
+	if s.wasRefused = vfs.IsFull(err); err != nil {
+		if s.wasRefused {
+			_ = sp.file.Truncate(sp.size) // ext4 keeps the blocks that fitted, which are the disk's last
+		}
 		return s.disk.failUnlessFull("allocate", s.disk.path(freeName(sp.id)), err)
 	}
 	s.bytes.Add(size - sp.size)
