@@ -96,7 +96,11 @@ func (r *Replica) reinstall(in raftstore.Installed) error {
 	default:
 		switch err := r.guard(func() error {
 			r.replaces(raftstore.EntryID{Index: in.Index, Term: in.Term})
-			return r.store.Install(in)
+			err := r.store.Install(in)
+			if vfs.IsFull(err) && r.reserve.DropBallast() {
+				err = r.store.Install(in)
+			}
+			return err
 		}); {
 		case vfs.IsFull(err):
 			// The leader sends it again, at Raft's pace.

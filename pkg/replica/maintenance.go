@@ -55,6 +55,9 @@ func (e *engine) maintenance() {
 			return
 		}
 		err := e.maintained()
+		if err != nil && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 && e.r.reserve.DropBallast() {
+			err = e.maintained()
+		}
 		tick.Reset(retention.SweepPeriod) // there may be something to sweep
 		if err == nil || errors.Is(err, raft.ErrRaftShutdown) {
 			again, failures = time.Time{}, 0

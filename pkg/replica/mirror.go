@@ -28,7 +28,7 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	if err != nil {
 		return 0, err
 	}
-	if err := e.room(); err != nil && c.Op == entry.Bind && r.reserve.IsSpent() {
+	if err := e.roomForConsumers(); err != nil && c.Op == entry.Bind {
 		return 0, err
 	}
 	return e.control(ctx, entry.ChangeMirror(c), c.String())

@@ -99,7 +99,7 @@ func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 			p := path.Join(dir, name)
 			info, err := fs.Stat(p)
 			require.NoError(t, err)
-			if info.IsDir || gone[name] || strings.HasSuffix(name, ".free") {
+			if info.IsDir || gone[name] || strings.HasSuffix(name, ".free") || name == "ballast" {
 				continue
 			}
 			for place := range info.Size {

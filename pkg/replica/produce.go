@@ -32,7 +32,11 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
-	if err := e.room(); err != nil && (b.Marks == nil || r.reserve.IsSpent()) {
+	room := e.room
+	if b.Marks != nil {
+		room = e.roomForConsumers
+	}
+	if err := room(); err != nil {
 		return nil, err
 	}
 	if e.detector.IsInDoubt() {

@@ -32,6 +32,7 @@ const (
 type reach struct {
 	encoded    atomic.Pointer[[]byte]
 	hasReaders atomic.Bool // at the last answer
+	isSpent    atomic.Bool // likewise
 
 	mu   sync.Mutex
 	said raftnet.Remarks // guarded by mu
@@ -41,6 +42,9 @@ type reach struct {
 func (e *engine) remarks() []byte {
 	if has := e.r.cfg.HasReaders == nil || e.r.cfg.HasReaders(); has != e.reach.hasReaders.Swap(has) {
 		e.reach.tell(func(r *raftnet.Remarks) { r.HasReaders = e.reach.hasReaders.Load() })
+	}
+	if is := e.r.reserve.IsSpent(); is != e.reach.isSpent.Swap(is) {
+		e.reach.tell(func(r *raftnet.Remarks) { r.IsSpent = e.reach.isSpent.Load() })
 	}
 	if b := e.reach.encoded.Load(); b != nil {
 		return *b

@@ -85,3 +85,34 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 		require.NoError(t, ack(dispatch.GiveUp))
 	})
 }
+
+// The leader has room, and a consumer repeats a call for ever.
+func TestConsumersLeaveTheFollowersRoomForADeletion(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		d := bootDisks(t)
+		defer d.close()
+		l, ctx := d.leader(), t.Context()
+		d.produce([16]byte{1}, 0, "job")
+		require.NoError(t, l.r.CreateTopic(ctx, "big", 0, 0))
+		queue := record.Consumer{Topic: record.DefaultTopic, Name: "mail", Queue: true}
+		_, _, err := l.r.Consumers().Receive(ctx, dispatch.Caller{}, queue, dispatch.Ask{Wait: time.Minute})
+		require.NoError(t, err)
+		for _, n := range d.up() {
+			if n != l {
+				d.leave(n, diskReserve/3)
+			}
+		}
+		d.settle()
+
+		same := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 100)
+		for {
+			d.settle()
+			_, err := l.r.Consumers().Ack(ctx, queue, dispatch.Ack{Receipts: same})
+			if !errors.As(err, new(*dispatch.RefusedError)) {
+				require.ErrorAs(t, err, new(*replica.DiskLowError))
+				break
+			}
+		}
+		require.NoError(t, l.r.DeleteTopic(ctx, "big", 0))
+	})
+}

@@ -28,6 +28,7 @@ type voters struct {
 
 type voter struct {
 	low       bool
+	spent     bool // as reserve.Disk.IsSpent
 	log       peerLog
 	last      time.Time // when it last answered
 	unreached []string  // voters that it cannot connect to, by its last answer
@@ -53,11 +54,11 @@ func (v *voters) heard(id string, req *raft.AppendEntriesRequest, resp *raft.App
 		v.m = make(map[string]voter)
 	}
 	was := v.m[id]
-	now := voter{low: low, log: was.log, last: time.Now(), unreached: was.unreached, request: was.request}
+	now := voter{low: low, spent: was.spent, log: was.log, last: time.Now(), unreached: was.unreached, request: was.request}
 	if err == nil {
 		now.log = was.log.after(req, resp)
 		said := raftnet.ReadRemarks(resp.Addr)
-		now.unreached = said.Unreached
+		now.unreached, now.spent = said.Unreached, said.IsSpent
 		if t := said.Transfer; t != nil && t.Number != was.request {
 			select {
 			case v.requests <- relayedTransfer{id, *t}:
@@ -173,6 +174,25 @@ func (e *engine) room() error {
 	}
 	e.r.metrics.diskRefused.Inc()
 	return refusal
+}
+
+// roomForConsumers is room for the small entries of consumers. They pass while this node and a majority of voters
+// would still have room for an entry that frees space.
+func (e *engine) roomForConsumers() error {
+	err := e.room()
+	if err == nil || e.r.reserve.IsSpent() {
+		return err
+	}
+	voters, able := votersOf(e.peers()), 0
+	for _, id := range voters {
+		if p := e.voters.of(id); id == e.r.cfg.ID || !p.spent && time.Since(p.last) < e.silence() {
+			able++
+		}
+	}
+	if able > len(voters)/2 {
+		return nil
+	}
+	return err
 }
 
 // silence returns how long a voter may be silent before the state of its disk counts as unknown.

@@ -18,19 +18,22 @@ import (
 //	to:<term>:<number>:<id>     the leader of that term is asked to hand leadership to that
 //	                            node, "" for any; the number tells one request from the next
 //	read                        clients read from this node
+//	spent                       this node has no room even for the entries of consumers
 //	low                         this node is below its reserve; it comes last
 const (
 	remarkSeparator = "\x00"
 	remarkUnreached = "!"
 	remarkTransfer  = "to:"
 	remarkReaders   = "read"
+	remarkSpent     = "spent"
 )
 
-// Remarks are what a follower tells its leader, besides the state of its disk.
+// Remarks are what a follower tells its leader, besides that its disk is low.
 type Remarks struct {
 	Unreached  []string         // voters that it cannot connect to
 	Transfer   *TransferRequest // nil: it asks for none
 	HasReaders bool             // clients read from it
+	IsSpent    bool             // it has no room even for the entries of consumers
 }
 
 // TransferRequest asks the leader of a term to hand leadership on.
@@ -51,6 +54,9 @@ func (r Remarks) Encode() []byte {
 	if r.HasReaders {
 		b = append(b, remarkSeparator+remarkReaders...)
 	}
+	if r.IsSpent {
+		b = append(b, remarkSeparator+remarkSpent...)
+	}
 	return b
 }
 
@@ -64,6 +70,8 @@ func ReadRemarks(addr []byte) (r Remarks) {
 			r.Transfer = readTransfer(text)
 		} else if string(part) == remarkReaders {
 			r.HasReaders = true
+		} else if string(part) == remarkSpent {
+			r.IsSpent = true
 		}
 	}
 	return r

@@ -52,13 +52,14 @@ type Config struct {
 //	bare: below half      a follower takes entries without records only, and the
 //	                      few records that were on their way (lastRecordBytes)
 //
-// Commits and acknowledgements pass until the leader is down to a segment and an eighth of the reserve.
+// Commits and acknowledgements pass until the leader or a majority is down to a segment and an eighth of the reserve.
 // The log needs that segment to go on, and the rest is for the retention and checkpoints that free space.
 //
 // Room is the filesystem's free space plus the space that the log has preallocated, which no other program
 // can take.
 type Disk struct {
 	cfg         Config
+	ballast     ballast
 	diskFree    prometheus.Gauge
 	diskReserve prometheus.Gauge
 	diskLow     prometheus.Gauge
@@ -76,6 +77,7 @@ type Disk struct {
 func New(cfg Config) *Disk {
 	d := &Disk{
 		cfg: cfg, LastBytes: lastRecordBytes, soon: make(chan struct{}, 1),
+		ballast: ballast{fs: cfg.FS, dir: cfg.Dir, size: int64(min(cfg.Segment, ballastBytes))},
 		diskFree: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: "logd", Subsystem: "replica", Name: "disk_free_bytes", Help: "Free space for the data directory, including preallocated space.",
 		}),
@@ -112,7 +114,7 @@ func reserveOf(room, used, segment uint64) uint64 {
 	return max(min(max(usualReserve, 4*segment), (room+used)/4), segment+leastReserve)
 }
 
-// Run looks at the disk until stop is closed.
+// Run looks at the disk and keeps the ballast file until stop is closed.
 func (d *Disk) Run(stop <-chan struct{}) {
 	ticks := time.NewTicker(reservePeriod)
 	defer ticks.Stop()
@@ -120,6 +122,7 @@ func (d *Disk) Run(stop <-chan struct{}) {
 		select {
 		case <-ticks.C:
 			d.look()
+			d.keepBallast()
 		case <-d.soon:
 			d.look()
 		case <-stop:
@@ -201,7 +204,7 @@ func (d *Disk) IsLow() bool { return d.state.Load().low }
 // IsSpent reports whether this node has no room even for the entries of consumers.
 func (d *Disk) IsSpent() bool {
 	s := d.state.Load()
-	return s.room < d.cfg.Segment+s.reserve/8
+	return s.low && s.room < d.cfg.Segment+s.reserve/8
 }
 
 // Admit refuses entries with records while this node is bare. Entries that are already in its log do not

@@ -1,0 +1,81 @@
+package replica_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+)
+
+// writeSegments writes records until the log has ten segments and no node has preallocated the next one. It returns
+// the next sequence.
+func (d *disks) writeSegments(seq uint64) uint64 {
+	for isDone := false; !isDone; seq++ {
+		d.produce([16]byte{1}, seq, sized(int(seq), 3<<10))
+		d.settle()
+		isDone = true
+		for _, n := range d.up() {
+			st := n.r.Log().Stats()
+			isDone = isDone && st.Bytes > 10*diskSegment && st.Unused > diskSegment/2 && st.Unused < diskSegment
+		}
+	}
+	return seq
+}
+
+// deleteBelow deletes the records below a position, and checks that the nodes' logs shrink.
+func (d *disks) deleteBelow(position uint64) {
+	require.NoError(d.t, d.leader().r.SetLowest(d.t.Context(), record.Position(position)))
+	d.requireShortLogs()
+}
+
+func (d *disks) requireShortLogs() {
+	time.Sleep(time.Minute)
+	for _, n := range d.up() {
+		require.Less(d.t, n.r.Log().Stats().Bytes, int64(3*diskSegment), n.id)
+	}
+}
+
+// Another program takes the last byte of every disk, twice.
+func TestRetentionFreesACompletelyFullDisk(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		d := bootDisks(t)
+		defer d.close()
+		next := uint64(0)
+		for range 2 {
+			next = d.writeSegments(next)
+			for _, n := range d.up() {
+				d.leave(n, 0)
+			}
+			d.deleteBelow(next)
+			for _, n := range d.up() {
+				d.leave(n, diskBytes/2)
+			}
+			d.settle()
+		}
+	})
+}
+
+func TestACheckpointReachesACompletelyFullFollower(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		d := bootDisks(t)
+		defer d.close()
+		next := d.writeSegments(0)
+		n := d.followers()[0]
+		outside := diskBytes - d.quota[n.id].Used()
+		require.NoError(t, n.stop())
+		next = d.writeSegments(next)
+		d.deleteBelow(next)
+
+		roomy := d.conf
+		d.conf = func(cfg *replica.Config) {
+			roomy(cfg)
+			d.quota[cfg.ID].Outside(outside)
+		}
+		n.start()
+		d.requireShortLogs()
+	})
+}
