@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -212,7 +213,10 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if p.gossip != nil {
 		p.addrs.Gossip = p.gossip.Addr()
 	}
-	if err := p.addrs.write(cfg.DataDir); err != nil {
+	switch err := p.addrs.write(cfg.DataDir); {
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		p.log.Warn("the disk is full, so addrs.json may be out of date", "err", err)
+	case err != nil:
 		return nil, err
 	}
 	return p, nil

@@ -140,6 +140,17 @@ func TestPortsInUse(t *testing.T) {
 	}
 }
 
+func TestAProxyStartsOnAFullDisk(t *testing.T) {
+	if _, err := os.Stat("/dev/full"); err != nil {
+		t.Skip(err)
+	}
+	ca := tlstest.NewCA(t, cluster)
+	c := conf(t, ca, startNode(t, ca))
+	c.DataDir = t.TempDir()
+	require.NoError(t, os.Symlink("/dev/full", filepath.Join(c.DataDir, "addrs.json.tmp")))
+	run(t, c).isReady(t)
+}
+
 func TestReadyHealthAndStatus(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
