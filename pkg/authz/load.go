@@ -2,11 +2,13 @@ package authz
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 
 	"github.com/casbin/casbin/v3"
@@ -177,7 +179,7 @@ func (f Files) rules(m model.Model, text string) error {
 		}
 		if err == nil && len(fields) > 0 {
 			found = found || strings.HasPrefix(fields[0], "p")
-			if err = f.checkRule(fields); err == nil {
+			if err = cmp.Or(f.checkRule(fields), checkPatterns(m, fields)); err == nil {
 				err = persist.LoadPolicyArray(fields, m)
 			}
 		}
@@ -250,6 +252,28 @@ func (f Files) checkRule(fields []string) error {
 		return fmt.Errorf("object %q: %s is not about a topic, so its object is %s", fields[2], fields[3], everything)
 	case record.CheckTopic(strings.TrimSuffix(fields[2], "*")) != nil:
 		return fmt.Errorf("object %q: write a topic's name, a prefix followed by *, or * alone", fields[2])
+	}
+	return nil
+}
+
+// keyMatchCall finds the columns that a matcher passes to keyMatch as the pattern.
+var keyMatchCall = regexp.MustCompile(`\bkeyMatch\s*\([^,]*,\s*(\w+)\s*\)`)
+
+// checkPatterns refuses a rule with text after a * in a column for keyMatch. That function ignores the text, so
+// "*.dead" would match every topic.
+func checkPatterns(m model.Model, fields []string) error {
+	if fields[0] != "p" {
+		return nil
+	}
+	for _, call := range keyMatchCall.FindAllStringSubmatch(m["m"]["m"].Value, -1) {
+		for i, column := range m["p"]["p"].Tokens {
+			if column != call[1] || i+1 >= len(fields) {
+				continue
+			}
+			if prefix, rest, _ := strings.Cut(fields[i+1], "*"); rest != "" {
+				return fmt.Errorf("%q would match as much as %q: a * may stand only at the end", fields[i+1], prefix+"*")
+			}
+		}
 	}
 	return nil
 }

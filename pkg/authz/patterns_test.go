@@ -1,0 +1,36 @@
+package authz_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/authz"
+)
+
+func TestAPatternThatWouldGrantMoreThanItSaysIsRefused(t *testing.T) {
+	names := strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", "(g(r.sub, p.sub) || keyMatch(r.sub, p.sub))", 1)
+	globs := strings.ReplaceAll(names, "keyMatch", "globMatch")
+	for _, c := range []struct{ model, rule, says string }{
+		{names, "p, dlq, *.dead, consume", `"*.dead" would match as much as "*"`},
+		{names, "p, bob, orders.*.eu, consume", `as much as "orders.*"`},
+		{names, "p, *-reader, payroll, consume", `"*-reader" would match`},
+		{names, "p, proxy/*, orders.*, consume", ""},
+		{authz.DefaultModel, "p, *-reader, payroll, consume", ""},
+		{globs, "p, *-reader, *.dead, consume", ""},
+	} {
+		dir := t.TempDir()
+		files := authz.Files{Model: filepath.Join(dir, "model.conf"), Policy: filepath.Join(dir, "policy.csv")}
+		require.NoError(t, os.WriteFile(files.Model, []byte(c.model), 0o600))
+		require.NoError(t, os.WriteFile(files.Policy, []byte(c.rule), 0o600))
+		err := authz.Verify(files)
+		if c.says == "" {
+			require.NoError(t, err, c.rule)
+		} else {
+			require.ErrorContains(t, err, c.says)
+		}
+	}
+}
