@@ -186,7 +186,7 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 		return nil, err
 	}
 	own := net.JoinHostPort(advertise.host, strconv.Itoa(advertise.port))
-	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, own, logger)
+	remembered, moved, err := openSnapshot(cfg.SnapshotPath, cfg.ID, own, seedLine(cfg.Role, cfg.RetryJoin), logger)
 	if err != nil {
 		return nil, err
 	}

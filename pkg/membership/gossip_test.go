@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -229,6 +230,29 @@ func TestInCompanyTheRememberedAreAskedToo(t *testing.T) {
 	start(t, cfg)
 	sees(t, n2, "n1:alive", "n2:alive", "p1:alive")
 	sees(t, p1, "n1:alive", "n2:alive", "p1:alive")
+}
+
+// The members that a proxy remembers may be those of the cluster that its operator has moved it away from.
+func TestAProxyWithAnotherRetryJoinForgetsItsSnapshot(t *testing.T) {
+	blue, green := start(t, config("blue", membership.RoleStorage)), start(t, config("green", membership.RoleStorage))
+	cfg := config("p1", membership.RoleProxy)
+	cfg.SnapshotPath, cfg.RetryJoin = snapshot(t), []string{blue.Addr()}
+	first := start(t, cfg)
+	sees(t, first, "blue:alive", "p1:alive")
+	require.NoError(t, first.Leave())
+	require.NoError(t, first.stop())
+
+	remembersBlue := func(retryJoin string) bool {
+		cfg.RetryJoin = []string{retryJoin}
+		g, err := membership.Open(cfg)
+		require.NoError(t, err)
+		require.NoError(t, g.Close())
+		text, err := os.ReadFile(cfg.SnapshotPath)
+		require.NoError(t, err)
+		return strings.Contains(string(text), blue.Addr())
+	}
+	require.True(t, remembersBlue(blue.Addr()))
+	require.False(t, remembersBlue(green.Addr()))
 }
 
 func TestRunJoinsWhoComesLater(t *testing.T) {

@@ -23,7 +23,7 @@ func TestANodeKnowsFromItsSnapshotThatItHasMoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "snapshot")
 	require.NoError(t, writeSnapshot(path, "alive: n1 127.0.0.1:10\nalive: n2 127.0.0.1:1\n"))
 	for id, want := range map[string]bool{"n1": true, "n2": false, "n": false} {
-		_, moved, err := openSnapshot(path, id, "127.0.0.1:1", hclog.NewNullLogger())
+		_, moved, err := openSnapshot(path, id, "127.0.0.1:1", "", hclog.NewNullLogger())
 		require.NoError(t, err)
 		require.Equal(t, want, moved, id)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net/netip"
 	"os"
@@ -30,11 +31,25 @@ const (
 	snapshotPace = time.Second
 )
 
+// seedPrefix begins a seedLine. To Serf and older versions, that is a member that has gone.
+const seedPrefix = "not-alive: retry_join."
+
+// seedLine returns the line by which a proxy notices that its retry_join has changed. The remembered members may then
+// belong to another cluster, which the proxy would serve if it answered first. It returns "" for a node, since that
+// is bound to its cluster.
+func seedLine(role Role, retryJoin []string) string {
+	if role != RoleProxy || len(retryJoin) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s%08x\n", seedPrefix, crc32.ChecksumIEEE([]byte(strings.Join(distinct(retryJoin), " "))))
+}
+
 // openSnapshot returns the addresses of the members in the file, the newest last. It leaves out
 // own, the address of this member, which the file may have under an old id. Damaged lines are
 // logged and skipped, since the file only holds hints. An error means that the file cannot be
-// written. moved says that the file has this id at another address.
-func openSnapshot(path, id, own string, logger hclog.Logger) (remembered []string, moved bool, err error) {
+// written. moved says that the file has this id at another address. openSnapshot empties a file that has
+// another seedLine than seeds, unless seeds is empty.
+func openSnapshot(path, id, own, seeds string, logger hclog.Logger) (remembered []string, moved bool, err error) {
 	if path == "" {
 		return nil, false, nil
 	}
@@ -49,6 +64,10 @@ func openSnapshot(path, id, own string, logger hclog.Logger) (remembered []strin
 	}
 	if err != nil {
 		logger.Warn("the gossip snapshot cannot be read; this node empties it and finds members only through retry_join", "file", path, "err", err)
+		return nil, false, f.Truncate(0)
+	}
+	if seeds != "" && bytes.Contains(text, []byte(seedPrefix)) && !bytes.Contains(text, []byte(seeds)) {
+		logger.Info("retry_join has changed, so this proxy forgets the members of its gossip snapshot", "file", path)
 		return nil, false, f.Truncate(0)
 	}
 	remembered, bad := readSnapshot(text, own)
@@ -113,7 +132,7 @@ func (g *Gossip) snapshotText() string {
 			lines = append(lines, fmt.Sprintf("alive: once.%d %s\n", i, addr))
 		}
 	}
-	return strings.Join(lines, "")
+	return strings.Join(lines, "") + seedLine(g.role, g.retryJoin)
 }
 
 // writeSnapshot replaces the file atomically.
