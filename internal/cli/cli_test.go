@@ -356,6 +356,20 @@ func TestServeRunsThenCloses(t *testing.T) {
 	require.Eventually(t, func() bool { return strings.Contains(errs.String(), "Draining") }, time.Minute, 10*time.Millisecond)
 }
 
+func TestAHangupDuringTheStartIsAReload(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var out, errs testutil.Log
+	require.NoError(t, cli.RunAgent(ctx, cli.Env{Stdout: &out, Stderr: &errs}, func() (cli.Service, error) {
+		arrived := make(chan os.Signal, 1)
+		signal.Notify(arrived, syscall.SIGHUP)
+		defer signal.Stop(arrived)
+		require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGHUP))
+		<-arrived
+		return cli.Service{Process: &process{}, Reload: func() error { cancel(); return nil }}, nil
+	}))
+}
+
 func TestFirstSignalEndsTheContext(t *testing.T) {
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT} {
 		ctx, stop := cli.Signals(t.Context())

@@ -41,8 +41,11 @@ type Service struct {
 }
 
 // RunAgent opens a service and serves it, with the garbage collector paced for a server. It returns nil if ctx
-// ends while open fails, since the process was then told to stop during its start.
+// ends while open fails, since the process was then told to stop during its start. A SIGHUP during the start
+// takes effect after it.
 func RunAgent(ctx context.Context, env Env, open func() (Service, error)) error {
+	hangups := catchHangups()
+	defer signal.Stop(hangups)
 	s, err := open()
 	if err != nil && ctx.Err() != nil {
 		return nil
@@ -51,15 +54,19 @@ func RunAgent(ctx context.Context, env Env, open func() (Service, error)) error 
 		return err
 	}
 	defer PaceGC()()
-	return Serve(ctx, env, s)
+	return serve(ctx, env, s, hangups)
 }
 
 // Serve prints the facts, runs the process until it ends, and closes it. SIGHUP makes the process
 // reload. If there is a service manager, Serve tells it about the start, reloads and the end, and
 // about the state of a ReadinessReporter process.
 func Serve(ctx context.Context, env Env, s Service) error {
+	return serve(ctx, env, s, catchHangups())
+}
+
+func serve(ctx context.Context, env Env, s Service, hangups chan os.Signal) error {
 	n := newNotifier(env)
-	defer onHangup(env, n, s.Reload)()
+	defer onHangup(env, n, hangups, s.Reload)()
 	if err := WriteFacts(env.Stdout, s.Title, s.Facts); err != nil {
 		return errors.Join(err, s.Close())
 	}
@@ -109,11 +116,16 @@ func follow(n *notifier, s Service) (stop func()) {
 	}
 }
 
-// onHangup calls reload after each SIGHUP. Without reload, SIGHUP does nothing, and does not end
-// the process. The returned function restores the default.
-func onHangup(env Env, n *notifier, reload func() error) func() {
+// catchHangups returns a channel that gets SIGHUP, which then does not end the process.
+func catchHangups() chan os.Signal {
 	hangups := make(chan os.Signal, 1) // capacity 1: a second signal during the first adds nothing
 	signal.Notify(hangups, syscall.SIGHUP)
+	return hangups
+}
+
+// onHangup calls reload after each SIGHUP. Without reload, SIGHUP does nothing, and does not end
+// the process. The returned function restores the default.
+func onHangup(env Env, n *notifier, hangups chan os.Signal, reload func() error) func() {
 	done := make(chan struct{})
 	go func() { // ends when the channel is closed; the returned function waits for it
 		defer close(done)
