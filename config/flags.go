@@ -1,7 +1,9 @@
 package config
 
 import (
+	"errors"
 	"flag"
+	"reflect"
 	"strings"
 )
 
@@ -19,12 +21,27 @@ func (f *From) Bind(fs *flag.FlagSet, settings map[string]string) {
 				f.Flags = map[string]string{}
 			}
 			if before, ok := f.Flags[path]; ok && before != "" {
-				value = before + "," + value // for a setting without a list, this is reported as an invalid value
+				if !isList(path) {
+					return errors.New("the flag is given twice, and takes only one value")
+				}
+				value = before + "," + value
 			}
 			f.Flags[path] = value
 			return nil
 		})
 	}
+}
+
+// isList reports whether the setting at path is a list, in any of the programs.
+func isList(path string) bool {
+	for _, settings := range []any{Node{}, Proxy{}, MirrorFile{}} {
+		for _, f := range leaves(reflect.ValueOf(settings), "") {
+			if f.path == path && f.value.Kind() == reflect.Slice {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // flagName returns the name of the flag for a setting.

@@ -324,7 +324,10 @@ func TestBoundFlags(t *testing.T) {
 	require.Equal(t, []string{"a:1", "b:1"}, c.RetryJoin)
 	require.Equal(t, 99, c.Ports.RPC)
 
+	fs.SetOutput(&bytes.Buffer{})
+	require.ErrorContains(t, fs.Parse([]string{"-data-dir", "/elsewhere"}), "given twice")
+	delete(from.Flags, "ports.rpc")
 	require.NoError(t, fs.Parse([]string{"-ports-rpc", "many"}))
 	_, err = config.LoadNode(from)
-	require.Equal(t, []string{`ports.rpc: "99,many" is not a number (flag -ports-rpc)`}, problems(t, err))
+	require.Equal(t, []string{`ports.rpc: "many" is not a number (flag -ports-rpc)`}, problems(t, err))
 }

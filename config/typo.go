@@ -22,10 +22,14 @@ func variable(prefix, path string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
 }
 
-// Typo is a variable that no program reads and whose name is similar to one of ours.
+// Typo is a variable that no program reads and whose name is similar to one of ours. Meant is empty if the name is
+// that of a setting in a block with a label, which has no variable.
 type Typo struct{ Name, Meant string }
 
 func (t Typo) String() string {
+	if t.Meant == "" {
+		return t.Name + " in the environment has no effect: only a file can set a block with a label."
+	}
 	return fmt.Sprintf("%s in the environment is no setting. Did you mean %s?", t.Name, t.Meant)
 }
 
@@ -56,6 +60,10 @@ func typos(environ []string, prefix string, settings reflect.Value) (found []Typ
 		if value == "" || !strings.HasPrefix(name, prefix) {
 			continue
 		}
+		if isOfLabelledBlock(name, prefix, settings) {
+			found = append(found, Typo{Name: name})
+			continue
+		}
 		best := tooFar
 		var meant string
 		for _, known := range names {
@@ -74,6 +82,23 @@ func typos(environ []string, prefix string, settings reflect.Value) (found []Typ
 		}
 	}
 	return found
+}
+
+// isOfLabelledBlock reports whether a variable is named after a setting of a block with a label.
+func isOfLabelledBlock(name, prefix string, settings reflect.Value) bool {
+	for i := range settings.NumField() {
+		block, kind := tag(settings.Type().Field(i))
+		list := settings.Field(i).Type()
+		if kind != "block" || list.Kind() != reflect.Slice || !strings.HasPrefix(name, variable(prefix, block+".")) {
+			continue
+		}
+		for _, f := range leaves(reflect.Zero(list.Elem()), "") {
+			if strings.HasSuffix(name, variable("_", f.path)) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // short shortens a name that ends in _ADDRESS to _ADDR, since our names use both: LOGD_ADMIN_ADDR

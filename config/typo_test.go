@@ -38,3 +38,10 @@ func TestVariablesOfOthersAreNoTypos(t *testing.T) {
 	}))
 	require.Empty(t, config.ProxyTypos([]string{"LOGPROXY_SERVICE_HOST=10.0.0.1", "LOGPROXY_PORT=tcp://10.0.0.1:8410", "LOGPROXY_PORT_8410_TCP=x"}))
 }
+
+func TestVariablesOfLabelledBlocksAreReported(t *testing.T) {
+	found := config.NodeTypos([]string{"LOGD_TOPIC_AUDIT_RETAIN_AGE=8760h", "LOGD_TOPIC=orders", "LOGD_TOPICS_MAX=5", "LOGD_TOPIC_UI_SERVICE_HOST=10.0.0.1"})
+	require.Len(t, found, 1)
+	require.Contains(t, found[0].String(), "LOGD_TOPIC_AUDIT_RETAIN_AGE in the environment has no effect")
+	require.Len(t, config.ProxyTypos([]string{"LOGPROXY_DISCOVERY_STATIC_NODES=a:1"}), 1)
+}
