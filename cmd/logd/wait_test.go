@@ -1,23 +1,19 @@
 package main
 
 import (
-	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/logd-io/logd/pkg/agent"
 )
 
 func TestWaitForAVote(t *testing.T) {
 	var asked atomic.Int64
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/api/status" {
-			members := []agent.Member{{ID: "n1.01", Voter: true}, {ID: "n2.02", Voter: asked.Add(1) > 3}}
-			_ = json.NewEncoder(w).Encode(agent.Status{ID: "n2.02", Members: members})
+		if r.URL.RequestURI() == "/readyz?voter" && asked.Add(1) <= 3 {
+			http.Error(w, "does not vote yet", http.StatusServiceUnavailable)
 		}
 	}))
 	defer node.Close()

@@ -23,7 +23,7 @@ func waitCommand() cli.Command {
 shows why and ends with 1. It is meant for startup probes and for scripts that start a proxy.`,
 		Examples: "wait -timeout 1m",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return cli.WaitAction(fs, adminFlags(fs, env))
+			return cli.WaitAction(fs, adminFlags(fs, env), nil)
 		},
 	}
 }

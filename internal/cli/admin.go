@@ -27,6 +27,8 @@ type Admin struct {
 	client  http.Client
 	program string // the program that has to answer; empty: any
 	command string // the command that asks
+
+	needsVoter bool // a node is ready only if it counts for the majority
 }
 
 // AdminFlags adds the flags -admin, -ca-cert, -cert and -key. -admin defaults to the environment
@@ -167,7 +169,11 @@ func (a *Admin) isLocal() bool {
 
 // Ready returns nil if the process can serve, and otherwise the reasons why not.
 func (a *Admin) Ready(ctx context.Context) error {
-	code, body, err := a.get(ctx, "/readyz")
+	path := "/readyz"
+	if a.needsVoter {
+		path += "?voter"
+	}
+	code, body, err := a.get(ctx, path)
 	switch {
 	case err != nil:
 		return err
@@ -182,23 +188,15 @@ func (a *Admin) Ready(ctx context.Context) error {
 // askPace is the time between two questions for readiness, which HTTP does not announce.
 const askPace = 100 * time.Millisecond
 
-// Condition returns nil if the process behind a meets it, and otherwise the reason why not.
-type Condition func(ctx context.Context, a *Admin) error
-
-// WaitReady blocks until the process can serve and meets the conditions, or ctx ends. In the latter
-// case, the error gives the reason. It always asks at least once.
-func (a *Admin) WaitReady(ctx context.Context, conditions ...Condition) error {
+// WaitReady blocks until the process can serve or ctx ends. In the latter case, the error says
+// why the process cannot serve. It always asks at least once.
+func (a *Admin) WaitReady(ctx context.Context) error {
 	tick := time.NewTicker(askPace)
 	defer tick.Stop()
 	for {
 		// A question may outlive ctx by the timeout of the client, since its answer is the reason
 		// to report.
 		err := a.Ready(context.WithoutCancel(ctx))
-		for _, meets := range conditions {
-			if err == nil {
-				err = meets(context.WithoutCancel(ctx), a)
-			}
-		}
 		var other *otherError
 		if err == nil || errors.As(err, &other) {
 			return err

@@ -7,16 +7,18 @@ import (
 )
 
 // WaitAction adds -timeout, and returns the action of the wait command. The action blocks until
-// the process behind admin is ready and meets the conditions, or the timeout has passed.
-func WaitAction(fs *flag.FlagSet, admin *AdminConnect, conditions ...Condition) Action {
+// the process behind admin is ready or the timeout has passed. If voter points to true, a node also has
+// to count for the majority.
+func WaitAction(fs *flag.FlagSet, admin *AdminConnect, voter *bool) Action {
 	timeout := fs.Duration("timeout", time.Minute, "longest `duration` to wait; 0 asks only once. Default: 1m")
 	return func(ctx context.Context, _ []string) error {
 		a, err := admin.Open()
 		if err != nil {
 			return err
 		}
+		a.needsVoter = voter != nil && *voter
 		bound, cancel := context.WithTimeout(ctx, *timeout)
 		defer cancel()
-		return a.WaitReady(bound, conditions...)
+		return a.WaitReady(bound)
 	}
 }

@@ -354,6 +354,7 @@ func (a *Agent) openAdmin() (err error) {
 		Address:  addr,
 		Gatherer: a.deps.Registry,
 		Ready:    a.NotReady,
+		Voter:    a.notCounting,
 		Status:   func() any { return a.status() },
 		Page:     a.page,
 		Reload:   reload,

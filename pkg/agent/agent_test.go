@@ -239,6 +239,14 @@ func TestFourthNodeIsTakenInAndPromoted(t *testing.T) {
 	nodes := w.three()
 	off := w.produce("before it came", nodes...)
 	fourth := w.start(w.config("n4", 0))
+	readiness := func(query string) string {
+		return testutil.Get(testutil.Context(t, patience), t, "http://"+fourth.AdminAddr()+"/readyz"+query).Body
+	}
+	fourth.until("ready", isReady)
+	require.Equal(t, "ready\n", readiness(""))
+	if said := readiness("?voter"); slices.Contains(fourth.View().Peers, replica.Peer{ID: fourth.ID()}) {
+		require.Equal(t, "does not vote yet\n", said)
+	}
 	fourth.until("a voter", func(v replica.View) bool {
 		for _, p := range v.Peers {
 			if p.ID == fourth.ID() {
@@ -247,6 +255,7 @@ func TestFourthNodeIsTakenInAndPromoted(t *testing.T) {
 		}
 		return false
 	})
+	require.Equal(t, "ready\n", readiness("?voter"))
 	w.requireReads(fourth, off, "before it came")
 }
 

@@ -148,6 +148,17 @@ func (a *Agent) NotReady() []string {
 	return nil
 }
 
+// notCounting returns the reasons why this node does not count for the majority that acknowledges records.
+func (a *Agent) notCounting() []string {
+	switch {
+	case !slices.ContainsFunc(a.replica.View().Peers, func(p replica.Peer) bool { return p.ID == a.id && p.Voter }):
+		return []string{"does not vote yet"}
+	case a.replica.Stats().RefusesRecords:
+		return []string{"refuses the leader's records: its disk is almost full"}
+	}
+	return nil
+}
+
 // Follow calls f at once, and again whenever NotReady may have changed, until ctx ends. It does
 // not call f if only the reason changes for which a repair waits. It has one caller at a time.
 func (a *Agent) Follow(ctx context.Context, f func()) {

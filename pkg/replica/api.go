@@ -156,8 +156,10 @@ type Stats struct {
 	DiskFree     uint64 // bytes that may still be written, preallocated ones included
 	DiskReserve  uint64 // bytes
 	DiskLow      bool   // DiskFree went below DiskReserve
-	Ready        bool
-	Draining     bool
-	Damaged      uint64 // entries that cannot be read and wait for repair
-	Scrub        commitlog.Scrubbed
+	// RefusesRecords is true while this node falls behind, because its disk is too full for the leader's records.
+	RefusesRecords bool
+	Ready          bool
+	Draining       bool
+	Damaged        uint64 // entries that cannot be read and wait for repair
+	Scrub          commitlog.Scrubbed
 }

@@ -355,11 +355,13 @@ func TestABareNodeFallsBehindAndCatchesUp(t *testing.T) {
 			time.Sleep(500 * time.Millisecond)
 		}
 		require.Equal(t, uint64(1), n.r.Log().Visible(), "it takes no records")
+		require.True(t, n.r.Stats().RefusesRecords)
 		require.NoError(t, l.r.SetLowest(t.Context(), 1))
 
 		d.leave(n, diskBytes/2)
 		begin := time.Now()
 		n.visible(uint64(next))
+		require.False(t, n.r.Stats().RefusesRecords)
 		took := time.Since(begin)
 		t.Logf("caught up after %v", took)
 		require.Less(t, took, 2*time.Second)

@@ -32,6 +32,9 @@ type AdminOptions struct {
 	// Ready returns the reasons why the process cannot serve, if any. It must not block. Nil:
 	// always ready.
 	Ready func() []string
+	// Voter returns the reasons why a ready node does not count for the majority, if any. /readyz?voter
+	// adds them. It must not block. Nil: there are none.
+	Voter func() []string
 	// Status returns the answer of /api/status, which is sent as JSON. It must not block. Nil:
 	// 404.
 	Status func() any
@@ -162,10 +165,13 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		plain(w, http.StatusOK, "ok")
 	})
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
 		var reasons []string
 		if o.Ready != nil {
 			reasons = o.Ready()
+		}
+		if len(reasons) == 0 && o.Voter != nil && r.URL.Query().Has("voter") {
+			reasons = o.Voter()
 		}
 		if len(reasons) > 0 {
 			plain(w, http.StatusServiceUnavailable, strings.Join(reasons, "\n"))

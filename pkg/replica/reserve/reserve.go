@@ -64,10 +64,11 @@ type Disk struct {
 	diskReserve prometheus.Gauge
 	diskLow     prometheus.Gauge
 
-	state atomic.Pointer[diskState] // written by look alone
-	taken atomic.Int64              // bytes of records taken since the node is bare
-	since atomic.Int64              // bytes of records taken since Note last requested a check
-	soon  chan struct{}             // capacity 1: check now
+	state   atomic.Pointer[diskState] // written by look alone
+	taken   atomic.Int64              // bytes of records taken since the node is bare
+	since   atomic.Int64              // bytes of records taken since Note last requested a check
+	refused atomic.Uint64             // the log's last index + 1 when Admit last refused; 0: it has not since the node is bare
+	soon    chan struct{}             // capacity 1: check now
 	// LastBytes is how many bytes of records a bare node still takes. It may be changed before Run.
 	LastBytes int64
 	unknown   bool // the last check failed; used only by look
@@ -163,6 +164,7 @@ func (d *Disk) look() {
 	now.bare = below(was.bare, now.reserve/2)
 	if !now.bare {
 		d.taken.Store(0)
+		d.refused.Store(0)
 	}
 	d.state.Store(now)
 	d.diskFree.Set(float64(now.room))
@@ -207,6 +209,9 @@ func (d *Disk) IsSpent() bool {
 	return s.low && s.room < d.cfg.Segment+s.reserve/8
 }
 
+// IsRefusing reports whether this node's log ends where Admit has refused records.
+func (d *Disk) IsRefusing() bool { return d.refused.Load() == d.cfg.Log.Last()+1 }
+
 // Admit refuses entries with records while this node is bare. Entries that are already in its log do not
 // count.
 func (d *Disk) Admit(entries []*raft.Log) error {
@@ -224,6 +229,7 @@ func (d *Disk) Admit(entries []*raft.Log) error {
 	// Each connection's goroutine calls Admit, but a leader's entries come one request at a time.
 	if size > 0 && d.taken.Add(size) > d.LastBytes {
 		d.taken.Add(-size)
+		d.refused.Store(last + 1)
 		return raftnet.ErrRefused
 	}
 	return nil
