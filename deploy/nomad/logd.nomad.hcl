@@ -88,7 +88,7 @@ job "logd" {
       check {
         name     = "ready"
         type     = "http"
-        path     = "/readyz"
+        path     = "/readyz?voter"
         interval = "5s"
         timeout  = "2s"
       }

@@ -99,9 +99,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # has caught up with a leader since it started
+          readinessProbe: # has caught up and counts for the majority, so another pod may go
             httpGet:
-              path: /readyz
+              path: /readyz?voter
               port: admin
             periodSeconds: 2
             timeoutSeconds: 2

@@ -129,7 +129,11 @@ func TestProbesAskTheAdminServer(t *testing.T) {
 			return
 		}
 		require.Equal(t, "/healthz", c.StartupProbe.HTTPGet.Path, "a node that waits for others is not restarted")
-		require.Equal(t, "/readyz", c.ReadinessProbe.HTTPGet.Path)
+		ready := "/readyz"
+		if c.Name == "logd" {
+			ready += "?voter"
+		}
+		require.Equal(t, ready, c.ReadinessProbe.HTTPGet.Path)
 	})
 }
 

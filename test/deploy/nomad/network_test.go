@@ -69,8 +69,12 @@ func TestChecksAskTheAdminServer(t *testing.T) {
 				asked[c.Path] = c
 			}
 		}
-		require.ElementsMatch(t, []string{"/readyz", "/healthz"}, slices.Collect(maps.Keys(asked)), "as TestThePodsRun asks for them")
-		require.Nil(t, asked["/readyz"].CheckRestart, "one that waits for others is not restarted")
+		ready := "/readyz"
+		if p.group.Volumes["data"] != nil {
+			ready += "?voter"
+		}
+		require.ElementsMatch(t, []string{ready, "/healthz"}, slices.Collect(maps.Keys(asked)), "as TestThePodsRun asks for them")
+		require.Nil(t, asked[ready].CheckRestart, "one that waits for others is not restarted")
 		require.Positive(t, asked["/healthz"].CheckRestart.Limit)
 	}
 }

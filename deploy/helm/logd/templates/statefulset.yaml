@@ -1,4 +1,8 @@
 {{- $name := include "logd.name" . }}
+{{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+{{- if gt (int $running) (int .Values.nodes.replicas) }}
+{{- fail (printf "%v nodes run, and the missing ones would still count for the majority: remove them one at a time, as docs/ops/kubernetes.md shows, before you lower nodes.replicas" $running) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -125,9 +129,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # has caught up with a leader since it started
+          readinessProbe: # has caught up and counts for the majority, so another pod may go
             httpGet:
-              path: /readyz
+              path: /readyz?voter
               port: admin
             periodSeconds: 2
             timeoutSeconds: 2
