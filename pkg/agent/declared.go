@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/config"
@@ -72,17 +73,16 @@ func (a *Agent) declareAll(ctx context.Context, declared []config.Topic) (first 
 	return first
 }
 
-var errNoMajority = errors.New("no majority of voters has a retain_age for this topic")
+var errNoMajority = errors.New("no majority of voters has a retain_age for this topic, and retention may wait until then")
 
-// declareOne applies a block, with the age that a majority agrees to. If that is 0, it makes no change that could
-// delete records.
+// declareOne applies a block, with the age that a majority agrees to. If that is 0, it only raises an age.
 func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Duration) error {
 	d.RetainAge = max(d.RetainAge, agreed)
 	t, err := a.replica.Topics().Find(d.Name)
 	if err == nil && (d.RetainAge == 0 || d.RetainAge == t.Age) {
 		return nil
 	}
-	if err == nil && agreed == 0 && (t.Age == 0 || d.RetainAge < t.Age) {
+	if isRaise := err == nil && t.Age != 0 && d.RetainAge > t.Age; d.RetainAge > 0 && agreed == 0 && !isRaise {
 		return errNoMajority
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
@@ -104,12 +104,20 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Dura
 	return err
 }
 
-// outdatedAges returns the ages in force of the topics whose blocks are about to replace them with a longer
-// one. The age 0 stands for the setting retain.
+// outdatedAges returns the ages in force of the topics that have a longer one in a block of this node or of the
+// other voters. The age 0 stands for the setting retain.
 func (a *Agent) outdatedAges() (ages []time.Duration) {
 	for _, d := range a.live.Load().Declared {
 		if t, err := a.replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && t.Age < d.RetainAge {
 			ages = append(ages, t.Age)
+		}
+	}
+	if agreement := a.agreement(); len(agreement.Differing) > 0 {
+		topics, _ := a.replica.Topics().List() // a node that restores its state does not lead
+		for _, t := range topics {
+			if t.HasRecords() && !agreement.MayExpire(t.Name, t.Age) && !slices.Contains(ages, t.Age) {
+				ages = append(ages, t.Age)
+			}
 		}
 	}
 	return ages

@@ -56,8 +56,8 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 }
 
 // warnOfRetain logs how many records a change of retain deletes, judging by this node's log. A
-// shorter retention deletes records for good, and one wrong letter is enough for that. Only the
-// leader acts on the setting: an operator who changes another node first can still correct it.
+// shorter retention deletes records for good, and one wrong letter is enough for that. It takes the
+// leader and a majority to act on the setting, so an operator can still correct the first node.
 func (a *Agent) warnOfRetain(to replica.Retain) {
 	loss, err := a.replica.Loss(to)
 	if err != nil {

@@ -63,5 +63,5 @@ func (a *Agent) retentionWarning() string {
 		return ""
 	}
 	return fmt.Sprintf("retain or a retain_age differs between this leader and %s: "+
-		"it deletes only what a majority would delete too. Give all nodes the same settings", strings.Join(differing, ", "))
+		"it deletes only what a majority would delete too, which may be nothing. Give all nodes the same settings", strings.Join(differing, ", "))
 }

@@ -14,20 +14,25 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
+// operateThree starts a cluster with those settings, and returns its leader first.
+func (w *world) operateThree(keep config.Retain, declared ...config.Topic) []*operatedNode {
+	var all []*operatedNode
+	for i := range 3 {
+		c := w.config(fmt.Sprint("n", i), 3)
+		c.Retain, c.Declared = keep, declared
+		all = append(all, w.operate(c))
+	}
+	leader := leaderOf(w.t, all[0].node, all[1].node, all[2].node)
+	i := slices.IndexFunc(all, func(o *operatedNode) bool { return o.node == leader })
+	return slices.Concat(all[i:], all[:i])
+}
+
 // One node has missed the reload that raised every limit, and is then elected.
 func TestANodeWithOldSettingsDeletesNothing(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	var all []*operatedNode
-	for i := range 3 {
-		c := w.config(fmt.Sprint("n", i), 3)
-		c.Retain.Age = 9 * time.Hour
-		c.Declared = []config.Topic{{Name: "audit", RetainAge: 9 * time.Hour}, {Name: "brief", RetainAge: time.Hour}}
-		all = append(all, w.operate(c))
-	}
-	first := leaderOf(t, all[0].node, all[1].node, all[2].node)
-	i := slices.IndexFunc(all, func(o *operatedNode) bool { return o.node == first })
-	leader, stale, third := all[i], all[(i+1)%3], all[(i+2)%3]
+	all := w.operateThree(config.Retain{Age: 9 * time.Hour}, config.Topic{Name: "audit", RetainAge: 9 * time.Hour}, config.Topic{Name: "brief", RetainAge: time.Hour})
+	leader, stale, third := all[0], all[1], all[2]
 	leader.lists("audit 0-0 9h", "brief 0-0 1h", "default 0-0 0h")
 	leader.write("audit", 1, 1)
 	leader.write("default", 1, 1)
@@ -36,7 +41,7 @@ func TestANodeWithOldSettingsDeletesNothing(t *testing.T) {
 	stale.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: time.Hour}, {Name: "brief", RetainAge: time.Hour}}
 	stale.reload()
 	leader.shows("/api/status", "differs between this leader and "+stale.ID())
-	_, err := nodev1.NewNodeClient(w.dial(first, tlsconf.RoleAdmin)).TransferLeadership(leader.ctx, &nodev1.TransferLeadershipRequest{TargetId: stale.ID()})
+	_, err := nodev1.NewNodeClient(w.dial(leader.node, tlsconf.RoleAdmin)).TransferLeadership(leader.ctx, &nodev1.TransferLeadershipRequest{TargetId: stale.ID()})
 	require.NoError(t, err)
 	stale.until("leads", func(v replica.View) bool { return v.IsLeader && v.Ready })
 
@@ -49,4 +54,27 @@ func TestANodeWithOldSettingsDeletesNothing(t *testing.T) {
 	third.cfg.Retain, third.cfg.Declared = stale.cfg.Retain, stale.cfg.Declared
 	third.reload()
 	stale.lists("audit 1-1 1h", "brief 1-1 1h", "default 1-1 0h")
+}
+
+// The followers exempt a topic from retain, and the leader has missed that. Its own new block counts for nothing.
+func TestTheBlocksOfAMajorityCount(t *testing.T) {
+	t.Parallel()
+	brief := config.Topic{Name: "brief", RetainAge: time.Hour}
+	all := newWorld(t).operateThree(config.Retain{Age: time.Hour}, brief)
+	leader := all[0]
+	leader.lists("brief 0-0 1h", "default 0-0 0h")
+	leader.write("audit", 1, 1)
+	leader.write("brief", 1, 1)
+	for _, o := range all {
+		o.cfg.Declared = []config.Topic{brief, {Name: "audit", RetainAge: 9 * time.Hour}}
+		if o == leader {
+			o.cfg.Declared = []config.Topic{brief, {Name: "own", RetainAge: time.Minute}}
+		}
+		o.reload()
+	}
+	leader.shows("/api/status", `differs between this leader and \S+, `, `own.* is not in force: no majority`)
+	for _, o := range all {
+		o.ahead.Store(int64(2 * time.Hour))
+	}
+	leader.lists("audit 0-1 0h", "brief 1-1 1h", "default 0-0 0h")
 }

@@ -18,6 +18,10 @@ const (
 	calmPercent = 75
 )
 
+// troubledLooks is how many looks in a row must find the nodes' settings in disagreement before a warning. The leader
+// learns of a reload of the other nodes only with their next report.
+const troubledLooks = 3
+
 // unknownRoom stands for the space on a disk that cannot be measured.
 const unknownRoom = 1 << 56
 
@@ -30,6 +34,7 @@ type topicUsage struct {
 	roomBy     string            // the limit from which room follows
 	undeclared string            // why a topic block is not in force; empty: all are, or this node does not lead
 	differing  string            // the warning that voters have other settings of retention; empty: none has
+	troubled   int               // for how many looks in a row undeclared or differing was set
 	warnings   map[string]string // by the kind of their event
 }
 
@@ -93,6 +98,12 @@ func (a *Agent) lookAtTopics(u *topicUsage) {
 		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: shorten the topic's age, or give the log more space",
 			u.pinner, adminpage.Bytes(u.pinned), u.roomBy, adminpage.Bytes(u.room)),
 		"topics with an age of their own leave the log enough space again")
+	if u.undeclared != "" || u.differing != "" {
+		u.troubled = a.usage.Load().troubled + 1
+	}
+	if u.troubled < troubledLooks {
+		u.undeclared, u.differing = "", ""
+	}
 	check("topic_block", u.blocksFailing(), 1, u.undeclared, "this node has no topic block left to apply")
 	check("retain_differs", min(uint64(len(u.differing)), 1), 1, u.differing, "this node sees no voter with other settings of retention any more")
 	a.usage.Store(u)

@@ -57,11 +57,12 @@ type Replica struct {
 	draining  atomic.Bool  // Drain was called
 	transfers atomic.Int32 // Transfers under way
 
-	clocks   retention.Clocks // of the other nodes
-	stamps   retention.Stamper
-	keep     retainSetting // the current retention limits
-	limits   atomic.Pointer[TopicLimits]
-	retained *retentionMetrics
+	clocks         retention.Clocks // of the other nodes
+	stamps         retention.Stamper
+	correctsStamps atomic.Bool   // stamps did at the last reading of a clock
+	keep           retainSetting // the current retention limits
+	limits         atomic.Pointer[TopicLimits]
+	retained       *retentionMetrics
 
 	fatal     chan struct{} // closed by the first fatal fault
 	fatalErr  error         // written before fatal is closed

@@ -31,6 +31,11 @@ func (r *Replica) NoteClock(id string, clock, sent, received time.Time) {
 	r.clocks.Note(id, clock, sent, received)
 	if now, ok := r.clocks.MajorityTime(r.cfg.ID, votersOf(r.View().Peers)); ok && r.rules.clocks {
 		r.stamps.Set(now)
+		own := r.cfg.Clock().UnixNano()
+		if ahead := time.Duration(r.stamps.Correct(own) - own); r.correctsStamps.Swap(ahead > 0) != (ahead > 0) && ahead > 0 {
+			r.logger.Warn("the other clocks are ahead of this leader's, so it stamps batches with their time; check time synchronisation",
+				"node", r.cfg.ID, "ahead", ahead.Round(time.Second))
+		}
 	}
 }
 
@@ -44,7 +49,7 @@ type Loss struct {
 // Records returns how many records are deleted.
 func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 
-// Loss returns what those limits in to would delete that differ from the current ones. It uses this node's log and
+// Loss returns what the limits to would delete. It ignores a limit that has not changed. It uses this node's log and
 // clock, whether the node leads or not. An error concerns only the limit on age, and the result is then too
 // low. With topics, the figures include records of topics with an age of
 // their own, although those stay.

@@ -77,8 +77,8 @@ func (r *Reports) Agreement(self string, own *Settings, voters []string) Agreeme
 	return a
 }
 
-// Agreement limits a leader to deleting what both it and a majority of voters would delete. A node that has missed a
-// change of the configuration then deletes nothing by its old settings when it is elected.
+// Agreement limits a leader to deleting what both it and a majority of voters would delete. It guards against a node
+// that has missed a change of the configuration.
 type Agreement struct {
 	Differing []string // the voters whose settings are not the leader's
 
@@ -101,7 +101,19 @@ func (a Agreement) TopicAge(name string) time.Duration {
 	return time.Duration(a.agreed(func(s *Settings) int64 { return s.TopicAges[key] }))
 }
 
-// agreed returns the lowest limit that is at least the leader's and a majority's. 0 is no limit.
+// MayExpire reports whether the leader may delete records of a topic by its present age, which is 0 if retain applies.
+// It may not unless a majority has no longer age for the topic.
+func (a Agreement) MayExpire(name string, age time.Duration) bool {
+	key, agreeing := TopicKey(name), 0
+	for _, s := range a.all {
+		if s.TopicAges[key] <= int64(age) {
+			agreeing++
+		}
+	}
+	return agreeing >= a.majority
+}
+
+// agreed returns the strictest limit that a majority accepts, or the leader's own if that is milder. 0 is no limit.
 func (a Agreement) agreed(limitOf func(*Settings) int64) int64 {
 	var limits []int64
 	for _, s := range a.all {
