@@ -35,8 +35,13 @@ func StartTelemetry(env Env, program string, build telemetry.Build, logLevel, lo
 	return &Telemetry{Logger: logger, Registry: registry, env: env, program: program, version: build.Version}, nil
 }
 
-// WarnOfTypo logs that an environment variable is no setting, and which one was probably meant.
+// WarnOfTypo logs that an environment variable is no setting, and which one was probably meant. meant is empty
+// for a setting that has no variable.
 func (t *Telemetry) WarnOfTypo(variable, meant string) {
+	if meant == "" {
+		t.Logger.Warn("ignoring a variable in the environment: only a file can set a block with a label", "variable", variable)
+		return
+	}
 	t.Logger.Warn("ignoring a variable in the environment that is no setting", "variable", variable, "did_you_mean", meant)
 }
 
