@@ -121,7 +121,7 @@ func (l *Log) prepareNext() error {
 	if ready || l.active.end < l.active.size/2 {
 		return nil
 	}
-	if l.spares.wasRefused { // each try takes the disk's last byte for a moment
+	if l.spares.wasRefused { // ask first, since a try that fails fills the disk for a moment
 		if free, err := l.disk.fs.Free(l.disk.dir); err == nil && free < uint64(l.options.SegmentBytes) {
 			l.metrics.noSpace.Inc()
 			return nil

@@ -97,7 +97,7 @@ func (r *Replica) reinstall(in raftstore.Installed) error {
 		switch err := r.guard(func() error {
 			r.replaces(raftstore.EntryID{Index: in.Index, Term: in.Term})
 			err := r.store.Install(in)
-			if vfs.IsFull(err) && r.reserve.DropBallast() {
+			for vfs.IsFull(err) && r.reserve.ShrinkBallast() {
 				err = r.store.Install(in)
 			}
 			return err

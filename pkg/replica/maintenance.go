@@ -2,6 +2,8 @@ package replica
 
 import (
 	"errors"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -55,7 +57,7 @@ func (e *engine) maintenance() {
 			return
 		}
 		err := e.maintained()
-		if err != nil && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 && e.r.reserve.DropBallast() {
+		for isFull(err) && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 && e.r.reserve.ShrinkBallast() {
 			err = e.maintained()
 		}
 		tick.Reset(retention.SweepPeriod) // there may be something to sweep
@@ -69,6 +71,11 @@ func (e *engine) maintenance() {
 			e.r.logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
 		}
 	}
+}
+
+// isFull is vfs.IsFull for an error that may come from Raft, which keeps only the text of a checkpoint's failure.
+func isFull(err error) bool {
+	return err != nil && (strings.Contains(err.Error(), syscall.ENOSPC.Error()) || strings.Contains(err.Error(), syscall.EDQUOT.Error()))
 }
 
 // maintained takes a checkpoint if one is due, and moves the start of the log.

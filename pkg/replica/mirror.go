@@ -28,8 +28,10 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	if err != nil {
 		return 0, err
 	}
-	if err := e.roomForConsumers(); err != nil && c.Op == entry.Bind {
-		return 0, err
+	if c.Op == entry.Bind {
+		if err := e.roomForConsumers(); err != nil {
+			return 0, err
+		}
 	}
 	return e.control(ctx, entry.ChangeMirror(c), c.String())
 }

@@ -39,6 +39,29 @@ func (d *disks) requireShortLogs() {
 	}
 }
 
+// Another program takes the last byte of every disk, and then all that a first deletion frees.
+func TestTheBallastServesASecondDeletion(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		d := bootDisks(t)
+		defer d.close()
+		next := d.writeSegments(0)
+		fill := func() {
+			for _, n := range d.up() {
+				d.quota[n.id].Outside(diskBytes - d.quota[n.id].Used())
+			}
+		}
+		fill()
+		before := d.leader().r.Log().Stats().Bytes
+		require.NoError(t, d.leader().r.SetLowest(t.Context(), record.Position(next/2)))
+		for range 6000 {
+			time.Sleep(10 * time.Millisecond)
+			fill()
+		}
+		require.Less(t, d.leader().r.Log().Stats().Bytes, before)
+		d.deleteBelow(next)
+	})
+}
+
 // Another program takes the last byte of every disk, twice.
 func TestRetentionFreesACompletelyFullDisk(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {

@@ -141,7 +141,18 @@ func (v *voters) stand(id string, limit time.Duration) (low, answers bool) {
 // room returns a *DiskLowError unless this node and a majority of voters are above their reserve. While no
 // voter is known to be low, room refuses nothing, and leaves nodes that are down to Raft. Once one is low,
 // a silent voter does not count towards the majority.
-func (e *engine) room() error {
+func (e *engine) room() error { return e.counted(e.lackOfRoom()) }
+
+// counted returns a refusal for lack of disk space, or nil, after counting it.
+func (e *engine) counted(refusal error) error {
+	if refusal != nil {
+		e.r.metrics.diskRefused.Inc()
+	}
+	return refusal
+}
+
+// lackOfRoom is room without the count.
+func (e *engine) lackOfRoom() error {
 	self := e.r.reserve.IsLow()
 	if !e.r.rules.reserve || !self && !e.voters.anyLow.Load() {
 		return nil
@@ -172,16 +183,15 @@ func (e *engine) room() error {
 	if t, ok := e.r.topics.Holder(); ok {
 		refusal.Holder = t.Name
 	}
-	e.r.metrics.diskRefused.Inc()
 	return refusal
 }
 
 // roomForConsumers is room for the small entries of consumers. They pass while this node and a majority of voters
 // would still have room for an entry that frees space.
 func (e *engine) roomForConsumers() error {
-	err := e.room()
+	err := e.lackOfRoom()
 	if err == nil || e.r.reserve.IsSpent() {
-		return err
+		return e.counted(err)
 	}
 	voters, able := votersOf(e.peers()), 0
 	for _, id := range voters {
@@ -192,7 +202,7 @@ func (e *engine) roomForConsumers() error {
 	if able > len(voters)/2 {
 		return nil
 	}
-	return err
+	return e.counted(err)
 }
 
 // silence returns how long a voter may be silent before the state of its disk counts as unknown.

@@ -2,6 +2,7 @@ package reserve
 
 import (
 	"errors"
+	"io/fs"
 	"path"
 	"sync"
 
@@ -11,43 +12,44 @@ import (
 
 const (
 	ballastFile = "ballast"
-	// ballastBytes is enough for the largest checkpoint and the small files that go with it.
+	// ballastBytes is enough for the largest checkpoint and the small files that go with it. A log with smaller
+	// segments gets the size of one segment.
 	ballastBytes = 2 * raftstore.MaxStateBytes
+	// ballastSteps is the number of parts in which the file shrinks. Another program may take what is left over of a
+	// part, and the other parts then serve later deletions.
+	ballastSteps = 8
 )
 
 // ballast is a file that only occupies disk space. Retention has to write a little before it can remove a segment,
-// and another program may have taken the disk's last byte. The file needs no sync, since it has no content.
+// and another program may have taken the disk's last byte.
 type ballast struct {
-	fs   vfs.FS
-	dir  string
-	size int64
+	fs      vfs.FS
+	dir     string
+	size    int64
+	segment int64 // the size of the log's segments
 
 	mu      sync.Mutex
-	isWhole bool // guarded by mu
+	isWhole bool // this process has allocated it; guarded by mu
 }
 
 func (b *ballast) path() string { return path.Join(b.dir, ballastFile) }
 
-// keep creates the file if it is missing and the disk has several times its size free.
-func (b *ballast) keep() error {
+// grow gives the file its full size. It waits while that would take the space that shrink has freed, or the space of
+// the last segment that fits.
+func (b *ballast) grow() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.isWhole {
 		return nil
 	}
-	info, err := b.fs.Stat(b.path())
-	exists := err == nil
-	if b.isWhole = exists && info.Size >= b.size; b.isWhole {
-		return nil
-	}
-	if free, err := b.fs.Free(b.dir); err != nil || free < 4*uint64(b.size) {
+	free, err := b.fs.Free(b.dir)
+	if left := int64(min(free, 1<<62)) - b.size; err != nil || left < b.size || left < b.segment && left+b.size >= b.segment {
 		return err
 	}
-	open := b.fs.Create
-	if exists {
-		open = b.fs.OpenReadWrite
+	f, err := b.fs.OpenReadWrite(b.path())
+	if errors.Is(err, fs.ErrNotExist) {
+		f, err = b.fs.Create(b.path())
 	}
-	f, err := open(b.path())
 	if err != nil {
 		return err
 	}
@@ -56,37 +58,38 @@ func (b *ballast) keep() error {
 	return err
 }
 
-// drop removes the file if the disk has less than its size free, and reports whether it did.
-func (b *ballast) drop() bool {
+// shrink frees one part of the file, and reports whether there was one.
+func (b *ballast) shrink() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if free, err := b.fs.Free(b.dir); err != nil || free >= uint64(b.size) {
-		return false
-	}
 	b.isWhole = false
-	if b.fs.Remove(b.path()) != nil {
+	f, err := b.fs.OpenReadWrite(b.path())
+	if err != nil {
 		return false
 	}
-	_ = b.fs.SyncDir(b.dir) // some filesystems free the space only then; otherwise a retry gets it
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil || size == 0 || f.Truncate(max(size-max(b.size/ballastSteps, 1), 0)) != nil {
+		return false
+	}
+	_ = f.Sync() // some filesystems free the blocks only at a sync
 	return true
 }
 
-// keepBallast creates the file, unless the log may need that space.
-func (d *Disk) keepBallast() {
-	if d.IsLow() {
-		return
-	}
-	if err := d.ballast.keep(); err != nil {
-		d.cfg.Logger.Debug("could not create the ballast file", "err", err)
+// growBallast restores the ballast file, and logs the first failure that is not a full disk. Only Run calls it.
+func (d *Disk) growBallast() {
+	if err := d.ballast.grow(); err != nil && !vfs.IsFull(err) && !d.unknown && !d.hasWarnedOfBallast {
+		d.hasWarnedOfBallast = true
+		d.cfg.Logger.Warn("could not allocate the ballast file, so retention cannot free a completely full disk", "err", err)
 	}
 }
 
-// DropBallast frees some space on a full disk, and reports whether it did. The caller is about to write a checkpoint
-// or move the start of the log, which frees more. Run takes the space back when there is plenty.
-func (d *Disk) DropBallast() bool {
-	dropped := d.ballast.drop()
-	if dropped {
-		d.cfg.Logger.Warn("the disk is full: removed the ballast file to make room for retention", "dir", d.cfg.Dir)
+// ShrinkBallast frees some disk space, and reports whether it did. A full disk has refused the caller a checkpoint or
+// a new start of the log, which frees more. Run takes the space back when the disk has room again.
+func (d *Disk) ShrinkBallast() bool {
+	hasShrunk := d.ballast.shrink()
+	if hasShrunk {
+		d.cfg.Logger.Warn("the disk is full: shrank the ballast file to make room for retention", "dir", d.cfg.Dir)
 	}
-	return dropped
+	return hasShrunk
 }

@@ -52,8 +52,8 @@ type Config struct {
 //	bare: below half      a follower takes entries without records only, and the
 //	                      few records that were on their way (lastRecordBytes)
 //
-// Commits and acknowledgements pass until the leader or a majority is down to a segment and an eighth of the reserve.
-// The log needs that segment to go on, and the rest is for the retention and checkpoints that free space.
+// Commits and acknowledgements pass while the leader and a majority can still append an eighth of the reserve:
+// to preallocated space, or beside a new segment. That rest is for the retention and checkpoints that free space.
 //
 // Room is the filesystem's free space plus the space that the log has preallocated, which no other program
 // can take.
@@ -71,14 +71,16 @@ type Disk struct {
 	soon    chan struct{}             // capacity 1: check now
 	// LastBytes is how many bytes of records a bare node still takes. It may be changed before Run.
 	LastBytes int64
-	unknown   bool // the last check failed; used only by look
+	unknown   bool // the last check failed; used only by look and Run
+
+	hasWarnedOfBallast bool // used only by Run
 }
 
 // New returns a Disk after a first look.
 func New(cfg Config) *Disk {
 	d := &Disk{
 		cfg: cfg, LastBytes: lastRecordBytes, soon: make(chan struct{}, 1),
-		ballast: ballast{fs: cfg.FS, dir: cfg.Dir, size: int64(min(cfg.Segment, ballastBytes))},
+		ballast: ballast{fs: cfg.FS, dir: cfg.Dir, size: int64(min(cfg.Segment, ballastBytes)), segment: int64(cfg.Segment)},
 		diskFree: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: "logd", Subsystem: "replica", Name: "disk_free_bytes", Help: "Free space for the data directory, including preallocated space.",
 		}),
@@ -105,6 +107,7 @@ func (d *Disk) State() (room, reserve uint64, low bool) {
 // diskState is what one look found. It is immutable.
 type diskState struct {
 	room, reserve uint64 // bytes
+	preallocated  uint64 // the part of room that is in the log's files
 	low, bare     bool
 }
 
@@ -123,7 +126,7 @@ func (d *Disk) Run(stop <-chan struct{}) {
 		select {
 		case <-ticks.C:
 			d.look()
-			d.keepBallast()
+			d.growBallast()
 		case <-d.soon:
 			d.look()
 		case <-stop:
@@ -150,7 +153,7 @@ func (d *Disk) look() {
 	}
 	d.unknown = false
 	st := d.cfg.Log.Stats()
-	now := &diskState{room: free + uint64(st.Unused), reserve: d.cfg.Fixed}
+	now := &diskState{room: free + uint64(st.Unused), preallocated: uint64(st.Unused), reserve: d.cfg.Fixed}
 	if now.reserve == 0 {
 		now.reserve = reserveOf(now.room, uint64(max(st.Bytes-st.Unused, 0)), d.cfg.Segment)
 	}
@@ -206,7 +209,7 @@ func (d *Disk) IsLow() bool { return d.state.Load().low }
 // IsSpent reports whether this node has no room even for the entries of consumers.
 func (d *Disk) IsSpent() bool {
 	s := d.state.Load()
-	return s.low && s.room < d.cfg.Segment+s.reserve/8
+	return s.preallocated < s.reserve/8 && s.room < d.cfg.Segment+s.reserve/8
 }
 
 // IsRefusing reports whether this node's log ends where Admit has refused records.

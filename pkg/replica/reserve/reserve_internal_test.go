@@ -1,0 +1,39 @@
+package reserve
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/vfs/faultfs"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
+)
+
+func TestANodeIsSpentOnlyIfLittleCanBeAppended(t *testing.T) {
+	for state, want := range map[diskState]bool{
+		{reserve: 72, room: 69, preallocated: 60}: false,
+		{reserve: 72, room: 69, preallocated: 8}:  true,
+		{reserve: 256, room: 96}:                  false,
+		{reserve: 256, room: 95}:                  true,
+		{}:                                        false, // the disk could not be measured
+	} {
+		d := Disk{cfg: Config{Segment: 64}}
+		d.state.Store(&state)
+		require.Equal(t, want, d.IsSpent(), "%+v", state)
+	}
+}
+
+func TestTheBallastLeavesRoomForTheLastSegment(t *testing.T) {
+	for free, want := range map[int64]int64{15: 0, 16: 8, 63: 8, 64: 0, 71: 0, 72: 8} {
+		disk, err := faultfs.NewQuota(memfs.New(), "/", free)
+		require.NoError(t, err)
+		b := ballast{fs: disk, dir: "/", size: 8, segment: 64}
+		require.NoError(t, b.grow())
+		require.Equal(t, want, disk.Used(), "%d bytes are free", free)
+		for range want {
+			require.True(t, b.shrink())
+		}
+		require.False(t, b.shrink())
+		require.Zero(t, disk.Used())
+	}
+}
