@@ -153,6 +153,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		// Nothing was written, so Raft may get the error: a leader steps down, and a follower
 		// replies that it does not have the entries.
 		s.full.Add(1)
+		s.fullAt.Store(s.log.Last() + 1)
 		if s.isLeader != nil && slices.ContainsFunc(logs, isConfiguration) && s.isLeader() {
 			s.onRefused()
 			runtime.Goexit()

@@ -102,10 +102,11 @@ type Store struct {
 	gate   sync.RWMutex
 	closed bool
 
-	cold coldCache               // entries read from disk last
-	noop atomic.Pointer[EntryID] // the newest no-op that Raft has stored
-	full atomic.Uint64           // calls of Raft that failed because of a full disk
-	cut  bool                    // the end was cut and nothing was stored since; used only by Raft's main goroutine
+	cold   coldCache               // entries read from disk last
+	noop   atomic.Pointer[EntryID] // the newest no-op that Raft has stored
+	full   atomic.Uint64           // calls of Raft that failed because of a full disk
+	fullAt atomic.Uint64           // the newest entry that a full disk has refused
+	cut    bool                    // the end was cut and nothing was stored since; used only by Raft's main goroutine
 }
 
 // EntryID identifies an entry by its index and term.
@@ -269,6 +270,9 @@ func (s *Store) Noop() EntryID {
 
 // Full returns how many calls failed because the disk was full.
 func (s *Store) Full() uint64 { return s.full.Load() }
+
+// IsStuck reports whether a full disk has refused the entry that the log needs next.
+func (s *Store) IsStuck() bool { return s.fullAt.Load() == s.log.Last()+1 }
 
 // HasState returns whether this node was ever part of a cluster. A term of 1 without an entry or
 // vote does not count: only a crash within raft.BootstrapCluster leaves that, since the first

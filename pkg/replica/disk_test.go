@@ -91,6 +91,7 @@ func TestALeadersDiskIsFull(t *testing.T) {
 		for i := 20; i < 250; i++ {
 			c.produce([16]byte{1}, uint64(i), fmt.Sprintf("record %d", i))
 		}
+		c.eventually(func() bool { return n.r.Stats().RefusesRecords }, "it says that it falls behind")
 		t.Logf("230 records in %v", time.Since(begin))
 		require.Less(t, time.Since(begin), 30*time.Second)
 		select {
@@ -104,6 +105,7 @@ func TestALeadersDiskIsFull(t *testing.T) {
 			_, msgs := x.read()
 			require.Equal(t, numbered(0, 250), msgs, x.id)
 		}
+		require.False(t, n.r.Stats().RefusesRecords)
 		require.False(t, errors.Is(n.stop(), syscall.ENOSPC))
 		c.close()
 	})

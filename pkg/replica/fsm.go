@@ -284,6 +284,13 @@ func (f *fsm) isCheckpointDue() bool {
 	return f.isCheckpointDueLocked()
 }
 
+// isRetainedBeyondCheckpoint reports whether retention has deleted records above the newest checkpoint.
+func (f *fsm) isRetainedBeyondCheckpoint() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.m.Lowest > f.ckpt.next
+}
+
 // isCheckpointDueLocked is isCheckpointDue with mu held. The log can start only at a checkpoint, so
 // retention beyond the newest one makes another due.
 func (f *fsm) isCheckpointDueLocked() bool {

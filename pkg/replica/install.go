@@ -96,11 +96,7 @@ func (r *Replica) reinstall(in raftstore.Installed) error {
 	default:
 		switch err := r.guard(func() error {
 			r.replaces(raftstore.EntryID{Index: in.Index, Term: in.Term})
-			err := r.store.Install(in)
-			for vfs.IsFull(err) && r.reserve.ShrinkBallast() {
-				err = r.store.Install(in)
-			}
-			return err
+			return r.reserve.WithBallast(func() error { return r.store.Install(in) })
 		}); {
 		case vfs.IsFull(err):
 			// The leader sends it again, at Raft's pace.

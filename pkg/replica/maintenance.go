@@ -2,8 +2,6 @@ package replica
 
 import (
 	"errors"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -57,9 +55,6 @@ func (e *engine) maintenance() {
 			return
 		}
 		err := e.maintained()
-		for isFull(err) && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 && e.r.reserve.ShrinkBallast() {
-			err = e.maintained()
-		}
 		tick.Reset(retention.SweepPeriod) // there may be something to sweep
 		if err == nil || errors.Is(err, raft.ErrRaftShutdown) {
 			again, failures = time.Time{}, 0
@@ -73,20 +68,24 @@ func (e *engine) maintenance() {
 	}
 }
 
-// isFull is vfs.IsFull for an error that may come from Raft, which keeps only the text of a checkpoint's failure.
-func isFull(err error) bool {
-	return err != nil && (strings.Contains(err.Error(), syscall.ENOSPC.Error()) || strings.Contains(err.Error(), syscall.EDQUOT.Error()))
-}
-
-// maintained takes a checkpoint if one is due, and moves the start of the log.
+// maintained takes a checkpoint if one is due, and moves the start of the log. It uses the ballast only for the writes
+// that a deletion of segments waits for.
 func (e *engine) maintained() error {
+	run := func(isUrgent bool, write func() error) error {
+		if isUrgent && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 {
+			return e.r.reserve.WithBallast(write)
+		}
+		return write()
+	}
 	var errs []error
 	if e.fsm.isCheckpointDue() {
-		errs = append(errs, e.checkpoint())
+		errs = append(errs, run(e.fsm.isRetainedBeyondCheckpoint(), e.checkpoint))
 	}
 	if lowest := e.fsm.lowest(); lowest > 0 {
-		_, err := e.r.store.Retain(lowest)
-		errs = append(errs, err)
+		errs = append(errs, run(true, func() error {
+			_, err := e.r.store.Retain(lowest)
+			return err
+		}))
 	}
 	return errors.Join(errs...)
 }

@@ -59,7 +59,7 @@ type Replica struct {
 
 	clocks         retention.Clocks // of the other nodes
 	stamps         retention.Stamper
-	correctsStamps atomic.Bool   // stamps did at the last reading of a clock
+	correctsStamps atomic.Bool   // at the last reading, the other clocks were ahead
 	keep           retainSetting // the current retention limits
 	limits         atomic.Pointer[TopicLimits]
 	retained       *retentionMetrics

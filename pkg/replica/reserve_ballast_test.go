@@ -77,7 +77,7 @@ func TestRetentionFreesACompletelyFullDisk(t *testing.T) {
 			for _, n := range d.up() {
 				d.leave(n, diskBytes/2)
 			}
-			d.settle()
+			time.Sleep(time.Minute)
 		}
 	})
 }

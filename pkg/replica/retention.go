@@ -49,7 +49,7 @@ type Loss struct {
 // Records returns how many records are deleted.
 func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 
-// Loss returns what the limits to would delete. It ignores a limit that has not changed. It uses this node's log and
+// Loss returns what new limits would delete. It ignores a limit that has not changed. It uses this node's log and
 // clock, whether the node leads or not. An error concerns only the limit on age, and the result is then too
 // low. With topics, the figures include records of topics with an age of
 // their own, although those stay.

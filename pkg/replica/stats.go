@@ -15,8 +15,9 @@ func (r *Replica) Stats() Stats {
 	s := Stats{
 		State: v.State, Term: v.Term, LeaderID: v.LeaderID, Ready: v.Ready, Draining: v.Draining,
 		LastIndex: log.Last(), FirstIndex: log.First(), LastContact: -1,
-		DiskFree: free, DiskReserve: reserved, DiskLow: low, RefusesRecords: r.reserve.IsRefusing(),
-		Next: record.Position(log.Visible()), Lowest: record.Position(log.Lowest()), LogBytes: ls.Bytes, Segments: ls.Segments,
+		DiskFree: free, DiskReserve: reserved, DiskLow: low,
+		RefusesRecords: v.LeaderID != "" && !v.IsLeader && (r.reserve.IsRefusing() || r.store.IsStuck()),
+		Next:           record.Position(log.Visible()), Lowest: record.Position(log.Lowest()), LogBytes: ls.Bytes, Segments: ls.Segments,
 		Damaged: ls.Damaged, Scrub: ls.Scrub,
 	}
 	if start := log.Start(); s.LastIndex == start.Index {

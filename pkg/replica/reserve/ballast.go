@@ -4,7 +4,10 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"strings"
 	"sync"
+	"syscall"
+	"time"
 
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -18,6 +21,8 @@ const (
 	// ballastSteps is the number of parts in which the file shrinks. Another program may take what is left over of a
 	// part, and the other parts then serve later deletions.
 	ballastSteps = 8
+	// ballastPause is how long the file stays small, so that the caller of shrink gets the space.
+	ballastPause = time.Minute
 )
 
 // ballast is a file that only occupies disk space. Retention has to write a little before it can remove a segment,
@@ -29,17 +34,18 @@ type ballast struct {
 	segment int64 // the size of the log's segments
 
 	mu      sync.Mutex
-	isWhole bool // this process has allocated it; guarded by mu
+	isWhole bool      // this process has allocated it; guarded by mu
+	shrunk  time.Time // when it last shrank; guarded by mu
 }
 
 func (b *ballast) path() string { return path.Join(b.dir, ballastFile) }
 
-// grow gives the file its full size. It waits while that would take the space that shrink has freed, or the space of
-// the last segment that fits.
+// grow gives the file its full size. It does nothing if that would take the space that shrink has freed, most of the
+// free space, or the space of the last segment that fits.
 func (b *ballast) grow() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.isWhole {
+	if b.isWhole || time.Since(b.shrunk) < ballastPause {
 		return nil
 	}
 	free, err := b.fs.Free(b.dir)
@@ -72,6 +78,7 @@ func (b *ballast) shrink() bool {
 	if err != nil || size == 0 || f.Truncate(max(size-max(b.size/ballastSteps, 1), 0)) != nil {
 		return false
 	}
+	b.shrunk = time.Now()
 	_ = f.Sync() // some filesystems free the blocks only at a sync
 	return true
 }
@@ -84,12 +91,20 @@ func (d *Disk) growBallast() {
 	}
 }
 
-// ShrinkBallast frees some disk space, and reports whether it did. A full disk has refused the caller a checkpoint or
-// a new start of the log, which frees more. Run takes the space back when the disk has room again.
-func (d *Disk) ShrinkBallast() bool {
-	hasShrunk := d.ballast.shrink()
-	if hasShrunk {
-		d.cfg.Logger.Warn("the disk is full: shrank the ballast file to make room for retention", "dir", d.cfg.Dir)
+// WithBallast calls write, which frees more disk space than it takes. While write meets a full disk, WithBallast
+// shrinks the ballast file and calls it again. It returns the last error.
+func (d *Disk) WithBallast(write func() error) error {
+	err, parts := write(), 0
+	for ; parts < ballastSteps && isFull(err) && d.ballast.shrink(); parts++ {
+		err = write()
 	}
-	return hasShrunk
+	if parts > 0 {
+		d.cfg.Logger.Warn("the disk is full: shrank the ballast file to make room for retention", "dir", d.cfg.Dir, "parts", parts)
+	}
+	return err
+}
+
+// isFull is vfs.IsFull for an error that may come from Raft, which keeps only the text of a checkpoint's failure.
+func isFull(err error) bool {
+	return err != nil && (strings.Contains(err.Error(), syscall.ENOSPC.Error()) || strings.Contains(err.Error(), syscall.EDQUOT.Error()))
 }

@@ -53,7 +53,7 @@ type Config struct {
 //	                      few records that were on their way (lastRecordBytes)
 //
 // Commits and acknowledgements pass while the leader and a majority can still append an eighth of the reserve:
-// to preallocated space, or beside a new segment. That rest is for the retention and checkpoints that free space.
+// to preallocated space, or beside a new segment. That rest is for the entries that free space.
 //
 // Room is the filesystem's free space plus the space that the log has preallocated, which no other program
 // can take.

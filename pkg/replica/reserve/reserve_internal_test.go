@@ -1,10 +1,15 @@
 package reserve
 
 import (
+	"errors"
+	"syscall"
 	"testing"
+	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -21,6 +26,23 @@ func TestANodeIsSpentOnlyIfLittleCanBeAppended(t *testing.T) {
 		d.state.Store(&state)
 		require.Equal(t, want, d.IsSpent(), "%+v", state)
 	}
+}
+
+// The disk has bytes left but no inodes, so the ballast does not help.
+func TestTheBallastDoesNotGrowBackAtOnce(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		d := Disk{cfg: Config{Logger: hclog.NewNullLogger()}, ballast: ballast{fs: memfs.New(), dir: "/", size: 64, segment: 64}}
+		tries := func(err error) (n int) {
+			d.growBallast()
+			require.Equal(t, err, d.WithBallast(func() error { n++; d.growBallast(); return err }))
+			return n
+		}
+		require.Equal(t, 1, tries(syscall.EIO))
+		require.Equal(t, 1+ballastSteps, tries(syscall.ENOSPC))
+		require.Equal(t, 1, tries(syscall.ENOSPC))
+		time.Sleep(ballastPause)
+		require.Equal(t, 1+ballastSteps, tries(errors.New("failed to close snapshot: "+syscall.EDQUOT.Error())))
+	})
 }
 
 func TestTheBallastLeavesRoomForTheLastSegment(t *testing.T) {

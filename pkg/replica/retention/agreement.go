@@ -102,7 +102,7 @@ func (a Agreement) TopicAge(name string) time.Duration {
 }
 
 // MayExpire reports whether the leader may delete records of a topic by its present age, which is 0 if retain applies.
-// It may not unless a majority has no longer age for the topic.
+// A voter objects if its block for the topic has a longer age, and a majority must not object.
 func (a Agreement) MayExpire(name string, age time.Duration) bool {
 	key, agreeing := TopicKey(name), 0
 	for _, s := range a.all {
