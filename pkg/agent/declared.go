@@ -73,9 +73,10 @@ func (a *Agent) declareAll(ctx context.Context, declared []config.Topic) (first 
 	return first
 }
 
-var errNoMajority = errors.New("no majority of voters has a retain_age for this topic, and retention may wait until then")
+var errNoMajority = errors.New("no majority of voters has a retain_age for this topic")
 
-// declareOne applies a block, with the age that a majority agrees to. If that is 0, it only raises an age.
+// declareOne applies a block, with the age that a majority agrees to. If that is 0, it neither lowers an age nor
+// gives a topic its first.
 func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Duration) error {
 	d.RetainAge = max(d.RetainAge, agreed)
 	t, err := a.replica.Topics().Find(d.Name)
@@ -112,15 +113,22 @@ func (a *Agent) outdatedAges() (ages []time.Duration) {
 			ages = append(ages, t.Age)
 		}
 	}
-	if agreement := a.agreement(); len(agreement.Differing) > 0 {
-		topics, _ := a.replica.Topics().List() // a node that restores its state does not lead
-		for _, t := range topics {
-			if t.HasRecords() && !agreement.MayExpire(t.Name, t.Age) && !slices.Contains(ages, t.Age) {
-				ages = append(ages, t.Age)
-			}
+	for _, t := range a.keptByOthers() {
+		if !slices.Contains(ages, t.Age) {
+			ages = append(ages, t.Age)
 		}
 	}
 	return ages
+}
+
+// keptByOthers returns the topics with records that the blocks of other voters keep this leader from expiring.
+func (a *Agent) keptByOthers() []catalog.Topic {
+	agreement := a.agreement()
+	if len(agreement.Differing) == 0 || !a.replica.View().IsLeader {
+		return nil
+	}
+	topics, _ := a.replica.Topics().List() // a node that restores its state does not lead
+	return slices.DeleteFunc(slices.Clone(topics), func(t catalog.Topic) bool { return !t.HasRecords() || agreement.MayExpire(t.Name, t.Age) })
 }
 
 // warnOfLoss logs how many records the age in d deletes, judging by this node's log and clock.

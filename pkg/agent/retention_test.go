@@ -77,4 +77,9 @@ func TestTheBlocksOfAMajorityCount(t *testing.T) {
 		o.ahead.Store(int64(2 * time.Hour))
 	}
 	leader.lists("audit 0-1 0h", "brief 1-1 1h", "default 0-0 0h")
+
+	leader.cfg.Declared = []config.Topic{brief}
+	leader.reload()
+	leader.shows("/api/status", `retention is paused for topic \S+audit`)
+	leader.shows("/metrics", `logd_topics_blocks_failing 1`)
 }

@@ -53,6 +53,8 @@ func (a *Agent) measureTopics() *topicUsage {
 	}
 	if why := a.undeclared.Load(); why != nil {
 		u.undeclared = *why
+	} else if kept := a.keptByOthers(); len(kept) > 0 {
+		u.undeclared = fmt.Sprintf("retention is paused for topic %q and all others of its age: this leader lacks the longer retain_age of other voters", kept[0].Name)
 	}
 	if len(topics.Floors()) == 1 { // no topic with records has an age of its own
 		return u
