@@ -31,7 +31,7 @@ type Topic struct {
 	// The name: 1 to 128 letters, digits, dots, underscores and hyphens.
 	Name string `hcl:"name,label" reload:"yes"`
 	// How long the topic keeps records, regardless of retain. Later records of other topics stay on disk
-	// just as long. A lower age deletes once a majority has it. 0: keep the current age, which logd topic set can change.
+	// just as long. A lower age deletes once the leader and a majority have it. 0: keep the current age, which logd topic set can change.
 	RetainAge time.Duration `hcl:"retain_age,optional" reload:"yes"`
 }
 

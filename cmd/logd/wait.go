@@ -22,11 +22,12 @@ func waitCommand() cli.Command {
 why and ends with 1. It is meant for health checks, and for restarting one node after another.
 
 A ready node does not always count for the majority: one that started empty votes some seconds
-later, and one with an almost full disk refuses records. Use -voter before you stop the next.`,
+later, and one with an almost full disk refuses records. Use -voter before you stop another node.
+It does not notice a disk that is only below its reserve.`,
 		Examples: `wait -timeout 1m
 wait -voter`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			return cli.WaitAction(fs, adminFlags(fs, env), fs.Bool("voter", false, "also wait until the node votes and takes records"))
+			return cli.WaitAction(fs, adminFlags(fs, env), fs.Bool("voter", false, "also wait until the node votes and does not refuse records"))
 		},
 	}
 }

@@ -99,7 +99,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # has caught up and counts for the majority, so another pod may go
+          readinessProbe: # has caught up, votes, and does not refuse records
             httpGet:
               path: /readyz?voter
               port: admin

@@ -1,7 +1,7 @@
 {{- $name := include "logd.name" . }}
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
 {{- if gt (int $running) (int .Values.nodes.replicas) }}
-{{- fail (printf "%v nodes run, and the missing ones would still count for the majority: remove them one at a time, as docs/ops/kubernetes.md shows, before you lower nodes.replicas" $running) }}
+{{- fail (printf "%v nodes run, and the missing ones would still count for the majority: remove them one at a time, as docs/ops/kubernetes.md shows, before you lower nodes.replicas. If they never joined, kubectl scale is enough" $running) }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -129,7 +129,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # has caught up and counts for the majority, so another pod may go
+          readinessProbe: # has caught up, votes, and does not refuse records
             httpGet:
               path: /readyz?voter
               port: admin
