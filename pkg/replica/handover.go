@@ -14,10 +14,16 @@ const handoverPeriod = time.Second
 func (e *engine) handover() {
 	tick := time.NewTicker(handoverPeriod)
 	defer tick.Stop()
+	hadSuccessors := false
 	for {
 		select {
 		case <-tick.C:
-			e.handOn("this node leads, and its disk is below its reserve; leadership is handed on", e.successors())
+			// Equal disks fill together, and the followers need a moment to say so. It takes two checks in a row.
+			successors := e.successors()
+			if hadSuccessors {
+				e.handOn("this node leads, and its disk is below its reserve; leadership is handed on", successors)
+			}
+			hadSuccessors = len(successors) > 0
 			e.leaveUnreached()
 		case req := <-e.voters.requests:
 			e.handOnFor(req)

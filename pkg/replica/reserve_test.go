@@ -208,6 +208,32 @@ func TestALowLeaderHandsOver(t *testing.T) {
 	})
 }
 
+// Produces fill equal disks together, but each node notices that at its own time.
+func TestALeaderThatIsLowFirstGoesOnLeading(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		d := bootDisks(t)
+		defer d.close()
+		d.produce([16]byte{1}, 0, "record 0")
+		l := d.leader()
+		term := l.r.View().Term
+		for range 10 {
+			d.leave(l, diskReserve/2)
+			time.Sleep(300 * time.Millisecond)
+			for _, n := range d.followers() {
+				d.leave(n, diskReserve/2)
+			}
+			time.Sleep(2800 * time.Millisecond) // each round meets the leader's check at another moment
+			require.Equal(t, term, d.leader().r.View().Term)
+			d.leave(l, diskBytes/2)
+			d.settle()
+			for _, n := range d.followers() {
+				d.leave(n, diskBytes/2)
+			}
+			d.settle()
+		}
+	})
+}
+
 // A new leader learns at once whether its voters' disks are low, and takes records until it knows.
 func TestANewLeaderKnowsTheDisks(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
