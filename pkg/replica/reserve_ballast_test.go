@@ -33,9 +33,8 @@ func (d *disks) deleteBelow(position uint64) {
 }
 
 func (d *disks) requireShortLogs() {
-	time.Sleep(time.Minute)
 	for _, n := range d.up() {
-		require.Less(d.t, n.r.Log().Stats().Bytes, int64(3*diskSegment), n.id)
+		d.eventually(func() bool { return n.r.Log().Stats().Bytes < 3*diskSegment }, "%s has a short log", n.id)
 	}
 }
 
@@ -77,7 +76,7 @@ func TestRetentionFreesACompletelyFullDisk(t *testing.T) {
 			for _, n := range d.up() {
 				d.leave(n, diskBytes/2)
 			}
-			time.Sleep(time.Minute)
+			time.Sleep(time.Minute) // the ballast stays small for that long
 		}
 	})
 }
