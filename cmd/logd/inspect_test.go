@@ -317,7 +317,7 @@ func TestAnInterruptedRecoverIsRepeated(t *testing.T) {
 	require.Contains(t, got.stdout, "is cluster "+plan.Cluster)
 }
 
-// An operator who took the whole survivor for the longest would give up records without knowing it.
+// The operator trusts the label. If a shorter survivor has it, recover loses records without a warning.
 func TestAWholeSurvivorHasTheMostOnlyIfItIsAsLong(t *testing.T) {
 	self := inspection{DataDir: "a", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 10, Refused: "a bit"}}
 	for last, says := range map[uint64]string{9: "", 10: "has the most", 11: "has the most"} {

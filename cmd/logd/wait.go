@@ -23,7 +23,7 @@ why and ends with 1. It is meant for health checks, and for restarting one node 
 
 A ready node does not always count for the majority: one that started empty votes some seconds
 later, and one with an almost full disk refuses records. Use -voter before you stop another node.
-It does not notice a disk that is only below its reserve.`,
+It does not notice a disk that is only below its reserve, and an older node ignores it.`,
 		Examples: `wait -timeout 1m
 wait -voter`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
