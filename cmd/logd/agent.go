@@ -98,7 +98,7 @@ func openAgent(ctx context.Context, conf config.Node, load func() (config.Node, 
 		tel.WarnOfTypo(typo.Name, typo.Meant)
 	}
 	for _, doubt := range agent.Doubts(conf) {
-		tel.Logger.Warn("the policy is valid, but probably not what you mean", "policy", doubt)
+		tel.Logger.Warn(agent.Doubtful, "policy", doubt)
 	}
 	if err := cli.AwaitHost(ctx, env, new(lookup.Resolver), "advertise_addr", conf.AdvertiseAddr, tel.Logger.Warn); err != nil {
 		return nil, err

@@ -93,7 +93,7 @@ func TestTheAdminServerOfANode(t *testing.T) {
 	addr := startAdmin(t, telemetry.AdminOptions{
 		Program: "logd", Status: func() any { return proxy.Status{} },
 		Drain:  func() { t.Error("it was told to drain") },
-		Reload: func() ([]string, error) { t.Error("it was told to reload"); return nil, nil },
+		Reload: func() (none telemetry.Reloaded, _ error) { t.Error("it was told to reload"); return none, nil },
 	})
 	for command, fits := range map[string]string{
 		"status": "status", "status -watch": "status", "wait": "wait", "monitor": "monitor", "debug": "debug", "reload": "reload", "drain": "status",

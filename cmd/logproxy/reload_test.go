@@ -10,15 +10,21 @@ import (
 )
 
 func TestReload(t *testing.T) {
-	var changed []string
+	var changed, warnings []string
 	var wrong error
-	addr := startAdmin(t, telemetry.AdminOptions{Reload: func() ([]string, error) { return changed, wrong }})
+	addr := startAdmin(t, telemetry.AdminOptions{Reload: func() (telemetry.Reloaded, error) {
+		return telemetry.Reloaded{Changed: changed, Warnings: warnings}, wrong
+	}})
 	require.Equal(t, result{0, "Reloaded; no setting has changed.\n", ""}, logproxy(t, "reload", "-admin", addr))
 	require.JSONEq(t, `{"reloaded": true, "changed": []}`, logproxy(t, "reload", "-format", "json", "-admin", addr).stdout)
 
 	changed = []string{"limits.produce_rate", "log_level"}
 	require.Equal(t, result{0, "Reloaded; changed: limits.produce_rate, log_level.\n", ""}, logproxy(t, "reload", "-admin", addr))
 	require.JSONEq(t, `{"reloaded": true, "changed": ["limits.produce_rate", "log_level"]}`, logproxy(t, "reload", "-format", "json", "-admin", addr).stdout)
+
+	changed, warnings = nil, []string{"look out"}
+	require.Equal(t, result{0, "Reloaded; no setting has changed.\nWarning: look out\n", ""}, logproxy(t, "reload", "-admin", addr))
+	require.JSONEq(t, `{"reloaded": true, "changed": [], "warnings": ["look out"]}`, logproxy(t, "reload", "-format", "json", "-admin", addr).stdout)
 
 	changed, wrong = nil, errors.New("a restart is needed for name: put it back, or restart")
 	got := logproxy(t, "reload", "-admin", addr)

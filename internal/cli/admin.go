@@ -254,25 +254,24 @@ func (a *Admin) Drain(ctx context.Context) error {
 }
 
 // Reload makes the process read its configuration and the files that it names again. It returns
-// the settings that changed, or an *UnchangedError.
-func (a *Admin) Reload(ctx context.Context) (changed []string, err error) {
+// the settings that changed and any warnings, or an *UnchangedError.
+func (a *Admin) Reload(ctx context.Context) (answer telemetry.Reloaded, err error) {
 	code, body, err := a.exchange(ctx, http.MethodPost, "/api/reload")
 	switch {
 	case err != nil:
-		return nil, err
+		return answer, err
 	case code == http.StatusConflict:
-		return nil, &UnchangedError{strings.TrimSpace(string(body))}
+		return answer, &UnchangedError{strings.TrimSpace(string(body))}
 	case code == http.StatusNotFound:
-		return nil, fmt.Errorf("%s answers %d %s: the processes in logd dev have no configuration to read again. If this is not logd dev, check that -admin names this program's admin server",
+		return answer, fmt.Errorf("%s answers %d %s: the processes in logd dev have no configuration to read again. If this is not logd dev, check that -admin names this program's admin server",
 			a.address, code, http.StatusText(code))
 	case code != http.StatusOK:
-		return nil, a.unexpected(code)
+		return answer, a.unexpected(code)
 	}
-	var answer telemetry.Reloaded
 	if err := json.Unmarshal(body, &answer); err != nil {
-		return nil, fmt.Errorf("answer of %s: %w", a.address, err)
+		return answer, fmt.Errorf("answer of %s: %w", a.address, err)
 	}
-	return answer.Changed, nil
+	return answer, nil
 }
 
 // UnchangedError reports why a reload has changed nothing.

@@ -11,7 +11,8 @@ import (
 // reloadResult is the result of reload with -format json.
 type reloadResult struct {
 	Reloaded bool     `json:"reloaded"`
-	Changed  []string `json:"changed"`         // settings, by HCL path
+	Changed  []string `json:"changed"` // settings, by HCL path
+	Warnings []string `json:"warnings,omitempty"`
 	Error    string   `json:"error,omitempty"` // why nothing was changed
 }
 
@@ -24,7 +25,8 @@ func ReloadCommand(what, takes string, adminFlags func(*flag.FlagSet, Env) *Admi
 		Long: `Does the same as SIGHUP, but shows the result. The ` + what + ` reads its configuration again,
 as at its start, and applies ` + takes + `. If something
 does not load, or if another setting has changed, it applies nothing. The command shows
-which settings have changed. If nothing could be applied, it shows why and ends with 1.
+which settings have changed, and any warnings. If nothing could be applied, it shows why
+and ends with 1.
 
 The admin server accepts this only from its own machine or, with TLS, from holders of a
 certificate of role admin.`,
@@ -37,7 +39,7 @@ certificate of role admin.`,
 				if err != nil {
 					return err
 				}
-				changed, err := a.Reload(ctx)
+				answer, err := a.Reload(ctx)
 				var unchanged *UnchangedError
 				if errors.As(err, &unchanged) && *format == JSON {
 					return errors.Join(WriteJSON(env.Stdout, reloadResult{Changed: []string{}, Error: unchanged.Why}), ErrReported)
@@ -46,10 +48,13 @@ certificate of role admin.`,
 					return err
 				}
 				text := "Reloaded; no setting has changed.\n"
-				if len(changed) > 0 {
-					text = fmt.Sprintf("Reloaded; changed: %s.\n", strings.Join(changed, ", "))
+				if len(answer.Changed) > 0 {
+					text = fmt.Sprintf("Reloaded; changed: %s.\n", strings.Join(answer.Changed, ", "))
 				}
-				return format.Answer(env.Stdout, reloadResult{Reloaded: true, Changed: changed}, text)
+				for _, warning := range answer.Warnings {
+					text += "Warning: " + warning + "\n"
+				}
+				return format.Answer(env.Stdout, reloadResult{Reloaded: true, Changed: answer.Changed, Warnings: answer.Warnings}, text)
 			}
 		},
 	}

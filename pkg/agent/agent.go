@@ -345,9 +345,9 @@ func (a *Agent) openAdmin() (err error) {
 	if a.cfg.Admin.TLS {
 		adminTLS = a.tls
 	}
-	var reload func() ([]string, error)
+	var reload func() (telemetry.Reloaded, error)
 	if load := a.deps.Load; load != nil {
-		reload = func() ([]string, error) { return a.Reload(load) }
+		reload = func() (telemetry.Reloaded, error) { return a.reload(load) }
 	}
 	a.admin, err = telemetry.OpenAdmin(telemetry.AdminOptions{
 		Program:  "logd",

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -92,7 +91,7 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Dura
 	case errors.Is(err, catalog.ErrNotFound):
 		err = a.replica.CreateTopic(ctx, d.Name, d.RetainAge, 0)
 	case err == nil:
-		a.warnOfLoss(d)
+		a.warn(a.lossByAge(d))
 		err = a.replica.SetTopicAge(ctx, d.Name, d.RetainAge)
 	}
 	var refusal *replica.TopicError
@@ -129,35 +128,6 @@ func (a *Agent) keptByOthers() []catalog.Topic {
 	}
 	topics, _ := a.replica.Topics().List() // a node that restores its state does not lead
 	return slices.DeleteFunc(slices.Clone(topics), func(t catalog.Topic) bool { return !t.HasRecords() || agreement.MayExpire(t.Name, t.Age) })
-}
-
-// warnOfLoss logs how many records the age in d deletes, judging by this node's log and clock.
-func (a *Agent) warnOfLoss(d config.Topic) {
-	topics := a.replica.Topics()
-	t, err := topics.Find(d.Name)
-	if err != nil || d.RetainAge == 0 || t.Age != 0 && t.Age <= d.RetainAge {
-		return
-	}
-	extent, err := topics.Extent(t)
-	to := extent.Lowest
-	if err == nil {
-		to, err = topics.OffsetAt(t, a.deps.Clock().Add(-d.RetainAge).UnixNano())
-	}
-	if err != nil {
-		a.logger.Warn("cannot tell which records a change of retain_age deletes", "node", a.id, "topic", d.Name, "err", err)
-		return
-	}
-	if to <= extent.Lowest {
-		return
-	}
-	n := uint64(to - extent.Lowest)
-	a.logger.Warn("this change of retain_age deletes records", "node", a.id, "topic", d.Name, "records", n,
-		"lowest", extent.Lowest, "lowest_after", to, "left", t.Next-to, "age", d.RetainAge)
-	a.events.Add(events.Event{
-		Kind: "retain_age", Severity: events.Warning, Node: a.id, Count: n,
-		Text: fmt.Sprintf("a change of retain_age deletes %d records of topic %q: its lowest offset goes from %d to %d, and %d are left",
-			n, d.Name, extent.Lowest, to, t.Next-to),
-	})
 }
 
 func topicLimits(c config.Topics) replica.TopicLimits {

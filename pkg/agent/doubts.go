@@ -5,6 +5,9 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 )
 
+// Doubtful is the message in the log for each result of Doubts.
+const Doubtful = "the policy is valid, but probably not what you mean"
+
 // Doubts returns warnings about files of a valid configuration that are probably not meant that
 // way.
 func Doubts(cfg config.Node) []string {

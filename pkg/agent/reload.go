@@ -1,16 +1,13 @@
 package agent
 
 import (
-	"fmt"
-
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/internal/reload"
 	"github.com/logd-io/logd/pkg/internal/throttle"
-	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 func (a *Agent) openReload() (err error) {
@@ -22,6 +19,12 @@ func (a *Agent) openReload() (err error) {
 // change. It also reads the certificates and the files of the acl again. It applies all of this
 // or nothing. It returns the settings that changed. The result is also logged.
 func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err error) {
+	result, err := a.reload(load)
+	return result.Changed, err
+}
+
+// reload is Reload, and also returns warnings for the operator.
+func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.Reloaded, err error) {
 	a.reloading.Lock()
 	defer a.reloading.Unlock()
 	err = a.reloader.All(a.certs, a.authz, reload.Func(func() (func(), error) {
@@ -34,16 +37,12 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 			return nil, &config.RestartError{Settings: restart}
 		}
 		return func() {
-			changed = live
 			was := a.live.Swap(&next)
 			a.logger.SetLevel(hclog.LevelFromString(next.LogLevel))
-			if next.Retain != was.Retain {
-				a.warnOfRetain(retain(next.Retain))
-			}
-			if !a.replica.View().IsLeader { // the leader warns when it applies a block
-				for _, d := range next.Declared {
-					a.warnOfLoss(d)
-				}
+			result = telemetry.Reloaded{Changed: live, Warnings: a.warnOfLosses(was, &next)}
+			for _, doubt := range Doubts(next) {
+				a.logger.Warn(Doubtful, "policy", doubt)
+				result.Warnings = append(result.Warnings, doubt)
 			}
 			a.retention.Store(retentionOf(&next))
 			a.replica.Retain(retain(next.Retain))
@@ -52,26 +51,7 @@ func (a *Agent) Reload(load func() (config.Node, error)) (changed []string, err 
 			a.server.SetRates(rates(next.Limits))
 		}, nil
 	}))
-	return changed, err
-}
-
-// warnOfRetain logs how many records a change of retain deletes, judging by this node's log. A
-// shorter retention deletes records for good, and one wrong letter is enough for that. It takes the
-// leader and a majority to act on the setting, so an operator can still correct the first node.
-func (a *Agent) warnOfRetain(to replica.Retain) {
-	loss, err := a.replica.Loss(to)
-	if err != nil {
-		a.logger.Warn("cannot tell which records a change of retain deletes", "node", a.id, "err", err)
-	}
-	if n := loss.Records(); n > 0 {
-		a.logger.Warn("this change of retain deletes records", "node", a.id, "records", n, "bytes", loss.Bytes,
-			"lowest", loss.From, "lowest_after", loss.To, "left", loss.Left, "age", to.Age, "size", to.Bytes)
-		a.events.Add(events.Event{
-			Kind: "retain", Severity: events.Warning, Node: a.id, Count: n,
-			Text: fmt.Sprintf("a change of retain deletes %d records (%d bytes): the lowest %s goes from %d to %d, and %d are left",
-				n, loss.Bytes, numbering(a.replica.Topics().IsEnabled()), loss.From, loss.To, loss.Left),
-		})
-	}
+	return result, err
 }
 
 func rates(c config.Limits) throttle.Rates {

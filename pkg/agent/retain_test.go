@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
 // A minute where a month was meant deletes records at once and for good. The log and the page report how
@@ -67,4 +68,30 @@ func TestAChangeOfRetainSaysWhatItDeletes(t *testing.T) {
 	require.NoError(t, events.Err())
 	require.Contains(t, events.Text(), "the lowest offset goes from 0 to 10, and 0 are left")
 	http.DefaultClient.CloseIdleConnections()
+}
+
+// The operator reads the warning in the output of logd reload. It counts only the topics that follow retain.
+func TestAReloadAnswersWithTheTopicsThatLoseRecords(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	c := w.config("n1", 1)
+	c.Declared = []config.Topic{{Name: "audit", RetainAge: 24 * time.Hour}}
+	o := w.operate(c)
+	o.lists("audit 0-0 24h", "default 0-0 0h")
+	for i, topic := range []string{"a", "b", "c", "d", "e", "f", "g", "audit", "exempted", "deleted"} {
+		o.write(topic, i+1, 1)
+	}
+	_, err := o.admin.DeleteTopic(o.ctx, &logv1.DeleteTopicRequest{Topic: "deleted"})
+	require.NoError(t, err)
+	o.ahead.Store(int64(2 * time.Hour))
+	o.write("g", 2, 1)
+
+	o.cfg.Retain.Age = time.Hour
+	o.cfg.Declared = []config.Topic{{Name: "audit", RetainAge: time.Hour}, {Name: "exempted", RetainAge: 24 * time.Hour}}
+	require.Equal(t, []string{
+		"a change of retain deletes 28 records: 7 of 9 in g, 6 of 6 in f, 5 of 5 in e, 4 of 4 in d, 3 of 3 in c, the rest in 2 more",
+		`a change of retain_age deletes 8 records of topic "audit": its lowest offset goes from 0 to 8, and 0 are left`,
+	}, o.reload())
+	o.lists("a 1-1 0h", "audit 8-8 1h", "b 2-2 0h", "c 3-3 0h", "d 4-4 0h", "default 0-0 0h", "e 5-5 0h", "exempted 0-9 24h", "f 6-6 0h", "g 7-9 0h")
+	require.Empty(t, o.reload())
 }

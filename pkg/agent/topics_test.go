@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -25,6 +26,7 @@ type operatedNode struct {
 	*node
 	ctx           context.Context
 	cfg           config.Node
+	saved         atomic.Pointer[config.Node] // what a reload reads
 	log           testutil.Log
 	ahead         atomic.Int64 // how far its clock is ahead
 	admin, client logv1.TopicsClient
@@ -34,6 +36,7 @@ func (w *world) operate(c config.Node) *operatedNode {
 	o := &operatedNode{cfg: c, ctx: testutil.Context(w.t, patience)}
 	a, err := agent.Open(c, agent.Deps{
 		Logger: hclog.New(&hclog.LoggerOptions{Output: &o.log}),
+		Load:   func() (config.Node, error) { return *o.saved.Load(), nil },
 		Clock:  func() time.Time { return time.Now().Add(time.Duration(o.ahead.Load())) },
 	})
 	require.NoError(w.t, err)
@@ -43,9 +46,14 @@ func (w *world) operate(c config.Node) *operatedNode {
 	return o
 }
 
-func (o *operatedNode) reload() {
-	_, err := o.Reload(func() (config.Node, error) { return o.cfg, nil })
+// reload applies cfg as logd reload does, and returns the warnings.
+func (o *operatedNode) reload() []string {
+	o.saved.Store(new(o.cfg))
+	admin, err := (&cli.AdminConnect{Address: o.AdminAddr(), Program: "logd"}).Open()
 	require.NoError(o.t, err)
+	answer, err := admin.Reload(o.ctx)
+	require.NoError(o.t, err)
+	return answer.Warnings
 }
 
 func (o *operatedNode) write(topic string, records, size int) {

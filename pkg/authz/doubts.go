@@ -1,6 +1,13 @@
 package authz
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/casbin/casbin/v3/constant"
+	"github.com/casbin/casbin/v3/model"
+)
 
 // Doubts returns warnings about valid files that are probably not meant that way, for the node
 // with that name. The rules in the files apply all the same.
@@ -24,5 +31,29 @@ func Doubts(f Files, node string) (doubts []string) {
 		doubts = append(doubts, fmt.Sprintf("%s: the rule for %q matches no topic: replace r.obj == p.obj with keyMatch(r.obj, p.obj) in %s",
 			f.Policy, pattern, f.Model))
 	}
+	if rule, why := idleRule(p.enforcer.GetModel()); rule != nil {
+		doubts = append(doubts, fmt.Sprintf("%s: the rule %q has no effect: %s", f.Policy, "p, "+strings.Join(rule, ", "), why))
+	}
 	return doubts
+}
+
+// idleRule returns the first rule that the model ignores because of its action or its effect, and the reason.
+func idleRule(m model.Model) (rule []string, why string) {
+	matcher, columns := m["m"]["m"].Value, m["p"]["p"].Tokens
+	action, effect := slices.Index(columns, "p_act"), slices.Index(columns, "p_eft")
+	if strings.Count(matcher, "p_act") != 1 || !strings.Contains(matcher, "r_act == p_act") {
+		action = -1 // the model may have patterns or groups of actions
+	}
+	for _, rule := range m["p"]["p"].Policy {
+		switch {
+		case action >= 0 && !isAction(rule[action]):
+			return rule, "the actions are " + actionList()
+		case effect < 0:
+		case rule[effect] != "allow" && rule[effect] != "deny":
+			return rule, "the effects are allow and deny"
+		case rule[effect] == "deny" && m["e"]["e"].Value == constant.AllowOverrideEffect:
+			return rule, "add && !some(where (p.eft == deny)) to the model's policy_effect"
+		}
+	}
+	return nil, ""
 }

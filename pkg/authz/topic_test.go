@@ -132,3 +132,28 @@ func TestAPatternThatTheModelCannotMatchIsDoubted(t *testing.T) {
 	require.Empty(t, authz.Doubts(write(t, authz.DefaultModel, policy).Files, "n1"))
 	require.Contains(t, fmt.Sprint(authz.Doubts(write(t, bookModel, policy).Files, "n1")), `"orders.*" matches no topic`)
 }
+
+// Casbin ignores these rules in silence, so a principal keeps a right that the operator has denied.
+func TestARuleWithoutEffectIsDoubted(t *testing.T) {
+	allowing := strings.Replace(authz.DefaultModel, "p = sub, obj, act", "p = sub, obj, act, eft", 1)
+	obeying := strings.Replace(allowing, "allow))", "allow)) && !some(where (p.eft == deny))", 1)
+	anyAction := strings.Replace(obeying, "r.act == p.act", `(r.act == p.act || p.act == "*")`, 1)
+	for _, c := range []struct{ model, rule, doubt string }{
+		{obeying, "p, alice, secret, produce, deny", ""},
+		{anyAction, "p, alice, secret, *, deny", ""},
+		{obeying, "p, alice, secret, *, deny", "the actions are produce, "},
+		{obeying, "p, alice, secret, produse, deny", "the actions are produce, "},
+		{obeying, "p, alice, secret, produce, Deny", "the effects are allow and deny"},
+		{allowing, "p, alice, secret, produce, deny", "add && !some(where (p.eft == deny))"},
+	} {
+		policy := "p, n1, *, join, allow\np, alice, *, produce, allow\n" + c.rule + "\n"
+		doubts := authz.Doubts(write(t, c.model, policy).Files, "n1")
+		require.Equal(t, c.doubt != "", canCallOn(open(t, c.model, policy), named("client", "alice"), produceTo, "secret"), c.rule)
+		if c.doubt == "" {
+			require.Empty(t, doubts)
+			continue
+		}
+		require.Len(t, doubts, 1)
+		require.Contains(t, doubts[0], fmt.Sprintf("the rule %q has no effect: %s", c.rule, c.doubt))
+	}
+}

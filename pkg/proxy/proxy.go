@@ -197,9 +197,12 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if cfg.Admin.TLS {
 		adminTLS = up
 	}
-	var reload func() ([]string, error)
+	var reload func() (telemetry.Reloaded, error)
 	if deps.Load != nil {
-		reload = func() ([]string, error) { return p.Reload(deps.Load) }
+		reload = func() (telemetry.Reloaded, error) {
+			changed, err := p.Reload(deps.Load)
+			return telemetry.Reloaded{Changed: changed}, err
+		}
 	}
 	p.admin, err = telemetry.OpenAdmin(telemetry.AdminOptions{
 		Program: "logproxy", Address: cfg.Admin.Address, TLS: adminTLS, Gatherer: reg, Ready: p.NotReady, Profiling: cfg.Admin.PProf,

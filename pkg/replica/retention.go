@@ -51,8 +51,7 @@ func (l Loss) Records() uint64 { return uint64(l.To - l.From) }
 
 // Loss returns what new limits would delete. It ignores a limit that has not changed. It uses this node's log and
 // clock, whether the node leads or not. An error concerns only the limit on age, and the result is then too
-// low. With topics, the figures include records of topics with an age of
-// their own, although those stay.
+// low. The figures are those of the whole log: they include deleted topics, and topics with an age of their own.
 func (r *Replica) Loss(to Retain) (Loss, error) {
 	log, now := flooredLog{r.store.Log(), r.topics.Floors()[0]}, r.cfg.Clock()
 	is, _ := r.keep.get()

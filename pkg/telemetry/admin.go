@@ -46,7 +46,7 @@ type AdminOptions struct {
 	Drain func()
 	// Reload does the work of POST /api/reload. It returns the settings that changed, or why
 	// nothing has changed. Nil: 404.
-	Reload func() (changed []string, err error)
+	Reload func() (Reloaded, error)
 	// Profiling adds /debug/pprof, which shows what the process does and where its memory is. To
 	// use it slows the process down.
 	Profiling bool
@@ -201,12 +201,13 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 	if o.Reload != nil {
 		order(mux, "/api/reload", func(w http.ResponseWriter, r *http.Request) {
 			logger.Info("asked to reload", "by", r.RemoteAddr)
-			changed, err := o.Reload()
+			result, err := o.Reload()
 			if err != nil {
 				plain(w, http.StatusConflict, err.Error())
 				return
 			}
-			body, err := json.Marshal(Reloaded{Changed: append([]string{}, changed...)})
+			result.Changed = append([]string{}, result.Changed...)
+			body, err := json.Marshal(result)
 			if err != nil {
 				plain(w, http.StatusInternalServerError, err.Error())
 				return
@@ -246,7 +247,8 @@ func named(program string, next http.Handler) http.Handler {
 // Reloaded is the answer of a successful POST /api/reload. A failed one answers 409 with the
 // reason.
 type Reloaded struct {
-	Changed []string `json:"changed"` // settings, by HCL path
+	Changed  []string `json:"changed"`            // settings, by HCL path
+	Warnings []string `json:"warnings,omitempty"` // effects that the operator may not have meant
 }
 
 // order registers do for POST requests to path. It refuses requests from other sites: a form on

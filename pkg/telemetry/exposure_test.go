@@ -139,7 +139,7 @@ func TestOrdersAreNotForOtherSites(t *testing.T) {
 		notForOtherSites(t, "/api/drain", telemetry.AdminOptions{Drain: func() { drained++ }}, &drained, http.StatusAccepted)
 	})
 	t.Run("reload", func(t *testing.T) {
-		reload := func() ([]string, error) { reloaded++; return nil, nil }
+		reload := func() (none telemetry.Reloaded, _ error) { reloaded++; return none, nil }
 		notForOtherSites(t, "/api/reload", telemetry.AdminOptions{Reload: reload}, &reloaded, http.StatusOK)
 	})
 }

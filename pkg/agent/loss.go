@@ -1,0 +1,140 @@
+package agent
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
+)
+
+// maxNamedTopics is how many topics a warning names.
+const maxNamedTopics = 5
+
+// loss describes the records that a changed setting deletes, judging by this node's log and clock. The zero
+// value stands for none.
+type loss struct {
+	setting string
+	records uint64
+	details string // continues "a change of <setting> deletes <n> records"
+	fields  []any  // for the log
+}
+
+func (l loss) String() string {
+	return fmt.Sprintf("a change of %s deletes %d records%s", l.setting, l.records, l.details)
+}
+
+// warnOfLosses returns a sentence for each change between two configurations that deletes records, and logs
+// them. One wrong letter is enough for such a change. It takes the leader and a majority to act on it, so an
+// operator can still correct the first node.
+func (a *Agent) warnOfLosses(was, next *config.Node) (warnings []string) {
+	add := func(l loss, logged bool) {
+		if l.records > 0 {
+			warnings = append(warnings, l.String())
+		}
+		if logged {
+			a.warn(l)
+		}
+	}
+	if next.Retain != was.Retain {
+		add(a.lossByRetain(next), true)
+	}
+	for _, d := range next.Declared {
+		add(a.lossByAge(d), !a.replica.View().IsLeader) // the leader logs it when it applies the block
+	}
+	return warnings
+}
+
+// warn writes l to the log and the events, unless it has no records.
+func (a *Agent) warn(l loss) {
+	if l.records == 0 {
+		return
+	}
+	a.logger.Warn("this change of "+l.setting+" deletes records", append([]any{"node", a.id}, l.fields...)...)
+	a.events.Add(events.Event{Kind: l.setting, Severity: events.Warning, Node: a.id, Count: l.records, Text: l.String()})
+}
+
+// lossByRetain returns what the setting retain in next deletes.
+func (a *Agent) lossByRetain(next *config.Node) loss {
+	to := retain(next.Retain)
+	whole, err := a.replica.Loss(to)
+	l := loss{setting: "retain", records: whole.Records()}
+	if l.records > 0 && a.replica.Topics().IsEnabled() {
+		var topics string
+		var failed error
+		l.records, topics, failed = topicsBelow(a.replica.Topics(), whole.To, next.Declared)
+		l.details, l.fields = ": "+topics, []any{"records", l.records, "topics", topics}
+		err = cmp.Or(err, failed)
+	} else {
+		l.details = fmt.Sprintf(" (%d bytes): the lowest offset goes from %d to %d, and %d are left", whole.Bytes, whole.From, whole.To, whole.Left)
+		l.fields = []any{"records", l.records, "bytes", whole.Bytes, "lowest", whole.From, "lowest_after", whole.To, "left", whole.Left}
+	}
+	if err != nil {
+		a.logger.Warn("cannot tell which records a change of retain deletes", "node", a.id, "err", err)
+	}
+	l.fields = append(l.fields, "age", to.Age, "size", to.Bytes)
+	return l
+}
+
+// topicsBelow counts the records below a position in the topics that follow retain, and describes the topics that
+// have most of them. After an error the count is too low.
+func topicsBelow(c *catalog.Catalog, position record.Position, declared []config.Topic) (records uint64, described string, err error) {
+	type share struct {
+		name           string
+		records, outOf uint64
+	}
+	var shares []share
+	topics, err := c.List()
+	for _, t := range topics {
+		if t.Age != 0 || slices.ContainsFunc(declared, func(d config.Topic) bool { return d.Name == t.Name && d.RetainAge > 0 }) {
+			continue
+		}
+		from, errFrom := c.Lowest(t)
+		to, errTo := c.OffsetFrom(t, position)
+		if failed := cmp.Or(errFrom, errTo); failed != nil {
+			err = failed
+		} else if to > from {
+			shares = append(shares, share{t.Name, uint64(to - from), uint64(t.Next - from)})
+			records += uint64(to - from)
+		}
+	}
+	slices.SortStableFunc(shares, func(a, b share) int { return cmp.Compare(b.records, a.records) })
+	var parts []string
+	for _, s := range shares[:min(len(shares), maxNamedTopics)] {
+		parts = append(parts, fmt.Sprintf("%d of %d in %s", s.records, s.outOf, s.name))
+	}
+	if more := len(shares) - maxNamedTopics; more > 0 {
+		parts = append(parts, fmt.Sprintf("the rest in %d more", more))
+	}
+	return records, strings.Join(parts, ", "), err
+}
+
+// lossByAge returns what retain_age in a topic block deletes.
+func (a *Agent) lossByAge(d config.Topic) loss {
+	topics := a.replica.Topics()
+	t, err := topics.Find(d.Name)
+	if err != nil || d.RetainAge == 0 || t.Age != 0 && t.Age <= d.RetainAge {
+		return loss{}
+	}
+	from, err := topics.Lowest(t)
+	to := from
+	if err == nil {
+		to, err = topics.OffsetAt(t, a.deps.Clock().Add(-d.RetainAge).UnixNano())
+	}
+	if err != nil {
+		a.logger.Warn("cannot tell which records a change of retain_age deletes", "node", a.id, "topic", d.Name, "err", err)
+	}
+	if err != nil || to <= from {
+		return loss{}
+	}
+	n := uint64(to - from)
+	return loss{
+		setting: "retain_age", records: n,
+		details: fmt.Sprintf(" of topic %q: its lowest offset goes from %d to %d, and %d are left", d.Name, from, to, t.Next-to),
+		fields:  []any{"topic", d.Name, "records", n, "lowest", from, "lowest_after", to, "left", t.Next - to, "age", d.RetainAge},
+	}
+}
