@@ -136,6 +136,20 @@ func TestConsumeEndsWithItsFunction(t *testing.T) {
 	require.ErrorIs(t, c.Consume(testutil.Context(t, time.Minute), 0, func(*logv1.Record) error { return enough }), enough)
 }
 
+func TestConsumeDeliversNothingAfterItsContextHasEnded(t *testing.T) {
+	ctx, cancel := context.WithCancel(testutil.Context(t, time.Minute))
+	defer cancel()
+	calls := 0
+	err := dial(t, memlog.Of(make([]string, 1000)...)).Consume(ctx, 0, func(*logv1.Record) error {
+		if calls++; calls == 500 { // by then, further records have arrived
+			cancel()
+		}
+		return nil
+	})
+	require.ErrorContains(t, err, "canceled")
+	require.Equal(t, 500, calls)
+}
+
 func TestFollowGoesOnWhereItWas(t *testing.T) {
 	s := memlog.Of("0", "1", "2", "3", "4")
 	s.BreakAt(2, nil)

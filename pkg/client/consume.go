@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 
+	"google.golang.org/grpc/status"
+
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -36,6 +38,9 @@ func (t *Topic) consume(ctx context.Context, from uint64, begun func(position st
 		begun(strings.Join(header.Get(record.MetadataPosition), ""))
 	}
 	for {
+		if err := ctx.Err(); err != nil { // Recv would first return the records that have arrived
+			return status.FromContextError(err).Err()
+		}
 		res, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
 			return io.ErrUnexpectedEOF // a consume stream never ends normally

@@ -150,17 +150,32 @@ func TestEachCommitsOnlyHandledRecords(t *testing.T) {
 		go func() {
 			s.ended <- s.client.Topic("t").Cursor("c").Each(s.ctx, func(r *logv1.ConsumeResponse) error {
 				skipped = append(skipped, r.GetSkipped())
-				return map[string]error{"4": apierr.AlreadyDone{}, "5": io.EOF}[r.GetDone()]
+				return map[string]error{"4": apierr.AlreadyDone{Topic: "t", Name: "c"}, "5": io.EOF}[r.GetDone()]
 			})
 		}()
-		s.answer(&logv1.ConsumeResponse{Done: "3", Skipped: 3})
-		s.wantDone("3", withDone("4"))
+		s.answer(&logv1.ConsumeResponse{Done: "0"})
+		s.wantDone("0", &logv1.ConsumeResponse{Done: "3", Skipped: 3})
+		s.wantDone("0", &logv1.ConsumeResponse{Record: &logv1.Record{}, Done: "4", Skipped: 3}) // fn has not seen the gap yet
 		s.wantDone("4", withDone("5"))
 		s.wantDone("4", apierr.OutcomeUnknown{})
 		s.wantDone("4", &logv1.CommitResponse{})
 		require.Equal(s, io.EOF, <-s.ended)
 		require.Equal(s, []uint64{3, 0}, skipped)
 	})
+}
+
+func TestAnErrorAboutAnotherCursorIsAFailure(t *testing.T) {
+	for _, failure := range []error{
+		apierr.AlreadyDone{Topic: "t", Name: "other"}, apierr.AlreadyDone{Topic: "other", Name: "c"}, apierr.CursorMoved{Topic: "t", Cursor: "other"},
+	} {
+		play(t, func(s *scene) {
+			c, fn := s.client.Topic("t").Cursor("c"), func(*logv1.ConsumeResponse) error { return failure }
+			go s.answer(withDone("1"))
+			require.Equal(s, failure, c.Each(s.ctx, fn))
+			go s.answer(withDone("1"))
+			require.Equal(s, failure, c.Follow(s.ctx, client.FollowOptions{}, fn))
+		})
+	}
 }
 
 func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
@@ -251,7 +266,8 @@ func untilCancelled(ctx context.Context) error {
 
 func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
 	play(t, func(s *scene) {
-		s.work(client.WorkOptions{}, untilCancelled)
+		reported := make(chan error, 2) // 2: those below
+		s.work(client.WorkOptions{OnError: func(err error) { reported <- err }}, untilCancelled)
 		s.answer(delivery("r", 1))
 		began := time.Now()
 		s.ack(ackExtend, ackOK)
@@ -259,6 +275,8 @@ func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
 		s.answer(errAway)
 		s.ack(ackExtend, ackStale)
 		require.Equal(s, client.ErrLeaseLost.Error(), s.ack(ackRetry, ackStale).GetReason())
+		require.Equal(s, errAway, <-reported)
+		require.ErrorIs(s, <-reported, client.ErrLeaseLost)
 		s.stop()
 		require.Equal(s, context.Canceled, <-s.ended)
 	})

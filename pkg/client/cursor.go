@@ -52,7 +52,7 @@ func (c *Cursor) Commit(ctx context.Context, done string) error {
 func (c *Cursor) Each(ctx context.Context, fn func(*logv1.ConsumeResponse) error) error {
 	for {
 		done, err := c.each(ctx, fn)
-		if !isMoved(err) {
+		if !c.isMoved(err) {
 			return c.commitLast(ctx, done, err)
 		}
 		if err := c.checkExists(ctx); err != nil {
@@ -63,38 +63,38 @@ func (c *Cursor) Each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 
 // each is Each up to the first error. It also returns the done of the last handled record.
 func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error) (done string, _ error) {
-	var skipped uint64 // since the last record
-	for {
-		res, err := repeat(ctx, waitsAfter(done), func(ctx context.Context) (*logv1.ConsumeResponse, error) {
+	for answered := false; ; answered = true {
+		res, err := repeat(ctx, waitsAfter(answered), func(ctx context.Context) (*logv1.ConsumeResponse, error) {
 			return c.Next(ctx, done, longPoll)
 		})
 		if err = cmp.Or(ctx.Err(), err); err != nil {
 			return done, err
 		}
-		if err := deliver(res, &skipped, fn); err != nil {
+		if res.GetRecord() == nil && res.GetSkipped() > 0 {
+			continue // an uncommitted gap is reported again with the next record, also after a restart
+		}
+		if err := c.deliver(res, fn); err != nil {
 			return done, err
 		}
 		done = res.GetDone()
 	}
 }
 
-// waitsAfter returns a predicate for the errors that a loop retries. Once the loop has a done, a missing
+// waitsAfter returns a predicate for the errors that a loop retries. Once the loop has had an answer, a missing
 // topic must have been deleted.
-func waitsAfter(done string) func(error) bool {
-	if done == "" {
-		return isWorthWaiting
+func waitsAfter(answered bool) func(error) bool {
+	if answered {
+		return canRepeatCall
 	}
-	return canRepeatCall
+	return isWorthWaiting
 }
 
-// deliver calls fn if res has a record. If it has none, skipped carries its count of skipped records
-// over to the next answer.
-func deliver(res *logv1.ConsumeResponse, skipped *uint64, fn func(*logv1.ConsumeResponse) error) error {
-	if *skipped += res.GetSkipped(); res.GetRecord() == nil {
+// deliver calls fn if res has a record, and returns its error unless the record is finished already.
+func (c *Cursor) deliver(res *logv1.ConsumeResponse, fn func(*logv1.ConsumeResponse) error) error {
+	if res.GetRecord() == nil {
 		return nil
 	}
-	res.Skipped, *skipped = *skipped, 0
-	if err := fn(res); apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
+	if err := fn(res); !c.hasReason(err, apierr.ReasonAlreadyDone) {
 		return err
 	}
 	return nil
@@ -107,13 +107,20 @@ func (c *Cursor) commitLast(ctx context.Context, done string, cause error) error
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCallTime)
 	defer cancel()
-	if err := c.Commit(ctx, done); err != nil && !isMoved(err) {
+	if err := c.Commit(ctx, done); err != nil && !c.isMoved(err) {
 		return errors.Join(cause, fmt.Errorf("the last commit failed: %w", err))
 	}
 	return cause
 }
 
-func isMoved(err error) bool { return apierr.ReasonOf(err) == apierr.ReasonCursorMoved }
+func (c *Cursor) isMoved(err error) bool { return c.hasReason(err, apierr.ReasonCursorMoved) }
+
+// hasReason reports whether err has that reason and concerns this cursor. The caller's function may return the
+// errors of other cursors and queues, which are failures like any other.
+func (c *Cursor) hasReason(err error, reason apierr.Reason) bool {
+	info, _ := apierr.From(err)
+	return info.Reason == reason && cmp.Or(info.Metadata[apierr.KeyTopic], c.topic) == c.topic && cmp.Or(info.Metadata[apierr.KeyName], c.name) == c.name
+}
 
 // checkExists fails if the cursor was deleted. A loop that went on would create it, and repeat the whole topic.
 func (c *Cursor) checkExists(ctx context.Context) error {
@@ -136,21 +143,24 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 		return err
 	}
 	var done string
-	var skipped uint64
+	var skipped uint64 // since the last record
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
 		var own error // the error of fn
 		err := c.stream(ctx, done, opt, func(res *logv1.ConsumeResponse) error {
 			done, pause = res.GetDone(), pauseLeast
-			own = deliver(res, &skipped, fn)
+			if skipped += res.GetSkipped(); res.GetRecord() != nil {
+				res.Skipped, skipped = skipped, 0
+			}
+			own = c.deliver(res, fn)
 			return own
 		})
 		switch {
-		case isMoved(err):
+		case c.isMoved(err):
 			if err := c.checkExists(ctx); err != nil {
 				return err
 			}
 			done = ""
-		case own != nil, !waitsAfter(done)(err):
+		case own != nil, !waitsAfter(done != "")(err):
 			return cmp.Or(own, ctx.Err(), err)
 		}
 		if pauseAfter(ctx, err, pause) != nil {

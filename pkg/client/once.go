@@ -59,7 +59,8 @@ func (c *Client) ProduceBatch(ctx context.Context, requestID string, parts ...*l
 
 // ProduceDone is ProduceBatch that finishes an input in the same step, so that each input has its output
 // exactly once. done is the Done of a cursor's record or the Receipt of a queue's. If another call has
-// finished that input, ProduceDone appends nothing and fails with ALREADY_DONE.
+// finished that input, ProduceDone appends nothing and fails with ALREADY_DONE. So one call has to carry all
+// outputs of an input.
 func (c *Client) ProduceDone(ctx context.Context, requestID, done string, parts ...*logv1.TopicRecords) ([]uint64, error) {
 	if done == "" {
 		return nil, apierr.Invalid{Field: "done", Why: "it is empty"}

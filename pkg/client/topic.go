@@ -30,7 +30,7 @@ func (t *Topic) ID() uint64 { return t.id }
 
 // WithID returns a Topic that reads records from, and deletes, only the topic with that id. If the
 // name means a new topic, those calls fail with TOPIC_NOT_FOUND. A consumer that stores its offset
-// stores the id beside it.
+// stores the id beside it. Produces, offsets, cursors and queues ignore the id.
 func (t *Topic) WithID(id uint64) *Topic {
 	pinned := *t
 	pinned.id = id

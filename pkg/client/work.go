@@ -22,6 +22,7 @@ var (
 	// ErrGiveUp makes a record a dead letter at once, if the function of [Queue.Work] returns or wraps it.
 	ErrGiveUp = errors.New("given up")
 	// ErrLeaseLost is the cause with which [Queue.Work] cancels a record that another worker may have got.
+	// Work learns of the loss from a server: while none answers, it only reports to OnError.
 	ErrLeaseLost = errors.New("the lease is lost, so another worker may have the record")
 )
 
@@ -34,7 +35,8 @@ type WorkOptions struct {
 	Backoff time.Duration
 	// MaxBackoff is the longest delay, at most 12 hours. 0 means 10 minutes, or Backoff if that is longer.
 	MaxBackoff time.Duration
-	// Grace is how long the contexts of running records outlast that of Work. 0 means 30 seconds.
+	// Grace is how long the contexts of running records outlast that of Work. A record that fails after that has
+	// used an attempt. 0 means 30 seconds.
 	Grace time.Duration
 	// OnError, if set, gets the errors after which Work goes on, such as a server that cannot be reached.
 	// Several goroutines may call it at once.
@@ -218,18 +220,20 @@ func (p *pool) run(ctx context.Context, j *job, d *logv1.Delivery) error {
 
 // keepLease extends the lease of j until ctx ends, the record is finished or the lease is lost.
 func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
+	again := p.reporting(func(err error) bool { return ctx.Err() == nil && canRepeatCall(err) })
 	// The upper bound tells a new leader of the lease soon, and covers a queue whose lease is shortened.
 	for wait.Sleep(ctx, min(max(j.lease/3, 20*time.Millisecond), 10*time.Second)) == nil {
 		receipt := p.receipt(j)
-		switch results, err := p.queue.Extend(ctx, receipt); {
+		req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{receipt}}
+		switch res, err := p.queue.send(ctx, again, req); {
 		case ctx.Err() != nil:
 		case apierr.ReasonOf(err) == apierr.ReasonQueueNotFound:
 			return true
 		case err != nil:
 			p.opt.OnError(err)
-		case results[0] == logv1.AckResult_ACK_RESULT_ALREADY_DONE: // perhaps by fn, with ProduceDone
+		case res.GetResults()[0] == logv1.AckResult_ACK_RESULT_ALREADY_DONE: // perhaps by fn, with ProduceDone
 			return false
-		case results[0] == logv1.AckResult_ACK_RESULT_STALE && receipt == p.receipt(j):
+		case res.GetResults()[0] == logv1.AckResult_ACK_RESULT_STALE && receipt == p.receipt(j):
 			return true
 		}
 	}
