@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"sync"
@@ -118,7 +119,8 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	if err != nil {
 		return err
 	}
-	if _, err := p.env.Stdout.Write(line); err != nil {
+	if n, err := p.env.Stdout.Write(line); err != nil {
+		takeBack(p.env.Stdout, n)
 		return err
 	}
 	p.written.Store(new(res.GetDone()))
@@ -126,6 +128,19 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 		return errEnd
 	}
 	return nil
+}
+
+// takeBack removes the last n bytes written to w, if they are the end of a file. Otherwise the next run would
+// append its first line to that part of a line, and commit a record that no line shows.
+func takeBack(w io.Writer, n int) {
+	f, ok := w.(*os.File)
+	if !ok || n == 0 {
+		return
+	}
+	end, err := f.Seek(0, io.SeekCurrent)
+	if info, failed := f.Stat(); err == nil && failed == nil && info.Size() == end && f.Truncate(end-int64(n)) == nil {
+		_, _ = f.Seek(-int64(n), io.SeekCurrent) // for the next command that the shell gives this file
+	}
 }
 
 // keepCommitting commits at commitPace, and returns why the command ends.

@@ -141,6 +141,14 @@ func TestCursorAndQueueCommands(t *testing.T) {
 		p.start().ends(0)
 		require.Equal(t, "c\nd\n", s.ok("consume -topic t -cursor w"))
 	})
+	user.run("consume leaves no part of a line in a full file", func(t *testing.T, s shell) {
+		line := strings.Repeat("x", 300)
+		s.ok("produce -topic long", line, line, line, line)
+		p := s.prepare("consume -topic long -cursor c")
+		p.Path, p.Args = "/bin/sh", append([]string{"sh", "-c", `(ulimit -f 1; "$@" && exit) >>out; "$@" >>out; cat out`, "sh"}, p.Args...)
+		require.Equal(t, strings.Repeat(line+"\n", 4), p.start().ends(0))
+		require.Contains(t, p.stderr.String(), "file too large")
+	})
 	user.run("consume ends when a rewind leaves nothing", func(t *testing.T, s shell) {
 		s.ok("cursor rewind -topic t -to latest c")
 		p := cursorPrinter{connect: &cli.Connect{Address: cli.Env{Environ: s.environ}.Getenv("LOGD_ADDR"), Timeout: time.Minute}, end: 4}

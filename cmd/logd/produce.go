@@ -22,9 +22,9 @@ func produceCommand() cli.Command {
 		Synopsis: "Append values or the lines of standard input",
 		Args:     "[<value>...]",
 		Long: `Appends each value as a record. Without values, it appends each line of standard input, in
-order and without its line end; an empty line is an empty record. Then it prints how many
-records were acknowledged. After a failure, the first 'acked' records are in the log, and
-some of the later ones may be.
+order. It removes only the line feed, so a carriage return stays, and an empty line is an
+empty record. Then it prints how many records were acknowledged. After a failure, the first
+'acked' records are in the log, and some of the later ones may be.
 
 The first record creates its -topic. With -expected-offset, the records are one batch of at
 most 1 MiB: all are appended from exactly that offset on, or none is.`,

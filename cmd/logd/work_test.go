@@ -65,6 +65,14 @@ func TestWork(t *testing.T) {
 		p.says("runs").interrupt().says("finishing").interrupt().ends(1) // waits until sleep has closed the output
 		s.shows("queue describe -topic t second", `(?s)Lag: 3,.*In Flight: 0`)
 	})
+	user.run("a child that outlives logd work has the whole value", func(t *testing.T, s shell) {
+		_, err := clustertest.Dial(t, c).Topic("large").Produce(t.Context(), &logv1.Record{Value: make([]byte, 300_000)})
+		require.NoError(t, err)
+		p := s.prepare("work -topic large -queue q -- sh -c", `{ echo runs; while kill -0 $PPID 2>/dev/null; do sleep 0.05; done; wc -c; } | cat`)
+		p.start().says("runs")
+		require.NoError(t, p.Process.Kill())
+		require.Regexp(t, `^runs\s+300000\n$`, p.ends(-1))
+	})
 	user.run("a command that cannot start costs no attempt", func(t *testing.T, s shell) {
 		s.ok("queue create -topic t -max-attempts 1 broken")
 		p := s.prepare("work -topic t -queue broken ./job")

@@ -91,7 +91,12 @@ func (e *runError) Error() string {
 
 // run runs the program once, and kills it with its children when ctx ends. Any error other than a
 // *runError means that it has not started.
-func (p *program) run(ctx context.Context, environ []string, stdin []byte) error {
+func (p *program) run(ctx context.Context, environ []string, value []byte) error {
+	stdin, err := wholeInput(value)
+	if err != nil {
+		return p.cannotStart(err)
+	}
+	defer stdin.Close()
 	if p.maxTime > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, p.maxTime, fmt.Errorf("killed after %v (-max-time)", p.maxTime))
@@ -99,7 +104,7 @@ func (p *program) run(ctx context.Context, environ []string, stdin []byte) error
 	}
 	stderr := &tailWriter{to: p.stderr}
 	cmd := exec.CommandContext(ctx, p.args[0], p.args[1:]...)
-	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = environ, bytes.NewReader(stdin), p.stdout, stderr
+	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = environ, stdin, p.stdout, stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a group of its own does not get the terminal's Ctrl-C
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 2 * time.Second // a child in the background may keep the pipes open
