@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -18,6 +17,12 @@ import (
 func isFile(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Mode().IsRegular()
+}
+
+// isBackup reports whether path stands for a file or a pipe, and so for no data directory.
+func isBackup(path string) bool {
+	info, err := os.Stat(path)
+	return path == "-" || err == nil && !info.IsDir()
 }
 
 // verifiedBackup describes a backup.
@@ -67,15 +72,19 @@ func (c *byteCounter) Write(b []byte) (int, error) {
 
 // verifyBackup reads a file of logd backup or logd inspect export to its end. It fails if the
 // file is incomplete or damaged.
-func verifyBackup(env cli.Env, file string, format cli.Format) (err error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return err
+func verifyBackup(env cli.Env, file string, format cli.Format) error {
+	in := env.Stdin
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		in = f
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
 	var read byteCounter
 	meter := cli.ShowProgress(env, func() string { return fmt.Sprintf("verifying: %d MiB", read.Load()>>20) })
-	h, next, err := export.Check(io.TeeReader(bufio.NewReaderSize(f, 1<<20), &read))
+	h, next, err := export.Check(io.TeeReader(bufio.NewReaderSize(in, 1<<20), &read))
 	meter.Stop()
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)

@@ -25,14 +25,14 @@ If there is damage, it exits with 1. It also shows an unfinished write at the en
 which a power loss leaves and which is harmless.
 
 For a file from logd backup or logd inspect export, the command shows which records it
-contains, or exits with 1 if the file is incomplete.`,
+contains, or exits with 1 if the file is incomplete. The file - is stdin.`,
 		Examples: `inspect verify /var/lib/logd/data
 inspect verify backup.logd
 inspect verify -format json /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			format := cli.FormatFlag(fs)
 			return func(ctx context.Context, args []string) error {
-				if len(args) == 1 && isFile(args[0]) {
+				if len(args) == 1 && isBackup(args[0]) {
 					return verifyBackup(env, args[0], *format)
 				}
 				o, err := openOffline(args)

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -11,7 +13,8 @@ import (
 )
 
 // MakeFile calls write to make a new file that only its owner may access. If write succeeds, the
-// file is durable, otherwise there is none. "-" stands for stdout, unless that is a terminal.
+// file is durable, otherwise there is none. A killed process leaves its part under another name, which ends
+// in ".partial". "-" stands for stdout, unless that is a terminal.
 func MakeFile(env Env, file string, write func(io.Writer) error) (err error) {
 	if file == "-" {
 		if env.Interactive {
@@ -24,17 +27,44 @@ func MakeFile(env Env, file string, write func(io.Writer) error) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
-	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err := checkFree(file); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(dir.Name(), fmt.Sprintf("%.200s.*.partial", filepath.Base(file)))
 	if err != nil {
 		return err
 	}
 	owner.Inherit(f)
-	defer func() {
-		if err = errors.Join(err, f.Sync(), f.Close(), syncDir(dir)); err != nil {
-			err = errors.Join(err, os.Remove(file)) // an incomplete file must not look like a complete one
-		}
-	}()
-	return write(f)
+	if err = errors.Join(write(f), f.Sync(), f.Close()); err == nil {
+		err = renameNew(f.Name(), file)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	if err := syncDir(dir); err != nil {
+		return errors.Join(err, os.Remove(file))
+	}
+	return nil
+}
+
+// checkFree fails with fs.ErrExist if something has that name.
+func checkFree(file string) error {
+	if _, err := os.Lstat(file); err == nil {
+		return &fs.PathError{Op: "open", Path: file, Err: syscall.EEXIST}
+	}
+	return nil
+}
+
+// renameNew renames a file, unless the new name is taken.
+func renameNew(from, to string) error {
+	if os.Link(from, to) == nil {
+		_ = os.Remove(from) // at worst the complete file has two names
+		return nil
+	}
+	if err := checkFree(to); err != nil {
+		return err
+	}
+	return os.Rename(from, to) // on a file system without links
 }
 
 // syncDir makes the entries of a directory durable, if the file system supports that.

@@ -46,6 +46,18 @@ func TestMakeFile(t *testing.T) {
 	why := errors.New("it is too little")
 	require.ErrorIs(t, cli.MakeFile(env, file, func(w io.Writer) error { return errors.Join(hello(w), why) }), why)
 	require.NoFileExists(t, file)
+
+	// The name appears only with the complete file, and does not replace one that another command has made meanwhile.
+	require.ErrorIs(t, cli.MakeFile(env, file, func(io.Writer) error {
+		require.NoFileExists(t, file)
+		return cli.MakeFile(env, file, hello)
+	}), fs.ErrExist)
+	text, err = os.ReadFile(file)
+	require.NoError(t, err)
+	require.Equal(t, "hello", string(text))
+	left, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	require.Len(t, left, 2)
 }
 
 // A full disk leaves no partial file. The test runs in a child process, since the limit on file size

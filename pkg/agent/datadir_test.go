@@ -2,12 +2,16 @@ package agent_test
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
 )
 
@@ -55,4 +59,22 @@ func TestDataDirOpenToOthersIsTold(t *testing.T) {
 		require.NoError(t, os.Chmod(c.DataDir, mode))
 		require.Contains(t, opened(), told, "%v", mode)
 	}
+}
+
+// An import with a wrong -name gives such a node. It never elects a leader.
+func TestASoleNodeUnderAnotherNameSaysSo(t *testing.T) {
+	w := newWorld(t)
+	c := w.config("n1", 1)
+	n := w.start(c)
+	n.until("ready", isReady)
+	n.crash()
+	other := w.config("n2", 0)
+	other.DataDir = c.DataDir
+	n = w.start(other)
+	testutil.Eventually(t, patience, func() error {
+		if why := fmt.Sprint(n.NotReady()); !strings.Contains(why, "but its certificate names n2") {
+			return errors.New(why)
+		}
+		return nil
+	})
 }

@@ -2,8 +2,10 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
@@ -141,6 +143,10 @@ func (a *Agent) NotReady() []string {
 	}
 	if !v.Ready && v.LeaderID != "" && slices.Contains(v.Unreached, v.LeaderID) {
 		return []string{"has not caught up with a leader since it started: it cannot connect to " + v.LeaderID + ", which leads, to ask how far the log goes"}
+	}
+	if !v.Ready && len(v.Peers) == 1 && v.Peers[0].ID != a.id && strings.HasSuffix(v.Peers[0].ID, a.id[len(a.id)-identity.SuffixLen:]) {
+		return []string{fmt.Sprintf("its data belongs to the node %s, but its certificate names %s: use that node's certificate, or import the backup with -name %[2]s",
+			v.Peers[0].ID, identity.NameOf(a.id))}
 	}
 	if !v.Ready {
 		return []string{"has not caught up with a leader since it started" + a.aloneReason()}

@@ -186,7 +186,7 @@ func TestRecoverRefusesADamagedLog(t *testing.T) {
 func exported(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.Exported) {
 	o := inspect(t, fs)
 	var b bytes.Buffer
-	x, err := o.Export(&b, "", record.Offset(from), record.Offset(to), nil)
+	x, err := o.Export(&b, offline.Selection{From: record.Offset(from), To: record.Offset(to)}, nil)
 	require.NoError(t, err)
 	require.NoError(t, o.Close())
 	return b.Bytes(), x
@@ -247,14 +247,14 @@ func TestExportSaysWhatItCannotGive(t *testing.T) {
 	t.Parallel()
 	fs, _, _ := survivor(t)
 	o := inspect(t, fs)
-	_, err := o.Export(io.Discard, "", 0, 121, nil)
+	_, err := o.Export(io.Discard, offline.Selection{To: 121}, nil)
 	require.ErrorContains(t, err, "the log has [0, 120)")
 	require.NoError(t, o.Close())
 
 	moved, _ := stopped(t)
 	o = inspect(t, moved)
-	_, below := o.Export(io.Discard, "", 1, math.MaxUint64, nil)
-	x, err := o.Export(io.Discard, "", 0, math.MaxUint64, nil)
+	_, below := o.Export(io.Discard, offline.Selection{From: 1, To: math.MaxUint64}, nil)
+	x, err := o.Export(io.Discard, offline.Selection{To: math.MaxUint64}, nil)
 	require.NoError(t, err)
 	require.ErrorContains(t, below, fmt.Sprintf("the log has [%d, 220)", x.Topics[0].First), "from where the log starts")
 	require.Equal(t, record.Offset(220), x.Topics[0].Next)

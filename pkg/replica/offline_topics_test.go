@@ -198,7 +198,7 @@ func TestExportOfOneTopicGoesAroundDamage(t *testing.T) {
 		t.Helper()
 		o := inspect(t, s.fs)
 		var b bytes.Buffer
-		_, err := o.Export(&b, topic, from, to, nil)
+		_, err := o.Export(&b, offline.Selection{Topic: topic, From: from, To: to}, nil)
 		require.NoError(t, o.Close())
 		if refusal != "" {
 			require.ErrorContains(t, err, refusal)

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -19,21 +20,30 @@ type Exported struct {
 	Consumers []entry.Progress // as the node has them
 	Batches   uint64
 	Commit    uint64 // entry up to which this node knows the log to be committed
+	Through   uint64 // the last entry that the export covers
+	Last      uint64 // the last entry of which the directory has a trace, damaged or not
 }
 
-// Export writes the committed records, cursors and queues of one topic to w, or of all if topic is empty.
-// from and to are as for export.Narrow. The cluster may have newer records than this node knows of.
+// Selection says what to export.
+type Selection struct {
+	Topic    string        // "": all
+	From, To record.Offset // as for export.Narrow
+	// Uncommitted adds the entries that the node does not know to be committed, as a rebuild would.
+	Uncommitted bool
+}
+
+// Export writes the selected records, cursors and queues to w. The cluster may have newer ones than this node.
 // Damage, or a missing record, is an error, and the output then has no end and is no export.
-func (o *Node) Export(w io.Writer, topic string, from, to record.Offset, progress func(index, last uint64) error) (Exported, error) {
+func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64) error) (Exported, error) {
 	if o.Task != nil && o.Task.Kind != datadir.TaskRecover {
 		return Exported{}, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
 	}
-	commit, err := o.committed()
-	if err != nil {
-		return Exported{}, err
+	x := exporter{node: o, progress: progress}
+	err := x.findEnd(s.Uncommitted)
+	if err == nil {
+		err = x.plan(s.Topic, s.From, s.To)
 	}
-	x := exporter{Exported: Exported{Commit: commit}, node: o, progress: progress}
-	if err = x.plan(topic, from, to); err == nil {
+	if err == nil {
 		err = x.write(w)
 	}
 	return x.Exported, err
@@ -52,7 +62,7 @@ type exporter struct {
 // plan fixes the topics and their offsets. It reads no more of the log than from and to need, so that
 // an operator can save the records on both sides of damage.
 func (x *exporter) plan(name string, from, to record.Offset) error {
-	m, damage := x.node.stateAt(x.Commit)
+	m, damage := x.node.stateAt(x.Through)
 	if m == nil || damage != nil && to == math.MaxUint64 {
 		return damage
 	}
@@ -130,9 +140,9 @@ func (x *exporter) walk(isDone func() bool, each func(*Batch) error) error {
 	if err != nil {
 		return err
 	}
-	err = x.node.replayCommitted(r, x.Commit, func(e *Entry) (err error) {
+	err = x.node.replayCommitted(r, x.Through, func(e *Entry) (err error) {
 		if x.progress != nil {
-			err = x.progress(e.Index, x.Commit)
+			err = x.progress(e.Index, x.Through)
 		}
 		for i := range e.Batches {
 			if b := &e.Batches[i]; err == nil && b.Verdict == VerdictAccepted {
@@ -150,17 +160,47 @@ func (x *exporter) walk(isDone func() bool, each func(*Batch) error) error {
 	return err
 }
 
-// committed returns the highest index that this directory shows to be committed.
-func (o *Node) committed() (uint64, error) {
-	next, err := o.NextStart()
+// findEnd sets Commit, Through and Last.
+func (x *exporter) findEnd(uncommitted bool) error {
+	next, err := x.node.NextStart()
 	if err != nil {
-		return 0, err
+		return err
 	}
-	commit := max(next.Commit, o.Store.Log.Start.Index)
+	if x.Commit, x.Last, err = x.node.reach(next); err != nil {
+		return err
+	}
+	switch {
+	case !uncommitted:
+		x.Through = x.Commit
+	case next.Refused != nil:
+		x.Through = x.Last
+	default:
+		x.Through = max(x.Commit, next.Last) // without an incomplete write at the end
+	}
+	return nil
+}
+
+// reach returns the highest index that this directory shows to be committed, and the highest of which it has a
+// trace. It reads the frames after the newest checkpoint, because next knows little of a log that does not open.
+func (o *Node) reach(next NextStart) (commit, last uint64, err error) {
+	commit = o.Store.Log.Start.Index
 	for _, c := range o.Store.Checkpoints {
 		if c.Damage == "" {
 			commit = max(commit, c.Index)
 		}
 	}
-	return commit, nil
+	err = o.Store.Log.Frames(commit+1, func(f *commitlog.Frame) error {
+		last = max(last, f.Index)
+		if next.Refused != nil {
+			commit = max(commit, min(f.Commit, f.Index))
+		}
+		return nil
+	})
+	commit = max(commit, next.Commit)
+	for _, f := range o.findings {
+		if next.Refused != nil && (f.Kind == commitlog.FindMissing || f.Kind == commitlog.FindHeader) {
+			last = max(last, f.Index)
+		}
+	}
+	return commit, max(last, commit, next.Last), err
 }

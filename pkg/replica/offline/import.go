@@ -36,6 +36,9 @@ type Import struct {
 	Dir     string // the replica's, within it
 	Name    string // the certificate name of the node
 	Cluster string // uuid of the new cluster
+	// WithoutAges makes all topics follow the cluster's retention.
+	WithoutAges bool
+	Now         time.Time // for Imported.Expired
 	// SegmentBytes as in Config.
 	SegmentBytes int64
 	Progress     func(records uint64) error // receives the number of records read; an error ends the import; may be nil
@@ -46,6 +49,7 @@ type Imported struct {
 	NodeID    string
 	Topics    []export.Topic
 	Consumers []entry.Progress
+	Expired   map[string]uint64 // by topic: the records that are past its age
 }
 
 // Run creates the data directory for the only node of a new cluster. The records of the export keep their
@@ -59,13 +63,22 @@ func (im Import) Run(from io.Reader) (out Imported, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return out, err
 	}
-	if len(names) > 0 {
+	if slices.ContainsFunc(names, func(name string) bool { return name != "lost+found" }) { // a new volume has that
 		return out, fmt.Errorf("%s is not empty: an import makes a new data directory", im.Home)
 	}
 	x, err := export.NewReader(from)
 	if err != nil {
 		return out, err // nothing was made yet
 	}
+	ages := map[string]time.Duration{}
+	for i := range x.Header.Topics {
+		t := &x.Header.Topics[i]
+		if im.WithoutAges {
+			t.Age = 0
+		}
+		ages[t.Name] = t.Age
+	}
+	out.Expired = map[string]uint64{}
 	dir := path.Join(im.Home, im.Dir)
 	if err := im.FS.MkdirAll(dir); err != nil {
 		return out, fmt.Errorf("create %s: %w", dir, err)
@@ -84,7 +97,7 @@ func (im Import) Run(from io.Reader) (out Imported, err error) {
 	}
 	err = guarded(func(fail func(error)) error {
 		return opened(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
-			i := &importer{im: im, store: s, x: x}
+			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired}
 			return i.run(out.NodeID)
 		})
 	})
@@ -106,6 +119,9 @@ type importer struct {
 	m      *machine.Machine
 	made   machine.Result // of one flush, reused
 	config raft.Configuration
+
+	ages    map[string]time.Duration // by topic
+	expired map[string]uint64        // Imported.Expired
 
 	data    []byte // batches of the entry being gathered
 	batches int
@@ -207,6 +223,9 @@ func (i *importer) createTopics() error {
 
 // add puts a batch into the entry being gathered.
 func (i *importer) add(b *export.Batch) error {
+	if topic := cmp.Or(b.Topic, record.DefaultTopic); i.ages[topic] > 0 && i.im.Now.Sub(time.Unix(0, b.Timestamp)) > i.ages[topic] {
+		i.expired[topic] += uint64(b.Count)
+	}
 	h := entry.Batch{Count: b.Count, Timestamp: b.Timestamp}
 	if i.batches > 0 && len(i.data)+entry.HeaderSize(false)+len(b.Records) > entry.FullBytes {
 		if err := i.entry(); err != nil {
