@@ -184,7 +184,7 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 		s.work(client.WorkOptions{OnError: func(error) { reported++ }}, func(context.Context) error { return errors.New("bad \xff") })
 		name := s.answer(errAway).(*logv1.ReceiveRequest).GetWorker()
 		require.NotEmpty(s, name)
-		for _, with := range []any{nil, apierr.TopicNotFound{}, &logv1.ReceiveResponse{}} {
+		for _, with := range []any{nil, apierr.TopicNotFound{}, apierr.ConsumerLimit{Limit: "creations_per_minute"}, &logv1.ReceiveResponse{}} {
 			require.Equal(s, name, s.answer(with).(*logv1.ReceiveRequest).GetWorker())
 		}
 		for attempt, ms := range map[uint32]uint32{1: 1000, 3: 4000, 255: 600000} {
@@ -195,7 +195,7 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 		}
 		s.answer(apierr.QueueNotFound{})
 		require.ErrorAs(s, <-s.ended, new(apierr.QueueNotFound))
-		require.Equal(s, 3, reported)
+		require.Equal(s, 4, reported)
 	})
 }
 
@@ -279,6 +279,24 @@ func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
 		require.ErrorIs(s, <-reported, client.ErrLeaseLost)
 		s.stop()
 		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
+func TestWorkTakesNoRecordWhileAnExtensionIsRefused(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{Workers: 2}, untilCancelled)
+		s.answer(delivery("r", 1))
+		receive := <-s.calls
+		require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{}))
+		synctest.Wait()
+		receive.answer <- &logv1.ReceiveResponse{}
+		for range 3 {
+			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{}))
+		}
+		s.ack(ackExtend, ackOK)
+		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		s.stop()
+		<-s.ended
 	})
 }
 

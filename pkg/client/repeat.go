@@ -25,9 +25,11 @@ func canRepeatCall(err error) bool {
 	return isLate || isTransient(err) || canRepeatProduce(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
 }
 
-// isWorthWaiting is canRepeatCall for loops, which also wait for their topic to be created.
+// isWorthWaiting is canRepeatCall for loops, which also wait for their topic to be created, and until they may
+// create that for dead letters.
 func isWorthWaiting(err error) bool {
-	return canRepeatCall(err) || apierr.ReasonOf(err) == apierr.ReasonTopicNotFound
+	info, _ := apierr.From(err)
+	return canRepeatCall(err) || info.Reason == apierr.ReasonTopicNotFound || info.Metadata[apierr.KeyLimit] == "creations_per_minute"
 }
 
 // repeat returns the last result of call, which it repeats while again accepts the error and ctx lasts.

@@ -91,6 +91,7 @@ type pool struct {
 	stop    context.CancelFunc // ends the receiving
 	polling chan struct{}      // has a token for each worker that receives
 	exists  atomic.Bool        // a Receive has succeeded, so a missing topic must have been deleted
+	refused atomic.Int32       // acknowledgements and extensions that wait after OVERLOADED
 
 	mu      sync.Mutex
 	running map[record.Mark]*job // by job.key; guarded by mu
@@ -134,6 +135,8 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 		return ctx.Err() == nil && (canRepeatCall(err) || !existed && isWorthWaiting(err))
 	})
 	got, err := repeat(calling, again, func(ctx context.Context) ([]*logv1.Delivery, error) {
+		for p.refused.Load() > 0 && wait.Sleep(ctx, pauseLeast) == nil {
+		}
 		opt := ReceiveOptions{Worker: worker}
 		if existed = p.exists.Load(); existed { // the first call does not wait, so an idle pool learns of the queue too
 			opt.Wait = longPoll
@@ -175,17 +178,31 @@ func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]
 		req.Action, req.Reason = logv1.AckAction_ACK_ACTION_GIVE_UP, failure.Error()
 	case failure != nil:
 		req.Action, req.Reason, req.DelayMs = logv1.AckAction_ACK_ACTION_RETRY, failure.Error(), millis(p.opt.delay(d.GetAttempt()))
-	case ctx.Err() == nil:
+	case ctx.Err() == nil && p.refused.Load() == 0:
 		if got, ok := p.finish(ctx, req.GetReceipts(), worker); ok {
 			return got, nil
 		}
 	}
 	ctx, cancel := outlast(ctx, lastCallTime)
 	defer cancel()
-	if _, err := p.queue.send(ctx, p.reporting(canRepeatCall), req); err != nil {
+	if _, err := p.send(ctx, req); err != nil {
 		return nil, fmt.Errorf("acknowledging offset %d: %w", j.offset, err)
 	}
 	return nil, nil
+}
+
+// send repeats an acknowledgement or an extension until ctx ends. After OVERLOADED the pool takes no new records until
+// send returns: their calls would use up the principal's rate, and the leases of running records would run out.
+func (p *pool) send(ctx context.Context, req *logv1.AckRequest) (*logv1.AckResponse, error) {
+	var counted int32
+	defer func() { p.refused.Add(-counted) }()
+	return p.queue.send(ctx, p.reporting(func(err error) bool {
+		if counted == 0 && apierr.ReasonOf(err) == apierr.ReasonOverloaded {
+			counted = 1
+			p.refused.Add(1)
+		}
+		return ctx.Err() == nil && canRepeatCall(err)
+	}), req)
 }
 
 // finish tries once to finish a record and to get the next one. If the answer is lost, the worker's Receive gets that
@@ -220,12 +237,11 @@ func (p *pool) run(ctx context.Context, j *job, d *logv1.Delivery) error {
 
 // keepLease extends the lease of j until ctx ends, the record is finished or the lease is lost.
 func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
-	again := p.reporting(func(err error) bool { return ctx.Err() == nil && canRepeatCall(err) })
 	// The upper bound tells a new leader of the lease soon, and covers a queue whose lease is shortened.
 	for wait.Sleep(ctx, min(max(j.lease/3, 20*time.Millisecond), 10*time.Second)) == nil {
 		receipt := p.receipt(j)
 		req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{receipt}}
-		switch res, err := p.queue.send(ctx, again, req); {
+		switch res, err := p.send(ctx, req); {
 		case ctx.Err() != nil:
 		case apierr.ReasonOf(err) == apierr.ReasonQueueNotFound:
 			return true
