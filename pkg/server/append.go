@@ -25,9 +25,9 @@ const (
 	// most five, each of 256 KiB or of one record.
 	appendWindow = 16
 	appendBytes  = 8 << 20
-	// appendPatience is how long a batch may wait for its principal's rate. A proxy treats a leader that is
-	// silent for three seconds as gone. After OVERLOADED, it retries at the given time with the same
-	// sequences.
+	// appendPatience is how long a batch may wait for the batches before it in its principal's rate. Its own
+	// bytes take at most a second more. A proxy treats a leader that is silent for three seconds as gone.
+	// After OVERLOADED, it retries at the given time with the same sequences.
 	appendPatience = time.Second
 )
 

@@ -141,7 +141,7 @@ func (s *Server) sendSome(ctx context.Context, snd *sender, q *readCall, respond
 	if err != nil {
 		return err
 	}
-	q.by.rates.HasRead(q.by.principal, size(batches))
+	q.by.rates.HasStreamed(q.by.principal, size(batches))
 	return sendRecords(ctx, snd, batches, &q.offset, respond)
 }
 

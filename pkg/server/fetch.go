@@ -10,6 +10,7 @@ import (
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -76,11 +77,12 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetchCall) (*frame, error) {
 	if err := s.still(f.by); err != nil {
 		return nil, err
 	}
-	return s.fetched(f)
+	return s.fetched(f, (*throttle.Throttle).HasRead)
 }
 
-// fetched returns a response with the batches from f.offset on, and moves f.offset past them.
-func (s *Server) fetched(f *fetchCall) (*frame, error) {
+// fetched returns a response with the batches from f.offset on, and moves f.offset past them. It passes their
+// size to count.
+func (s *Server) fetched(f *fetchCall, count func(t *throttle.Throttle, principal string, n int)) (*frame, error) {
 	var r room
 	batches, err := s.read(f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()), &r)
 	if err != nil {
@@ -88,7 +90,7 @@ func (s *Server) fetched(f *fetchCall) (*frame, error) {
 		return nil, err
 	}
 	f.offset = batches[len(batches)-1].Next()
-	f.by.rates.HasRead(f.by.principal, size(batches))
+	count(f.by.rates, f.by.principal, size(batches))
 	return &frame{out: f.response(batches), room: r.buf}, nil
 }
 
@@ -157,7 +159,7 @@ func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, hea
 	if !may {
 		return snd.send(&frame{out: f.response(nil)})
 	}
-	out, err := s.fetched(f)
+	out, err := s.fetched(f, (*throttle.Throttle).HasStreamed)
 	if err != nil {
 		return err
 	}

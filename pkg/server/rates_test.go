@@ -178,7 +178,7 @@ func TestProduceRateLeavesNoGap(t *testing.T) {
 	}
 }
 
-// A stream above its rate keeps sending heartbeats, and misses no record. Single reads are refused meanwhile,
+// A stream above its rate keeps sending heartbeats, and misses no record. Single reads have a share meanwhile,
 // and other principals go on reading.
 func TestConsumeRate(t *testing.T) {
 	const records = 7
@@ -195,6 +195,10 @@ func TestConsumeRate(t *testing.T) {
 		require.NoError(t, err)
 		if len(resp.GetBatches()) == 0 {
 			if beats++; beats == 3 {
+				for range 3 { // the share stores 2 MiB
+					_, err = proxied.Fetch(ctxOf(t), &nodev1.FetchRequest{MaxBytes: 1})
+					require.NoError(t, err)
+				}
 				_, err = proxied.Fetch(ctxOf(t), &nodev1.FetchRequest{})
 				throttletest.RequireOverloaded(t, err)
 				require.ErrorContains(t, err, "consume_rate")

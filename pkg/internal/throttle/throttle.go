@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/time/rate"
 )
 
 const (
@@ -75,9 +74,9 @@ type terms struct {
 	ended chan struct{} // closed when other terms are in force, so that waiting calls check again
 }
 
-// account is the state of one principal under some terms. A limiter is nil if there is no limit.
+// account is the state of one principal under some terms. A bucket is nil if there is no limit.
 type account struct {
-	produce, consume, requests *rate.Limiter
+	produce, consume, requests *bucket
 	ended                      <-chan struct{} // terms.ended
 
 	used time.Time // guarded by Throttle.mu
@@ -153,9 +152,10 @@ func (t *Throttle) Produce(principal string, n int) error {
 	return t.take(principal, t.of(principal).produce, n, produce)
 }
 
-// Message counts a message of n bytes on a stream and blocks until the stream may process it, for
-// at most most unless that is 0. If the wait would be longer, it returns an *Error; if ctx ends,
-// it returns the cause. Then the message does not count.
+// Message counts a message of n bytes on a stream and blocks until the stream may process it.
+// Unless most is 0, it waits at most that long for earlier messages, and as long again for its own size:
+// otherwise small messages would shut out large ones. If the wait would be longer, it returns an *Error; if
+// ctx ends, it returns the cause. Then the message does not count.
 func (t *Throttle) Message(ctx context.Context, principal string, n int, most time.Duration) error {
 	r := t.bounds()
 	if r.Requests != 0 {
@@ -169,43 +169,44 @@ func (t *Throttle) Message(ctx context.Context, principal string, n int, most ti
 	return nil
 }
 
-// MayRead returns an *Error if the principal has read too much.
+// MayRead returns an *Error if the principal has read too much for a single call.
 func (t *Throttle) MayRead(principal string) error {
-	if d := t.UntilRead(principal); d > 0 {
-		t.note(principal, consume, refused, 0)
-		return &Error{Limit: string(consume), After: max(d, leastAfter)}
+	b := t.reads(principal)
+	if b == nil {
+		return nil
 	}
-	return nil
+	now := time.Now()
+	d := debt(b.all, now)
+	if b.hasWaitingStreams(now) {
+		d = min(d, debt(b.ahead, now))
+	}
+	return t.refuseFor(d, principal, consume)
 }
 
-// HasRead counts n bytes that were sent to the principal.
+// HasRead counts n bytes that a single call has sent to the principal.
 func (t *Throttle) HasRead(principal string, n int) {
-	if !t.hasReadLimit() {
-		return
-	}
-	now := time.Now()
-	l := t.of(principal).consume
-	for l != nil && n > 0 { // a limiter takes at most one burst at a time
-		some := min(n, l.Burst())
-		l.ReserveN(now, some)
-		n -= some
+	if b := t.reads(principal); b != nil {
+		now := time.Now()
+		charge(b.all, now, n)
+		if b.hasWaitingStreams(now) {
+			charge(b.ahead, now, n)
+		}
 	}
 }
 
-// UntilRead returns how long the principal has to wait before its next read.
-func (t *Throttle) UntilRead(principal string) time.Duration {
-	if !t.hasReadLimit() {
-		return 0
+// HasStreamed counts n bytes that a stream has sent to the principal.
+func (t *Throttle) HasStreamed(principal string, n int) {
+	if b := t.reads(principal); b != nil {
+		charge(b.all, time.Now(), n)
 	}
-	return t.of(principal).untilRead()
 }
 
-func (a *account) untilRead() time.Duration {
-	if a.consume == nil {
-		return 0
+// reads returns the principal's bucket for reading, or nil if there is no limit.
+func (t *Throttle) reads(principal string) *bucket {
+	if !t.hasReadLimit() {
+		return nil
 	}
-	now := time.Now()
-	return a.consume.ReserveN(now, 0).DelayFrom(now)
+	return t.of(principal).consume
 }
 
 // WaitRead blocks a stream until the principal may read, for at most most unless that is 0. It
@@ -217,7 +218,10 @@ func (t *Throttle) WaitRead(ctx context.Context, principal string, most time.Dur
 	begun := time.Now()
 	for t.hasReadLimit() {
 		a := t.of(principal)
-		d := a.untilRead()
+		if a.consume == nil {
+			break
+		}
+		d := debt(a.consume.all, time.Now())
 		if d <= 0 {
 			break
 		}
@@ -234,17 +238,18 @@ func (t *Throttle) WaitRead(ctx context.Context, principal string, most time.Dur
 	return true, nil
 }
 
-func (t *Throttle) take(principal string, l *rate.Limiter, n int, what limit) error {
-	if l == nil { // the rates have changed in between
+func (t *Throttle) take(principal string, b *bucket, n int, what limit) error {
+	if b == nil { // the rates have changed in between
 		return nil
 	}
-	now := time.Now()
-	r := l.ReserveN(now, min(n, l.Burst()))
-	d := r.DelayFrom(now)
-	if d == 0 {
+	return t.refuseFor(b.take(n), principal, what)
+}
+
+// refuseFor returns an *Error that asks the client to wait for d, or nil if d is not positive.
+func (t *Throttle) refuseFor(d time.Duration, principal string, what limit) error {
+	if d <= 0 {
 		return nil
 	}
-	r.CancelAt(now)
 	t.note(principal, what, refused, 0)
 	return &Error{Limit: string(what), After: max(d, leastAfter)}
 }
@@ -254,21 +259,20 @@ func (t *Throttle) wait(ctx context.Context, principal string, n int, most time.
 	begun := time.Now()
 	for t.terms.Load() != nil {
 		a := t.of(principal)
-		l := a.limiter(what)
-		if l == nil {
+		b := a.bucket(what)
+		if b == nil {
 			return nil
 		}
 		now := time.Now()
-		r := l.ReserveN(now, min(n, l.Burst()))
+		before := debt(b.all, now)
+		r := reserve(b.all, now, n)
 		d := r.DelayFrom(now)
-		left := most - now.Sub(begun)
-		switch {
-		case d == 0:
+		if d == 0 {
 			return nil
-		case most != 0 && d > left:
+		}
+		if over := d - min(d-before, most) - (most - now.Sub(begun)); most != 0 && over > 0 {
 			r.CancelAt(now)
-			t.note(principal, what, refused, 0)
-			return &Error{Limit: string(what), After: max(d-left, leastAfter)}
+			return t.refuseFor(over, principal, what)
 		}
 		t.note(principal, what, waited, d)
 		again, err := t.sleep(ctx, principal, a, what, d)
@@ -282,17 +286,19 @@ func (t *Throttle) wait(ctx context.Context, principal string, n int, most time.
 	return nil
 }
 
-// sleep blocks for d, the time that the limiter in account a demanded. It returns again as true
-// if another limiter is in force before that.
+// sleep blocks a stream for d, the time that the bucket in account a demanded. It returns again as true
+// if another bucket is in force before that.
 func (t *Throttle) sleep(ctx context.Context, principal string, a *account, what limit, d time.Duration) (again bool, err error) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
-	for l := a.limiter(what); ; {
+	b := a.bucket(what)
+	b.streamWaits(d)
+	for {
 		select {
 		case <-timer.C:
 			return false, nil
 		case <-a.ended:
-			if a = t.of(principal); a.limiter(what) != l {
+			if a = t.of(principal); a.bucket(what) != b {
 				return true, nil
 			}
 		case <-ctx.Done():
@@ -301,7 +307,7 @@ func (t *Throttle) sleep(ctx context.Context, principal string, a *account, what
 	}
 }
 
-func (a *account) limiter(what limit) *rate.Limiter {
+func (a *account) bucket(what limit) *bucket {
 	switch what {
 	case produce:
 		return a.produce
@@ -345,15 +351,11 @@ func (t *Throttle) sweep(now time.Time) bool {
 	t.swept = now
 	before := len(t.accounts)
 	for name, a := range t.accounts {
-		if now.Sub(a.used) >= idleAfter && isFull(a.produce, now) && isFull(a.consume, now) && isFull(a.requests, now) {
+		if now.Sub(a.used) >= idleAfter && a.produce.isFull(now) && a.consume.isFull(now) && a.requests.isFull(now) {
 			delete(t.accounts, name)
 		}
 	}
 	return len(t.accounts) < before
-}
-
-func isFull(l *rate.Limiter, now time.Time) bool {
-	return l == nil || l.TokensAt(now) >= float64(l.Burst())
 }
 
 func (t *Throttle) len() int {
@@ -370,22 +372,10 @@ func (r *terms) account(was *terms, a *account) *account {
 	}
 	return &account{
 		ended: r.ended, used: a.used, told: a.told,
-		produce:  limiterFor(r.Produce, was.Produce, a.produce, leastStore),
-		consume:  limiterFor(r.Consume, was.Consume, a.consume, leastStore),
-		requests: limiterFor(r.Requests, was.Requests, a.requests, 0),
+		produce:  bucketFor(r.Produce, was.Produce, a.produce, leastStore),
+		consume:  bucketFor(r.Consume, was.Consume, a.consume, leastStore),
+		requests: bucketFor(r.Requests, was.Requests, a.requests, 0),
 	}
-}
-
-// limiterFor returns the limiter for perSecond, or nil if that is 0. It returns old, the limiter for was, if the rate
-// has not changed. A new limiter stores a second's worth, and at least least.
-func limiterFor[T int | int64](perSecond, was T, old *rate.Limiter, least T) *rate.Limiter {
-	switch perSecond {
-	case 0:
-		return nil
-	case was:
-		return old
-	}
-	return rate.NewLimiter(rate.Limit(perSecond), int(max(perSecond, least)))
 }
 
 // note counts that a principal exceeded a limit, and logs its name now and then.

@@ -59,7 +59,7 @@ x_throttle_principals 0
 	var none *throttle.Throttle
 	require.NoError(t, none.Call("a"))
 	none.HasRead("a", 1)
-	require.Zero(t, none.UntilRead("a"))
+	require.NoError(t, none.MayRead("a"))
 }
 
 func BenchmarkNoRates(b *testing.B) {
@@ -107,7 +107,6 @@ func TestRatesChange(t *testing.T) {
 		synctest.Wait()
 		require.Empty(t, ended)
 		require.Equal(t, "message 100ms", <-ended, "as long as it would have taken")
-		require.Error(t, th.Call("a"))
 		require.NoError(t, th.Produce("a", 7*mib), "this store is new")
 		time.Sleep(time.Second)
 		th.Set(throttle.Rates{Produce: 8 * mib, Consume: 100 * mib, Requests: 10})
@@ -217,13 +216,16 @@ func TestWaitsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		th, _ := made(t, throttle.Rates{Produce: mib})
 		require.NoError(t, th.Message(t.Context(), "a", 4*mib, 0))
-		require.Equal(t, time.Second, after(t, th.Message(t.Context(), "a", 2*mib, time.Second)))
+		require.Equal(t, time.Second, after(t, th.Message(t.Context(), "a", 3*mib, time.Second)))
 		ctx, cancel := context.WithCancelCause(t.Context())
 		why := errors.New("gone")
-		time.AfterFunc(time.Second, func() { cancel(why) })
+		time.AfterFunc(time.Second, func() {
+			require.Equal(t, 2*time.Second, after(t, th.Message(t.Context(), "a", 1, time.Second)))
+			cancel(why)
+		})
 		require.ErrorIs(t, th.Message(ctx, "a", 4*mib, 0), why)
 		begun := time.Now()
-		require.NoError(t, th.Message(t.Context(), "a", 2*mib, 0))
+		require.NoError(t, th.Message(t.Context(), "a", 2*mib, 600*time.Millisecond), "its own size has an allowance too")
 		require.Equal(t, time.Second, time.Since(begun), "one second's worth had come")
 	})
 }
@@ -239,12 +241,62 @@ func TestReads(t *testing.T) {
 		may, err := th.WaitRead(t.Context(), "a", time.Second)
 		require.NoError(t, err)
 		require.False(t, may)
-		require.Equal(t, 2*time.Second, th.UntilRead("a"))
+		begun := time.Now()
 		may, err = th.WaitRead(t.Context(), "a", 0)
+		require.Equal(t, 2*time.Second, time.Since(begun))
 		require.NoError(t, err)
 		require.True(t, may)
 		require.NoError(t, th.MayRead("a"))
 	})
+}
+
+// A bulk load or a replay must not stop the acknowledgements and the workers of the same principal.
+func TestCallsGetHalfOfARateBesideAStream(t *testing.T) {
+	const unit, perSecond, seconds = 16 << 10, 64, 200
+	type use func(context.Context, *throttle.Throttle) error
+	message := func(ctx context.Context, th *throttle.Throttle) error { return th.Message(ctx, "a", unit, 0) }
+	for name, c := range map[string]struct {
+		rates        throttle.Rates
+		stream, call use
+	}{
+		"requests": {throttle.Rates{Requests: perSecond}, message, func(_ context.Context, th *throttle.Throttle) error { return th.Call("a") }},
+		"produce":  {throttle.Rates{Produce: perSecond * unit}, message, func(_ context.Context, th *throttle.Throttle) error { return th.Produce("a", unit) }},
+		"consume": {throttle.Rates{Consume: perSecond * unit}, func(ctx context.Context, th *throttle.Throttle) error {
+			_, err := th.WaitRead(ctx, "a", 0)
+			th.HasStreamed("a", unit)
+			return err
+		}, func(_ context.Context, th *throttle.Throttle) error {
+			err := th.MayRead("a")
+			if err == nil {
+				th.HasRead("a", unit)
+			}
+			return err
+		}},
+	} {
+		for tried, want := range map[int]int{10: 10, 4 * perSecond: perSecond / 2} { // calls a second
+			testutil.Bubble(t, func(t *testing.T) {
+				th, _ := made(t, c.rates)
+				ctx, cancel := context.WithTimeout(t.Context(), seconds*time.Second)
+				defer cancel()
+				var streamed, called int
+				var stream sync.WaitGroup
+				stream.Go(func() {
+					for ctx.Err() == nil && c.stream(ctx, th) == nil {
+						streamed++
+					}
+				})
+				for ctx.Err() == nil {
+					time.Sleep(time.Second / time.Duration(tried))
+					if c.call(ctx, th) == nil {
+						called++
+					}
+				}
+				stream.Wait()
+				require.InEpsilon(t, want*seconds, called, 0.05, name)
+				require.InEpsilon(t, perSecond*seconds, called+streamed, 0.05, name)
+			})
+		}
+	}
 }
 
 // Any number of principals takes bounded memory, and none gains a higher rate by being forgotten.

@@ -119,7 +119,7 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 			return t.endOf(ctx, err)
 		}
 		msgs := c.from(t.cursor)
-		rates.HasRead(principal, msgs.Bytes())
+		rates.HasStreamed(principal, msgs.Bytes())
 		t.noteSource(c)
 		c.release()
 		if err := t.deliver(ctx, msgs); err != nil {

@@ -103,7 +103,7 @@ func TestProduceRateSlowsStreams(t *testing.T) {
 	})
 }
 
-// A consume stream past the rate waits between records, and single reads are refused. A stream of another
+// A consume stream past the rate waits between records, and single reads have a share. A stream of another
 // principal at the same offset does not wait.
 func TestConsumeRate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
@@ -122,7 +122,11 @@ func TestConsumeRate(t *testing.T) {
 			if i != 120 {
 				continue
 			}
-			_, err = p.Consume(forwardtest.Context(t, time.Hour, "as", "alice"), &logv1.ConsumeRequest{})
+			read := -1
+			for ; err == nil; read++ {
+				_, err = p.Consume(forwardtest.Context(t, time.Hour, "as", "alice"), &logv1.ConsumeRequest{})
+			}
+			require.InDelta(t, 2*mib/size, read, 2, "the share stores 2 MiB")
 			forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
 			require.ErrorContains(t, err, "consume_rate")
 			was := time.Now()
