@@ -142,7 +142,7 @@ func TestARuleWithoutEffectIsDoubted(t *testing.T) {
 		{obeying, "p, alice, secret, produce, deny", ""},
 		{anyAction, "p, alice, secret, *, deny", ""},
 		{obeying, "p, alice, secret, *, deny", "the actions are produce, "},
-		{obeying, "p, alice, secret, produse, deny", "the actions are produce, "},
+		{obeying, "p, alice, secret, write, deny", "the actions are produce, "},
 		{obeying, "p, alice, secret, produce, Deny", "the effects are allow and deny"},
 		{allowing, "p, alice, secret, produce, deny", "add && !some(where (p.eft == deny))"},
 	} {

@@ -296,7 +296,7 @@ func TestWorkTakesNoRecordWhileAnExtensionIsRefused(t *testing.T) {
 		s.ack(ackExtend, ackOK)
 		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
 		s.stop()
-		<-s.ended
+		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
 	})
 }
 
