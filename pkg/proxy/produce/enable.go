@@ -2,6 +2,7 @@ package produce
 
 import (
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 
@@ -9,6 +10,10 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
+
+// enableTime is the time that the leader gets to enable topics, besides AckTimeout. It waits 4 seconds for a
+// node that is down, and only its answer names that node.
+const enableTime = 2 * time.Second
 
 // enableTopics has the leader enable topics before s carries parts, unless the proxy knows that
 // the cluster has them. It asks on behalf of the oldest op, and after a refusal on behalf of the

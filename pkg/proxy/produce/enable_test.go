@@ -61,6 +61,16 @@ func TestEnablingIsHeldThroughAFailover(t *testing.T) {
 	}
 }
 
+func TestTheClientLearnsWhichNodeHoldsUpEnabling(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		silent := apierr.Failed{Why: "no answer from c"}
+		s.a.Set(func() {
+			s.a.OnEnable = func(*nodev1.EnableTopicsRequest) error { time.Sleep(4 * time.Second); return silent }
+		})
+		require.Equal(t, silent, s.call(to("t", "v")).wait())
+	})
+}
+
 func TestARefusedEnablingFailsOnlyItsRequests(t *testing.T) {
 	play(t, nil, func(t *testing.T, s scene) {
 		s.Refuse("secret", errForbidden)

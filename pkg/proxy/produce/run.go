@@ -201,6 +201,8 @@ func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 		if len(a.inflight) > 0 {
 			late = max(late, a.inflight[0].sentAt)
 			ack = max(ack, min(ack+int64(a.inflight[0].bytes>>10)*int64(sendPerKiB), int64(a.svc.relay.HoldTimeout/2)))
+		} else if a.kind == inParts && !a.svc.hasTopics.Load() {
+			ack += int64(enableTime)
 		}
 		if late += ack; late <= now {
 			if a.stalled == 0 {
