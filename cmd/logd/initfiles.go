@@ -112,7 +112,7 @@ var proxyFile = hclTemplate(`# A proxy of logd. Every other setting has a defaul
 
 name = {{q .Name}}
 cluster = {{q .Cluster}}
-principal = {{q .Principal}} # the programs beside it, to the nodes' policy
+principal = {{q .Principal}} # the programs beside it, to the nodes' policy; proxies share request ids only under one principal
 
 data_dir = {{q .Data}}
 

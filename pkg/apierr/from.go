@@ -84,7 +84,7 @@ func (i Info) Err() error {
 	case ReasonPositionUnknown:
 		return PositionUnknown{Visible: u(KeyVisible), Seen: u(KeySeen)}
 	case ReasonOutcomeUnknown:
-		return OutcomeUnknown{}
+		return OutcomeUnknown{Topic: i.Metadata[KeyTopic], Offset: u(KeyOffset)}
 	case ReasonNotSent:
 		return NotSent{}
 	case ReasonFailed:

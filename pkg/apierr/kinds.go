@@ -104,13 +104,32 @@ func (e PositionUnknown) GRPCStatus() *status.Status {
 }
 
 // OutcomeUnknown says that the batch may or may not have been appended.
-type OutcomeUnknown struct{}
+//
+// If Topic is set, the request id has appended one part of the batch there, at Offset, and the cluster does not
+// know it for another part. A repeat gets the same answer until the id is forgotten, and is then appended again.
+type OutcomeUnknown struct {
+	Topic  string
+	Offset uint64
+}
 
-func (OutcomeUnknown) Error() string { return "the outcome is unknown; it may have taken effect" }
+func (e OutcomeUnknown) Error() string {
+	if e.Topic != "" {
+		return fmt.Sprintf("the outcome is unknown: this request id has appended these records to topic %q at offset %d, "+
+			"but is not known for every part; do not repeat it", e.Topic, e.Offset)
+	}
+	return "the outcome is unknown; it may have taken effect"
+}
+
+// Is reports whether target is the zero OutcomeUnknown, which matches all others.
+func (OutcomeUnknown) Is(target error) bool { return target == OutcomeUnknown{} }
 
 // GRPCStatus is the value on the wire.
 func (e OutcomeUnknown) GRPCStatus() *status.Status {
-	return build(codes.Aborted, ReasonOutcomeUnknown, e.Error(), nil)
+	var known map[string]string
+	if e.Topic != "" {
+		known = map[string]string{KeyTopic: e.Topic, KeyOffset: strconv.FormatUint(e.Offset, 10)}
+	}
+	return build(codes.Aborted, ReasonOutcomeUnknown, e.Error(), known)
 }
 
 // NotSent says that the request never reached a leader.

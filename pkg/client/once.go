@@ -1,10 +1,13 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc/metadata"
 
@@ -26,17 +29,20 @@ func (c *Client) ProduceOnce(ctx context.Context, requestID string, rec *logv1.R
 
 // ProduceOnce is [Client.ProduceOnce] for the topic.
 func (t *Topic) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Record) (uint64, error) {
-	return once(ctx, requestID, func(ctx context.Context) (uint64, error) { return t.Produce(ctx, rec) })
+	return once(ctx, requestID, func(ctx context.Context) (uint64, error) { return t.Produce(ctx, rec) }, nil)
 }
 
 // ProduceAt is ProduceOnce with a condition: it appends the record at exactly that offset, or fails
 // with CONFLICT. A repeat of a record that was appended succeeds, whatever offset it names; ProduceBatch
 // returns the offset that the record has. If requestID is empty, ProduceAt takes a random one.
+//
+// If CONFLICT follows an attempt with an unknown outcome, ProduceAt reads the record at that offset. Unless
+// its key or value differs, the outcome stays unknown: the cluster may have forgotten the request id.
 func (t *Topic) ProduceAt(ctx context.Context, requestID string, offset uint64, rec *logv1.Record) error {
 	req := &logv1.TopicProduceRequest{Topic: t.name, Record: rec, ExpectedOffset: &offset}
 	_, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context) (*logv1.ProduceResponse, error) {
 		return t.client.topics.Produce(ctx, req)
-	})
+	}, t.client.rivalCheck(t.PartAt(offset, rec)))
 	return err
 }
 
@@ -71,21 +77,25 @@ func (c *Client) ProduceDone(ctx context.Context, requestID, done string, parts 
 func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts []*logv1.TopicRecords) ([]uint64, error) {
 	res, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context) (*logv1.ProduceBatchResponse, error) {
 		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts, Done: done})
-	})
+	}, c.rivalCheck(parts...))
 	if err == nil && len(res.GetOffsets()) != len(parts) {
 		return nil, fmt.Errorf("the server sent %d offsets for %d parts", len(res.GetOffsets()), len(parts))
 	}
 	return res.GetOffsets(), err
 }
 
-// once repeats a produce with a request id until it succeeds, fails for good, or ctx ends.
-func once[T any](ctx context.Context, requestID string, produce func(context.Context) (T, error)) (T, error) {
-	ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
+// once repeats a produce with a request id until it succeeds, fails for good, or ctx ends. hasLost may be nil if
+// the produce has no condition.
+func once[T any](ctx context.Context, requestID string, produce func(context.Context) (T, error), hasLost func(context.Context, apierr.Conflict) bool) (T, error) {
+	named := metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
 	var unknown error // the error of the newest attempt that may have appended the record
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
-		res, err := produce(ctx)
+		res, err := produce(named)
 		info, _ := apierr.From(err)
-		if err == nil || isTaken(info) || isInputGone(info) {
+		if err == nil || isInputGone(info) || info.Reason == apierr.ReasonOutcomeUnknown && info.Metadata[apierr.KeyTopic] != "" {
+			return res, err
+		}
+		if conflict, ok := errors.AsType[apierr.Conflict](info.Err()); ok && unknown != nil && hasLost != nil && hasLost(ctx, conflict) {
 			return res, err
 		}
 		if info.Reason == apierr.ReasonOutcomeUnknown || !apierr.Answered(err) && !RefusedByTLS(err) {
@@ -97,16 +107,26 @@ func once[T any](ctx context.Context, requestID string, produce func(context.Con
 	}
 }
 
-// isTaken returns whether another record has the expected offset. That settles earlier attempts as
-// well: the cluster looks at the request id first, and an attempt still under way meets the same conflict.
-func isTaken(info apierr.Info) bool {
-	next, _ := info.Uint(apierr.KeyNext)
-	expected, _ := info.Uint(apierr.KeyExpected)
-	return info.Reason == apierr.ReasonConflict && next > expected
+// rivalCheck returns a function that reports whether another record has the offset that one of the parts expects.
+// Then no attempt was appended, and one that is still under way meets the same conflict.
+func (c *Client) rivalCheck(parts ...*logv1.TopicRecords) func(context.Context, apierr.Conflict) bool {
+	return func(ctx context.Context, conflict apierr.Conflict) bool {
+		i := slices.IndexFunc(parts, func(p *logv1.TopicRecords) bool {
+			return p.GetTopic() == conflict.Topic && p.ExpectedOffset != nil && p.GetExpectedOffset() == conflict.Expected && len(p.GetRecords()) > 0
+		})
+		if i < 0 || conflict.Next <= conflict.Expected {
+			return false
+		}
+		found, err := repeat(ctx, canRepeatCall, func(ctx context.Context) (*logv1.Record, error) {
+			return c.Topic(conflict.Topic).ReadLinearizable(ctx, conflict.Expected)
+		})
+		own := parts[i].GetRecords()[0]
+		return err == nil && (!bytes.Equal(found.GetValue(), own.GetValue()) || !bytes.Equal(found.GetKey(), own.GetKey()))
+	}
 }
 
 // isInputGone reports whether the cluster will never accept the done of a produce. That settles earlier
-// attempts as in isTaken.
+// attempts too: the cluster looks at the request id first, and one that is still under way is refused alike.
 func isInputGone(info apierr.Info) bool {
 	return info.Reason == apierr.ReasonAlreadyDone || info.Reason == apierr.ReasonCursorMoved || info.Reason == apierr.ReasonQueueNotFound
 }

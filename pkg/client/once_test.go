@@ -18,10 +18,14 @@ import (
 )
 
 // answering returns a client whose calls have these outcomes in turn. The last outcome repeats, and nil
-// means offset 7. ids collects the request id of each call.
+// means offset 7. ids collects the request id of each call. A read finds record 1.
 func answering(t *testing.T, ids *[]string, outcomes ...error) *client.Client {
 	c, err := client.Dial("127.0.0.1:1", nil, grpc.WithUnaryInterceptor(
 		func(ctx context.Context, _ string, _, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+			if read, ok := reply.(*logv1.ConsumeResponse); ok {
+				read.Record = record(1)
+				return nil
+			}
 			md, _ := metadata.FromOutgoingContext(ctx)
 			*ids = append(*ids, md.Get("logd-request-id")...)
 			err := outcomes[0]
@@ -55,7 +59,7 @@ func TestProduceOnceEnds(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		for _, final := range []error{
 			apierr.Invalid{Field: "record"}, apierr.PermissionDenied{}, status.Error(codes.Unavailable, "tls: bad certificate"),
-			status.Error(codes.Internal, "who knows"),
+			status.Error(codes.Internal, "who knows"), apierr.OutcomeUnknown{Topic: "t"},
 		} {
 			var ids []string
 			_, err := answering(t, &ids, final).ProduceOnce(t.Context(), "a", record(0))

@@ -18,15 +18,20 @@ import (
 
 func TestConditionsAreRepeatedWithOneRequestID(t *testing.T) {
 	unknown := apierr.OutcomeUnknown{}
-	for name, tc := range map[string]struct{ second, want error }{
-		"appended":                         {nil, nil},
-		"another record has the offset":    {apierr.Conflict{Expected: 7, Next: 8}, apierr.Conflict{Expected: 7, Next: 8}},
-		"the first attempt may yet get it": {apierr.Conflict{Expected: 7, Next: 6}, unknown},
+	taken := apierr.Conflict{Topic: "orders", Expected: 7, Next: 8}
+	for name, tc := range map[string]struct {
+		value        int
+		second, want error
+	}{
+		"appended":                         {2, nil, nil},
+		"another record has the offset":    {2, taken, taken},
+		"its request id may be forgotten":  {1, taken, unknown},
+		"the first attempt may yet get it": {2, apierr.Conflict{Topic: "orders", Expected: 7, Next: 6}, unknown},
 	} {
 		var ids []string
 		orders := answering(t, &ids, unknown, tc.second).Topic("orders")
-		require.Equal(t, tc.want, orders.ProduceAt(t.Context(), "", 7, record(1)), name)
-		require.Equal(t, tc.second, orders.ProduceAt(t.Context(), "", 7, record(2)), name)
+		require.Equal(t, tc.want, orders.ProduceAt(t.Context(), "", 7, record(tc.value)), name)
+		require.Equal(t, tc.second, orders.ProduceAt(t.Context(), "", 7, record(1)), name)
 		require.Len(t, ids, 3)
 		require.Equal(t, ids[0], ids[1])
 		require.NotEqual(t, ids[0], ids[2])

@@ -108,8 +108,7 @@ func (p *partsPending) refusalOf(r replica.Result, at, end int) error {
 	case refused && e.Verdict == machine.KeyReused && p.s.reused(e.Topic, e.Next, r.Position, p.parts[e.Part].Records) == nil:
 		// This may be a true repeat, if one of its topics was deleted or a key was forgotten. After a
 		// refusal, the client would send it again under another id.
-		return fmt.Errorf("%w: this request id has appended these records to topic %q at offset %d, but is not known for every part",
-			apierr.OutcomeUnknown{}, e.Topic, e.Next)
+		return apierr.OutcomeUnknown{Topic: e.Topic, Offset: uint64(e.Next)}
 	case result.Err != nil || !result.Duplicate || result.Resent || first.Key == record.Key{}:
 		return result.Err
 	}

@@ -48,7 +48,7 @@ func TestARequestIDCoversAllRecordsOfABatch(t *testing.T) {
 
 	call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "b"})).ok(t)
 	again := call(r.alice.ProduceBatch(ctx, req))
-	require.Equal(t, apierr.OutcomeUnknown{}, again.refusal(t), "a batch that was appended is not called refused")
+	require.Equal(t, apierr.OutcomeUnknown{Topic: "a", Offset: 1}, again.refusal(t), "a batch that was appended is not called refused")
 	require.ErrorContains(t, again.err, `topic "a" at offset 1`)
 	require.Equal(t, []string{"0", "1"}, r.all("a"))
 }
