@@ -235,7 +235,7 @@ func (n *Inspection) openSegments() error {
 		if k+1 < len(live) {
 			next := n.segments[live[k+1]]
 			s.State, s.Last = SegmentSealed, next.prevIndex
-			if next.prevIndex <= n.Start.Index {
+			if n.segments[i].isBelow(n.Start.Index, next) {
 				s.State = SegmentBelow
 			}
 		}

@@ -131,7 +131,7 @@ func (l *Log) openSegments(names []string) error {
 	slices.SortFunc(l.segments, func(a, b *segment) int {
 		return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.id, b.id))
 	})
-	for len(l.segments) > 1 && l.segments[1].prevIndex <= l.start.Index {
+	for len(l.segments) > 1 && l.segments[0].isBelow(l.start.Index, l.segments[1]) {
 		s := l.segments[0]
 		l.segments = l.segments[1:]
 		if err := l.discard(s); err != nil {
@@ -148,6 +148,12 @@ func (l *Log) openSegments(names []string) error {
 	}
 	l.metrics.segments.Set(float64(len(l.segments)))
 	return nil
+}
+
+// isBelow reports whether the segment next shows that s has no entry above start. If both begin at the same entry
+// above it, one of them belongs to another log, and nothing tells which.
+func (s *segment) isBelow(start uint64, next *segment) bool {
+	return next.prevIndex <= start && s.first <= start
 }
 
 // openFiles opens the segments in parallel, because a cold disk is slow for each header and a long log has many.

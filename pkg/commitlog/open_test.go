@@ -2,12 +2,14 @@ package commitlog_test
 
 import (
 	"fmt"
+	"path"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -44,4 +46,31 @@ func TestOpenReadsAFixedPart(t *testing.T) {
 			require.NoError(t, l.Close())
 		})
 	}
+}
+
+// Two directories were merged, or a process has written into a directory that was mounted over its own.
+func TestOpenRemovesNeitherOfTwoFirstSegments(t *testing.T) {
+	fs, other := memfs.New(), memfs.New()
+	for _, disk := range []vfs.FS{fs, other} {
+		l := open(t, small(disk))
+		require.NoError(t, l.Append(entries(1, 3, 1, 10)))
+		require.NoError(t, l.Close())
+	}
+	name := path.Join(dir, segments(t, other)[0])
+	foreign, err := vfs.ReadFile(other, name)
+	require.NoError(t, err)
+	require.NoError(t, vfs.WriteFileAtomic(fs, name, foreign))
+	for _, allowDamage := range []bool{false, true} {
+		o := small(fs)
+		o.AllowDamage = allowDamage
+		_, err = commitlog.Open(o)
+		require.ErrorContains(t, err, "two segments begin at this entry")
+		require.Len(t, segments(t, fs), 2)
+	}
+	var found []commitlog.Finding
+	n, err := commitlog.Inspect(fs, dir, func(f commitlog.Finding) { found = append(found, f) })
+	require.NoError(t, err)
+	require.NoError(t, n.Frames(0, func(*commitlog.Frame) error { return nil }))
+	require.NoError(t, n.Close())
+	require.NotEmpty(t, found)
 }
