@@ -36,6 +36,8 @@ type Replica interface {
 	Stats() replica.Stats
 	// Raft returns nil while Raft does not run.
 	Raft() *raft.Raft
+	// Promote gives a node a vote, if it is a non-voter.
+	Promote(ctx context.Context, id string) error
 	// RemovePeer removes a node from the configuration for good.
 	RemovePeer(ctx context.Context, id string) error
 }
@@ -116,7 +118,7 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 	defer cancel()
 	defer p.state.Store(nil)
 	d := &delegate{cfg: p.cfg, stable: newStability(p.cfg.Stabilization), states: make(chan *lib.State, 1)}
-	ap := lib.New(r, d,
+	ap := lib.New(promoting{r, func(id string) error { return p.cfg.Replica.Promote(ctx, id) }}, d,
 		lib.WithLogger(p.cfg.Logger),
 		lib.WithUpdateInterval(p.cfg.Update),
 		lib.WithReconcileInterval(p.cfg.Reconcile),

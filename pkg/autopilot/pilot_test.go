@@ -45,11 +45,12 @@ type group struct {
 	stabilization time.Duration // 0: short
 	servers       map[string]*raft.Raft
 
-	mu      sync.Mutex
-	members []membership.Member
-	behind  map[string]bool // reports that it is behind, even if it is not
-	silent  map[string]bool // does not answer
-	asked   map[string]int
+	mu       sync.Mutex
+	members  []membership.Member
+	behind   map[string]bool // reports that it is behind, even if it is not
+	silent   map[string]bool // does not answer
+	asked    map[string]int
+	promoted []string
 }
 
 func newGroup(t *testing.T, voters []string, running ...string) *group {
@@ -106,6 +107,11 @@ func (g *group) Changes() <-chan struct{} { return make(chan struct{}) }
 func (g *group) Raft() *raft.Raft         { return g.leader }
 func (g *group) Stats() replica.Stats {
 	return replica.Stats{LastIndex: g.leader.LastIndex(), LastTerm: g.leader.CurrentTerm()}
+}
+
+func (g *group) Promote(_ context.Context, id string) error {
+	g.set(func() { g.promoted = append(g.promoted, id) })
+	return g.leader.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, time.Minute).Error()
 }
 
 func (g *group) RemovePeer(_ context.Context, id string) error {
@@ -206,6 +212,9 @@ func TestNonVoterIsPromotedWhenItHasCaughtUp(t *testing.T) {
 				return errors.New("not promoted")
 			}
 			return nil
+		})
+		g.set(func() {
+			require.Contains(t, g.promoted, idB, "only the replica can tell that it was not removed meanwhile")
 		})
 	})
 }

@@ -72,3 +72,20 @@ func (s *stability) CalculatePromotionsAndDemotions(_ *lib.Config, st *lib.State
 	}
 	return changes
 }
+
+// promoting is the Raft that the library gets. The library promotes by a state that is up to one update old, and
+// Raft's AddVoter would add a node that has been removed since.
+type promoting struct {
+	*raft.Raft
+	promote func(id string) error
+}
+
+func (p promoting) AddVoter(id raft.ServerID, _ raft.ServerAddress, _ uint64, _ time.Duration) raft.IndexFuture {
+	return finished{p.promote(string(id))}
+}
+
+// finished is a future whose result is known.
+type finished struct{ err error }
+
+func (f finished) Error() error { return f.err }
+func (finished) Index() uint64  { return 0 }

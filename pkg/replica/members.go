@@ -49,6 +49,17 @@ func (r *Replica) AddVoter(ctx context.Context, id string) error {
 	})
 }
 
+// Promote is AddVoter for a non-voter. It does nothing if the node is not in the configuration, so it cannot undo a
+// removal that its caller has not seen yet.
+func (r *Replica) Promote(ctx context.Context, id string) error {
+	return r.change(ctx, "promote", id, func(e *engine, wait time.Duration) (raft.Future, error) {
+		if !slices.Contains(e.peers(), Peer{ID: id}) {
+			return nil, nil
+		}
+		return e.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, wait), nil
+	})
+}
+
 // checkNameIsFree returns a *NameTakenError if one of peers has the name of id under another id.
 func checkNameIsFree(peers []Peer, id string) error {
 	for _, p := range peers {

@@ -67,6 +67,8 @@ func TestANameBelongsToOneID(t *testing.T) {
 	}
 	require.NoError(t, gone.stop())
 	require.NoError(t, l.r.RemovePeer(ctx, gone.id))
+	require.NoError(t, l.r.Promote(ctx, gone.id))
+	require.Len(t, l.r.Peers(), 2, "a late promotion does not bring it back")
 	fresh := c.add(identity.NameOf(gone.id) + ".ffffffff")
 	fresh.start()
 	require.NoError(t, fresh.r.Bind(testCluster))
