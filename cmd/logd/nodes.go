@@ -190,7 +190,7 @@ func writeReturned(env cli.Env, oldID, newID, address string) error {
 		return nil
 	}
 	_, err := fmt.Fprintf(env.Stdout, `
-%s is back with an empty data directory, as %s. If its data still exists, stop the node and put the data back.
+%s is back with an empty data directory or that of another node, as %s. If its data still exists, stop the node and put the data back.
 If it is lost, remove the old id, and the node joins:
     logd operator raft remove-peer %s -address %s
 `, identity.NameOf(oldID), newID, oldID, address)

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -106,6 +105,8 @@ type Agent struct {
 	readiness chan struct{}          // one token: NotReady may have changed; received only by Follow
 	refused   atomic.Pointer[string] // why the cluster refuses this node as removed; nil: it does not
 
+	replaced chan struct{} // one token: data_dir is another directory
+
 	open stack // what Open acquired; Close releases it in reverse order
 
 	mu     sync.Mutex
@@ -120,7 +121,8 @@ func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 	setDefaults(&deps)
 	a := &Agent{
 		cfg: cfg, deps: deps, logger: deps.Logger, process: rand.Text(),
-		readiness: make(chan struct{}, 1), redeclare: make(chan struct{}, 1), events: events.New(), began: time.Now(),
+		readiness: make(chan struct{}, 1), redeclare: make(chan struct{}, 1), replaced: make(chan struct{}, 1),
+		events: events.New(), began: time.Now(),
 	}
 	a.live.Store(&cfg)
 	a.usage.Store(&topicUsage{})
@@ -172,29 +174,6 @@ func (a *Agent) openNames() (err error) {
 	a.open.push(a.names)
 	a.conns = &openConns{connect: a.connect, conns: map[string]*openConn{}}
 	a.open.push(a.conns)
-	return nil
-}
-
-// openDir locks the data directory: two processes in one would be two nodes with one id.
-func (a *Agent) openDir() error {
-	if err := a.deps.FS.MkdirAll(a.cfg.DataDir); err != nil {
-		return fmt.Errorf("data_dir %s: %w", a.cfg.DataDir, err)
-	}
-	lock, err := a.deps.FS.Lock(filepath.Join(a.cfg.DataDir, "lock"))
-	switch {
-	case errors.Is(err, vfs.ErrLocked):
-		return fmt.Errorf("data_dir %s is in use by another logd process: stop it, or give this node a directory of its own", a.cfg.DataDir)
-	case err != nil:
-		return fmt.Errorf("data_dir %s: %w", a.cfg.DataDir, err)
-	}
-	a.open.push(lock)
-	if _, ok := a.deps.FS.(vfs.OS); !ok {
-		return nil
-	}
-	// This is only a warning: some volumes are mounted like that and cannot be changed.
-	if st, err := os.Stat(a.cfg.DataDir); err == nil && st.Mode().Perm()&0o077 != 0 {
-		a.logger.Warn("data_dir is open to users other than its owner; run chmod 0700 on it", "data_dir", a.cfg.DataDir, "mode", st.Mode().Perm())
-	}
 	return nil
 }
 
@@ -258,6 +237,7 @@ func (a *Agent) openReplica() (err error) {
 		OutdatedAges:     a.outdatedAges,
 		TopicLimits:      topicLimits(a.cfg.Topics),
 		FormatOf:         a.formatOf,
+		Witnesses:        a.witnesses,
 		HasReaders:       a.readers.HasAny,
 		Clock:            a.deps.Clock,
 		Dial:             a.dialRaft,

@@ -78,3 +78,31 @@ func TestASoleNodeUnderAnotherNameSaysSo(t *testing.T) {
 		return nil
 	})
 }
+
+// The node starts on the empty mount point and waits for the others. Then its disk is mounted.
+func TestANodeWritesNothingIntoADirectoryThatReplacesItsOwn(t *testing.T) {
+	w := newWorld(t)
+	c := w.config("n1", 3)
+	n := w.start(c)
+	require.NoError(t, os.Rename(c.DataDir, c.DataDir+".hidden"))
+	require.NoError(t, os.Mkdir(c.DataDir, 0o700))
+	w.start(w.config("n2", 3))
+	w.start(w.config("n3", 3))
+	require.ErrorContains(t, <-n.ended, "is not the directory in which this node started")
+	require.NoError(t, n.Close())
+	files, err := os.ReadDir(c.DataDir)
+	require.NoError(t, err)
+	for _, f := range files {
+		require.Equal(t, "gossip.snapshot", f.Name(), "the library writes that by itself, and it has only hints")
+	}
+}
+
+// It would acknowledge records that are in no directory.
+func TestANodeEndsWhenItsDirectoryIsRemoved(t *testing.T) {
+	w := newWorld(t)
+	c := w.config("n1", 1)
+	n := w.start(c)
+	n.until("ready", isReady)
+	require.NoError(t, os.Rename(c.DataDir, c.DataDir+".old"))
+	require.ErrorContains(t, <-n.ended, "is not the directory in which this node started")
+}

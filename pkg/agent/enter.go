@@ -155,6 +155,17 @@ func (a *Agent) isJoinable(m membership.Member) bool {
 		m.RPCAddr != "" && m.RPCAddr != a.address(a.id)
 }
 
+// witnesses returns the live nodes with state that gossip has for this node's cluster.
+func (a *Agent) witnesses() (ids []string) {
+	cluster := a.replica.View().ClusterID
+	for _, m := range a.gossip.Members() {
+		if a.isJoinable(m) && m.Cluster == cluster {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
 // refusal is the reason why a node could not join, and the node that reported it.
 type refusal struct {
 	through string

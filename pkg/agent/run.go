@@ -80,6 +80,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("admin server", a.admin.Run)                      // serves probes and metrics
 	part("observer", (&observer{Agent: a}).run)            // collects events for people
 	context.AfterFunc(life, func() { _ = a.page.Close() }) // otherwise its streams delay the end of the admin server
+	part("data_dir", a.watchDir)                           // ends the node if its directory is replaced
 	part("certificates", a.certs.Run)                      // reloads them when their files change
 	member("autopilot", a.pilot.Run)                       // promotes and removes servers
 	part("acl", a.authz.Run)                               // reloads the policy when its files change

@@ -138,15 +138,17 @@ func (a *Agent) NotReady() []string {
 	case v.State == replica.StateIdle && a.replica.WaitsFor() != "":
 		return []string{"repairing: " + a.replica.WaitsFor()}
 	}
+	for _, p := range v.Peers {
+		if !v.Ready && p.ID != a.id && strings.HasSuffix(p.ID, a.id[len(a.id)-identity.SuffixLen:]) {
+			return []string{fmt.Sprintf("its data belongs to the node %s, but its certificate names %s: keep the data, "+
+				"and give it that node's certificate, or import a backup with -name %[2]s", p.ID, identity.NameOf(a.id))}
+		}
+	}
 	if why := a.refused.Load(); why != nil {
 		return []string{"not part of the cluster any more: " + *why}
 	}
 	if !v.Ready && v.LeaderID != "" && slices.Contains(v.Unreached, v.LeaderID) {
 		return []string{"has not caught up with a leader since it started: it cannot connect to " + v.LeaderID + ", which leads, to ask how far the log goes"}
-	}
-	if !v.Ready && len(v.Peers) == 1 && v.Peers[0].ID != a.id && strings.HasSuffix(v.Peers[0].ID, a.id[len(a.id)-identity.SuffixLen:]) {
-		return []string{fmt.Sprintf("its data belongs to the node %s, but its certificate names %s: use that node's certificate, or import the backup with -name %[2]s",
-			v.Peers[0].ID, identity.NameOf(a.id))}
 	}
 	if !v.Ready {
 		return []string{"has not caught up with a leader since it started" + a.aloneReason()}

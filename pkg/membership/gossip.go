@@ -64,7 +64,8 @@ type ConflictError struct {
 
 func (e *ConflictError) Error() string {
 	return fmt.Sprintf("name conflict: another process is node %s, at %s, and goes on. "+
-		"If this data_dir is a copy, remove it and start with an empty one; if the node has moved here, stop the other process first", e.ID, e.Addr)
+		"If this data_dir is a copy, move it away and start with an empty one; if the node has moved here, stop the other process first. "+
+		"In a cluster of one node, either directory may have records that the other lacks", e.ID, e.Addr)
 }
 
 // view is what Members, Unanswered and Changes return. It is immutable; changed is closed when

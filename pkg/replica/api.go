@@ -72,6 +72,9 @@ type Config struct {
 	TopicLimits TopicLimits
 	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.
 	FormatOf func(ctx context.Context, id string) (uint32, error)
+	// Witnesses returns nodes that may belong to the cluster, by a source other than this node's log. A node
+	// that starts asks them too whether its data is outdated. Nil: there are none.
+	Witnesses func() []string
 	// Announce is how often a leader announces its state, so that the others
 	// compare theirs; negative: never.
 	Announce time.Duration

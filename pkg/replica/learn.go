@@ -51,6 +51,7 @@ func (e *engine) learn() {
 func (e *engine) askAtStart() map[string]election.Answer {
 	began := time.Now()
 	said, _ := e.askVoters()
+	maps.Copy(said, e.askWitnesses(said))
 	for first := true; e.r.votes.IsFromThePast() && e.isLeaderless() && time.Since(began) < election.LongPatience; first = false {
 		silent := slices.DeleteFunc(e.voterIDs(), func(id string) bool { _, ok := said[id]; return ok || id == e.r.cfg.ID })
 		if len(silent) == 0 || !wait.Until(firstAsk, e.trans.Context().Done()) {
@@ -75,6 +76,23 @@ func (e *engine) askVoters() (said map[string]election.Answer, everyone bool) {
 		others = append(others, p.ID) // a non-voter may have become a voter since
 	}
 	return e.r.votes.Poll(ctx, e.voterIDs(), others, e.trans.Ask)
+}
+
+// askWitnesses asks the nodes of Config.Witnesses that are neither in this node's configuration nor in said. If
+// this node's data is from before a voter was replaced, only the new voter may know what it had acknowledged.
+func (e *engine) askWitnesses(said map[string]election.Answer) map[string]election.Answer {
+	if e.r.cfg.Witnesses == nil {
+		return nil
+	}
+	peers := e.peers()
+	strangers := slices.DeleteFunc(e.r.cfg.Witnesses(), func(id string) bool {
+		_, answered := said[id]
+		return answered || slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id })
+	})
+	ctx, cancel := context.WithTimeout(e.trans.Context(), election.Patience)
+	defer cancel()
+	more, _ := e.r.votes.Poll(ctx, nil, strangers, e.trans.Ask)
+	return more
 }
 
 func (e *engine) isLeaderless() bool {

@@ -93,3 +93,44 @@ func TestANodeThatComesBackLeavesTheLeaderInPeace(t *testing.T) {
 		c.close()
 	})
 }
+
+// A removed node and one whose disk goes back to before the removal are a majority of the old configuration. Only
+// the node that replaced the removed one knows better, and neither log names it.
+func TestANodeFromBeforeAReplacementAsksTheNewVoter(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := newCluster(t, func(cfg *replica.Config) { cfg.Witnesses = func() []string { return []string{nodeID(4)} } })
+		net := pathsOf(c)
+		c.boot(3)
+		c.produce([16]byte{1}, 0, numbered(0, 10)...)
+		lead := c.leader()
+		followers := c.others(lead)
+		old, removed := followers[0], followers[1]
+		old.visible(10)
+		removed.visible(10)
+		time.Sleep(5 * time.Second)
+		before := old.fs.Kill()
+		_ = removed.stop()
+		require.NoError(t, lead.r.RemovePeer(t.Context(), removed.id))
+		young := c.add(nodeID(4))
+		young.start()
+		require.NoError(t, young.r.Bind(testCluster))
+		require.NoError(t, lead.r.AddVoter(t.Context(), young.id))
+		c.produce([16]byte{1}, 10, numbered(10, 40)...)
+		young.visible(40)
+		old.visible(40)
+		time.Sleep(5 * time.Second)
+		_ = lead.stop()
+		_ = old.stop()
+
+		old.fs = before
+		removed.start()
+		time.Sleep(10 * time.Second)
+		net.lose(young, old, every) // its requests, so that the other two have time for an election
+		old.start()
+		time.Sleep(15 * time.Second)
+		net.lose(young, old, nil)
+		require.Equal(t, young.id, c.leader().id)
+		old.visible(40)
+		c.close()
+	})
+}
