@@ -94,37 +94,42 @@ func TestANodeThatComesBackLeavesTheLeaderInPeace(t *testing.T) {
 	})
 }
 
-// A removed node and one whose disk goes back to before the removal are a majority of the old configuration. Only
-// the node that replaced the removed one knows better, and neither log names it.
-func TestANodeFromBeforeAReplacementAsksTheNewVoter(t *testing.T) {
+// replacedAndRestored returns a cluster in which young has replaced a voter, and has all 40 records. The removed voter
+// runs again, the leader is gone, and old is stopped with a disk from before the removal. old and the removed voter are
+// a majority of their configuration, which does not name young.
+func replacedAndRestored(t *testing.T, c *cluster) (old, young *node) {
+	c.boot(3)
+	c.produce([16]byte{1}, 0, numbered(0, 10)...)
+	lead := c.leader()
+	followers := c.others(lead)
+	old, removed := followers[0], followers[1]
+	old.visible(10)
+	removed.visible(10)
+	time.Sleep(5 * time.Second)
+	before := old.fs.Kill()
+	_ = removed.stop()
+	require.NoError(t, lead.r.RemovePeer(t.Context(), removed.id))
+	young = c.add(nodeID(4))
+	young.start()
+	require.NoError(t, young.r.Bind(testCluster))
+	require.NoError(t, lead.r.AddVoter(t.Context(), young.id))
+	c.produce([16]byte{1}, 10, numbered(10, 40)...)
+	young.visible(40)
+	old.visible(40)
+	time.Sleep(5 * time.Second)
+	_ = lead.stop()
+	_ = old.stop()
+	old.fs = before
+	removed.start()
+	time.Sleep(10 * time.Second)
+	return old, young
+}
+
+func TestANodeFromBeforeAReplacementAsksAWitness(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Witnesses = func() []string { return []string{nodeID(4)} } })
 		net := pathsOf(c)
-		c.boot(3)
-		c.produce([16]byte{1}, 0, numbered(0, 10)...)
-		lead := c.leader()
-		followers := c.others(lead)
-		old, removed := followers[0], followers[1]
-		old.visible(10)
-		removed.visible(10)
-		time.Sleep(5 * time.Second)
-		before := old.fs.Kill()
-		_ = removed.stop()
-		require.NoError(t, lead.r.RemovePeer(t.Context(), removed.id))
-		young := c.add(nodeID(4))
-		young.start()
-		require.NoError(t, young.r.Bind(testCluster))
-		require.NoError(t, lead.r.AddVoter(t.Context(), young.id))
-		c.produce([16]byte{1}, 10, numbered(10, 40)...)
-		young.visible(40)
-		old.visible(40)
-		time.Sleep(5 * time.Second)
-		_ = lead.stop()
-		_ = old.stop()
-
-		old.fs = before
-		removed.start()
-		time.Sleep(10 * time.Second)
+		old, young := replacedAndRestored(t, c)
 		net.lose(young, old, every) // its requests, so that the other two have time for an election
 		old.start()
 		time.Sleep(15 * time.Second)
@@ -133,4 +138,18 @@ func TestANodeFromBeforeAReplacementAsksTheNewVoter(t *testing.T) {
 		old.visible(40)
 		c.close()
 	})
+}
+
+// Gossip may take longer to find the new voter than the node waits at its start.
+func TestANodeFromBeforeAReplacementHeedsANewerCandidate(t *testing.T) {
+	for range 20 { // the timers decide which candidate comes first
+		testutil.Bubble(t, func(t *testing.T) {
+			c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = replica.DefaultHeartbeat })
+			old, young := replacedAndRestored(t, c)
+			old.start()
+			require.Equal(t, young.id, c.leader().id)
+			old.visible(40)
+			c.close()
+		})
+	}
 }

@@ -31,8 +31,8 @@ import (
 //   - No node votes for a candidate whose log ends before the candidate's frontier. This
 //     also stops a candidate of an older version.
 //   - For a while after its start, a node votes for no candidate whose log is behind the log that another
-//     voter reported. That voter may have been the leader at this node's last acknowledgement, and may not
-//     have stored the newest frontiers.
+//     voter reported, or that a candidate offered while this node was asking. That node may have been the leader
+//     at this node's last acknowledgement, or may have become a voter after the end of this node's log.
 //   - If every voter reports that its log ends before a frontier, the entry at the frontier is lost, and the frontier
 //     stops counting.
 //   - A node that started with a lower term than another node neither votes nor stands in any term up to the
@@ -50,7 +50,7 @@ type Votes struct {
 
 	mu     sync.Mutex
 	asking bool              // the other voters are being asked; guarded by mu
-	best   raftstore.EntryID // newest entry of any voter that was asked; counts until ends; guarded by mu
+	best   raftstore.EntryID // newest entry of any voter that was asked, or of a candidate meanwhile; counts until ends; guarded by mu
 	ends   time.Time         // when best stops counting; guarded by mu
 	term   uint64            // the newest term in which this node may have cast a vote that it lost; guarded by mu
 }
@@ -96,6 +96,9 @@ func (v *Votes) Admits(candidate string, offer raftstore.EntryID) error {
 	defer v.mu.Unlock()
 	switch {
 	case v.asking:
+		if IsOlder(v.best, offer) && candidate != v.self {
+			v.best = offer
+		}
 		return Refuse("%s "+JustStarted, v.self)
 	case IsOlder(offer, v.best) && time.Now().Before(v.ends):
 		return Refuse("%s lacks entry %d of term %d, which another voter has", candidate, v.best.Index, v.best.Term)
@@ -183,7 +186,9 @@ func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Dura
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.asking = false
-	v.best, v.ends = best, time.Now().Add(bestCounts*heartbeat)
+	if v.ends = time.Now().Add(bestCounts * heartbeat); IsOlder(v.best, best) {
+		v.best = best
+	}
 	if newest > term || behind { // a copy may predate a vote in its own term
 		v.term = newest
 	}
