@@ -2,6 +2,7 @@ package authz
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -37,11 +38,14 @@ func Doubts(f Files, node string) (doubts []string) {
 	return doubts
 }
 
+// sameAction finds a matcher's demand that the rule names the action of the request.
+var sameAction = regexp.MustCompile(`(^|&&)\s*(r_act\s*==\s*p_act|p_act\s*==\s*r_act)\s*($|&&)`)
+
 // idleRule returns the first rule that the model ignores because of its action or its effect, and the reason.
 func idleRule(m model.Model) (rule []string, why string) {
 	matcher, columns := m["m"]["m"].Value, m["p"]["p"].Tokens
 	action, effect := slices.Index(columns, "p_act"), slices.Index(columns, "p_eft")
-	if strings.Count(matcher, "p_act") != 1 || !strings.Contains(matcher, "r_act == p_act") {
+	if strings.Count(matcher, "p_act") != 1 || !sameAction.MatchString(matcher) {
 		action = -1 // the model may have patterns or groups of actions
 	}
 	for _, rule := range m["p"]["p"].Policy {

@@ -141,6 +141,8 @@ func TestARuleWithoutEffectIsDoubted(t *testing.T) {
 	for _, c := range []struct{ model, rule, doubt string }{
 		{obeying, "p, alice, secret, produce, deny", ""},
 		{anyAction, "p, alice, secret, *, deny", ""},
+		{strings.Replace(obeying, "r.act == p.act", `(r.act == p.act || r.sub == "alice")`, 1), "p, alice, secret, *, deny", ""},
+		{strings.Replace(obeying, "r.act == p.act", "p.act==r.act", 1), "p, alice, secret, write, deny", "the actions are produce, "},
 		{obeying, "p, alice, secret, *, deny", "the actions are produce, "},
 		{obeying, "p, alice, secret, write, deny", "the actions are produce, "},
 		{obeying, "p, alice, secret, produce, Deny", "the effects are allow and deny"},

@@ -287,13 +287,28 @@ func TestWorkTakesNoRecordWhileAnExtensionIsRefused(t *testing.T) {
 		s.work(client.WorkOptions{Workers: 2}, untilCancelled)
 		s.answer(delivery("r", 1))
 		receive := <-s.calls
-		require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{}))
+		require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{Limit: "request_rate"}))
 		synctest.Wait()
 		receive.answer <- &logv1.ReceiveResponse{}
 		for range 3 {
-			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{}))
+			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{Limit: "request_rate"}))
 		}
 		s.ack(ackExtend, ackOK)
+		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		s.stop()
+		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
+	})
+}
+
+// A low disk refuses dead letters, but not the other records' acknowledgements.
+func TestWorkGoesOnBesideARefusedDeadLetter(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{Workers: 2}, func(context.Context) error { return client.ErrGiveUp })
+		first, second := <-s.calls, <-s.calls
+		first.answer <- delivery("r", 1)
+		require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{RetryAfter: time.Minute}))
+		synctest.Wait()
+		second.answer <- &logv1.ReceiveResponse{}
 		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
 		s.stop()
 		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -56,6 +57,9 @@ func (c *Cursor) Each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 			return c.commitLast(ctx, done, err)
 		}
 		if err := c.checkExists(ctx); err != nil {
+			return err
+		}
+		if err := wait.Sleep(ctx, pauseLeast); err != nil { // fn may return the same error again
 			return err
 		}
 	}

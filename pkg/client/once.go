@@ -9,7 +9,9 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -29,19 +31,19 @@ func (c *Client) ProduceOnce(ctx context.Context, requestID string, rec *logv1.R
 
 // ProduceOnce is [Client.ProduceOnce] for the topic.
 func (t *Topic) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Record) (uint64, error) {
-	return once(ctx, requestID, func(ctx context.Context) (uint64, error) { return t.Produce(ctx, rec) }, nil)
+	return once(ctx, requestID, func(ctx context.Context, _ grpc.CallOption) (uint64, error) { return t.Produce(ctx, rec) }, nil)
 }
 
 // ProduceAt is ProduceOnce with a condition: it appends the record at exactly that offset, or fails
 // with CONFLICT. A repeat of a record that was appended succeeds, whatever offset it names; ProduceBatch
 // returns the offset that the record has. If requestID is empty, ProduceAt takes a random one.
 //
-// If CONFLICT follows an attempt with an unknown outcome, ProduceAt reads the record at that offset. Unless
-// its key or value differs, the outcome stays unknown: the cluster may have forgotten the request id.
+// If CONFLICT follows an attempt with an unknown outcome, ProduceAt reads the record at that offset. If that
+// equals its own, or it may not read it, it fails with OUTCOME_UNKNOWN: the cluster may have forgotten the request id.
 func (t *Topic) ProduceAt(ctx context.Context, requestID string, offset uint64, rec *logv1.Record) error {
 	req := &logv1.TopicProduceRequest{Topic: t.name, Record: rec, ExpectedOffset: &offset}
-	_, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context) (*logv1.ProduceResponse, error) {
-		return t.client.topics.Produce(ctx, req)
+	_, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceResponse, error) {
+		return t.client.topics.Produce(ctx, req, opt)
 	}, t.client.rivalCheck(t.PartAt(offset, rec)))
 	return err
 }
@@ -75,8 +77,8 @@ func (c *Client) ProduceDone(ctx context.Context, requestID, done string, parts 
 }
 
 func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts []*logv1.TopicRecords) ([]uint64, error) {
-	res, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context) (*logv1.ProduceBatchResponse, error) {
-		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts, Done: done})
+	res, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceBatchResponse, error) {
+		return c.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts, Done: done}, opt)
 	}, c.rivalCheck(parts...))
 	if err == nil && len(res.GetOffsets()) != len(parts) {
 		return nil, fmt.Errorf("the server sent %d offsets for %d parts", len(res.GetOffsets()), len(parts))
@@ -84,22 +86,29 @@ func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts
 	return res.GetOffsets(), err
 }
 
-// once repeats a produce with a request id until it succeeds, fails for good, or ctx ends. hasLost may be nil if
-// the produce has no condition.
-func once[T any](ctx context.Context, requestID string, produce func(context.Context) (T, error), hasLost func(context.Context, apierr.Conflict) bool) (T, error) {
+// once repeats a produce with a request id until it succeeds, fails for good, or ctx ends. A produce with a
+// condition has to pass the option to its call; for others, hasLost is nil.
+func once[T any](ctx context.Context, requestID string, produce func(context.Context, grpc.CallOption) (T, error),
+	hasLost func(context.Context, apierr.Conflict) bool,
+) (T, error) {
 	named := metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
 	var unknown error // the error of the newest attempt that may have appended the record
+	var sent bool     // such an attempt had a connection
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
-		res, err := produce(named)
+		var server peer.Peer
+		res, err := produce(named, grpc.Peer(&server))
 		info, _ := apierr.From(err)
 		if err == nil || isInputGone(info) || info.Reason == apierr.ReasonOutcomeUnknown && info.Metadata[apierr.KeyTopic] != "" {
 			return res, err
 		}
-		if conflict, ok := errors.AsType[apierr.Conflict](info.Err()); ok && unknown != nil && hasLost != nil && hasLost(ctx, conflict) {
+		if conflict, ok := errors.AsType[apierr.Conflict](info.Err()); ok && hasLost != nil {
+			if sent && !hasLost(ctx, conflict) {
+				err = fmt.Errorf("%w: an earlier attempt had no answer, and %s", apierr.OutcomeUnknown{}, conflict.Error())
+			}
 			return res, err
 		}
 		if info.Reason == apierr.ReasonOutcomeUnknown || !apierr.Answered(err) && !RefusedByTLS(err) {
-			unknown = err
+			unknown, sent = err, sent || server.Addr != nil || apierr.Answered(err)
 		}
 		if !canRepeatProduce(err) || pauseAfter(ctx, err, pause) != nil {
 			return res, cmp.Or(unknown, err)
@@ -120,9 +129,18 @@ func (c *Client) rivalCheck(parts ...*logv1.TopicRecords) func(context.Context, 
 		found, err := repeat(ctx, canRepeatCall, func(ctx context.Context) (*logv1.Record, error) {
 			return c.Topic(conflict.Topic).ReadLinearizable(ctx, conflict.Expected)
 		})
-		own := parts[i].GetRecords()[0]
-		return err == nil && (!bytes.Equal(found.GetValue(), own.GetValue()) || !bytes.Equal(found.GetKey(), own.GetKey()))
+		return err == nil && !isCopy(found, parts[i].GetRecords()[0])
 	}
+}
+
+// isCopy reports whether found has the value, the key and all headers of own.
+func isCopy(found, own *logv1.Record) bool {
+	for _, h := range own.GetHeaders() {
+		if !slices.ContainsFunc(found.GetHeaders(), func(f *logv1.Header) bool { return f.GetKey() == h.GetKey() && bytes.Equal(f.GetValue(), h.GetValue()) }) {
+			return false
+		}
+	}
+	return bytes.Equal(found.GetValue(), own.GetValue()) && bytes.Equal(found.GetKey(), own.GetKey())
 }
 
 // isInputGone reports whether the cluster will never accept the done of a produce. That settles earlier

@@ -25,8 +25,8 @@ func canRepeatCall(err error) bool {
 	return isLate || isTransient(err) || canRepeatProduce(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
 }
 
-// isWorthWaiting is canRepeatCall for loops, which also wait for their topic to be created, and until they may
-// create that for dead letters.
+// isWorthWaiting is canRepeatCall for loops, which also wait for their topic to be created. A new queue needs a topic
+// for dead letters, so its loop also waits while too many topics are being created.
 func isWorthWaiting(err error) bool {
 	info, _ := apierr.From(err)
 	return canRepeatCall(err) || info.Reason == apierr.ReasonTopicNotFound || info.Metadata[apierr.KeyLimit] == "creations_per_minute"

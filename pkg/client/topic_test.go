@@ -19,23 +19,48 @@ import (
 func TestConditionsAreRepeatedWithOneRequestID(t *testing.T) {
 	unknown := apierr.OutcomeUnknown{}
 	taken := apierr.Conflict{Topic: "orders", Expected: 7, Next: 8}
+	marked := &logv1.Record{Value: record(1).GetValue(), Headers: []*logv1.Header{{Key: "owner"}}}
 	for name, tc := range map[string]struct {
-		value        int
-		second, want error
+		own                 *logv1.Record
+		first, second, want error
 	}{
-		"appended":                         {2, nil, nil},
-		"another record has the offset":    {2, taken, taken},
-		"its request id may be forgotten":  {1, taken, unknown},
-		"the first attempt may yet get it": {2, apierr.Conflict{Topic: "orders", Expected: 7, Next: 6}, unknown},
+		"appended":                         {record(2), unknown, nil, nil},
+		"another record has the offset":    {record(2), unknown, taken, taken},
+		"only a header differs":            {marked, unknown, taken, taken},
+		"its request id may be forgotten":  {record(1), unknown, taken, unknown},
+		"the first had no connection":      {record(1), errAway, taken, taken},
+		"the first attempt may yet get it": {record(2), unknown, apierr.Conflict{Topic: "orders", Expected: 7, Next: 6}, unknown},
 	} {
 		var ids []string
-		orders := answering(t, &ids, unknown, tc.second).Topic("orders")
-		require.Equal(t, tc.want, orders.ProduceAt(t.Context(), "", 7, record(tc.value)), name)
+		orders := answering(t, &ids, tc.first, tc.second).Topic("orders")
+		require.ErrorIs(t, orders.ProduceAt(t.Context(), "", 7, tc.own), tc.want, name)
 		require.Equal(t, tc.second, orders.ProduceAt(t.Context(), "", 7, record(1)), name)
 		require.Len(t, ids, 3)
 		require.Equal(t, ids[0], ids[1])
 		require.NotEqual(t, ids[0], ids[2])
 	}
+}
+
+// forgetful is a server that appends a record, ends the call without a reason, and then forgets the request id.
+type forgetful struct {
+	logv1.UnimplementedTopicsServer
+	stored atomic.Pointer[logv1.Record]
+}
+
+func (s *forgetful) Produce(_ context.Context, req *logv1.TopicProduceRequest) (*logv1.ProduceResponse, error) {
+	if s.stored.CompareAndSwap(nil, req.GetRecord()) {
+		return nil, errAway
+	}
+	return nil, apierr.Conflict{Topic: req.GetTopic(), Next: 1}
+}
+
+func (s *forgetful) Consume(context.Context, *logv1.TopicConsumeRequest) (*logv1.ConsumeResponse, error) {
+	return &logv1.ConsumeResponse{Record: s.stored.Load()}, nil
+}
+
+func TestAConflictWithItsOwnRecordIsNoRefusal(t *testing.T) {
+	err := dialTopics(t, new(forgetful)).Topic("t").ProduceAt(t.Context(), "", 0, record(1))
+	require.Equal(t, apierr.ReasonOutcomeUnknown, apierr.ReasonOf(err), err)
 }
 
 // reborn is a server whose first call fails, and whose topic is replaced after each record. It lists one
@@ -72,17 +97,17 @@ func (*reborn) ProduceBatch(context.Context, *logv1.ProduceBatchRequest) (*logv1
 	return &logv1.ProduceBatchResponse{}, nil
 }
 
-func dialReborn(t *testing.T) *client.Client {
+func dialTopics(t *testing.T, s logv1.TopicsServer) *client.Client {
 	lis := testutil.Listen(t)
 	srv := grpc.NewServer()
-	logv1.RegisterTopicsServer(srv, new(reborn))
+	logv1.RegisterTopicsServer(srv, s)
 	testutil.Serve(t, srv, lis)
 	return connect(t, lis)
 }
 
 func TestFollowDoesNotGoOnInANewTopicOfTheSameName(t *testing.T) {
 	seen := 0
-	err := dialReborn(t).Topic("orders").Follow(t.Context(), 0, func(r *logv1.Record) error {
+	err := dialTopics(t, new(reborn)).Topic("orders").Follow(t.Context(), 0, func(r *logv1.Record) error {
 		require.Zero(t, r.GetOffset())
 		seen++
 		return nil
@@ -92,13 +117,13 @@ func TestFollowDoesNotGoOnInANewTopicOfTheSameName(t *testing.T) {
 }
 
 func TestTopicsAreListedOverAllPages(t *testing.T) {
-	all, err := dialReborn(t).Topics(t.Context(), "")
+	all, err := dialTopics(t, new(reborn)).Topics(t.Context(), "")
 	require.NoError(t, err)
 	require.Len(t, all, 3)
 }
 
 func TestWhatATopicRefusesByItself(t *testing.T) {
-	c := dialReborn(t)
+	c := dialTopics(t, new(reborn))
 	_, err := c.Topic("a").Describe(t.Context())
 	require.ErrorAs(t, err, new(apierr.TopicNotFound), "only longer names exist")
 	_, err = c.Topic("a").SetRetention(t.Context(), time.Millisecond)

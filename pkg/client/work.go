@@ -35,8 +35,8 @@ type WorkOptions struct {
 	Backoff time.Duration
 	// MaxBackoff is the longest delay, at most 12 hours. 0 means 10 minutes, or Backoff if that is longer.
 	MaxBackoff time.Duration
-	// Grace is how long the contexts of running records outlast that of Work. A record that fails after that has
-	// used an attempt. 0 means 30 seconds.
+	// Grace is how long the contexts of running records outlast that of Work. If the function then
+	// returns an error, the attempt counts as failed. 0 means 30 seconds.
 	Grace time.Duration
 	// OnError, if set, gets the errors after which Work goes on, such as a server that cannot be reached.
 	// Several goroutines may call it at once.
@@ -91,7 +91,7 @@ type pool struct {
 	stop    context.CancelFunc // ends the receiving
 	polling chan struct{}      // has a token for each worker that receives
 	exists  atomic.Bool        // a Receive has succeeded, so a missing topic must have been deleted
-	refused atomic.Int32       // acknowledgements and extensions that wait after OVERLOADED
+	refused atomic.Int32       // acknowledgements and extensions that the request rate holds up
 
 	mu      sync.Mutex
 	running map[record.Mark]*job // by job.key; guarded by mu
@@ -123,20 +123,16 @@ func (p *pool) work(ctx context.Context) (err error) {
 func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, error) {
 	p.polling <- struct{}{}
 	defer func() { <-p.polling }()
-	select {
-	case <-ctx.Done():
+	if !p.awaitRoom(ctx) {
 		return nil, nil
-	default:
 	}
 	calling, cancel := outlast(ctx, lateAnswer)
 	defer cancel()
 	var existed bool // when the last call began
 	again := p.reporting(func(err error) bool {
-		return ctx.Err() == nil && (canRepeatCall(err) || !existed && isWorthWaiting(err))
+		return (canRepeatCall(err) || !existed && isWorthWaiting(err)) && p.awaitRoom(ctx)
 	})
 	got, err := repeat(calling, again, func(ctx context.Context) ([]*logv1.Delivery, error) {
-		for p.refused.Load() > 0 && wait.Sleep(ctx, pauseLeast) == nil {
-		}
 		opt := ReceiveOptions{Worker: worker}
 		if existed = p.exists.Load(); existed { // the first call does not wait, so an idle pool learns of the queue too
 			opt.Wait = longPoll
@@ -151,6 +147,13 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 		return nil, err
 	}
 	return got, nil
+}
+
+// awaitRoom blocks while the request rate holds up an acknowledgement or an extension. It returns whether ctx lasts.
+func (p *pool) awaitRoom(ctx context.Context) bool {
+	for p.refused.Load() > 0 && wait.Sleep(ctx, pauseLeast) == nil {
+	}
+	return ctx.Err() == nil
 }
 
 // reporting wraps again, and passes the errors that again accepts to OnError.
@@ -191,13 +194,13 @@ func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]
 	return nil, nil
 }
 
-// send repeats an acknowledgement or an extension until ctx ends. After OVERLOADED the pool takes no new records until
-// send returns: their calls would use up the principal's rate, and the leases of running records would run out.
+// send repeats an acknowledgement or an extension until ctx ends. If the request rate refuses it, the pool takes no new
+// records until send returns: their calls would use up the rate, and the leases of running records would run out.
 func (p *pool) send(ctx context.Context, req *logv1.AckRequest) (*logv1.AckResponse, error) {
 	var counted int32
 	defer func() { p.refused.Add(-counted) }()
 	return p.queue.send(ctx, p.reporting(func(err error) bool {
-		if counted == 0 && apierr.ReasonOf(err) == apierr.ReasonOverloaded {
+		if info, _ := apierr.From(err); counted == 0 && info.Metadata[apierr.KeyLimit] == "request_rate" {
 			counted = 1
 			p.refused.Add(1)
 		}

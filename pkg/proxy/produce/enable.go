@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// enableTime is the time that the leader gets to enable topics, besides AckTimeout. It waits 4 seconds for a
-// node that is down, and only its answer names that node.
+// enableTime is added to AckTimeout while the leader enables topics. The sum has to exceed the 4 seconds that
+// the leader waits for a node that is down, because only the leader's answer names that node.
 const enableTime = 2 * time.Second
 
 // enableTopics has the leader enable topics before s carries parts, unless the proxy knows that
