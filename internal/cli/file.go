@@ -1,12 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/logd-io/logd/internal/owner"
@@ -22,7 +23,8 @@ func MakeFile(env Env, file string, write func(io.Writer) error) (err error) {
 		}
 		return write(env.Stdout)
 	}
-	dir, err := os.Open(filepath.Dir(file))
+	folder, name := filepath.Split(file) // not cleaned: ".." may follow a link
+	dir, err := os.Open(folder + ".")
 	if err != nil {
 		return err
 	}
@@ -30,7 +32,7 @@ func MakeFile(env Env, file string, write func(io.Writer) error) (err error) {
 	if err := checkFree(file); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(dir.Name(), fmt.Sprintf("%.200s.*.partial", filepath.Base(file)))
+	f, err := os.CreateTemp(cmp.Or(folder, "."), strings.ToValidUTF8(name[:min(len(name), 200)], "")+".*.partial")
 	if err != nil {
 		return err
 	}
@@ -47,12 +49,16 @@ func MakeFile(env Env, file string, write func(io.Writer) error) (err error) {
 	return nil
 }
 
-// checkFree fails with fs.ErrExist if something has that name.
+// checkFree fails if no new file can have that name: with fs.ErrExist if the name is taken.
 func checkFree(file string) error {
-	if _, err := os.Lstat(file); err == nil {
+	_, err := os.Lstat(file)
+	switch {
+	case err == nil:
 		return &fs.PathError{Op: "open", Path: file, Err: syscall.EEXIST}
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
 	}
-	return nil
+	return err
 }
 
 // renameNew renames a file, unless the new name is taken.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -41,6 +42,8 @@ func TestMakeFile(t *testing.T) {
 	require.ErrorIs(t, cli.MakeFile(env, file, bad), fs.ErrExist)
 	require.FileExists(t, file, "it is another's")
 	require.ErrorIs(t, cli.MakeFile(env, filepath.Join(dir, "none", "made"), bad), fs.ErrNotExist)
+	require.ErrorIs(t, cli.MakeFile(env, filepath.Join(dir, strings.Repeat("x", 300)), bad), syscall.ENAMETOOLONG)
+	require.NoError(t, cli.MakeFile(env, filepath.Join(t.TempDir(), "a"+strings.Repeat("é", 125)), hello))
 
 	file = filepath.Join(dir, "half")
 	why := errors.New("it is too little")
