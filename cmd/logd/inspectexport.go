@@ -65,8 +65,8 @@ func inspectExport(ctx context.Context, env cli.Env, o *offline.Node, file strin
 		contentsText(x.Topics), o.Cluster, x.Batches, savedConsumersLine(x.Consumers), x.Commit)
 	if err == nil && x.Last > x.Through {
 		advice := "If the cluster is lost, export its last leader with -uncommitted."
-		if s.Uncommitted {
-			advice = "They are incomplete or damaged. Another node may have them."
+		if s.Uncommitted || x.Damaged {
+			advice = "Some are incomplete or damaged. Another node may have them."
 		}
 		_, err = fmt.Fprintf(env.Stderr, "    The export lacks the entries %d to %d of this node, which may have acknowledged records.\n    %s\n", x.Through+1, x.Last, advice)
 	}

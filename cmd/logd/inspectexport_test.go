@@ -20,12 +20,7 @@ import (
 // the log is committed.
 func TestAnExportNoticesDamageBeyondTheOffsetIndex(t *testing.T) {
 	home, _ := stoppedNode(t)
-	only := func(pattern string) string {
-		names, err := filepath.Glob(filepath.Join(home, raftDir, "log", pattern))
-		require.NoError(t, err)
-		require.Len(t, names, 1)
-		return names[0]
-	}
+	only := func(pattern string) string { return logFile(t, home, pattern) }
 	require.NoError(t, os.Remove(only("*.off")))
 	segment, err := os.ReadFile(only("*.seg"))
 	require.NoError(t, err)
@@ -37,6 +32,30 @@ func TestAnExportNoticesDamageBeyondTheOffsetIndex(t *testing.T) {
 	got = logd(t, "", "inspect", "export", "-to", "15", home)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Contains(t, got.stderr, "[0, 15)")
+}
+
+// logFile returns the one file of a node's log that matches.
+func logFile(t *testing.T, home, pattern string) string {
+	names, err := filepath.Glob(filepath.Join(home, raftDir, "log", pattern))
+	require.NoError(t, err)
+	require.Len(t, names, 1)
+	return names[0]
+}
+
+func TestAnExportDoesNotChooseBetweenTwoLogs(t *testing.T) {
+	home, _ := stoppedNode(t)
+	foreign := logFile(t, agedNode(t), "*.seg")
+	require.NoError(t, os.Rename(foreign, filepath.Join(home, raftDir, "log", filepath.Base(foreign))))
+	got := logd(t, "", "inspect", "export", home)
+	require.Equal(t, 1, got.code)
+	require.Contains(t, got.stderr, "begin at the same entry")
+}
+
+func TestAnExportSaysHowMuchALostSegmentHad(t *testing.T) {
+	home, _ := stoppedNode(t)
+	require.NoError(t, os.Remove(logFile(t, home, "*.off")))
+	require.NoError(t, os.Remove(logFile(t, home, "*.seg")))
+	require.Regexp(t, `lacks the entries 1 to 1\d .*\n.*incomplete or damaged`, logd(t, "", "inspect", "export", home).stderr)
 }
 
 // No later entry says that the last one is committed, and one without records is not in the offset index.

@@ -22,6 +22,7 @@ type Exported struct {
 	Commit    uint64 // entry up to which this node knows the log to be committed
 	Through   uint64 // the last entry that the export covers
 	Last      uint64 // the last entry of which the directory has a trace, damaged or not
+	Damaged   bool   // entries after Commit are damaged or missing
 }
 
 // Selection says what to export.
@@ -162,6 +163,9 @@ func (x *exporter) walk(isDone func() bool, each func(*Batch) error) error {
 
 // findEnd sets Commit, Through and Last.
 func (x *exporter) findEnd(uncommitted bool) error {
+	if a, b, found := twins(x.node.Store.Log.Segments); found {
+		return fmt.Errorf("%s and %s begin at the same entry, so one of them belongs to another log: move that one away", a, b)
+	}
 	next, err := x.node.NextStart()
 	if err != nil {
 		return err
@@ -169,6 +173,7 @@ func (x *exporter) findEnd(uncommitted bool) error {
 	if x.Commit, x.Last, err = x.node.reach(next); err != nil {
 		return err
 	}
+	x.Damaged = x.Last > x.Commit && x.node.hasDamagedEntries()
 	switch {
 	case !uncommitted:
 		x.Through = x.Commit
@@ -201,6 +206,25 @@ func (o *Node) reach(next NextStart) (commit, last uint64, err error) {
 		if next.Refused != nil && (f.Kind == commitlog.FindMissing || f.Kind == commitlog.FindHeader) {
 			last = max(last, f.Index)
 		}
+		if end := o.Store.Log.End; f.Kind == commitlog.FindMissing && end != nil {
+			last = max(last, end.Index)
+		}
 	}
 	return commit, max(last, commit, next.Last), err
+}
+
+func (o *Node) hasDamagedEntries() bool {
+	return slices.ContainsFunc(o.findings, func(f commitlog.Finding) bool {
+		return f.Kind == commitlog.FindMissing || f.Kind == commitlog.FindHeader || f.Kind == commitlog.FindPayload
+	})
+}
+
+// twins returns the files of two segments in use that begin at the same entry.
+func twins(segments []commitlog.SegmentInfo) (a, b string, found bool) {
+	for i := 1; i < len(segments); i++ {
+		if s := segments[i-1]; s.State == commitlog.SegmentSealed && s.First == segments[i].First {
+			return s.File, segments[i].File, true
+		}
+	}
+	return "", "", false
 }
