@@ -105,7 +105,7 @@ type Agent struct {
 	readiness chan struct{}          // one token: NotReady may have changed; received only by Follow
 	refused   atomic.Pointer[string] // why the cluster refuses this node as removed; nil: it does not
 
-	replaced chan struct{} // one token: data_dir is another directory
+	replaced chan error // capacity 1: the files in data_dir are not those that this node opened
 
 	open stack // what Open acquired; Close releases it in reverse order
 
@@ -121,7 +121,7 @@ func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 	setDefaults(&deps)
 	a := &Agent{
 		cfg: cfg, deps: deps, logger: deps.Logger, process: rand.Text(),
-		readiness: make(chan struct{}, 1), redeclare: make(chan struct{}, 1), replaced: make(chan struct{}, 1),
+		readiness: make(chan struct{}, 1), redeclare: make(chan struct{}, 1), replaced: make(chan error, 1),
 		events: events.New(), began: time.Now(),
 	}
 	a.live.Store(&cfg)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -98,11 +99,16 @@ func TestANodeWritesNothingIntoADirectoryThatReplacesItsOwn(t *testing.T) {
 }
 
 // It would acknowledge records that are in no directory.
-func TestANodeEndsWhenItsDirectoryIsRemoved(t *testing.T) {
-	w := newWorld(t)
-	c := w.config("n1", 1)
-	n := w.start(c)
-	n.until("ready", isReady)
-	require.NoError(t, os.Rename(c.DataDir, c.DataDir+".old"))
-	require.ErrorContains(t, <-n.ended, "is not the directory in which this node started")
+func TestANodeEndsWhenItsFilesAreRemoved(t *testing.T) {
+	for _, part := range []string{".", "raft", "raft/log"} {
+		t.Run(part, func(t *testing.T) {
+			t.Parallel()
+			w := newWorld(t)
+			c := w.config("n1", 1)
+			n := w.start(c)
+			n.until("ready", isReady)
+			require.NoError(t, os.Rename(filepath.Join(c.DataDir, part), c.DataDir+".old"))
+			require.ErrorContains(t, <-n.ended, "is not the directory in which this node started")
+		})
+	}
 }

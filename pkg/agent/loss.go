@@ -19,6 +19,7 @@ const maxNamedTopics = 5
 // value stands for none.
 type loss struct {
 	setting string
+	message string // for the log
 	records uint64
 	details string // continues "a change of <setting> deletes <n> records"
 	fields  []any  // for the log
@@ -54,7 +55,7 @@ func (a *Agent) warn(l loss) {
 	if l.records == 0 {
 		return
 	}
-	a.logger.Warn("this change of "+l.setting+" deletes records", append([]any{"node", a.id}, l.fields...)...)
+	a.logger.Warn(l.message, append([]any{"node", a.id}, l.fields...)...)
 	a.events.Add(events.Event{Kind: l.setting, Severity: events.Warning, Node: a.id, Count: l.records, Text: l.String()})
 }
 
@@ -62,7 +63,7 @@ func (a *Agent) warn(l loss) {
 func (a *Agent) lossByRetain(next *config.Node) loss {
 	to := retain(next.Retain)
 	whole, err := a.replica.Loss(to)
-	l := loss{setting: "retain", records: whole.Records()}
+	l := loss{setting: "retain", message: "this change of retain deletes records", records: whole.Records()}
 	if l.records > 0 && a.replica.Topics().IsEnabled() {
 		var topics string
 		var failed error
@@ -133,7 +134,7 @@ func (a *Agent) lossByAge(d config.Topic) loss {
 	}
 	n := uint64(to - from)
 	return loss{
-		setting: "retain_age", records: n,
+		setting: "retain_age", message: "this change of retain_age deletes records", records: n,
 		details: fmt.Sprintf(" of topic %q: its lowest offset goes from %d to %d, and %d are left", d.Name, from, to, t.Next-to),
 		fields:  []any{"topic", d.Name, "records", n, "lowest", from, "lowest_after", to, "left", t.Next - to, "age", d.RetainAge},
 	}

@@ -140,8 +140,8 @@ func (a *Agent) NotReady() []string {
 	}
 	for _, p := range v.Peers {
 		if !v.Ready && p.ID != a.id && strings.HasSuffix(p.ID, a.id[len(a.id)-identity.SuffixLen:]) {
-			return []string{fmt.Sprintf("its data belongs to the node %s, but its certificate names %s: keep the data, "+
-				"and give it that node's certificate, or import a backup with -name %[2]s", p.ID, identity.NameOf(a.id))}
+			return []string{fmt.Sprintf("its data belongs to the node %s, but its certificate names %s. If the data is a copy, "+
+				"start with an empty directory. Otherwise use that node's certificate, or import the backup with -name %[2]s", p.ID, identity.NameOf(a.id))}
 		}
 	}
 	if why := a.refused.Load(); why != nil {

@@ -150,8 +150,8 @@ func (l *Log) openSegments(names []string) error {
 	return nil
 }
 
-// isBelow reports whether the segment next shows that s has no entry above start. If both begin at the same entry
-// above it, one of them belongs to another log, and nothing tells which.
+// isBelow reports whether the segment next shows that s has no entry above start. If both begin right after
+// start, one of them belongs to another log, and nothing tells which.
 func (s *segment) isBelow(start uint64, next *segment) bool {
 	return next.prevIndex <= start && s.first <= start
 }

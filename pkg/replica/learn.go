@@ -78,6 +78,9 @@ func (e *engine) askVoters() (said map[string]election.Answer, everyone bool) {
 	return e.r.votes.Poll(ctx, e.voterIDs(), others, e.trans.Ask)
 }
 
+// witnessPatience is how long a starting node waits for witnesses. It is short, because they were just seen alive.
+const witnessPatience = time.Second
+
 // askWitnesses asks the nodes of Config.Witnesses that are neither in this node's configuration nor in said. If
 // this node's data is from before a voter was replaced, only the new voter may know what it had acknowledged.
 func (e *engine) askWitnesses(said map[string]election.Answer) map[string]election.Answer {
@@ -89,7 +92,7 @@ func (e *engine) askWitnesses(said map[string]election.Answer) map[string]electi
 		_, answered := said[id]
 		return answered || slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id })
 	})
-	ctx, cancel := context.WithTimeout(e.trans.Context(), election.Patience)
+	ctx, cancel := context.WithTimeout(e.trans.Context(), witnessPatience)
 	defer cancel()
 	more, _ := e.r.votes.Poll(ctx, nil, strangers, e.trans.Ask)
 	return more

@@ -49,7 +49,7 @@ func (r *Replica) AddVoter(ctx context.Context, id string) error {
 	})
 }
 
-// Promote is AddVoter for a non-voter. It does nothing if the node is not in the configuration, so it cannot undo a
+// Promote is AddVoter for a non-voter. It does nothing for any other id, so it cannot undo a
 // removal that its caller has not seen yet.
 func (r *Replica) Promote(ctx context.Context, id string) error {
 	return r.change(ctx, "promote", id, func(e *engine, wait time.Duration) (raft.Future, error) {

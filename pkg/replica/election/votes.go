@@ -23,7 +23,7 @@ import (
 // silently.
 //
 // A node that starts asks every other voter how far it had acknowledged (its frontier, see
-// Frontiers). Until all have answered, or Patience is over, it neither votes nor
+// Frontiers). Until all have answered, or it has given up waiting, it neither votes nor
 // stands. From then on:
 //
 //   - A node whose log ends before its own frontier does not stand, and votes only for
@@ -31,8 +31,8 @@ import (
 //   - No node votes for a candidate whose log ends before the candidate's frontier. This
 //     also stops a candidate of an older version.
 //   - For a while after its start, a node votes for no candidate whose log is behind the log that another
-//     voter reported, or that a candidate offered while this node was asking. That node may have been the leader
-//     at this node's last acknowledgement, or may have become a voter after the end of this node's log.
+//     voter reported, or that a candidate offered while this node was asking. The voter may have been the leader
+//     at this node's last acknowledgement, and the candidate may have become a voter after the end of this node's log.
 //   - If every voter reports that its log ends before a frontier, the entry at the frontier is lost, and the frontier
 //     stops counting.
 //   - A node that started with a lower term than another node neither votes nor stands in any term up to the
