@@ -35,9 +35,10 @@ type durableEnd struct {
 
 // durableEndFile writes the durable end. The log's writing lock guards it.
 type durableEndFile struct {
-	disk *disk
-	file vfs.File
-	buf  [smallBytes]byte // what the file holds
+	disk  *disk
+	file  vfs.File
+	buf   [smallBytes]byte // what the file holds
+	isNew bool             // open has created the file
 }
 
 // open opens the file, or creates it, and returns the durable end. ok is false if
@@ -46,6 +47,7 @@ func (f *durableEndFile) open() (d durableEnd, ok bool, err error) {
 	p := f.disk.path(durableFile)
 	file, err := f.disk.fs.OpenReadWrite(p)
 	if errors.Is(err, fs.ErrNotExist) {
+		f.isNew = true
 		return d, false, f.create()
 	}
 	if err != nil {

@@ -61,6 +61,9 @@ func openCheckpoints(fsys vfs.FS, dir string, logger hclog.Logger) (*checkpoints
 		if err == nil && !h.hasName(n) {
 			err = fmt.Errorf("it is checkpoint %s", h.id()) // either damaged, or its right file exists
 		}
+		if isOutOfReach(err) {
+			return nil, fmt.Errorf("read checkpoint: %w", err)
+		}
 		if err != nil {
 			logger.Warn("checkpoint ignored", "file", n, "err", err)
 			c.bad = append(c.bad, n)
@@ -77,6 +80,9 @@ func openCheckpoints(fsys vfs.FS, dir string, logger hclog.Logger) (*checkpoints
 		_, _, err := c.read(h)
 		if err == nil {
 			break
+		}
+		if isOutOfReach(err) {
+			return nil, err
 		}
 		c.discard(h, err)
 	}
@@ -362,14 +368,19 @@ func (c *checkpoints) thin() error {
 	})
 }
 
-// keep replaces the set by the result of choose and removes all other files. The removal need not
-// be durable, since Open would repeat it.
+// keep replaces the set by the result of choose and removes all other files, unless they are all that is left.
+// The removal need not be durable, since Open would repeat it.
 func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint) error {
 	c.mu.Lock()
 	c.list, c.base = choose(c.list), base
 	stay := make(map[string]bool, 2*len(c.list))
 	for _, n := range c.misnamed {
 		stay[n] = true
+	}
+	if len(c.list) == 0 { // the read may have failed only once, and the log is useless without a checkpoint
+		for _, n := range c.bad {
+			stay[n] = true
+		}
 	}
 	for _, h := range c.list {
 		stay[h.name] = true

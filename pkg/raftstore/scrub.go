@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"syscall"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -103,8 +104,12 @@ func (h *checkpoint) same(file []byte) error {
 }
 
 // discard removes a damaged checkpoint from the set. Its file is removed when the next checkpoint
-// is written.
+// is written. It keeps a checkpoint that is only out of reach.
 func (c *checkpoints) discard(h *checkpoint, err error) {
+	if isOutOfReach(err) {
+		c.logger.Warn("checkpoint cannot be opened", "file", h.name, "err", err)
+		return
+	}
 	c.logger.Warn("checkpoint cannot be read and is no longer used", "file", h.name, "err", err)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,6 +121,11 @@ func (c *checkpoints) discard(h *checkpoint, err error) {
 	}
 	c.list = list
 	c.bad = append(c.bad, h.name)
+}
+
+// isOutOfReach reports whether err says nothing about a file's content: this process lacks a permission or a resource.
+func isOutOfReach(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
 }
 
 // damaged returns the names of the files that did not verify.
