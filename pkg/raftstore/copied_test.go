@@ -1,6 +1,7 @@
 package raftstore_test
 
 import (
+	"errors"
 	"syscall"
 	"testing"
 
@@ -59,7 +60,7 @@ func TestCheckpointsOutliveAStartThatCannotReadThem(t *testing.T) {
 		fs := whole(t)
 		want := checkpointFiles(t, fs)
 		s, err := quarantine(faultfs.Wrap(fs, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp*")), faultfs.Fail(cause))))
-		if cause == error(syscall.EIO) { // it may be damage, which peers can repair
+		if errors.Is(cause, syscall.EIO) { // it may be damage, which peers can repair
 			require.NoError(t, err)
 			require.NoError(t, s.Close())
 		} else {
