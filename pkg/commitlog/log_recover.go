@@ -347,6 +347,9 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 			return err
 		}
 	}
+	if v.damage == "" && v.last.index < l.start.Index {
+		return l.removeLeftover(s, d)
+	}
 	// This comes before any write: the next Open would believe a durable end that was lowered
 	// here.
 	if err := l.checkReaches(v.last.index, d); err != nil {
@@ -399,6 +402,21 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 		return l.durable.lower(end) // clears cut, so that entries appended here count
 	}
 	return l.durable.write(end)
+}
+
+// removeLeftover removes the only segment, which ends below the start. A power loss has undone its removal, but not
+// that of the later ones.
+func (l *Log) removeLeftover(s *segment, d durableEnd) error {
+	if err := l.checkReaches(l.start.Index, d); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	l.segments = nil
+	l.mu.Unlock()
+	if err := l.discard(s); err != nil {
+		return err
+	}
+	return l.disk.syncDir()
 }
 
 // lowerBeforeCut makes the durable end d durable before s is cut. If d is not in s, it lowers

@@ -74,3 +74,20 @@ func TestOpenRemovesNeitherOfTwoFirstSegments(t *testing.T) {
 	require.NoError(t, n.Close())
 	require.NotEmpty(t, found)
 }
+
+// Retention has given up all entries, and a power loss has undone the removal of the first segment only.
+func TestOpenRemovesALastSegmentThatEndsBelowTheStart(t *testing.T) {
+	fs := memfs.New()
+	l := open(t, small(fs))
+	require.NoError(t, l.Append(entries(1, 20, 1, 100)))
+	require.NoError(t, l.SetStart(commitlog.Start{Index: 20, Term: 1}))
+	require.NoError(t, l.Close())
+	for _, name := range segments(t, fs)[1:] {
+		require.NoError(t, fs.Remove(path.Join(dir, name)))
+	}
+	l = open(t, small(fs))
+	require.Empty(t, segments(t, fs))
+	later := entries(21, 22, 1, 100)
+	require.NoError(t, l.Append(later))
+	requireEntries(t, l, later)
+}
