@@ -38,8 +38,8 @@ func (t *Topic) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Re
 // with CONFLICT. A repeat of a record that was appended succeeds, whatever offset it names; ProduceBatch
 // returns the offset that the record has. If requestID is empty, ProduceAt takes a random one.
 //
-// If CONFLICT follows an attempt with an unknown outcome, ProduceAt reads the record at that offset. If that
-// equals its own, or it may not read it, it fails with OUTCOME_UNKNOWN: the cluster may have forgotten the request id.
+// If CONFLICT follows an attempt with an unknown outcome, the cluster may have forgotten the request id. ProduceAt
+// then fails with OUTCOME_UNKNOWN, unless it can read a different record at that offset.
 func (t *Topic) ProduceAt(ctx context.Context, requestID string, offset uint64, rec *logv1.Record) error {
 	req := &logv1.TopicProduceRequest{Topic: t.name, Record: rec, ExpectedOffset: &offset}
 	_, err := once(ctx, cmp.Or(requestID, rand.Text()), func(ctx context.Context, opt grpc.CallOption) (*logv1.ProduceResponse, error) {

@@ -40,18 +40,10 @@ func (l *Log) recover() error {
 	l.spares.noteID(l.start.floor)
 	l.spares.noteID(d.id)
 	if r := l.options.Reset; r != nil && l.start.Index < r.Index {
-		floor, err := l.floorAfter(*r, names)
-		if err == nil && floor > 0 {
-			l.logger.Warn("the start record is missing or older than the segments, and is written again", "index", r.Index)
-			l.start = startRecord{*r, floor}
-			err = l.starts.write(l.start)
-		} else if err == nil {
-			l.start, err = l.outlaw(*r)
-		}
-		if err != nil {
+		if l.start, err = l.finishReset(*r, names); err != nil {
 			return err
 		}
-		hasEnd = floor > 0 && d.id >= floor
+		hasEnd = hasEnd && d.id >= l.start.floor
 	}
 	l.SetCommitted(max(l.options.KnownCommit, l.options.VerifiedTo, l.start.Index))
 	l.last = tail{l.start.Index, l.start.Term}
@@ -69,29 +61,6 @@ func (l *Log) recover() error {
 		d = durableEnd{}
 	}
 	return l.recoverOrQuarantine(d)
-}
-
-// floorAfter returns a floor that keeps the segment that goes on from s and all later ones, or 0 if no segment does.
-// Such a segment shows that the Reset to s has finished, and that another program has removed its start record or
-// copied an older one over it. The entries of that segment may be acknowledged.
-func (l *Log) floorAfter(s Start, names []string) (floor uint64, err error) {
-	for _, name := range names {
-		first, id, _ := parseSegmentName(name)
-		if first != s.Index+1 || id < l.start.floor {
-			continue
-		}
-		seg, err := openSegment(l.disk.fs, l.disk.dir, name, first, id, true)
-		if err != nil {
-			return 0, err
-		}
-		if err := seg.handle.release(); err != nil {
-			return 0, err
-		}
-		if !seg.headless && seg.prevTerm == s.Term {
-			return floorOf(uint32(id >> 32)), nil
-		}
-	}
-	return 0, nil
 }
 
 // recoverOrQuarantine recovers the segments by the durable end d, zero if none is known. If
@@ -404,8 +373,8 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 	return l.durable.write(end)
 }
 
-// removeLeftover removes the only segment, which ends below the start. A power loss has undone its removal, but not
-// that of the later ones.
+// removeLeftover removes the only segment, which ends below the start. Several segments were being removed, and a
+// power loss has brought back this one alone.
 func (l *Log) removeLeftover(s *segment, d durableEnd) error {
 	if err := l.checkReaches(l.start.Index, d); err != nil {
 		return err

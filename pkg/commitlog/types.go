@@ -40,7 +40,7 @@ type Options struct {
 	// Reset is the newest checkpoint if that one came from elsewhere and empties
 	// the log, else nil. If the log's start is below it, a crash interrupted the
 	// call of Reset. Open then empties the log before it verifies anything,
-	// unless a segment goes on from this entry: then it keeps that and the later ones.
+	// but keeps segments that go on from this entry.
 	Reset *Start
 
 	// AllowDamage lets Open succeed if Repair can repair the damage that it finds.

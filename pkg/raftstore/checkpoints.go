@@ -368,8 +368,11 @@ func (c *checkpoints) thin() error {
 	})
 }
 
-// keep replaces the set by the result of choose and removes all other files, unless they are all that is left.
-// The removal need not be durable, since Open would repeat it.
+// keep replaces the set by the result of choose and removes all other files. The removal need not
+// be durable, since Open would repeat it.
+//
+// If the log needs a checkpoint and none is readable, keep spares the unreadable ones: the read may have failed only
+// once. The store then takes no entries, so an installed checkpoint that becomes readable again discards none.
 func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint) error {
 	c.mu.Lock()
 	c.list, c.base = choose(c.list), base
@@ -377,9 +380,9 @@ func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint
 	for _, n := range c.misnamed {
 		stay[n] = true
 	}
-	if len(c.list) == 0 { // the read may have failed only once, and the log is useless without a checkpoint
+	if len(c.list) == 0 && base > 0 {
 		for _, n := range c.bad {
-			stay[n] = true
+			stay[n], stay[n+copySuffix] = true, true
 		}
 	}
 	for _, h := range c.list {

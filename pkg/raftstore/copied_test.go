@@ -2,15 +2,36 @@ package raftstore_test
 
 import (
 	"errors"
+	"path"
+	"slices"
 	"syscall"
 	"testing"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
+
+// installedAndGrown returns a store with several segments after an installed checkpoint, its files before the
+// install, and the later entries.
+func installedAndGrown(t *testing.T) (fs, before *memfs.FS, later []*raft.Log) {
+	fs = whole(t)
+	before = fs.Kill()
+	s, err := quarantine(fs)
+	require.NoError(t, err)
+	in := installed()
+	in.Index, in.Next = 100, 100
+	require.NoError(t, s.Install(in))
+	later = entries(101, 260, in.Term)
+	for i := range later {
+		require.NoError(t, s.StoreLogs(later[i:i+1]))
+	}
+	require.NoError(t, s.Close())
+	return fs, before, later
+}
 
 // An installed checkpoint with an older start record looks like an interrupted Install, which Open would finish by
 // removing all segments.
@@ -31,21 +52,10 @@ func TestEntriesAfterAnInstallOutliveTheStartRecord(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			fs := whole(t)
-			before := fs.Kill()
-			s, err := quarantine(fs)
-			require.NoError(t, err)
-			in := installed()
-			in.Index, in.Next = 100, 100
-			require.NoError(t, s.Install(in))
-			later := entries(101, 160, in.Term)
-			for i := range later {
-				require.NoError(t, s.StoreLogs(later[i:i+1]))
-			}
-			require.NoError(t, s.Close())
+			fs, before, later := installedAndGrown(t)
 			harm(t, fs, before)
 			for range 2 {
-				s, err = quarantine(fs)
+				s, err := quarantine(fs)
 				require.NoError(t, err)
 				requireLog(t, s, later)
 				require.NoError(t, s.Close())
@@ -68,4 +78,76 @@ func TestCheckpointsOutliveAStartThatCannotReadThem(t *testing.T) {
 		}
 		require.Equal(t, want, checkpointFiles(t, fs), cause)
 	}
+}
+
+func TestLaterSegmentsOutliveTheStartRecordAndTheFirstSegment(t *testing.T) {
+	for _, removed := range []bool{false, true} {
+		fs, _, _ := installedAndGrown(t)
+		require.NoError(t, errors.Join(fs.Remove("data/log/start"), fs.Remove("data/log/start.copy")))
+		names, err := fs.List("data/log")
+		require.NoError(t, err)
+		first := "data/log/" + names[slices.IndexFunc(names, func(n string) bool { return path.Ext(n) == ".seg" })]
+		if removed {
+			require.NoError(t, fs.Remove(first))
+		} else {
+			require.NoError(t, fs.Corrupt(first, 20, 1))
+		}
+		s, err := quarantine(fs)
+		require.NoError(t, err)
+		require.EqualValues(t, 260, s.Log().Last())
+		require.Equal(t, removed, s.Damage().Blocked)
+		require.NoError(t, s.Close())
+	}
+}
+
+// If the store goes on without an installed checkpoint, that must not empty the log at a later start.
+func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
+	fs := memfs.New()
+	s, err := quarantine(fs)
+	require.NoError(t, err)
+	require.NoError(t, s.StoreLogs(entries(1, 20, 2)))
+	fs.Record()
+	require.NoError(t, s.Install(installed()))
+	require.NoError(t, s.Close())
+	killed := fs.KillAt(0)
+	for n := 1; !slices.ContainsFunc(checkpointFiles(t, killed), func(n string) bool { return path.Ext(n) == ".ckp" }); n++ {
+		killed = fs.KillAt(n)
+	}
+	s, err = quarantine(faultfs.Wrap(killed, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EIO))))
+	require.NoError(t, err)
+	require.NoError(t, s.StoreLogs(entries(21, 40, 2)))
+	require.NoError(t, s.Close())
+	s, err = quarantine(killed)
+	require.NoError(t, err)
+	require.EqualValues(t, 40, s.Log().Last())
+	require.NoError(t, s.Close())
+}
+
+func TestTheCopyOfADamagedCheckpointOutlivesAFailedRead(t *testing.T) {
+	fs, _, _ := installedAndGrown(t)
+	want := checkpointFiles(t, fs)
+	info, err := fs.Stat(want[0])
+	require.NoError(t, err)
+	require.NoError(t, fs.Corrupt(want[0], info.Size-2, 1))
+	body := faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.copy"), faultfs.Nth(3)) // the first two read the header
+	s, err := quarantine(faultfs.Wrap(fs, faultfs.When(body, faultfs.Fail(syscall.EIO))))
+	require.NoError(t, err)
+	require.True(t, s.Damage().Blocked)
+	require.NoError(t, s.Close())
+	require.Equal(t, want, checkpointFiles(t, fs))
+}
+
+func TestAScrubWithoutFileDescriptorsDiscardsNoCheckpoint(t *testing.T) {
+	fs := whole(t)
+	files := checkpointFiles(t, fs) // the base and its copy come first
+	var short faultfs.Switch
+	s, err := quarantine(faultfs.Wrap(fs, faultfs.When(faultfs.All(short.On, faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EMFILE))))
+	require.NoError(t, err)
+	require.NoError(t, fs.Remove(files[1]))
+	short.Set(true)
+	require.NoError(t, s.Scrub(t.Context(), 0, free))
+	short.Set(false)
+	checkpoint(t, s.Snapshots(), 61, 61)
+	require.Contains(t, checkpointFiles(t, fs), files[0])
+	require.NoError(t, s.Close())
 }

@@ -65,8 +65,8 @@ func (c *checkpoints) repair(h *checkpoint, twice bool) error {
 			err = h.same(b)
 		}
 		if err != nil {
-			bad, why = append(bad, n), err
-			if !errors.Is(err, fs.ErrNotExist) {
+			bad, why = append(bad, n), errors.Join(why, err)
+			if !errors.Is(err, fs.ErrNotExist) && !isOutOfReach(err) {
 				c.logger.Warn("checkpoint is damaged", "file", n, "err", err)
 			}
 			continue
@@ -103,8 +103,8 @@ func (h *checkpoint) same(file []byte) error {
 	return err
 }
 
-// discard removes a damaged checkpoint from the set. Its file is removed when the next checkpoint
-// is written. It keeps a checkpoint that is only out of reach.
+// discard removes a checkpoint from the set, unless err shows that it is only out of reach. The next
+// checkpoint that is written removes its file.
 func (c *checkpoints) discard(h *checkpoint, err error) {
 	if isOutOfReach(err) {
 		c.logger.Warn("checkpoint cannot be opened", "file", h.name, "err", err)
