@@ -190,7 +190,8 @@ func TestOneNodeIsMissing(t *testing.T) {
 }
 
 // Four nodes start where three are expected. Either all wait, and say so, until one leaves, or three form the
-// cluster first and the fourth joins them.
+// cluster first and the fourth joins them. Rarely two nodes each see another three, and at least one of them has to
+// wait for 'logd bootstrap forget'.
 func TestOneNodeTooMany(t *testing.T) {
 	slow(t)
 	t.Parallel()
@@ -208,13 +209,24 @@ func TestOneNodeTooMany(t *testing.T) {
 			}
 			return nil
 		}
+		hasRivals := false
 		w.until("they wait, or go on", func() error {
 			err := many()
-			if err != nil && w.stats(w.Nodes[0]).GetClusterId() != "" {
+			hasRivals = slices.ContainsFunc(w.Nodes, w.hasLostItsBid)
+			if err != nil && (hasRivals || !slices.ContainsFunc(w.Nodes, func(n *harness.Node) bool { return w.stats(n).GetClusterId() == "" })) {
 				return nil
 			}
 			return err
 		})
+		if hasRivals {
+			clusters := map[string]bool{"": true}
+			for _, n := range w.Nodes {
+				clusters[w.stats(n).GetClusterId()] = true
+			}
+			require.LessOrEqual(t, len(clusters), 2, "at most one cluster forms")
+			w.kill(w.Nodes...)
+			continue
+		}
 		if many() == nil {
 			waited++
 			w.kill(extra)
@@ -225,6 +237,12 @@ func TestOneNodeTooMany(t *testing.T) {
 		w.kill(w.Nodes...)
 	}
 	t.Logf("they waited %d times of 3", waited)
+}
+
+// hasLostItsBid reports whether n has asked for promises, and a node has refused because of another cluster.
+func (w *world) hasLostItsBid(n *harness.Node) bool {
+	got, _ := w.readiness(n) // a node that does not answer says nothing
+	return strings.Contains(got, "refused the promise") && (strings.Contains(got, "already promised to") || strings.Contains(got, "is in a cluster already"))
 }
 
 // rewrite changes a node's configuration.
