@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -150,7 +151,7 @@ func TestEachCommitsOnlyHandledRecords(t *testing.T) {
 		go func() {
 			s.ended <- s.client.Topic("t").Cursor("c").Each(s.ctx, func(r *logv1.ConsumeResponse) error {
 				skipped = append(skipped, r.GetSkipped())
-				return map[string]error{"4": apierr.AlreadyDone{Topic: "t", Name: "c"}, "5": io.EOF}[r.GetDone()]
+				return map[string]error{"4": errors.Join(apierr.AlreadyDone{Topic: "t", Name: "c"}, nil), "5": io.EOF}[r.GetDone()]
 			})
 		}()
 		s.answer(&logv1.ConsumeResponse{Done: "0"})
@@ -164,8 +165,11 @@ func TestEachCommitsOnlyHandledRecords(t *testing.T) {
 	})
 }
 
-func TestAnErrorAboutAnotherCursorIsAFailure(t *testing.T) {
+func TestAnErrorAboutAnythingButTheCursorIsAFailure(t *testing.T) {
+	done := apierr.AlreadyDone{Topic: "t", Name: "c"}
 	for _, failure := range []error{
+		errors.Join(done, io.ErrShortWrite), fmt.Errorf("handle: %w", errors.Join(io.ErrShortWrite, done)),
+		errors.Join(apierr.CursorMoved{Topic: "t", Cursor: "c"}, io.ErrShortWrite),
 		apierr.AlreadyDone{Topic: "t", Name: "other"}, apierr.AlreadyDone{Topic: "other", Name: "c"}, apierr.CursorMoved{Topic: "t", Cursor: "other"},
 	} {
 		play(t, func(s *scene) {
@@ -176,6 +180,25 @@ func TestAnErrorAboutAnotherCursorIsAFailure(t *testing.T) {
 			require.Equal(s, failure, c.Follow(s.ctx, client.FollowOptions{}, fn))
 		})
 	}
+}
+
+func TestEachPausesBeforeItRepeatsARecordAfterARewind(t *testing.T) {
+	play(t, func(s *scene) {
+		var handled []time.Time
+		go func() {
+			s.ended <- s.client.Topic("t").Cursor("c").Each(s.ctx, func(*logv1.ConsumeResponse) error {
+				if handled = append(handled, time.Now()); len(handled) == 1 {
+					return apierr.CursorMoved{Topic: "t", Cursor: "c"}
+				}
+				return io.EOF
+			})
+		}()
+		s.answer(withDone("1"))
+		s.answer(&logv1.ListCursorsResponse{Cursors: []*logv1.Cursor{{Topic: "t", Name: "c"}}})
+		s.answer(withDone("1"))
+		require.Equal(s, io.EOF, <-s.ended)
+		require.Positive(s, handled[1].Sub(handled[0]))
+	})
 }
 
 func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {

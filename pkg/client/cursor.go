@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/internal/wait"
@@ -120,10 +121,20 @@ func (c *Cursor) commitLast(ctx context.Context, done string, cause error) error
 func (c *Cursor) isMoved(err error) bool { return c.hasReason(err, apierr.ReasonCursorMoved) }
 
 // hasReason reports whether err has that reason and concerns this cursor. The caller's function may return the
-// errors of other cursors and queues, which are failures like any other.
+// errors of other cursors and queues, which are failures like any other. Of joined errors, each must have the
+// reason, or it would hide a failure.
 func (c *Cursor) hasReason(err error, reason apierr.Reason) bool {
+	if joined, ok := errors.AsType[joinedError](err); ok {
+		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !c.hasReason(err, reason) })
+	}
 	info, _ := apierr.From(err)
 	return info.Reason == reason && cmp.Or(info.Metadata[apierr.KeyTopic], c.topic) == c.topic && cmp.Or(info.Metadata[apierr.KeyName], c.name) == c.name
+}
+
+// joinedError is an error with several causes, as errors.Join returns it.
+type joinedError interface {
+	error
+	Unwrap() []error
 }
 
 // checkExists fails if the cursor was deleted. A loop that went on would create it, and repeat the whole topic.

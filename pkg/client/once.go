@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -91,6 +92,10 @@ func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts
 func once[T any](ctx context.Context, requestID string, produce func(context.Context, grpc.CallOption) (T, error),
 	hasLost func(context.Context, apierr.Conflict) bool,
 ) (T, error) {
+	if strings.ContainsFunc(requestID, func(r rune) bool { return r < ' ' || r > '~' }) {
+		var none T
+		return none, apierr.Invalid{Field: record.MetadataRequestID, Why: "gRPC carries only printable ASCII"}
+	}
 	named := metadata.AppendToOutgoingContext(ctx, record.MetadataRequestID, requestID)
 	var unknown error // the error of the newest attempt that may have appended the record
 	var sent bool     // such an attempt had a connection

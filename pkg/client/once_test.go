@@ -77,3 +77,14 @@ func TestProduceOnceEnds(t *testing.T) {
 		require.Equal(t, apierr.ReasonOutcomeUnknown, apierr.ReasonOf(err), "the first attempt may have appended it")
 	})
 }
+
+func TestARequestIDThatGRPCCannotCarryIsInvalid(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		var ids []string
+		for _, id := range []string{"bestellung-ä", "order-1\r", "\xff"} {
+			_, err := answering(t, &ids, nil).ProduceOnce(t.Context(), id, record(0))
+			require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err), "%q", id)
+		}
+		require.Empty(t, ids)
+	})
+}
