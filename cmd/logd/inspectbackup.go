@@ -25,6 +25,14 @@ func isBackup(path string) bool {
 	return path == "-" || err == nil && !info.IsDir()
 }
 
+// openBackup opens a file, or stdin if its name is "-".
+func openBackup(env cli.Env, file string) (io.ReadCloser, error) {
+	if file == "-" {
+		return io.NopCloser(env.Stdin), nil
+	}
+	return os.Open(file)
+}
+
 // verifiedBackup describes a backup.
 type verifiedBackup struct {
 	Cluster   string          `json:"cluster_id"`
@@ -73,15 +81,11 @@ func (c *byteCounter) Write(b []byte) (int, error) {
 // verifyBackup reads a file of logd backup or logd inspect export to its end. It fails if the
 // file is incomplete or damaged.
 func verifyBackup(env cli.Env, file string, format cli.Format) error {
-	in := env.Stdin
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		in = f
+	in, err := openBackup(env, file)
+	if err != nil {
+		return err
 	}
+	defer in.Close()
 	var read byteCounter
 	meter := cli.ShowProgress(env, func() string { return fmt.Sprintf("verifying: %d MiB", read.Load()>>20) })
 	h, next, err := export.Check(io.TeeReader(bufio.NewReaderSize(in, 1<<20), &read))

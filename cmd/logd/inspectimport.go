@@ -69,22 +69,18 @@ type importResult struct {
 }
 
 func inspectImport(ctx context.Context, env cli.Env, file string, im offline.Import, format cli.Format) error {
-	in := env.Stdin
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
+	in, err := openBackup(env, file)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	if f, ok := in.(*os.File); ok && isFile(file) { // unlike a pipe it can be read twice, so check it before making anything
+		if _, _, err := export.Check(f); err != nil {
+			return fmt.Errorf("%s: %w", file, err)
+		}
+		if _, err := f.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		defer f.Close()
-		if isFile(file) { // unlike a pipe it can be read twice, so check it before making anything
-			if _, _, err := export.Check(f); err != nil {
-				return fmt.Errorf("%s: %w", file, err)
-			}
-			if _, err := f.Seek(0, io.SeekStart); err != nil {
-				return err
-			}
-		}
-		in = f
 	}
 	var at atomic.Uint64
 	progress := cli.ShowProgress(env, func() string { return fmt.Sprintf("importing: %d records", at.Load()) })
