@@ -137,3 +137,10 @@ func (e *FormatError) Error() string {
 	}
 	return msg
 }
+
+// TooOldError refuses to add a node without topics to a cluster that has them.
+type TooOldError struct{ ID string }
+
+func (e *TooOldError) Error() string {
+	return "this cluster uses topics, and the version of " + e.ID + " cannot read them: upgrade that node, and it joins"
+}

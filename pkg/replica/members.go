@@ -24,8 +24,12 @@ func (r *Replica) Peers() []Peer {
 }
 
 // AddNonvoter adds a node to the configuration: it gets the log and has no vote. A node that is already a
-// member keeps its role. A name that has another id in the configuration is refused with *NameTakenError.
+// member keeps its role. A name that has another id in the configuration is refused with *NameTakenError,
+// and a node that could not read the cluster's topics with *TooOldError.
 func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
+	if err := r.checkReadsTopics(ctx, id); err != nil {
+		return err
+	}
 	return r.change(ctx, "add non-voter", id, func(e *engine, wait time.Duration) (raft.Future, error) {
 		peers := e.peers()
 		if slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id }) {

@@ -26,6 +26,8 @@ const (
 
 	// formatTimeout is how long the leader waits for a member to say its format.
 	formatTimeout = 4 * time.Second
+	// joinerTimeout is the same for a node that asks to join. It is shorter, since other joins wait meanwhile.
+	joinerTimeout = time.Second
 )
 
 // TopicLimits bound the creation of topics.
@@ -105,6 +107,20 @@ func (r *Replica) checkFormats(ctx context.Context, peers []Peer) error {
 		return nil
 	}
 	return &refusal
+}
+
+// checkReadsTopics returns a *TooOldError if topics are enabled and the node says that it cannot read them. A node
+// that does not answer passes, since gossip may not have brought its address yet.
+func (r *Replica) checkReadsTopics(ctx context.Context, id string) error {
+	if !r.topics.IsEnabled() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
+	defer cancel()
+	if refusal, ok := errors.AsType[*FormatError](r.checkFormats(ctx, []Peer{{ID: id}})); ok && refusal.Old != nil {
+		return &TooOldError{ID: id}
+	}
+	return nil
 }
 
 // CreateTopic creates an empty topic that keeps records for age; 0 means as the cluster does. creator is as

@@ -71,7 +71,10 @@ func TestTopicsAreEnabledOnlyWhenEveryMemberReadsThem(t *testing.T) {
 		require.ErrorIs(s.t, err, replica.ErrTopicsDisabled, "changes without effect enable nothing")
 
 		require.NoError(s.t, r.EnableTopics(ctx))
+		format.Store(1)
+		require.Equal(s.t, &replica.TooOldError{ID: "old.0000000a"}, r.AddNonvoter(ctx, "old.0000000a"))
 		format.Store(0)
+		require.NoError(s.t, r.AddNonvoter(ctx, "silent.0000000b"))
 		require.NoError(s.t, r.Transfer(ctx, ""))
 		require.NoError(s.t, s.leader().r.CreateTopic(ctx, "a", 0, 0))
 	})

@@ -60,6 +60,7 @@ func (s *Server) kind(err error) error {
 		position  *replica.PositionUnknownError
 		mismatch  *identity.MismatchError
 		taken     *replica.NameTakenError
+		tooOld    *replica.TooOldError
 		transfer  *replica.TransferError
 		fatal     *replica.FatalError
 		outOf     *commitlog.OutOfRangeError
@@ -110,6 +111,8 @@ func (s *Server) kind(err error) error {
 		return apierr.Invalid{Field: "cluster_id", Why: mismatch.Error()}
 	case errors.As(err, &taken):
 		return apierr.Invalid{Field: "id", Why: taken.Error()}
+	case errors.As(err, &tooOld):
+		return apierr.Invalid{Field: "id", Why: tooOld.Error()}
 	case errors.Is(err, replica.ErrNoOtherVoter):
 		return apierr.Precondition{Why: replica.ErrNoOtherVoter.Error()}
 	case errors.As(err, &transfer):

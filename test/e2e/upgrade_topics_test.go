@@ -127,7 +127,7 @@ func (w *world) elect(n *harness.Node) {
 
 // An old proxy keeps every promise about the unnamed log while the cluster begins to use topics,
 // positions run ahead of offsets, and the leader dies. An old node cannot start on that data, and
-// does it no harm.
+// does it no harm. A new node joins only once it is upgraded.
 func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
 	w, current, bound := startBeforeTopics(t)
 	c := newCrowd(w)
@@ -181,4 +181,11 @@ func TestUpgradeLeavesAnOldProxyBesideTopics(t *testing.T) {
 	more()
 	named.finish()
 	c.finish()
+
+	late, err := w.AddNode(0)
+	require.NoError(t, err)
+	late.Path = filepath.Join(oldPrograms(t), "logd")
+	w.boot(late)
+	w.says(late, "upgrade that node")
+	w.restart(late, bin)
 }
