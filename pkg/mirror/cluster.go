@@ -115,14 +115,19 @@ func (c *cluster) close() {
 	}
 }
 
-// describe returns the cluster with the topics that match. Without patterns it is cheap.
-func (c *cluster) describe(ctx context.Context, patterns []string, copied map[uint64]uint64) (d *nodev1.Description, err error) {
+// probe returns the cluster without its topics, which is cheap.
+func (c *cluster) probe(ctx context.Context) (*nodev1.Description, error) {
+	return c.describe(ctx, &nodev1.DescribeRequest{})
+}
+
+// describe returns the cluster with the topics that match.
+func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d *nodev1.Description, err error) {
 	timeout := callTimeout
-	if len(patterns) == 0 {
+	if len(req.GetPatterns()) == 0 {
 		timeout = probeTimeout
 	}
 	err = c.call(ctx, timeout, func(ctx context.Context, leader nodev1.MirrorClient) (err error) {
-		d, err = leader.Describe(ctx, &nodev1.DescribeRequest{Patterns: patterns, Copied: copied})
+		d, err = leader.Describe(ctx, req)
 		return err
 	})
 	if err != nil {
@@ -163,6 +168,16 @@ func (c *cluster) require(ctx context.Context, change entry.MirrorChange) error 
 func linkTo(d *nodev1.Description, peer string) *nodev1.MirrorLink {
 	for _, l := range d.GetLinks() {
 		if l.GetPeer() == peer {
+			return l
+		}
+	}
+	return nil
+}
+
+// otherLink returns a cluster's link in that state that covers the topic and does not lead to peer, or nil.
+func otherLink(d *nodev1.Description, peer string, state entry.MirrorOp, topic string) *nodev1.MirrorLink {
+	for _, l := range d.GetLinks() {
+		if l.GetPeer() != peer && stateOf(l) == state && entry.Patterns(l.GetPatterns()).Match(topic) {
 			return l
 		}
 	}

@@ -24,17 +24,17 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 		}
 	}
 	due := s.awaited
-	switch now := s.now.source; {
-	case isCopied(now, flowing):
+	switch now := s.now; {
+	case isCopied(now.source, flowing):
 		due, s.awaited = now, nil
-	case due != nil && isCopied(due, flowing):
+	case due != nil && isCopied(due.source, flowing):
 		s.awaited = now
 	default:
 		s.awaited = cmp.Or(due, now)
 		return "", nil
 	}
 	var all []entry.CopiedConsumer
-	for _, t := range due.GetTopics() {
+	for _, t := range due.source.GetTopics() {
 		if p := flowing[t.GetId()]; p != nil {
 			changes, err := differences(t, p.target)
 			if err != nil {
@@ -51,7 +51,7 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 		for size := 0; n < min(len(all), changeItems) && size < changeBytes; n++ {
 			size += all[n].MaxSize()
 		}
-		why, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Version: due.GetVersion(), Consumers: all[:n]})
+		why, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Version: due.version(), Consumers: all[:n]})
 		if err != nil {
 			return "", err
 		}
@@ -59,6 +59,13 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 	}
 	s.hasCaughtUp = true
 	return refusal, nil
+}
+
+// version returns the version for the consumers of c. The target ignores lower versions than it has, which come
+// from slower mirrors. But the source was described after the target, so if its version is lower, it was restored
+// from older data, and its consumers are the newest.
+func (c *comparison) version() uint64 {
+	return max(c.source.GetVersion(), linkTo(c.target, c.link.GetPeer()).GetVersion())
 }
 
 // isCopied reports whether the flowing topics have all records of a description.

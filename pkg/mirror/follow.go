@@ -31,8 +31,8 @@ type task struct {
 	isHurried bool // the run ends when it has caught up
 	// hasLink is set once the target follows. The run never makes that link again, even if it has missed a promotion.
 	hasLink bool
-	// awaited is the description of the source whose consumers wait for their records; nil: there is none.
-	awaited *nodev1.Description
+	// awaited is the comparison whose consumers wait for their records; nil: there is none.
+	awaited *comparison
 }
 
 // session copies with one stream of the source, until the first error.
@@ -178,7 +178,11 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 	var size, bytes, records int
 	for {
 		for _, t := range resp.GetTopics() {
-			if !s.now.isFlowing(t) { // else a survey has bound it, and the stream's age may be outdated
+			switch p := s.now.find(t.GetName()); {
+			case s.now.isFlowing(t): // a survey has bound it, and the stream's age may be outdated
+			case p != nil && p.target.GetWritten(): // a restored source may use the id of the old copy again
+				return errReplan
+			default:
 				bind.Bindings = append(bind.Bindings, (&pair{name: t.GetName(), source: t}).binding())
 			}
 		}

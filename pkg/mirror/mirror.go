@@ -83,7 +83,7 @@ func (m *Mirror) Close() {
 // compare describes the topics of a link in both clusters. If only the source fails, it returns the
 // target's half with the error.
 func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*comparison, error) {
-	target, err := m.target.describe(ctx, link.GetPatterns(), nil)
+	target, err := m.target.describe(ctx, &nodev1.DescribeRequest{Patterns: link.GetPatterns()})
 	if err != nil {
 		return nil, err
 	}
@@ -93,12 +93,15 @@ func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*compari
 	if m.source.id != link.GetPeer() {
 		return compare(nil, target, link), nil
 	}
-	copied := make(map[uint64]uint64, len(target.GetTopics()))
+	req := &nodev1.DescribeRequest{Patterns: link.GetPatterns(), Copied: map[uint64]uint64{}, Dated: map[string]uint64{}}
 	for _, t := range target.GetTopics() {
 		if o := t.GetOrigin(); o.GetClusterId() == link.GetPeer() {
-			copied[o.GetTopicId()] = o.GetCopied()
+			req.Copied[o.GetTopicId()] = o.GetCopied()
+		}
+		if t.GetAppendedUnixNano() != 0 {
+			req.Dated[t.GetName()] = t.GetNext() - 1
 		}
 	}
-	source, err := m.source.describe(ctx, link.GetPatterns(), copied)
+	source, err := m.source.describe(ctx, req)
 	return compare(source, target, link), err
 }

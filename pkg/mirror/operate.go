@@ -12,17 +12,17 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// ErrIncomplete refuses a promotion that may lose records.
-var ErrIncomplete = errors.New("the target is not promoted, since it may lack records that the source has acknowledged")
+// ErrIncomplete refuses a promotion that may lose records, or that meets one of the obstacles in obstacles.go.
+var ErrIncomplete = errors.New("the target is not promoted")
 
 // look compares the clusters and changes nothing. peer chooses among the target's sources if the source does not
 // answer. In that case look returns the target's half with the error.
 func (m *Mirror) look(ctx context.Context, peer string) (*comparison, error) {
-	target, err := m.target.describe(ctx, nil, nil)
+	target, err := m.target.probe(ctx)
 	if err != nil {
 		return nil, err
 	}
-	_, silent := m.source.describe(ctx, nil, nil)
+	_, silent := m.source.probe(ctx)
 	switch {
 	case silent != nil:
 		m.source.id = ""
@@ -78,7 +78,11 @@ func report(c *comparison, err error) (Status, error) {
 // Status compares the clusters, with or without a running mirror. If the source does not answer, the status has what the
 // target remembers of it; peer then chooses among several sources.
 func (m *Mirror) Status(ctx context.Context, peer string) (Status, error) {
-	s, err := report(m.look(ctx, peer))
+	c, err := m.look(ctx, peer)
+	s, err := report(c, err)
+	if err == nil {
+		s.Problems = append(s.Problems, c.unfollowed(m.cfg.Topics)...)
+	}
 	return m.judgeLag(s), err
 }
 
@@ -92,7 +96,13 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 	}
 	if stateOf(c.link) == entry.Promote {
 		s, _ := report(c, silent) // c is not nil
+		s.Problems = append(s.Problems, c.otherSources()...)
 		return s, m.createDeadLetterTopics(ctx, c)
+	}
+	obstacles := slices.Concat(c.unfollowed(m.cfg.Topics), c.otherSources(), c.otherTargets())
+	if obstacles != nil && !force {
+		s, _ := report(c, silent) // c is not nil
+		return s, fmt.Errorf("%w: %s", ErrIncomplete, strings.Join(obstacles, "\n"))
 	}
 	why := silent
 	if silent == nil {
@@ -109,12 +119,13 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 	case err != nil:
 		return s, fmt.Errorf("%w; repeat the promotion to learn its outcome", err)
 	case s.State != string(Promoted):
-		return s, fmt.Errorf("%w: %w", ErrIncomplete, why)
+		return s, fmt.Errorf("%w, since it may lack records that the source has acknowledged: %w", ErrIncomplete, why)
 	case why == nil && !s.SourceAnswers:
 		s.SourceSealed = true // drain has seen it
 	case why != nil && silent == nil && !errors.Is(why, ErrPromoted):
 		s.Problems = append(s.Problems, "the promotion was forced: "+why.Error())
 	}
+	s.Problems = append(s.Problems, obstacles...)
 	if err := m.createDeadLetterTopics(ctx, c); err != nil {
 		return s, fmt.Errorf("the target is promoted, but repeat the command: %w", err)
 	}
@@ -168,7 +179,7 @@ func (m *Mirror) Seal(ctx context.Context) (Status, error) {
 
 // Unseal makes the source take records again. It needs no target; peer chooses among several.
 func (m *Mirror) Unseal(ctx context.Context, peer string) (patterns []string, _ error) {
-	source, err := m.source.describe(ctx, nil, nil)
+	source, err := m.source.probe(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ const (
 	Gap       State = "gap"
 	Recreated State = "recreated"
 	Foreign   State = "foreign"
-	Refused   State = "refused" // by a limit of the target
+	Refused   State = "refused" // by a limit or a seal of the target
 )
 
 // pair holds the source's and the target's topic of one name. Either may be nil.
@@ -64,6 +64,9 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink) *compa
 			p.stop(Foreign, "the target copies it from cluster %s", origin.GetClusterId())
 		default:
 			c.judgeCopy(p)
+		}
+		if seal := otherLink(target, link.GetPeer(), entry.Seal, name); seal != nil && (p.state == New || p.isFlowing()) && stateOf(link) != entry.Promote {
+			p.stop(Refused, "the target is sealed for cluster %[1]s: if that one is gone, run logd mirror unseal -cluster %[1]s with the target as its source", seal.GetPeer())
 		}
 		if p.state != "" {
 			c.pairs = append(c.pairs, p)
@@ -120,6 +123,8 @@ func (c *comparison) judgeNew(p *pair) {
 	isBack := back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == dst.GetId()
 	switch {
 	case c.source == nil:
+	case isBack && dst.GetNext() == back.GetCopied() && p.endsDiffer():
+		p.stopForeign(dst.GetNext() - 1)
 	case isBack && dst.GetNext() == back.GetCopied():
 		p.state, p.next = New, dst.GetNext()
 	case isBack && dst.GetNext() > back.GetCopied():
@@ -150,13 +155,29 @@ func (c *comparison) judgeCopy(p *pair) {
 		p.state = Deleted
 	case src.GetId() != origin.GetTopicId():
 		p.next = 0
-		p.stop(Recreated, "the source has deleted it (id %d) and made it again (id %d): delete the old copy in the target, and the mirror copies the new topic",
+		p.stop(Recreated, "the source has deleted it (id %d) and made it again (id %d): save the old copy in the target, which may be the last, "+
+			"and delete it; the mirror then copies the new topic",
 			origin.GetTopicId(), src.GetId())
 	case p.next > src.GetNext():
-		p.stopForeign(src.GetNext())
+		p.stopLost(src.GetNext())
+	case p.endsDiffer():
+		p.stopLost(p.next - 1)
 	default:
 		p.checkGap()
 	}
+}
+
+// endsDiffer reports whether the source has another record than the target at the target's last offset. A copy keeps the
+// time at which its original was appended, so the times tell, unless retention has taken one of the records.
+func (p *pair) endsDiffer() bool {
+	src, dst := p.source.GetAppendedUnixNano(), p.target.GetAppendedUnixNano()
+	return src != 0 && dst != 0 && src != dst
+}
+
+// stopLost stops a copy whose record at offset came from the source, which has lost it since.
+func (p *pair) stopLost(offset uint64) {
+	p.stopForeign(offset)
+	p.problem += " (the source had it once, so its disks may have been restored from older copies)"
 }
 
 func (p *pair) checkGap() {

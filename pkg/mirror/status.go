@@ -75,6 +75,9 @@ func (c *comparison) status() Status {
 		}
 		seen = max(seen, p.next)
 		t := TopicStatus{Name: p.name, State: p.state, LastCopied: before(p.next), LastSeen: before(seen), LagRecords: seen - p.next, Problem: p.problem}
+		if p.state == Deleted { // no lag, since these records will never come
+			t.LastSeen = before(max(p.target.GetOrigin().GetSeen(), p.next))
+		}
 		if t.LagRecords > 0 {
 			t.LagSeconds = time.Duration(p.source.GetLagNanos()).Seconds()
 		}

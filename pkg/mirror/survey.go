@@ -25,14 +25,14 @@ var (
 // survey compares the clusters, and brings everything but the records up to date in the target. While
 // neither cluster changes, it costs one small call to each.
 func (s *session) survey(ctx context.Context) error {
-	target, err := s.target.describe(ctx, nil, nil)
+	target, err := s.target.probe(ctx)
 	if err != nil {
 		return err
 	}
 	if s.hasLink && stateOf(linkTo(target, s.source.id)) != entry.Follow { // first, since the source may be gone
 		return ErrPromoted
 	}
-	source, err := s.source.describe(ctx, nil, nil)
+	source, err := s.source.probe(ctx)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (s *session) bind(ctx context.Context, c *comparison) error {
 	if len(fresh) == 0 {
 		return nil
 	}
-	target, err := s.target.describe(ctx, c.link.GetPatterns(), nil)
+	target, err := s.target.describe(ctx, &nodev1.DescribeRequest{Patterns: c.link.GetPatterns()})
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ func (m *mirrorServer) Describe(ctx context.Context, req *nodev1.DescribeRequest
 		}
 	}
 	for _, l := range s.topics.Links() {
-		d.Links = append(d.Links, &nodev1.MirrorLink{Peer: l.Peer, State: uint32(l.State), Patterns: l.Patterns, NextTopicId: l.NextID})
+		d.Links = append(d.Links, &nodev1.MirrorLink{Peer: l.Peer, State: uint32(l.State), Patterns: l.Patterns, NextTopicId: l.NextID, Version: l.Version})
 	}
 	for _, p := range view.Peers {
 		if address := s.address(p.ID); address != "" {
@@ -61,7 +61,7 @@ func (m *mirrorServer) describeTopics(by caller, req *nodev1.DescribeRequest, d 
 		if err := m.permitMatch(by, t.Name); err != nil {
 			return err
 		}
-		described, err := m.describeTopic(t, record.Offset(req.GetCopied()[t.ID]), links)
+		described, err := m.describeTopic(t, req, links)
 		if err != nil {
 			return err
 		}
@@ -73,17 +73,20 @@ func (m *mirrorServer) describeTopics(by caller, req *nodev1.DescribeRequest, d 
 	return nil
 }
 
-func (m *mirrorServer) describeTopic(t catalog.Topic, copied record.Offset, links []machine.Link) (*nodev1.MirrorTopic, error) {
+func (m *mirrorServer) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, links []machine.Link) (*nodev1.MirrorTopic, error) {
 	lowest, err := m.s.topics.Lowest(t)
 	if err != nil {
 		return nil, err
 	}
 	d := &nodev1.MirrorTopic{Name: t.Name, Id: t.ID, Lowest: uint64(lowest), Next: uint64(t.Next), RetainNanos: int64(t.Age), Written: t.End > 0}
-	if oldest := max(copied, lowest); oldest < t.Next {
-		if _, appended, err := m.s.topics.Locate(t, oldest); err == nil { // retention may just have taken it
-			d.LagNanos = max(m.s.cfg.Clock().UnixNano()-appended, 0)
-		}
+	if appended := m.appendedAt(t, lowest, max(record.Offset(req.GetCopied()[t.ID]), lowest)); appended != 0 {
+		d.LagNanos = max(m.s.cfg.Clock().UnixNano()-appended, 0)
 	}
+	dated, isNamed := req.GetDated()[t.Name]
+	if !isNamed {
+		dated = uint64(t.Next) - 1
+	}
+	d.AppendedUnixNano = m.appendedAt(t, lowest, record.Offset(dated))
 	if o := t.Origin; o.ID != 0 {
 		if int(o.Link) >= len(links) {
 			return nil, catalog.ErrRestoring
@@ -97,4 +100,15 @@ func (m *mirrorServer) describeTopic(t catalog.Topic, copied record.Offset, link
 		}
 	}
 	return d, nil
+}
+
+// appendedAt returns when the record of t at offset was appended, in unix ns, or 0 if the node does not have it.
+func (m *mirrorServer) appendedAt(t catalog.Topic, lowest, offset record.Offset) int64 {
+	if offset < lowest || offset >= t.Next {
+		return 0
+	}
+	if _, appended, err := m.s.topics.Locate(t, offset); err == nil { // retention may just have taken it
+		return appended
+	}
+	return 0
 }

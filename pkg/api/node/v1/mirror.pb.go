@@ -29,7 +29,9 @@ type DescribeRequest struct {
 	// The topics to describe; * stands for any text. Empty: none.
 	Patterns []string `protobuf:"bytes,1,rep,name=patterns,proto3" json:"patterns,omitempty"`
 	// By topic id, the first offset that the target lacks, for lag_nanos.
-	Copied        map[uint64]uint64 `protobuf:"bytes,2,rep,name=copied,proto3" json:"copied,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Copied map[uint64]uint64 `protobuf:"bytes,2,rep,name=copied,proto3" json:"copied,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// By name, the offset of the record for appended_unix_nano.
+	Dated         map[string]uint64 `protobuf:"bytes,3,rep,name=dated,proto3" json:"dated,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -74,6 +76,13 @@ func (x *DescribeRequest) GetPatterns() []string {
 func (x *DescribeRequest) GetCopied() map[uint64]uint64 {
 	if x != nil {
 		return x.Copied
+	}
+	return nil
+}
+
+func (x *DescribeRequest) GetDated() map[string]uint64 {
+	if x != nil {
+		return x.Dated
 	}
 	return nil
 }
@@ -181,6 +190,7 @@ type MirrorLink struct {
 	State         uint32                 `protobuf:"varint,2,opt,name=state,proto3" json:"state,omitempty"`
 	Patterns      []string               `protobuf:"bytes,3,rep,name=patterns,proto3" json:"patterns,omitempty"`
 	NextTopicId   uint64                 `protobuf:"varint,4,opt,name=next_topic_id,json=nextTopicId,proto3" json:"next_topic_id,omitempty"`
+	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -243,6 +253,13 @@ func (x *MirrorLink) GetNextTopicId() uint64 {
 	return 0
 }
 
+func (x *MirrorLink) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 type MirrorTopic struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -257,9 +274,12 @@ type MirrorTopic struct {
 	// Set if the topic is a copy, or was one until a promotion.
 	Origin *MirrorOrigin `protobuf:"bytes,8,opt,name=origin,proto3" json:"origin,omitempty"`
 	// Each is a `progress` of docs/format.md. None is newer than the topics' offsets.
-	Consumers     [][]byte `protobuf:"bytes,9,rep,name=consumers,proto3" json:"consumers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Consumers [][]byte `protobuf:"bytes,9,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	// When the record that the request names was first appended, or else the last record.
+	// A copy has the time of its original. 0 if the cluster does not have the record.
+	AppendedUnixNano int64 `protobuf:"varint,10,opt,name=appended_unix_nano,json=appendedUnixNano,proto3" json:"appended_unix_nano,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -353,6 +373,13 @@ func (x *MirrorTopic) GetConsumers() [][]byte {
 		return x.Consumers
 	}
 	return nil
+}
+
+func (x *MirrorTopic) GetAppendedUnixNano() int64 {
+	if x != nil {
+		return x.AppendedUnixNano
+	}
+	return 0
 }
 
 // MirrorOrigin is the topic in the source, as the target knows it.
@@ -938,12 +965,17 @@ var File_node_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x14node/v1/mirror.proto\x12\anode.v1\"\xa6\x01\n" +
+	"\x14node/v1/mirror.proto\x12\anode.v1\"\x9b\x02\n" +
 	"\x0fDescribeRequest\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12<\n" +
-	"\x06copied\x18\x02 \x03(\v2$.node.v1.DescribeRequest.CopiedEntryR\x06copied\x1a9\n" +
+	"\x06copied\x18\x02 \x03(\v2$.node.v1.DescribeRequest.CopiedEntryR\x06copied\x129\n" +
+	"\x05dated\x18\x03 \x03(\v2#.node.v1.DescribeRequest.DatedEntryR\x05dated\x1a9\n" +
 	"\vCopiedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a8\n" +
+	"\n" +
+	"DatedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xfd\x01\n" +
 	"\vDescription\x12\x1d\n" +
 	"\n" +
@@ -953,13 +985,14 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12)\n" +
 	"\x05links\x18\x05 \x03(\v2\x13.node.v1.MirrorLinkR\x05links\x12,\n" +
 	"\x06topics\x18\x06 \x03(\v2\x14.node.v1.MirrorTopicR\x06topics\x12\x1c\n" +
-	"\taddresses\x18\a \x03(\tR\taddresses\"v\n" +
+	"\taddresses\x18\a \x03(\tR\taddresses\"\x90\x01\n" +
 	"\n" +
 	"MirrorLink\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1a\n" +
 	"\bpatterns\x18\x03 \x03(\tR\bpatterns\x12\"\n" +
-	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\"\x84\x02\n" +
+	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\"\xb2\x02\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -969,7 +1002,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\awritten\x18\x06 \x01(\bR\awritten\x12\x1b\n" +
 	"\tlag_nanos\x18\a \x01(\x03R\blagNanos\x12-\n" +
 	"\x06origin\x18\b \x01(\v2\x15.node.v1.MirrorOriginR\x06origin\x12\x1c\n" +
-	"\tconsumers\x18\t \x03(\fR\tconsumers\"\xb3\x01\n" +
+	"\tconsumers\x18\t \x03(\fR\tconsumers\x12,\n" +
+	"\x12appended_unix_nano\x18\n" +
+	" \x01(\x03R\x10appendedUnixNano\"\xb3\x01\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -1034,7 +1069,7 @@ func file_node_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_node_v1_mirror_proto_rawDescData
 }
 
-var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_node_v1_mirror_proto_goTypes = []any{
 	(*DescribeRequest)(nil),      // 0: node.v1.DescribeRequest
 	(*Description)(nil),          // 1: node.v1.Description
@@ -1051,34 +1086,36 @@ var file_node_v1_mirror_proto_goTypes = []any{
 	(*StartTopicRequest)(nil),    // 12: node.v1.StartTopicRequest
 	(*StartTopicResponse)(nil),   // 13: node.v1.StartTopicResponse
 	nil,                          // 14: node.v1.DescribeRequest.CopiedEntry
-	nil,                          // 15: node.v1.ReadRequest.OffsetsEntry
+	nil,                          // 15: node.v1.DescribeRequest.DatedEntry
+	nil,                          // 16: node.v1.ReadRequest.OffsetsEntry
 }
 var file_node_v1_mirror_proto_depIdxs = []int32{
 	14, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
-	2,  // 1: node.v1.Description.links:type_name -> node.v1.MirrorLink
-	3,  // 2: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
-	4,  // 3: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
-	15, // 4: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
-	3,  // 5: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
-	7,  // 6: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
-	7,  // 7: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
-	0,  // 8: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	5,  // 9: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
-	8,  // 10: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
-	10, // 11: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
-	10, // 12: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
-	12, // 13: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	1,  // 14: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	6,  // 15: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
-	9,  // 16: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	11, // 17: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	11, // 18: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	13, // 19: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	15, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
+	2,  // 2: node.v1.Description.links:type_name -> node.v1.MirrorLink
+	3,  // 3: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
+	4,  // 4: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
+	16, // 5: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
+	3,  // 6: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
+	7,  // 7: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
+	7,  // 8: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
+	0,  // 9: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
+	5,  // 10: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
+	8,  // 11: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
+	10, // 12: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
+	10, // 13: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
+	12, // 14: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
+	1,  // 15: node.v1.Mirror.Describe:output_type -> node.v1.Description
+	6,  // 16: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
+	9,  // 17: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	11, // 18: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	11, // 19: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	13, // 20: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	15, // [15:21] is the sub-list for method output_type
+	9,  // [9:15] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_mirror_proto_init() }
@@ -1092,7 +1129,7 @@ func file_node_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_mirror_proto_rawDesc), len(file_node_v1_mirror_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

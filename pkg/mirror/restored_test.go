@@ -1,0 +1,114 @@
+package mirror
+
+import (
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+)
+
+// snapshot copies the site's disk, and returns a function that starts the site on that copy.
+func (s *site) snapshot() (restore func()) {
+	s.t.Helper()
+	node, saved := s.cluster.Nodes()[0], s.t.TempDir()
+	dir := node.Config().DataDir
+	require.NoError(s.t, node.Kill())
+	require.NoError(s.t, os.CopyFS(saved, os.DirFS(dir)))
+	s.restart()
+	return func() {
+		require.NoError(s.t, node.Kill())
+		require.NoError(s.t, os.RemoveAll(dir))
+		require.NoError(s.t, os.CopyFS(dir, os.DirFS(saved)))
+		s.restart()
+	}
+}
+
+func TestACopyStaysStoppedIfItsSourceGoesBackAndGrowsAgain(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("orders", 3)
+	a.produce("quiet", 1)
+	restore := a.snapshot()
+	a.produce("orders", 3)
+	a.produce("young", 2)
+	once(a, b)
+	restore()
+	require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
+
+	a.produce("orders", 4)
+	a.produce("young", 3) // it has the id of the lost topic
+	a.produce("quiet", 1)
+	s := once(a, b)
+	for name, want := range map[string]int{"orders": 6, "young": 2} {
+		require.Equal(t, Foreign, topicOf(s, name).State, name)
+		require.Contains(t, topicOf(s, name).Problem, "restored")
+		kept, err := b.records(name)
+		require.NoError(t, err)
+		require.Len(t, kept, want)
+	}
+	require.NoError(t, differ(a, b, "quiet"))
+	_, err := between(a, b).Promote(ctx, "", false)
+	require.ErrorIs(t, err, ErrIncomplete)
+}
+
+// A stream brings a new topic before any survey has compared it.
+func TestAStreamDoesNotContinueACopyUnderAReusedID(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("quiet", 1)
+	restore := a.snapshot()
+	a.produce("young", 1)
+	once(a, b)
+	restore()
+	s := &session{Mirror: between(a, b), task: &task{}}
+	require.NoError(t, s.survey(ctx))
+	stream, err := s.openStream(ctx)
+	require.NoError(t, err)
+	a.produce("young", 2)
+	resp, err := stream.Recv()
+	require.NoError(t, err)
+	require.ErrorIs(t, s.write(ctx, resp, make(chan *nodev1.ReadResponse)), errReplan)
+}
+
+func TestConsumersAreCopiedAfterTheSourceGoesBack(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("orders", 3)
+	_, err := a.Topic("orders").Cursor("billing").Rewind(ctx, 1)
+	require.NoError(t, err)
+	restore := a.snapshot()
+	a.produce("orders", 50)
+	_, err = a.Topic("orders").Cursor("billing").Rewind(ctx, 40)
+	require.NoError(t, err)
+	once(a, b)
+	restore()
+	_, err = b.Topic("orders").Delete(ctx)
+	require.NoError(t, err)
+	_, err = between(a, b).Promote(ctx, "", false)
+	require.NoError(t, err)
+	cursor, err := b.Topic("orders").Cursor("billing").Describe(ctx)
+	require.NoError(t, err)
+	require.EqualValues(t, 1, cursor.GetNext())
+}
+
+func TestTheWayBackNoticesOtherRecordsOfTheSameNumber(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("orders", 1)
+	restore := a.snapshot()
+	a.produce("orders", 2)
+	once(a, b)
+	force(a, b)
+	restore()
+	a.produce("orders", 2)
+	require.ErrorContains(t, between(b, a).Follow(ctx), `topic "orders": the record at offset 2`)
+}
+
+func TestADeletedTopicShowsWhatItsCopyNeverGot(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("orders", 2)
+	once(a, b)
+	a.lose("orders")
+	once(a, b)
+	_, err := a.Topic("orders").Delete(ctx)
+	require.NoError(t, err)
+	require.Equal(t, TopicStatus{Name: "orders", State: Deleted, LastCopied: new(uint64(1)), LastSeen: new(uint64(4))}, topicOf(once(a, b), "orders"))
+}
