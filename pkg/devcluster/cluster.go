@@ -213,6 +213,7 @@ func (c *Cluster) Close() error {
 func (c *Cluster) close() error {
 	var errs []error
 	if c.endProxy != nil {
+		c.proxy.SkipLeave()
 		c.endProxy()
 	}
 	// Stop all nodes at the same time. One after the other, they would elect new leaders for

@@ -103,12 +103,13 @@ type Proxy struct {
 
 	former atomic.Pointer[string] // see formerCluster
 
-	patience time.Duration // leaderPatience, except in tests
-	draining atomic.Bool
-	begun    atomic.Bool   // Run was called
-	drain    chan struct{} // closed by Drain: Run must drain
-	abort    chan struct{} // closed by Close: Run must end without waiting for calls
-	over     chan struct{} // closed when Run returns
+	patience   time.Duration // leaderPatience, except in tests
+	draining   atomic.Bool
+	begun      atomic.Bool // Run was called
+	skipsLeave atomic.Bool
+	drain      chan struct{} // closed by Drain: Run must drain
+	abort      chan struct{} // closed by Close: Run must end without waiting for calls
+	over       chan struct{} // closed when Run returns
 
 	drainOnce, closeOnce sync.Once
 	closeErr             error // written once, by closeOnce

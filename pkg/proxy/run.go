@@ -93,7 +93,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	errs := []error{err, p.forward.Close()}
 	deciding.stop()
 	errs = append(errs, p.pool.Close())
-	if p.gossip != nil && !p.isAborted() {
+	if p.gossip != nil && !p.isAborted() && !p.skipsLeave.Load() {
 		if err := p.gossip.Leave(); err != nil {
 			p.log.Warn("the proxy could not announce by gossip that it leaves", "err", err)
 		}
@@ -108,6 +108,10 @@ func (p *Proxy) Run(ctx context.Context) error {
 	p.log.Info("logproxy has stopped", "took", time.Since(begin).Round(time.Millisecond))
 	return errors.Join(errs...)
 }
+
+// SkipLeave makes Run end without announcing that by gossip, which takes seconds. It is for a caller that ends
+// the whole cluster.
+func (p *Proxy) SkipLeave() { p.skipsLeave.Store(true) }
 
 func (p *Proxy) isAborted() bool {
 	select {
