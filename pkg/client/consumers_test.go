@@ -338,6 +338,33 @@ func TestWorkGoesOnBesideARefusedDeadLetter(t *testing.T) {
 	})
 }
 
+func TestAWorkerGoesOnIfThereIsNoRoomForItsDeadLetter(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, func(context.Context) error { return client.ErrGiveUp })
+		s.answer(delivery("r", 1))
+		for range 5 {
+			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{RetryAfter: time.Second}))
+		}
+		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		s.stop()
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
+func TestWorkExtendsSoonerOnceTheLeaseIsShortened(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, untilCancelled)
+		s.answer(delivery("r", 1))
+		s.answer(&logv1.AckResponse{Results: []logv1.AckResult{ackOK}, LeaseMs: 300})
+		began := time.Now()
+		s.ack(ackExtend, ackStale)
+		require.Equal(s, 100*time.Millisecond, time.Since(began))
+		s.ack(ackRetry, ackStale)
+		s.stop()
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
 func TestWorkFinishesALateAnswerAndEndsWithoutAServer(t *testing.T) {
 	play(t, func(s *scene) {
 		s.work(client.WorkOptions{Grace: time.Minute}, untilCancelled)

@@ -83,6 +83,9 @@ const maxPolling = 64
 // way. Dropping the record would cost it an attempt.
 const lateAnswer = 250 * time.Millisecond
 
+// roomTries is how often a worker tries to report a failure that the cluster has no room for.
+const roomTries = 5
+
 // pool is the state of one call of Work.
 type pool struct {
 	queue   *Queue
@@ -188,23 +191,39 @@ func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]
 	}
 	ctx, cancel := outlast(ctx, lastCallTime)
 	defer cancel()
-	if _, err := p.send(ctx, req); err != nil {
+	switch _, err := p.send(ctx, req); {
+	case err == nil:
+	case ctx.Err() == nil && lacksRoom(req, err):
+		p.opt.OnError(fmt.Errorf("offset %d comes again after its lease: %w", j.offset, err))
+	default:
 		return nil, fmt.Errorf("acknowledging offset %d: %w", j.offset, err)
 	}
 	return nil, nil
 }
 
+// lacksRoom reports whether req may make a dead letter, and err may mean that the cluster has no room for it.
+func lacksRoom(req *logv1.AckRequest, err error) bool {
+	info, _ := apierr.From(err)
+	isFailure := req.GetAction() == logv1.AckAction_ACK_ACTION_RETRY || req.GetAction() == logv1.AckAction_ACK_ACTION_GIVE_UP
+	return isFailure && info.Reason == apierr.ReasonOverloaded && info.Metadata[apierr.KeyLimit] == ""
+}
+
 // send repeats an acknowledgement or an extension until ctx ends. If the request rate refuses it, the pool takes no new
 // records until send returns: their calls would use up the rate, and the leases of running records would run out.
+// It gives up on a dead letter without room after roomTries, since the worker can still finish other records.
 func (p *pool) send(ctx context.Context, req *logv1.AckRequest) (*logv1.AckResponse, error) {
 	var counted int32
+	var roomless int
 	defer func() { p.refused.Add(-counted) }()
 	return p.queue.send(ctx, p.reporting(func(err error) bool {
 		if info, _ := apierr.From(err); counted == 0 && info.Metadata[apierr.KeyLimit] == "request_rate" {
 			counted = 1
 			p.refused.Add(1)
 		}
-		return ctx.Err() == nil && canRepeatCall(err)
+		if lacksRoom(req, err) {
+			roomless++
+		}
+		return ctx.Err() == nil && canRepeatCall(err) && roomless < roomTries
 	}), req)
 }
 
@@ -240,8 +259,8 @@ func (p *pool) run(ctx context.Context, j *job, d *logv1.Delivery) error {
 
 // keepLease extends the lease of j until ctx ends, the record is finished or the lease is lost.
 func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
-	// The upper bound tells a new leader of the lease soon, and covers a queue whose lease is shortened.
-	for wait.Sleep(ctx, min(max(j.lease/3, 20*time.Millisecond), 10*time.Second)) == nil {
+	// The upper bound tells a new leader of the lease soon.
+	for lease := j.lease; wait.Sleep(ctx, min(max(lease/3, 20*time.Millisecond), 10*time.Second)) == nil; {
 		receipt := p.receipt(j)
 		req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{receipt}}
 		switch res, err := p.send(ctx, req); {
@@ -254,6 +273,8 @@ func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
 			return false
 		case res.GetResults()[0] == logv1.AckResult_ACK_RESULT_STALE && receipt == p.receipt(j):
 			return true
+		case res.GetLeaseMs() > 0: // older nodes do not say
+			lease = time.Duration(res.GetLeaseMs()) * time.Millisecond
 		}
 	}
 	return false

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
@@ -39,6 +40,7 @@ type ackCall struct {
 	dispatch.Finish
 	req    logv1.AckRequest
 	action dispatch.Action
+	lease  time.Duration // of the queue, after an extension
 }
 
 // ack answers Topics.Ack.
@@ -81,6 +83,11 @@ func (s *Server) answerAck(ctx context.Context, in *frame) (_ *frame, position r
 		c.Verdicts, c.Err = s.replica.Consumers().Ack(ctx, c.Queue, dispatch.Ack{
 			Receipts: c.Receipts, Action: c.action, Delay: millis(c.req.GetDelayMs()), Reason: c.req.GetReason(),
 		})
+	}
+	if c.action == dispatch.Extend {
+		if r, _ := s.topics.Consumer(c.Queue); r.Consumer != nil { // else the queue is gone, and so is the lease
+			c.lease = r.Consumer.Lease
+		}
 	}
 	response, err := c.response(by)
 	return &frame{out: [][]byte{response}}, position, err
@@ -157,5 +164,5 @@ func (c *ackCall) response(by caller) ([]byte, error) {
 	for i, v := range c.Verdicts {
 		results[i] = ackResults[v]
 	}
-	return proto.MarshalOptions{}.MarshalAppend(response, &logv1.AckResponse{Results: results})
+	return proto.MarshalOptions{}.MarshalAppend(response, &logv1.AckResponse{Results: results, LeaseMs: uint32(c.lease.Milliseconds())})
 }

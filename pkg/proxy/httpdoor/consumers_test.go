@@ -69,7 +69,7 @@ func queuesShare(w world) {
 		ack(query).has(400)
 	}
 	ack(a+"&action=retry").has(200, `["ok"]`)
-	ack(a+","+b+"&action=extend").has(200, `["stale","ok"]`)
+	ack(a+","+b+"&action=extend").has(200, `["stale","ok"]`, `"lease_ms":`)
 	ack(receive("a", "2")+"&action=give_up&reason=too+hard").has(200, `["ok"]`)
 	s.get("/v1/topics/jobs.dead/records").has(200, `"logd-dead-reason":"too hard"`)
 	for range 2 {

@@ -98,6 +98,9 @@ func (x *exchange) ack(ctx context.Context) error {
 	shown := map[string]any{"results": showAll(resp.GetResults(), func(r logv1.AckResult) string {
 		return strings.ToLower(strings.TrimPrefix(r.String(), "ACK_RESULT_"))
 	})}
+	if resp.GetLeaseMs() > 0 {
+		shown["lease_ms"] = resp.GetLeaseMs()
+	}
 	if req.GetNextRecords() > 0 {
 		shown["deliveries"] = showAll(resp.GetDeliveries(), showDelivery)
 	}

@@ -126,7 +126,10 @@ func (t *term) claim(marks []record.Mark, a *Ack) (catalog.Reading, []machine.Ve
 		case m.Term == 0, s.term != 0 && s.term != m.Term, s.ending && a.Action == Extend:
 			verdicts[i] = machine.Stale
 		default:
-			s.term, s.until, s.ending = m.Term, now.Add(r.Consumer.Lease), a.Action != Extend
+			if until := now.Add(r.Consumer.Lease); a.Action != Extend || until.After(s.until) { // the queue's lease may have been shortened
+				s.until = until
+			}
+			s.term, s.ending = m.Term, a.Action != Extend
 			if a.Action == Retry && a.Delay > 0 {
 				s.delayed = now.Add(a.Delay)
 				m.Due = dueOf(s.delayed)

@@ -29,6 +29,7 @@ type pick struct {
 	bytes    int
 	underWay int           // slots passed that are leased, delayed or wait for their key
 	ends     []record.Mark // of attempts that the receiver has to end before it looks again
+	gone     record.Offset // the receiver has to skip the records below it before it looks again; 0: none
 	again    time.Time     // when another look may find more without an event; zero: never
 }
 
@@ -48,7 +49,24 @@ func (rc *receiver) pick() (p pick, err error) {
 	if len(p.got) > 0 {
 		return p, nil // the next look meets the error again
 	}
+	if lowest, gone := overtaken(err); gone {
+		p.gone, err = lowest, nil
+	} else if err == nil && p.underWay > 0 {
+		p.findGone()
+	}
 	return p, err
+}
+
+// findGone notes the first slots if retention has taken their records while they wait for a retry. No read would notice
+// that, and they would keep their keys and their places in the window until then. It stops at a slot that a worker holds.
+func (p *pick) findGone() {
+	if p.q.slots[0].term != 0 {
+		return
+	}
+	lowest, _ := p.t.topics.Lowest(p.Topic) // 0 after an error; the next look tries again
+	for i := 0; i < len(p.q.slots) && p.q.slots[i].offset < lowest && p.q.slots[i].term == 0; i++ {
+		p.gone = p.q.slots[i].offset + 1
+	}
 }
 
 // lookAgain asks for another look at that time.
@@ -160,7 +178,7 @@ func (p *pick) read(s *slot) ([]byte, error) {
 	if key := record.KeyField(rec); len(key) > 0 {
 		s.key = maphash.Bytes(keySeed, key) | 1
 	}
-	if topic, queue, _ := strings.Cut(string(record.Header(rec, record.HeaderOnlyQueue)), "/"); topic == p.name.Topic && queue != p.name.Name {
+	if topic, queue, _ := strings.Cut(string(record.Header(rec, record.HeaderOnlyQueue)), "/"); topic == p.name.Topic && queue != "" && queue != p.name.Name {
 		s.foreign, s.lease = true, lease{term: p.t.number, until: p.now, ending: true}
 	}
 	return rec, nil

@@ -291,6 +291,50 @@ func TestRetentionOvertakesAQueue(t *testing.T) {
 	})
 }
 
+func TestADelayedRecordThatRetentionTookHoldsUpNoOther(t *testing.T) {
+	for sets, settings := range map[entry.Sets]entry.Settings{entry.SetsByKey: {ByKey: true}, entry.SetsMaxOpen: {MaxOpen: 1}} {
+		lead(t, func(t *testing.T, l *leader) {
+			l.set(sets, settings)
+			l.write(keyed("k"))
+			l.write(keyed("k"))
+			_, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: l.receive(all, "0/1"), Delay: time.Hour})
+			require.NoError(t, err)
+			l.apply(entry.SetLowest(1))
+			l.receiveAfter(0, "1/1")
+			require.EqualValues(t, 1, l.state(mail).Skipped)
+		})
+	}
+}
+
+func TestAWorkerMayFinishARecordThatRetentionTookBehindADelayedOne(t *testing.T) {
+	lead(t, func(t *testing.T, l *leader) {
+		l.fill(2)
+		r := l.receive(all, "0/1 1/1")
+		_, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: r[:1], Delay: time.Hour})
+		require.NoError(t, err)
+		l.apply(entry.SetLowest(2))
+		l.receive(all, "")
+		l.ack(dispatch.Done, r[1], machine.Accepted)
+	})
+}
+
+func TestAnExtensionDoesNotShortenALease(t *testing.T) {
+	lead(t, func(_ *testing.T, l *leader) {
+		l.fill(1)
+		receipt := l.receiveAfter(0, "0/1")
+		l.set(entry.SetsLease, entry.Settings{Lease: time.Second})
+		l.ack(dispatch.Extend, receipt, machine.Accepted)
+		l.receiveAfter(lease, "0/2")
+	})
+}
+
+func TestAHeaderThatNamesNoQueueHidesNoRecord(t *testing.T) {
+	lead(t, func(_ *testing.T, l *leader) {
+		l.write(record.AppendHeader(nil, record.HeaderOnlyQueue, "orders"), record.AppendHeader(nil, record.HeaderOnlyQueue, "orders/"))
+		l.receive(all, "0/1 1/1")
+	})
+}
+
 func TestARecordForAnotherQueueIsFinishedUndelivered(t *testing.T) {
 	lead(t, func(t *testing.T, l *leader) {
 		l.set(entry.SetsMaxOpen, entry.Settings{MaxOpen: 1})

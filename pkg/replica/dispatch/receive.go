@@ -122,8 +122,8 @@ func (rc *receiver) take(ctx context.Context) (pick, error) {
 			_, _ = rc.t.end(ctx, &p.Reading, p.ends, causeLease, "")
 			continue
 		}
-		if lowest, gone := overtaken(err); gone {
-			if _, err = rc.t.mark(ctx, skipTo(&p.Reading, lowest)); err == nil {
+		if p.gone > 0 {
+			if _, err = rc.t.mark(ctx, skipTo(&p.Reading, p.gone)); err == nil {
 				continue
 			}
 		}

@@ -40,7 +40,7 @@ const (
 	AckAction_ACK_ACTION_RETRY AckAction = 2
 	// The record becomes a dead letter at once.
 	AckAction_ACK_ACTION_GIVE_UP AckAction = 3
-	// The lease begins again.
+	// The lease begins again, unless it has more time left.
 	AckAction_ACK_ACTION_EXTEND AckAction = 4
 )
 
@@ -1124,7 +1124,9 @@ type AckResponse struct {
 	// One for each receipt.
 	Results []AckResult `protobuf:"varint,1,rep,packed,name=results,proto3,enum=log.v1.AckResult" json:"results,omitempty"`
 	// For next_records.
-	Deliveries    []*Delivery `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	Deliveries []*Delivery `protobuf:"bytes,2,rep,name=deliveries,proto3" json:"deliveries,omitempty"`
+	// For extend: the queue's lease, which may have been shortened since the delivery.
+	LeaseMs       uint32 `protobuf:"varint,3,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1171,6 +1173,13 @@ func (x *AckResponse) GetDeliveries() []*Delivery {
 		return x.Deliveries
 	}
 	return nil
+}
+
+func (x *AckResponse) GetLeaseMs() uint32 {
+	if x != nil {
+		return x.LeaseMs
+	}
+	return 0
 }
 
 type SetQueueRequest struct {
@@ -1477,12 +1486,13 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\bdelay_ms\x18\x05 \x01(\rR\adelayMs\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12!\n" +
 	"\fnext_records\x18\a \x01(\rR\vnextRecords\x12\x16\n" +
-	"\x06worker\x18\b \x01(\tR\x06worker\"l\n" +
+	"\x06worker\x18\b \x01(\tR\x06worker\"\x87\x01\n" +
 	"\vAckResponse\x12+\n" +
 	"\aresults\x18\x01 \x03(\x0e2\x11.log.v1.AckResultR\aresults\x120\n" +
 	"\n" +
 	"deliveries\x18\x02 \x03(\v2\x10.log.v1.DeliveryR\n" +
-	"deliveries\"\xb0\x01\n" +
+	"deliveries\x12\x19\n" +
+	"\blease_ms\x18\x03 \x01(\rR\aleaseMs\"\xb0\x01\n" +
 	"\x0fSetQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x121\n" +
