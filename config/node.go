@@ -159,7 +159,7 @@ type Register struct {
 	Password string `hcl:"password,optional"`
 	// A file whose first line is the password. Read at each connection.
 	PasswordFile string `hcl:"password_file,optional"`
-	// How long the registration outlasts a dead node. 0: "10s".
+	// How long the registration outlasts a dead node, within the servers' bounds. 0: "10s".
 	SessionTimeout time.Duration `hcl:"session_timeout,optional"`
 	// Mutual TLS to ZooKeeper's servers. Without it the connection is plaintext.
 	TLS TLS `hcl:"tls,block"`

@@ -151,7 +151,7 @@ type Discovery struct {
 	Password string `hcl:"password,optional"`
 	// Of "zookeeper": a file whose first line is the password. Read at each connection.
 	PasswordFile string `hcl:"password_file,optional"`
-	// Of "zookeeper": how long a silent session lasts. 0: "10s".
+	// Of "zookeeper": how long a silent session lasts, within the servers' bounds. 0: "10s".
 	SessionTimeout time.Duration `hcl:"session_timeout,optional"`
 	// Of "zookeeper": mutual TLS to its servers. Without it the connection is plaintext. The proxy reads
 	// only addresses there, and still checks each node's certificate.

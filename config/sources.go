@@ -112,7 +112,13 @@ func (v *verdict) zookeeper(path string, r Register) {
 	if len(r.Servers) == 0 {
 		v.add(path+".servers", "required: the host:port addresses of ZooKeeper's servers")
 	}
-	v.joins(path+".servers", r.Servers)
+	for _, server := range r.Servers {
+		if _, chroot, has := strings.Cut(server, "/"); has && !strings.Contains(server, "://") {
+			v.add(path+".servers", "%q is not host:port: write /%s at the beginning of path", server, chroot)
+		} else {
+			v.joins(path+".servers", []string{server})
+		}
+	}
 	if v.required(path+".path", r.Path) {
 		if err := checkZnode(r.Path); err != nil {
 			v.add(path+".path", "%v", err)

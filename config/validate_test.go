@@ -172,6 +172,7 @@ func TestValidateSources(t *testing.T) {
 		"zookeeper":                {zoo, func(*config.Discovery) {}, ""},
 		"zookeeper with a user":    {zoo, func(d *config.Discovery) { d.User, d.PasswordFile = "logd", "/k" }, ""},
 		"no servers":               {zoo, func(d *config.Discovery) { d.Servers = nil }, "discovery.zookeeper.servers"},
+		"a chroot":                 {zoo, func(d *config.Discovery) { d.Servers = []string{"zk1:2181/app"} }, "discovery.zookeeper.servers"},
 		"a server without a port":  {zoo, func(d *config.Discovery) { d.Servers = []string{"zk1"} }, "discovery.zookeeper.servers"},
 		"no path":                  {zoo, func(d *config.Discovery) { d.Path = "" }, "discovery.zookeeper.path"},
 		"the root":                 {zoo, func(d *config.Discovery) { d.Path = "/" }, "discovery.zookeeper.path"},

@@ -37,8 +37,9 @@ func Open(blocks []config.Register, p Process) (r *Registrar, _ error) {
 		}
 		place := named.Serverset(c)
 		place.Dial = p.Dial
+		dialer := &zk.Dialer{Config: place}
 		r, err = New(Config{
-			Dial: func(ctx context.Context) (Session, error) { return zk.Dial(ctx, place) },
+			Dial: func(ctx context.Context) (Session, error) { return dialer.Dial(ctx) },
 			Path: c.Path, Address: address, Failed: failures.Inc, Logger: p.Logger, Events: p.Events,
 		})
 		if err := errors.Join(place.Check(), err); err != nil {

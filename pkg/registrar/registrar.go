@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/discovery/zk"
+	"github.com/logd-io/logd/pkg/internal/errline"
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
@@ -54,9 +55,10 @@ type Registrar struct {
 	member  string        // path of the member, empty if there is none, as far as is known; guarded by mu
 
 	// Used only by Run:
-	stale    string // the member of a lost session, still to be removed
-	warned   bool   // that a stale member could not be removed
-	troubled bool   // a failure was logged, and no member has lasted since
+	stale    string         // the member of a lost session, still to be removed
+	warned   bool           // that a stale member could not be removed
+	troubled bool           // a failure was logged, and no member has lasted since
+	causes   errline.Causes // of the failures since a member lasted
 	backoff  wait.Backoff
 }
 
@@ -140,11 +142,11 @@ func (r *Registrar) Run(ctx context.Context) error {
 	}
 }
 
-// failed counts a failure. It logs the first of several as a warning.
+// failed counts a failure. It logs the first of each cause as a warning.
 func (r *Registrar) failed(err error) {
 	r.cfg.Failed()
 	level := hclog.Debug
-	if !r.troubled {
+	if r.causes.Add(err) {
 		level = hclog.Warn
 		r.cfg.Events.Addf("unregistered", events.Warning, "", "cannot be registered in ZooKeeper: %v", err)
 	}
@@ -204,7 +206,7 @@ func (r *Registrar) created(member string) {
 func (r *Registrar) lasted(member string) {
 	r.backoff.Reset()
 	if r.troubled {
-		r.troubled = false
+		r.troubled, r.causes = false, errline.Causes{}
 		r.logMember(member)
 	}
 }

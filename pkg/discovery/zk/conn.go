@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/logd-io/logd/pkg/internal/errline"
@@ -52,10 +54,29 @@ type reply struct {
 // Dial connects to one of the servers. It tries each of them once, in random order, until ctx
 // ends. The Conn stays open until Close, even if ctx ends.
 func Dial(ctx context.Context, cfg Config) (*Conn, error) {
+	return (&Dialer{Config: cfg}).Dial(ctx)
+}
+
+// Dialer connects again and again. It is safe for concurrent use.
+type Dialer struct {
+	Config Config
+
+	last atomic.Value // the server of the last connection, a string
+}
+
+// Dial is like the function Dial, but tries the server of the last connection last. That server may hang, and
+// an attempt there could outlast the old session.
+func (d *Dialer) Dial(ctx context.Context) (*Conn, error) {
+	servers := d.Config.shuffled()
+	last, _ := d.last.Load().(string)
+	if i := slices.Index(servers, last); i >= 0 {
+		servers = append(slices.Delete(servers, i, i+1), last)
+	}
 	var errs []error
-	for _, server := range cfg.shuffled() {
-		c, err := dial(ctx, cfg, server)
+	for _, server := range servers {
+		c, err := dial(ctx, d.Config, server)
 		if err == nil {
+			d.last.Store(server)
 			return c, nil
 		}
 		errs = append(errs, fmt.Errorf("ZooKeeper at %s: %w", server, err))
@@ -135,7 +156,9 @@ func greet(raw net.Conn, timeout time.Duration) (time.Duration, error) {
 		return 0, err
 	}
 	n, err := frameLen(raw, 0, greetMost)
-	if err != nil {
+	if errors.Is(err, io.EOF) {
+		return 0, fmt.Errorf("it opens no session, so it may lack a quorum or expect TLS: %w", err)
+	} else if err != nil {
 		return 0, err
 	}
 	body := make([]byte, n)

@@ -138,6 +138,25 @@ func TestTheNextServerIsTried(t *testing.T) {
 	cut(c)
 }
 
+func TestTheServerOfTheLastConnectionIsTriedLast(t *testing.T) {
+	greet := func(c net.Conn) {
+		request(c)
+		_, _ = c.Write(hello())
+		request(c) // the end of the session
+		_ = c.Close()
+	}
+	d := zk.Dialer{Config: server(t, greet)}
+	d.Config.Servers = append(d.Config.Servers, server(t, greet).Servers...)
+	var last string
+	for range 20 {
+		c, err := d.Dial(t.Context())
+		require.NoError(t, err)
+		require.NotEqual(t, last, c.Server())
+		last = c.Server()
+		cut(c)
+	}
+}
+
 // cut closes c and ignores the error.
 func cut(c *zk.Conn) { _ = c.Close() }
 

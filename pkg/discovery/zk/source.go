@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/discovery"
+	"github.com/logd-io/logd/pkg/internal/errline"
 )
 
 const (
@@ -51,7 +52,8 @@ func New(cfg Config, opt Options) (*Source, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
-	return newSource(cfg.Path, opt, func(ctx context.Context) (session, error) { return Dial(ctx, cfg) }), nil
+	dialer := &Dialer{Config: cfg}
+	return newSource(cfg.Path, opt, func(ctx context.Context) (session, error) { return dialer.Dial(ctx) }), nil
 }
 
 func newSource(path string, opt Options, dial func(context.Context) (session, error)) *Source {
@@ -73,6 +75,7 @@ type run struct {
 	odd      map[string]string // the members that were skipped, and why
 	state    string            // the state that was logged last
 	troubled bool              // a failure was logged, and no session has lasted since
+	causes   errline.Causes    // of the failures since a session lasted
 	backoff  wait.Backoff
 }
 
@@ -86,6 +89,9 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 			return context.Cause(ctx)
 		}
 		r.fail()
+		if r.causes.Add(err) {
+			r.troubled, r.state = false, ""
+		}
 		r.logState(hclog.Warn, "the nodes cannot be read from ZooKeeper; the known ones stay in use", err.Error())
 		r.troubled = true
 		if err := wait.Sleep(ctx, r.backoff.Next()); err != nil {
@@ -137,7 +143,7 @@ func (r *run) runSession(ctx context.Context) error {
 		select {
 		case <-lasts.C:
 			r.backoff.Reset()
-			r.troubled = false // from now on, states are logged again
+			r.troubled, r.causes = false, errline.Causes{} // from now on, states are logged again
 		case <-changed:
 			err = wait.Sleep(ctx, settle)
 		case <-again.C:

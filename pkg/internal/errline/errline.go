@@ -1,4 +1,5 @@
-// Package errline joins errors in one line, where errors.Join would put each on its own.
+// Package errline joins errors in one line, where errors.Join would put each on its own, and tells
+// which errors are worth a line in the log.
 package errline
 
 import "strings"

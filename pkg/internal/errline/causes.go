@@ -1,0 +1,31 @@
+package errline
+
+// mostCauses bounds the memory of Causes, and the lines that its caller logs.
+const mostCauses = 16
+
+// Causes remembers the innermost errors of a series of failures, so that a caller can log each cause once. The first
+// failure is often harmless, and a later one lasts. The zero value has seen none.
+type Causes struct{ seen map[string]bool }
+
+// Add reports whether err has a cause that no earlier error had.
+func (c *Causes) Add(err error) (isNew bool) {
+	switch err := err.(type) { //nolint:errorlint // it walks the tree itself
+	case interface{ Unwrap() []error }:
+		for _, cause := range err.Unwrap() {
+			isNew = c.Add(cause) || isNew
+		}
+		return isNew
+	case interface{ Unwrap() error }:
+		if cause := err.Unwrap(); cause != nil {
+			return c.Add(cause)
+		}
+	}
+	if c.seen[err.Error()] || len(c.seen) == mostCauses {
+		return false
+	}
+	if c.seen == nil {
+		c.seen = map[string]bool{}
+	}
+	c.seen[err.Error()] = true
+	return true
+}
