@@ -173,9 +173,15 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err != nil {
 		return nil, err
 	}
-	p.pool = upstream.New(upstream.Config{DialOptions: append(append(calls.DialOptions(), p.tracing.DialOptions()...), p.names.DialOption()), Credentials: func(name string) credentials.TransportCredentials {
-		return credentials.NewTLS(p.peers.watch(name, up.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, name)))
-	}})
+	p.pool = upstream.New(upstream.Config{
+		DialOptions: append(calls.DialOptions(), p.tracing.DialOptions()...), Dial: p.names.DialContext,
+		Credentials: func(name string) credentials.TransportCredentials {
+			return credentials.NewTLS(p.peers.watch(name, up.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, name)))
+		},
+		Failed: func(id, addr string, err error) {
+			p.log.Warn("the proxy cannot connect to a node", "node", id, "addr", addr, "err", err)
+		},
+	})
 	policy, err := balance.ByName(cfg.Consume.Balance)
 	if err != nil {
 		return nil, fmt.Errorf("consume.balance: %w", err)

@@ -188,7 +188,7 @@ func (p *Proxy) canRead() Can {
 	case t.Leader != nil:
 		return Can{OK: true, Why: "reads go to the leader " + upstream.Name(t.Leader.ID()) + ", as no follower can be read"}
 	case len(t.Nodes) == 0:
-		return Can{Why: "no node has been found"}
+		return Can{Why: "no node has been found" + p.unreachable()}
 	}
 	return Can{Why: "no node can be read from" + p.strayed()}
 }
@@ -225,15 +225,23 @@ func names(nodes []route.Upstream) string {
 	return strings.Join(all, ", ")
 }
 
+// unreachable returns a remark with one node's error if the proxy can connect to none, and "" otherwise.
+func (p *Proxy) unreachable() string {
+	if addr, err := p.control.Status().Unreachable(); err != nil {
+		return fmt.Sprintf(" (%s: %v)", addr, err)
+	}
+	return ""
+}
+
 // strayed returns a remark with advice if nodes belong to another cluster than the served one, or to none
-// yet. Otherwise it returns "".
+// yet. Otherwise it returns the result of unreachable.
 func (p *Proxy) strayed() string {
 	st := p.control.Status()
 	if st.OtherID == "" {
 		if slices.ContainsFunc(st.Nodes, func(n control.NodeStatus) bool { return n.InNone }) {
 			return " (nodes that answer are in no cluster yet; /readyz on their admin port says what they wait for)"
 		}
-		return ""
+		return p.unreachable()
 	}
 	return fmt.Sprintf(" (nodes that answer are of cluster %s, and this proxy serves %s until it is restarted)", st.OtherID, st.ClusterID)
 }
@@ -258,7 +266,7 @@ func (p *Proxy) unready(t *route.Table) string {
 	case t.Leader != nil:
 		return ""
 	case len(t.Nodes) == 0:
-		return "no node has been found"
+		return "no node has been found" + p.unreachable()
 	case len(t.Followers) == 0:
 		return "no node can be written to or read from" + p.strayed()
 	case p.leaderDue() > 0:

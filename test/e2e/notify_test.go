@@ -35,7 +35,7 @@ func TestServiceManager(t *testing.T) {
 	require.NoError(t, sidecar.Start())
 	said = ofSidecar.next()
 	require.Len(t, said, 1, "it is not ready: %q", said)
-	require.Contains(t, []string{"STATUS=no node has been found", "STATUS=no node can be written to or read from"}, said[0])
+	require.Regexp(t, "^STATUS=no node (has been found|can be written to or read from)", said[0])
 
 	t.Setenv("NOTIFY_SOCKET", "")
 	require.NoError(t, w.Start())

@@ -1,8 +1,11 @@
 package control
 
 import (
+	"maps"
 	"slices"
 	"time"
+
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
@@ -21,6 +24,26 @@ type Status struct {
 	// when Run began.
 	LedAt time.Time
 	Nodes []NodeStatus
+
+	seeds []*upstream.Node // the discovered addresses without a live node, sorted
+}
+
+// Unreachable returns the address of a node or a seed, and why the proxy cannot connect to it. It returns a nil
+// error if the proxy is connected to any node, or no attempt has failed.
+func (s *Status) Unreachable() (addr string, _ error) {
+	var all []*upstream.Node
+	for _, n := range s.Nodes {
+		if n.Connection == connectivity.Ready.String() {
+			return "", nil
+		}
+		all = append(all, n.node)
+	}
+	for _, n := range append(all, s.seeds...) {
+		if err := n.Failure(); err != nil {
+			return n.Addr(), err
+		}
+	}
+	return "", nil
 }
 
 // NodeStatus is one node in a Status.
@@ -84,6 +107,11 @@ func (l *loop) leading(ms []*member, spec *route.Spec) string {
 // describe returns the loop's current state as a Status.
 func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.leading(ms, spec), LedAt: l.ledAt}
+	for _, addr := range slices.Sorted(maps.Keys(l.seeds)) {
+		if s := l.seeds[addr]; s.link != nil {
+			st.seeds = append(st.seeds, s.node)
+		}
+	}
 	top := newest(ms)
 	for _, m := range ms {
 		n := NodeStatus{

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/logd-io/logd/internal/wait"
@@ -47,6 +46,7 @@ const (
 type Node struct {
 	id, addr string
 	conn     *conns
+	failures failures
 	inFlight atomic.Int64
 	calls    atomic.Int64
 	answers  atomic.Int64  // never decreases
@@ -63,10 +63,14 @@ func Name(id string) string {
 }
 
 // open returns the Node of id at addr and starts connecting. It does not wait.
-func open(id, addr string, creds credentials.TransportCredentials, extra []grpc.DialOption) (*Node, error) {
+func open(id, addr string, cfg Config) (*Node, error) {
 	n := &Node{id: id, addr: addr, idle: make(chan struct{}, 1)}
+	if cfg.Failed != nil {
+		n.failures.report = func(err error) { cfg.Failed(id, addr, err) }
+	}
 	opts := append([]grpc.DialOption{
-		grpc.WithTransportCredentials(countingCreds{creds, &n.received}),
+		grpc.WithTransportCredentials(notingCreds{countingCreds{cfg.Credentials(Name(id)), &n.received}, &n.failures}),
+		grpc.WithContextDialer(n.failures.dialer(cfg.Dial)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
 				BaseDelay: backoffBase, Multiplier: 1.6, Jitter: 0.2, MaxDelay: backoffMax,
@@ -89,7 +93,7 @@ func open(id, addr string, creds credentials.TransportCredentials, extra []grpc.
 		grpc.WithDisableServiceConfig(), // the node set comes from discovery, never from DNS
 		grpc.WithNoProxy(),
 		grpc.WithUserAgent("logproxy"),
-	}, extra...)
+	}, cfg.DialOptions...)
 	dial := func() (*grpc.ClientConn, error) { return grpc.NewClient("passthrough:///"+addr, opts...) }
 	conn, err := dial()
 	if err != nil {

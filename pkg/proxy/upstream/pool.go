@@ -3,6 +3,7 @@ package upstream
 import (
 	"context"
 	"errors"
+	"net"
 	"sync"
 	"time"
 
@@ -23,6 +24,11 @@ type Config struct {
 	DrainTimeout time.Duration
 	// DialOptions are added to every connection, for stats handlers and interceptors.
 	DialOptions []grpc.DialOption
+	// Dial connects to a node; nil: the operating system does.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Failed, if set, gets the errors of attempts to connect, each cause once until an attempt succeeds. id is
+	// empty for a node that is not known yet.
+	Failed func(id, addr string, err error)
 }
 
 // Pool holds the Nodes by id.
@@ -42,6 +48,9 @@ func New(cfg Config) *Pool {
 	if cfg.DrainTimeout == 0 {
 		cfg.DrainTimeout = 10 * time.Second
 	}
+	if cfg.Dial == nil {
+		cfg.Dial = new(net.Dialer).DialContext
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Pool{cfg: cfg, ctx: ctx, cancel: cancel, nodes: map[string]*Node{}}
 }
@@ -58,7 +67,7 @@ func (p *Pool) Ensure(id, addr string) (*Node, error) {
 	if old != nil && old.addr == addr {
 		return old, nil
 	}
-	n, err := open(id, addr, p.cfg.Credentials(Name(id)), p.cfg.DialOptions)
+	n, err := open(id, addr, p.cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +80,7 @@ func (p *Pool) Ensure(id, addr string) (*Node, error) {
 
 // Dial opens a Node outside the Pool, for an address whose node is not known yet. The caller closes it.
 func (p *Pool) Dial(addr string) (*Node, error) {
-	return open("", addr, p.cfg.Credentials(""), p.cfg.DialOptions)
+	return open("", addr, p.cfg)
 }
 
 // Remove takes the Node of id out of the Pool. Its connection closes when its calls are done, or after DrainTimeout.

@@ -1,0 +1,53 @@
+package proxy_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/proxy"
+	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+)
+
+func TestAProxySaysWhyItCannotConnect(t *testing.T) {
+	ca := tlstest.NewCA(t, cluster)
+	n := startNode(t, ca)
+	stranger := conf(t, tlstest.NewCA(t, cluster), n).Upstream.TLS
+	var bundle []byte
+	for _, file := range []string{conf(t, ca, n).Upstream.TLS.CAFile, stranger.CAFile} {
+		pem, err := os.ReadFile(file)
+		require.NoError(t, err)
+		bundle = append(bundle, pem...)
+	}
+	both := filepath.Join(t.TempDir(), "ca.pem")
+	require.NoError(t, os.WriteFile(both, bundle, 0o600))
+	for says, spoil := range map[string]func(*config.Proxy){
+		"connection refused": func(c *config.Proxy) { c.Discovery[0].Nodes = []string{"127.0.0.1:1"} },
+		"unknown authority":  func(c *config.Proxy) { c.Upstream.TLS = stranger },
+		"the node refuses the proxy": func(c *config.Proxy) {
+			c.Upstream.TLS = stranger
+			c.Upstream.TLS.CAFile = both
+		},
+	} {
+		t.Run(says, func(t *testing.T) {
+			var log testutil.Log
+			c := conf(t, ca, n)
+			spoil(&c)
+			r := runWith(t, c, proxy.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
+			testutil.Eventually(t, bound, func() error {
+				if _, body := get(t, r.AdminAddr(), "/readyz"); !strings.Contains(body, says) || !strings.Contains(body, c.Discovery[0].Nodes[0]) {
+					return errors.New(body)
+				}
+				return nil
+			})
+			require.NotEmpty(t, log.With("[WARN]", "cannot connect", says))
+		})
+	}
+}

@@ -1,0 +1,93 @@
+package upstream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+
+	"google.golang.org/grpc/credentials"
+
+	"github.com/logd-io/logd/pkg/internal/errline"
+)
+
+// failures remembers why the attempts to connect to a node fail. gRPC tells that only to calls, and a node without
+// a connection gets none.
+type failures struct {
+	report func(error) // gets the first error of each cause; may be nil
+
+	mu     sync.Mutex
+	last   error          // nil after a success; guarded by mu
+	causes errline.Causes // since the last success; guarded by mu
+}
+
+// note records the outcome of an attempt. It ignores one that the proxy itself has ended.
+func (f *failures) note(err error) {
+	if errors.Is(err, context.Canceled) || errors.Is(err, net.ErrClosed) {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.last = err; err == nil {
+		f.causes = errline.Causes{}
+	} else if f.causes.Add(err) && f.report != nil {
+		f.report(err)
+	}
+}
+
+// Failure returns why the last attempt to connect has failed, or nil if it has not.
+func (n *Node) Failure() error {
+	n.failures.mu.Lock()
+	defer n.failures.mu.Unlock()
+	return n.failures.last
+}
+
+// dialer returns a dialer for gRPC that notes the errors of dial.
+func (f *failures) dialer(dial func(ctx context.Context, network, address string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := dial(ctx, "tcp", address)
+		if err != nil {
+			f.note(err)
+		}
+		return conn, err
+	}
+}
+
+// notingCreds are credentials that note the outcome of each handshake.
+type notingCreds struct {
+	credentials.TransportCredentials
+	failures *failures
+}
+
+func (c notingCreds) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	if err != nil {
+		c.failures.note(fmt.Errorf("TLS handshake: %w", err))
+		return nil, nil, err
+	}
+	return &notingConn{Conn: conn, failures: c.failures}, info, nil
+}
+
+func (c notingCreds) Clone() credentials.TransportCredentials {
+	return notingCreds{c.TransportCredentials.Clone(), c.failures}
+}
+
+// notingConn notes the outcome of its first read. In TLS 1.3 a client learns only then that the server has refused its
+// certificate.
+type notingConn struct {
+	net.Conn
+	failures *failures // nil after the first read
+}
+
+func (c *notingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if f := c.failures; f != nil {
+		if c.failures = nil; n == 0 && err != nil {
+			f.note(fmt.Errorf("the node refuses the proxy, and its log may say why: %w", err))
+		} else {
+			f.note(nil)
+		}
+	}
+	return n, err
+}
