@@ -28,7 +28,7 @@ func (c *comparison) unfollowed(configured []string) []string {
 // otherSources names the links that would still keep clients from writing the topics in the target.
 func (c *comparison) otherSources() []string {
 	return c.rivals(c.target, c.link.GetPeer(), entry.Follow,
-		"the target also follows cluster %[1]s for topic %[2]q, and refuses producers until logd mirror promote -cluster %[1]s -force ends that")
+		"the target also follows cluster %[1]s for topic %[2]q, and refuses producers until logd mirror promote -cluster %[1]s ends that (with -force, if that cluster is gone)")
 }
 
 // otherTargets names the clusters that have taken the topics over from the source, or are about to.

@@ -36,12 +36,15 @@ func TestAPromotionNamesAFormerSourceThatStillGuardsTheTarget(t *testing.T) {
 	once(a, b, "orders")
 	_, err = between(a, b).Promote(ctx, "", false)
 	require.ErrorIs(t, err, ErrIncomplete)
-	require.ErrorContains(t, err, "promote -cluster "+id+" -force")
+	require.ErrorContains(t, err, "promote -cluster "+id)
+	s, err := between(a, b).Status(ctx, "")
+	require.NoError(t, err)
+	require.Len(t, s.Problems, 1)
 	a.produce("orders", 1) // the source is not sealed
 
 	_, err = between(a, b).Promote(ctx, id, true)
 	require.NoError(t, err)
-	s, err := between(a, b).Promote(ctx, "", false)
+	s, err = between(a, b).Promote(ctx, "", false)
 	require.NoError(t, err)
 	require.Empty(t, s.Problems)
 	require.NoError(t, differ(a, b, "orders"))

@@ -81,7 +81,7 @@ func (m *Mirror) Status(ctx context.Context, peer string) (Status, error) {
 	c, err := m.look(ctx, peer)
 	s, err := report(c, err)
 	if err == nil {
-		s.Problems = append(s.Problems, c.unfollowed(m.cfg.Topics)...)
+		s.Problems = slices.Concat(s.Problems, c.unfollowed(m.cfg.Topics), c.otherSources())
 	}
 	return m.judgeLag(s), err
 }

@@ -150,7 +150,8 @@ func (c *comparison) judgeCopy(p *pair) {
 	p.state, p.next = Copying, p.target.GetNext()
 	switch {
 	case c.source == nil:
-	case src == nil && origin.GetTopicId() >= c.source.GetNextTopicId(): // a faster mirror has copied a topic that is newer than this description
+	case src == nil && origin.GetTopicId() >= c.source.GetNextTopicId():
+		p.stopLost(p.target.GetLowest())
 	case src == nil:
 		p.state = Deleted
 	case src.GetId() != origin.GetTopicId():
@@ -168,7 +169,7 @@ func (c *comparison) judgeCopy(p *pair) {
 }
 
 // endsDiffer reports whether the source has another record than the target at the target's last offset. A copy keeps the
-// time at which its original was appended, so the times tell, unless retention has taken one of the records.
+// time at which its original was appended, so the times tell, unless the source has later records and has dropped that one.
 func (p *pair) endsDiffer() bool {
 	src, dst := p.source.GetAppendedUnixNano(), p.target.GetAppendedUnixNano()
 	return src != 0 && dst != 0 && src != dst
@@ -177,7 +178,7 @@ func (p *pair) endsDiffer() bool {
 // stopLost stops a copy whose record at offset came from the source, which has lost it since.
 func (p *pair) stopLost(offset uint64) {
 	p.stopForeign(offset)
-	p.problem += " (the source had it once, so its disks may have been restored from older copies)"
+	p.problem += " (the source had it once, so its disks may have been restored from older copies; earlier records may differ too)"
 }
 
 func (p *pair) checkGap() {

@@ -34,7 +34,7 @@ func TestACopyStaysStoppedIfItsSourceGoesBackAndGrowsAgain(t *testing.T) {
 	a.produce("young", 2)
 	once(a, b)
 	restore()
-	require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
+	require.Equal(t, 2, once(a, b).Stopped)
 
 	a.produce("orders", 4)
 	a.produce("young", 3) // it has the id of the lost topic
@@ -50,6 +50,18 @@ func TestACopyStaysStoppedIfItsSourceGoesBackAndGrowsAgain(t *testing.T) {
 	require.NoError(t, differ(a, b, "quiet"))
 	_, err := between(a, b).Promote(ctx, "", false)
 	require.ErrorIs(t, err, ErrIncomplete)
+}
+
+func TestACopyWithoutRecordsNoticesThatItsSourceWentBack(t *testing.T) {
+	_, a, b := twoSites(t)
+	a.produce("orders", 1)
+	restore := a.snapshot()
+	a.produce("orders", 2)
+	once(a, b)
+	b.expire("orders")
+	restore()
+	a.produce("orders", 3)
+	require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
 }
 
 // A stream brings a new topic before any survey has compared it.

@@ -102,8 +102,11 @@ func (m *mirrorServer) describeTopic(t catalog.Topic, req *nodev1.DescribeReques
 	return d, nil
 }
 
-// appendedAt returns when the record of t at offset was appended, in unix ns, or 0 if the node does not have it.
+// appendedAt returns when the record of t at offset was appended, in unix ns, or 0 if the node does not know.
 func (m *mirrorServer) appendedAt(t catalog.Topic, lowest, offset record.Offset) int64 {
+	if offset+1 == t.Next && t.End > 0 && t.LastWrite != 0 { // it outlasts the record
+		return t.LastWrite
+	}
 	if offset < lowest || offset >= t.Next {
 		return 0
 	}

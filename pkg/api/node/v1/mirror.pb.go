@@ -276,7 +276,7 @@ type MirrorTopic struct {
 	// Each is a `progress` of docs/format.md. None is newer than the topics' offsets.
 	Consumers [][]byte `protobuf:"bytes,9,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	// When the record that the request names was first appended, or else the last record.
-	// A copy has the time of its original. 0 if the cluster does not have the record.
+	// A copy has the time of its original. 0 if the cluster does not know.
 	AppendedUnixNano int64 `protobuf:"varint,10,opt,name=appended_unix_nano,json=appendedUnixNano,proto3" json:"appended_unix_nano,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
