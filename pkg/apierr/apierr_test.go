@@ -120,8 +120,8 @@ func TestEveryKindSurvivesTheWire(t *testing.T) {
 			map[string]string{"field": "logd-request-id"}, apierr.RetryNever,
 		},
 		"overloaded, and why": {
-			apierr.Overloaded{RetryAfter: time.Second, Why: "the disk of n1 is full"}, codes.ResourceExhausted, "OVERLOADED",
-			map[string]string{"retry_after_ms": "1000"}, apierr.RetryLater,
+			apierr.Overloaded{RetryAfter: time.Second, Why: "the disk of n1 is full", IsDiskLow: true}, codes.ResourceExhausted, "OVERLOADED",
+			map[string]string{"retry_after_ms": "1000", "disk": "low"}, apierr.RetryLater,
 		},
 		"overloaded, by the caller itself": {
 			apierr.Overloaded{RetryAfter: time.Second, Why: "past it", Limit: "produce_rate"}, codes.ResourceExhausted, "OVERLOADED",

@@ -108,7 +108,7 @@ func (i Info) Err() error {
 		if why == anyLimit {
 			why = ""
 		}
-		return Overloaded{RetryAfter: i.RetryAfter(), Why: why, Limit: i.Metadata[KeyLimit]}
+		return Overloaded{RetryAfter: i.RetryAfter(), Why: why, Limit: i.Metadata[KeyLimit], IsDiskLow: i.Metadata[KeyDisk] != ""}
 	case ReasonSequenceGap:
 		return SequenceGap{Want: u(KeyWant), Got: u(KeyGot)}
 	case ReasonFenced:

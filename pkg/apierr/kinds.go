@@ -225,6 +225,8 @@ type Overloaded struct {
 	// Limit names the setting of the rate that the principal has exceeded. It is empty for every other
 	// limit. If it is set, the caller caused the overload and not the server.
 	Limit string
+	// IsDiskLow is true if the disk reserve is the cause. Older nodes do not say.
+	IsDiskLow bool
 }
 
 func (e Overloaded) Error() string {
@@ -239,6 +241,9 @@ func (e Overloaded) GRPCStatus() *status.Status {
 	md := map[string]string{KeyRetryAfterMS: strconv.FormatInt(e.RetryAfter.Milliseconds(), 10)}
 	if e.Limit != "" {
 		md[KeyLimit] = e.Limit
+	}
+	if e.IsDiskLow {
+		md[KeyDisk] = "low"
 	}
 	return build(codes.ResourceExhausted, ReasonOverloaded, e.Error(), md,
 		&errdetails.RetryInfo{RetryDelay: durationpb.New(e.RetryAfter)})

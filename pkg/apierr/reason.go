@@ -52,6 +52,7 @@ const (
 	KeyField        = "field"          // the request field that is wrong
 	KeyRetryAfterMS = "retry_after_ms" // milliseconds
 	KeyLimit        = "limit"          // the name of the setting whose rate the caller has exceeded
+	KeyDisk         = "disk"           // "low" if the disk reserve refuses the call
 	KeyReason       = "reason"         // with INVALID: the reason that newer versions know the error by
 	KeySeen         = "seen"           // how far clients of the answering proxy have seen the log
 	KeyServed       = "served"         // uuid of the cluster that a proxy serves

@@ -342,8 +342,8 @@ func TestAWorkerGoesOnIfThereIsNoRoomForItsDeadLetter(t *testing.T) {
 	play(t, func(s *scene) {
 		s.work(client.WorkOptions{}, func(context.Context) error { return client.ErrGiveUp })
 		s.answer(delivery("r", 1))
-		for range 5 {
-			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{RetryAfter: time.Second}))
+		for i := range 15 { // only the last five count
+			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{RetryAfter: time.Second, IsDiskLow: i >= 10}))
 		}
 		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
 		s.stop()

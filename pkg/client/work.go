@@ -201,11 +201,11 @@ func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]
 	return nil, nil
 }
 
-// lacksRoom reports whether req may make a dead letter, and err may mean that the cluster has no room for it.
+// lacksRoom reports whether req may make a dead letter, and err says that the cluster has no room for it.
 func lacksRoom(req *logv1.AckRequest, err error) bool {
 	info, _ := apierr.From(err)
 	isFailure := req.GetAction() == logv1.AckAction_ACK_ACTION_RETRY || req.GetAction() == logv1.AckAction_ACK_ACTION_GIVE_UP
-	return isFailure && info.Reason == apierr.ReasonOverloaded && info.Metadata[apierr.KeyLimit] == ""
+	return isFailure && info.Metadata[apierr.KeyDisk] != ""
 }
 
 // send repeats an acknowledgement or an extension until ctx ends. If the request rate refuses it, the pool takes no new

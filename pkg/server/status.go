@@ -82,7 +82,7 @@ func (s *Server) kind(err error) error {
 	case errors.As(err, &past):
 		return apierr.Overloaded{RetryAfter: past.After, Why: past.Error(), Limit: past.Limit}
 	case errors.As(err, &diskLow):
-		return apierr.Overloaded{RetryAfter: diskLow.RetryAfter, Why: diskLow.Error()}
+		return apierr.Overloaded{RetryAfter: diskLow.RetryAfter, Why: diskLow.Error(), IsDiskLow: true}
 	case errors.As(err, &invalid):
 		return apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
 	case errors.As(err, &topic):
