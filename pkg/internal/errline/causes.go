@@ -1,5 +1,11 @@
 package errline
 
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+)
+
 // mostCauses bounds the memory of Causes, and the lines that its caller logs.
 const mostCauses = 16
 
@@ -20,12 +26,16 @@ func (c *Causes) Add(err error) (isNew bool) {
 			return c.Add(cause)
 		}
 	}
-	if c.seen[err.Error()] || len(c.seen) == mostCauses {
+	cause := err.Error()
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok {
+		cause = fmt.Sprint("certificate ", invalid.Reason) // the text has the current time
+	}
+	if c.seen[cause] || len(c.seen) == mostCauses {
 		return false
 	}
 	if c.seen == nil {
 		c.seen = map[string]bool{}
 	}
-	c.seen[err.Error()] = true
+	c.seen[cause] = true
 	return true
 }
