@@ -4,8 +4,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -269,4 +271,16 @@ func TestDamagedOffsetIndex(t *testing.T) {
 			require.NoError(t, l.Close())
 		}
 	}
+}
+
+func TestOpenWarnsOfSegmentsWithoutADurableEnd(t *testing.T) {
+	mem, _, _ := tail(t, 1)
+	var log testutil.Log
+	o := small(mem)
+	o.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
+	require.NoError(t, open(t, o).Close())
+	require.Empty(t, log.With("no durable end"))
+	require.NoError(t, mem.Remove(dir+"/durable-end"))
+	require.NoError(t, open(t, o).Close())
+	require.Len(t, log.With("[WARN]", "no durable end"), 1)
 }
