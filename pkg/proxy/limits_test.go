@@ -25,6 +25,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/internal/http2test"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/throttle/throttletest"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -260,7 +261,7 @@ func TestTheUnreadGiveWay(t *testing.T) {
 		var m wrapperspb.BytesValue
 		for range 100 { // far more than was in transit
 			if err := s.RecvMsg(&m); err != nil {
-				throttletest.RequireOverloaded(t, err)
+				require.Equal(t, apierr.ReasonOutcomeUnknown, apierr.ReasonOf(err), "the stream may have carried requests")
 				ended++
 				break
 			}

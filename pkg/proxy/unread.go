@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
@@ -56,7 +57,7 @@ func newUnread(most int, m *metrics) *unreadStreams {
 	return &unreadStreams{most: most, m: m, streams: make(map[*watchedStream]struct{})}
 }
 
-func (u *unreadStreams) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+func (u *unreadStreams) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	s := &watchedStream{ServerStream: ss, end: make(chan struct{})}
 	if p, ok := peer.FromContext(ss.Context()); ok {
 		if held, ok := p.AuthInfo.(netlimit.Held); ok {
@@ -78,6 +79,9 @@ func (u *unreadStreams) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServ
 		return err
 	case <-s.end:
 		u.m.unreadEnded.Inc()
+		if info.IsClientStream { // requests without an answer may have taken effect
+			return apierr.OutcomeUnknown{}
+		}
 		return overloaded()
 	}
 }

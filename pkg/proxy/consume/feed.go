@@ -3,6 +3,7 @@ package consume
 import (
 	"context"
 	"sort"
+	"time"
 
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/codes"
@@ -20,6 +21,9 @@ const (
 	feedBytes    = 4 << 20
 	minFeedBytes = 64 << 10
 )
+
+// staleAfter is how long a fetch may wait for its readers before new tails avoid its feed.
+const staleAfter = time.Second
 
 // feed has the records of one fetch, for all tails that read it.
 //
@@ -43,6 +47,7 @@ type feed struct {
 	readers int                     // tails whose feed it is
 	spans   map[trace.Span]struct{} // of the readers that have one
 	wanted  bool                    // a reader has the last chunk, or waits for another
+	parked  time.Time               // since when the fetch waits for a reader to want more; zero: it does not
 	changed chan struct{}           // closed when next moves or err is set; nil when no reader waits
 	err     error                   // why fetching ended; readers at next get it
 	carried record.Position         // the position of the request that ended with err
@@ -77,8 +82,11 @@ func (g *feed) low() record.Offset {
 	return g.ring[0].first
 }
 
-// hasPlace returns whether a tail at cursor can read g.
-func (g *feed) hasPlace(cursor record.Offset) bool { return g.low() <= cursor && cursor <= g.next }
+// hasPlace returns whether t can read g. A parked fetch does not hear that the topic is deleted or the right to it
+// withdrawn, so a new tail gets its first record elsewhere.
+func (g *feed) hasPlace(t *tail) bool {
+	return g.low() <= t.cursor && t.cursor <= g.next && (t.started || g.parked.IsZero() || time.Since(g.parked) < staleAfter)
+}
 
 // isAheadOf returns whether a tail that can read both feeds should read g rather than o.
 func (g *feed) isAheadOf(o *feed) bool {
@@ -168,6 +176,11 @@ func (g *feed) demand(ctx context.Context) error {
 	for {
 		g.hub.mu.Lock()
 		wanted := g.wanted
+		if wanted {
+			g.parked = time.Time{}
+		} else if g.parked.IsZero() {
+			g.parked = time.Now()
+		}
 		g.hub.mu.Unlock()
 		if wanted {
 			return nil

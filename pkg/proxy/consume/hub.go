@@ -150,7 +150,7 @@ func (h *hub) attach(t *tail) error {
 	var best *feed
 	if !t.alone {
 		for _, g := range h.feeds {
-			if g.hasPlace(t.cursor) && (best == nil || g.isAheadOf(best)) {
+			if g.hasPlace(t) && (best == nil || g.isAheadOf(best)) {
 				best = g
 			}
 		}
@@ -176,7 +176,7 @@ func (h *hub) better(g *feed, t *tail) (best *feed) {
 	}
 	for _, o := range h.feeds {
 		switch {
-		case o == g || !o.hasPlace(t.cursor):
+		case o == g || !o.hasPlace(t):
 		case o.next == g.next && o.readers < g.readers:
 			o.wakeReaders() // they move to g
 		case best == nil || o.isAheadOf(best):

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -198,6 +199,29 @@ func TestDeafTailsAskForNothing(t *testing.T) {
 		for _, s := range deaf {
 			expectBig(t, s, 0, 20, size)
 		}
+	})
+}
+
+// A fetch that waits for its readers does not hear of a withdrawn right, so a new tail asks a node.
+func TestANewTailAvoidsAParkedFeed(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a")
+		c.Lead("a")
+		const size = 100 << 10
+		c.FillBig(210, size)
+		p := forwardtest.NewProxy(t, c, nil)
+		tailFrom(t, narrow(p), forwardtest.Context(t, time.Minute), 0)
+		time.Sleep(2 * time.Second)
+		var fetchedAgain atomic.Bool
+		a := c.Nodes["a"]
+		a.Set(func() {
+			a.OnBatch = func(b *nodev1.Batch) *nodev1.Batch {
+				fetchedAgain.CompareAndSwap(false, b.GetFirstOffset() == 0)
+				return b
+			}
+		})
+		expectBig(t, tailFrom(t, p, forwardtest.Context(t, time.Minute), 0), 0, 1, size)
+		require.True(t, fetchedAgain.Load())
 	})
 }
 

@@ -29,7 +29,7 @@ type Config struct {
 }
 
 // Store remembers sessions, and forgets the least recently used first. A session that comes
-// back after that is new, so its first read asks the leader.
+// back after that is new, so its first read asks the leader. Calls that are still open on the old one advance it too.
 type Store struct {
 	cfg     Config
 	cluster func() string
@@ -83,11 +83,29 @@ func (s *Store) get(k key) *Session {
 	if s.used.Len() >= s.cfg.Max {
 		last := s.used.Back()
 		s.used.Remove(last)
-		delete(s.byID, last.Value.(*entry).key)
+		old := last.Value.(*entry)
+		delete(s.byID, old.key)
+		old.forgotten.Store(&place{s, old.key})
 	}
 	n := &entry{key: k}
 	s.byID[k] = s.used.PushFront(n)
 	return &n.Session
+}
+
+// place is where a Store keeps a session.
+type place struct {
+	store *Store
+	key   key
+}
+
+// advance advances the session that has the place now. If there is none, the next one asks the leader.
+func (p *place) advance(position record.Position) {
+	p.store.mu.Lock()
+	e := p.store.byID[p.key]
+	p.store.mu.Unlock()
+	if e != nil {
+		e.Value.(*entry).Advance(position)
+	}
 }
 
 // Len returns how many sessions are remembered. The shared one does not count.

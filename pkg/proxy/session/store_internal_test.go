@@ -11,3 +11,17 @@ import (
 func TestDefaultIsTheConfigurations(t *testing.T) {
 	require.Equal(t, config.DefaultProxy().Session.MaxSessions, New(Config{}, nil).cfg.Max)
 }
+
+// X28: a stream may outlive the place of its session.
+func TestAForgottenSessionAdvancesItsSuccessor(t *testing.T) {
+	s := New(Config{Max: 1}, nil)
+	streaming := s.get(key{id: "me"})
+	s.get(key{id: "other"})
+	streaming.Appended(5, false)
+	reading := s.get(key{id: "me"})
+	require.False(t, reading.IsKnown())
+	reading.Learn(5)
+	streaming.Appended(6, false)
+	require.EqualValues(t, 6, reading.Position())
+	require.Equal(t, 1, s.Len())
+}
