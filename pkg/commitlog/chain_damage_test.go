@@ -154,6 +154,11 @@ func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
 		for i, was := range get(t, mem, name)[place:][:len(data)] {
 			require.NoError(t, fs.Corrupt(name, int64(place+i), was^data[i]))
 		}
+		for i, b := range l.batches {
+			if got, err := l.FindTime(b.Timestamp); err == nil {
+				require.Equal(t, want[len(want)-len(l.batches)+i], got, "%s at %d", name, place)
+			}
+		}
 		for i, got := range searches(l) {
 			require.LessOrEqual(t, got, want[i], "%s at %d", name, place)
 			if got < want[i] {

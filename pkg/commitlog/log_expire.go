@@ -9,6 +9,9 @@ import (
 // it. When it returns, the start record is durable, and the segments and offset files wholly
 // below s are no part of the log any more. Sweep removes them. A start at or below the
 // present one changes nothing, and neither does a *NoSpaceError; DropSpare makes room.
+//
+// s may lie above damaged entries, whose damage is then forgotten, and beyond the end of the offset index, which then
+// goes on at s. The caller has restored no state machine in that case, and has a checkpoint at s.
 func (l *Log) SetStart(s Start) error { return l.disk.report(l.setStart(s)) }
 
 func (l *Log) setStart(s Start) error {
@@ -38,11 +41,27 @@ func (l *Log) setStart(s Start) error {
 	l.expired = slices.Concat(l.expired, l.segments[:n])
 	l.segments = slices.Clone(l.segments[n:])
 	l.offsets.setStart(r)
+	var overtaken []*offsetFile
+	if s.Offset > l.offsets.nextOffset() {
+		overtaken = l.offsets.reset(r)
+	}
 	l.damage.forget(s.Index, ^uint64(0))
+	isQuarantined := l.damage.quarantined
 	l.shape++
 	l.mu.Unlock()
 	l.SetCommitted(s.Index)
-	return nil
+	if overtaken != nil {
+		if err := l.discardAll(nil, overtaken); err != nil {
+			return err
+		}
+	}
+	if !isQuarantined {
+		return nil
+	}
+	if l.repairs.openEnd.index < s.Index {
+		l.repairs.openEnd = durableEnd{}
+	}
+	return l.repairs.endQuarantine()
 }
 
 // Sweep removes the oldest segment file below the start of the log, and the offset files that

@@ -1,6 +1,9 @@
 package commitlog
 
-import "context"
+import (
+	"context"
+	"errors"
+)
 
 // This file has the methods of Log that delegate to the offset index.
 
@@ -53,8 +56,24 @@ func (l *Log) Lowest() uint64 { return l.offsets.lowestOffset() }
 func (l *Log) SetLowest(off uint64) { l.offsets.raiseLowest(off) }
 
 // OffsetAt returns the lowest readable offset whose batch has a timestamp at or
-// after unixNano, and Visible if there is none.
-func (l *Log) OffsetAt(unixNano int64) uint64 { return l.offsets.findTime(unixNano) }
+// after unixNano, and Visible if there is none. Where the index is damaged, the offset may be lower.
+func (l *Log) OffsetAt(unixNano int64) uint64 {
+	off, _ := l.offsets.findTime(unixNano)
+	return off
+}
+
+// FindTime is OffsetAt for a caller that needs the exact offset. Damage is a *CorruptError.
+func (l *Log) FindTime(unixNano int64) (uint64, error) {
+	for {
+		off, err := l.offsets.findTime(unixNano)
+		if !errors.Is(err, errReplaced) {
+			return off, err
+		}
+		if err := l.check(); err != nil {
+			return 0, err
+		}
+	}
+}
 
 // TimeAt returns the timestamp of the batch that holds off. ok is false if off is not
 // readable.

@@ -61,24 +61,24 @@ func (x *offsetIndex) find(off uint64, maxBytes int, dst []batch) ([]batch, erro
 }
 
 // findTime returns the lowest readable offset whose batch has a timestamp at or
-// after unixNano, and next if there is none. Where the index is damaged, the offset
-// may be lower.
-func (x *offsetIndex) findTime(unixNano int64) uint64 {
+// after unixNano, and next if there is none. Where the index cannot be read, it returns
+// an offset that may be lower, and the error.
+func (x *offsetIndex) findTime(unixNano int64) (uint64, error) {
 	late := func(b *batch) bool { return b.newest >= unixNano }
 	x.mu.RLock()
 	lowest := x.lowest
 	i := sort.Search(len(x.sealed), func(i int) bool { return x.sealed[i].newest >= unixNano })
 	if i == len(x.sealed) {
 		defer x.mu.RUnlock()
-		return max(firstOffset(x.recent, late, x.next), lowest)
+		return max(firstOffset(x.recent, late, x.next), lowest), nil
 	}
 	f := x.sealed[i]
 	x.mu.RUnlock()
-	off, ok := x.findIn(f, late)
+	off, ok, err := x.findIn(f, late)
 	if !ok {
 		off = f.first
 	}
-	return max(off, lowest)
+	return max(off, lowest), err
 }
 
 // findEntry returns the lowest readable offset whose batch is in the entry index or
@@ -95,7 +95,7 @@ func (x *offsetIndex) findEntry(index uint64) uint64 {
 		// have some at its end.
 		n := sort.Search(len(sealed), func(i int) bool { return x.mayBeginWith(sealed[i], in) })
 		if n > 0 {
-			if off, ok := x.findIn(sealed[n-1], in); ok {
+			if off, ok, _ := x.findIn(sealed[n-1], in); ok {
 				return max(off, lowest)
 			}
 		}
@@ -119,11 +119,11 @@ func (x *offsetIndex) mayBeginWith(f *offsetFile, in func(*batch) bool) bool {
 }
 
 // findIn returns the first offset of the first batch in a sealed file for which in is true. ok is false if there
-// is none. If the file cannot be read, it returns the file's first offset, and notes the damage. The caller
-// holds no lock.
-func (x *offsetIndex) findIn(f *offsetFile, in func(*batch) bool) (off uint64, ok bool) {
+// is none. If the file cannot be read, it returns the file's first offset with the error, and notes the damage.
+// The caller holds no lock.
+func (x *offsetIndex) findIn(f *offsetFile, in func(*batch) bool) (off uint64, ok bool, _ error) {
 	if !f.handle.acquire() {
-		return f.first, true
+		return f.first, true, errReplaced
 	}
 	defer f.handle.drop()
 	var b batch
@@ -135,10 +135,13 @@ func (x *offsetIndex) findIn(f *offsetFile, in func(*batch) bool) (off uint64, o
 		err = &CorruptError{Path: f.path, Place: f.place(n), Reason: "offset record belongs to another file"}
 	}
 	if x.noteIfDamaged(f, err) != nil {
-		return f.first, true
+		return f.first, true, err
 	}
-	return b.FirstOffset, n < f.count
+	return b.FirstOffset, n < f.count, nil
 }
+
+// errReplaced says that a file has left the index during a search.
+var errReplaced = errors.New("the offset file was replaced or removed")
 
 // firstOffset returns the first offset of the first batch for which in is true. If there is none, it returns
 // the argument otherwise.
@@ -156,7 +159,8 @@ const scanFiles = 16
 
 // findExpired is Log.Expired.
 func (x *offsetIndex) findExpired(cutoff, future int64, was Expiry) (Expiry, error) {
-	now := Expiry{Below: max(was.Below, x.findTime(cutoff))}
+	below, _ := x.findTime(cutoff) // too low after an error (I17)
+	now := Expiry{Below: max(was.Below, below)}
 	now.Scanned = max(was.Scanned, now.Below)
 	var found []batch
 	// The first round reads only one batch, because that one is usually not expired.

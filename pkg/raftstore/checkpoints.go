@@ -32,6 +32,8 @@ type checkpoints struct {
 	fs     vfs.FS
 	dir    string
 	logger hclog.Logger
+	// onLoss is called when the checkpoint at base is discarded. It may be nil, and must not block.
+	onLoss func()
 
 	change   sync.Mutex
 	mu       sync.Mutex

@@ -27,6 +27,10 @@ type Damage struct {
 	// the state machine from. To repair that, put a checkpoint at an entry in [Start, Last] of
 	// the log, or install one above.
 	Checkpoint error
+	// Base is set if there are checkpoints, but the one at the log's start is lost. The node then cannot bring
+	// up other nodes, or regenerate the beginning of its offset index. To repair that, put a checkpoint that covers
+	// only deleted records.
+	Base error
 	// Checkpoints names files that do not verify and are not needed.
 	Checkpoints []string
 
@@ -35,7 +39,7 @@ type Damage struct {
 
 // HasAny returns whether anything is damaged.
 func (d *Damage) HasAny() bool {
-	return d.Blocked || len(d.Log) > 0 || len(d.Offsets) > 0 || len(d.Checkpoints) > 0
+	return d.Blocked || d.Base != nil || len(d.Log) > 0 || len(d.Offsets) > 0 || len(d.Checkpoints) > 0
 }
 
 // DamageError is the fatal fault of a store with damage that can be repaired. A store that is
@@ -49,12 +53,21 @@ func (e *DamageError) Unwrap() error { return e.Err }
 // Damage returns the damage that is known now.
 func (s *Store) Damage() Damage {
 	d := Damage{Log: s.log.Damage(), Offsets: s.log.DamagedOffsets(), Stable: s.stable.damage(), Checkpoints: s.checks.damaged()}
-	d.Checkpoint = s.checks.missing(s.log.Start())
-	d.Blocked = d.Stable != nil || d.Checkpoint != nil || s.log.Quarantined()
+	d.Checkpoint, d.Base = s.checks.missing(s.log.Start()), s.missingBase()
+	d.Blocked = d.Stable != nil || d.Checkpoint != nil || s.log.Quarantined() || d.Base != nil && !s.HasCheckpoint()
 	if d.Stable != nil {
 		d.TermAtLeast = max(s.stable.floor(), s.lastTerm())
 	}
 	return d
+}
+
+// missingBase returns the error for Damage.Base.
+func (s *Store) missingBase() error {
+	list, _ := s.checks.snapshot() // before the start, which only rises
+	if start := s.log.Start().Index; start == 0 || len(list) == 0 || list[0].index <= start || !s.coversRecords(list[0]) {
+		return nil
+	}
+	return &CorruptError{Path: s.checks.dir, Reason: "the checkpoint at the start of the log is lost"}
 }
 
 // lastTerm returns the highest term in any entry or checkpoint.
@@ -157,6 +170,24 @@ func (s *Store) PutCheckpoint(in Installed) error {
 		s.log.SetCommitted(in.Index)
 	}
 	return err
+}
+
+// MoveStart makes another node's checkpoint the start of the log, and keeps the entries above it. The caller has
+// made sure that the log has the checkpoint's entry, and that retention has deleted all records that it covers.
+// Raft must not run. After a crash, the store may have the checkpoint and its old start.
+func (s *Store) MoveStart(in Installed) error {
+	if err := s.PutCheckpoint(in); err != nil {
+		return err
+	}
+	s.enter()
+	defer s.leave()
+	s.checks.change.Lock()
+	defer s.checks.change.Unlock()
+	to := s.checks.at(in.Index)
+	if to == nil {
+		return fmt.Errorf("the checkpoint at entry %d is damaged already", in.Index)
+	}
+	return s.startAt(to)
 }
 
 // Scrub verifies everything that the store has on disk; see commitlog.Log.Scrub. If a checkpoint

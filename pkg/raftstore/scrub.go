@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"path"
+	"slices"
 	"syscall"
 
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -112,15 +113,13 @@ func (c *checkpoints) discard(h *checkpoint, err error) {
 	}
 	c.logger.Warn("checkpoint cannot be read and is no longer used", "file", h.name, "err", err)
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	list := make([]*checkpoint, 0, len(c.list))
-	for _, o := range c.list {
-		if o.index != h.index {
-			list = append(list, o)
-		}
-	}
-	c.list = list
+	wasBase := h.index == c.base
+	c.list = slices.DeleteFunc(slices.Clone(c.list), func(o *checkpoint) bool { return o.index == h.index })
 	c.bad = append(c.bad, h.name)
+	c.mu.Unlock()
+	if wasBase && c.onLoss != nil {
+		c.onLoss()
+	}
 }
 
 // isOutOfReach reports whether err says nothing about a file's content: this process lacks a permission or a resource.

@@ -31,13 +31,14 @@ func (v *Snapshots) Flip() { v.flipped.Store(true) }
 
 // List returns the checkpoints for Raft. Until Flip, Raft restores this node, so the newest comes
 // first. After Flip, List returns only the oldest: an empty node gets that one, and then every
-// entry of the log as ordinary AppendEntries.
+// entry of the log as ordinary AppendEntries. If that checkpoint is lost, List returns none, since a
+// node that installs a later one would lack records.
 func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	v.s.enter()
 	defer v.s.leave()
 	list, base := v.s.checks.snapshot()
 	if v.flipped.Load() {
-		if len(list) == 0 || list[0].index < base {
+		if len(list) == 0 || list[0].index < base || list[0].index > base && v.s.coversRecords(list[0]) {
 			return nil, nil
 		}
 		list = list[:1]
@@ -62,6 +63,9 @@ func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	}
 	return metas, nil
 }
+
+// coversRecords reports whether h covers records that retention has not deleted.
+func (s *Store) coversRecords(h *checkpoint) bool { return h.next > record.Position(s.log.Lowest()) }
 
 // Open reads the whole checkpoint into memory, so that it may be removed while Raft uses it.
 func (v *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
@@ -146,6 +150,14 @@ func (s *Store) Retain(lowest record.Position) (bool, error) {
 	if to == nil {
 		return false, s.copyBase()
 	}
+	err := s.startAt(to)
+	return err == nil, err
+}
+
+// startAt moves the start of the log to a checkpoint. A full disk is an error; any other failure is fatal. The
+// caller holds checks.change.
+func (s *Store) startAt(to *checkpoint) error {
+	c := s.checks
 	err := c.writeCopy(to)
 	copied := !vfs.IsFull(err)
 	if !copied {
@@ -163,7 +175,7 @@ func (s *Store) Retain(lowest record.Position) (bool, error) {
 	if err != nil && !vfs.IsFull(err) {
 		s.Fail(fmt.Errorf("move start of the log to entry %d: %w", to.index, err))
 	}
-	return err == nil, err
+	return err
 }
 
 // Sweep removes one segment that Retain has taken out of the log, and returns whether there are

@@ -37,8 +37,8 @@ type Options struct {
 
 	// AllowDamage makes Open succeed if damage can be repaired; see Damage.
 	AllowDamage bool
-	// OnDamage is called when entries or a file of the offset index turn out to be damaged,
-	// during Open or later, on the goroutine that found the damage. It must not block or call the
+	// OnDamage is called when entries, a file of the offset index or the checkpoint at the log's start turn
+	// out to be damaged, during Open or later, on the goroutine that found the damage. It must not block or call the
 	// store.
 	OnDamage func()
 	// IsLeader returns whether Raft leads now; nil: never. If a full disk refuses a new
@@ -162,6 +162,7 @@ func Open(o Options) (_ *Store, err error) {
 	if s.checks, err = openCheckpoints(o.FS, dir, s.logger); err != nil {
 		return nil, err
 	}
+	s.checks.onLoss = o.OnDamage
 	lo := commitlog.Options{
 		FS: o.FS, Dir: path.Join(o.Dir, logDir),
 		SegmentBytes: o.SegmentBytes, CacheBytes: o.CacheBytes,

@@ -225,6 +225,8 @@ func TestCheckpointsListFlipAndRetain(t *testing.T) {
 	}
 	require.Equal(t, []uint64{50, 40, 30, 20, 10}, indexes(t, v), "newest first while Raft starts")
 	v.Flip()
+	require.Empty(t, indexes(t, v), "a node that installs one would lack records")
+	s.Log().SetLowest(25)
 	require.Equal(t, []uint64{10}, indexes(t, v), "the oldest once it runs")
 	require.Equal(t, []uint64{50, 40, 30, 20, 10}, indexes(t, s.Snapshots()), "another run begins unflipped")
 

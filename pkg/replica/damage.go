@@ -87,6 +87,18 @@ var _ repair.Node = (*damagedNode)(nil)
 // Guard implements repair.Node.
 func (n *damagedNode) Guard(f func() error) error { return n.guard(f) }
 
+// WithoutRaft implements repair.Node.
+func (n *damagedNode) WithoutRaft(f func() error) error {
+	if !n.life.TryLock() {
+		return errors.New("raft is being started or stopped")
+	}
+	defer n.life.Unlock()
+	if n.IsRaftRunning() {
+		return errors.New("raft has started")
+	}
+	return n.guard(f)
+}
+
 // IsRaftRunning implements repair.Node.
 func (n *damagedNode) IsRaftRunning() bool { return n.engine.Load() != nil }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -34,7 +35,11 @@ func (p peers) of(id string) (*replica.Replica, error) {
 	return n.r, nil
 }
 
-func (p peers) Known() []string { return nil }
+func (p peers) Known() []string {
+	p.c.mu.Lock()
+	defer p.c.mu.Unlock()
+	return slices.Sorted(maps.Keys(p.c.nodes))
+}
 
 func (p peers) Standing(_ context.Context, id string) (s repair.Standing, err error) {
 	r, err := p.of(id)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/retention"
 )
@@ -25,6 +26,7 @@ func (e *engine) maintenance() {
 	var pace retention.Sweeping
 	var again time.Time // time of the next retry; zero: nothing failed
 	failures := 0
+	var late lateStart
 	for {
 		select {
 		case <-e.maintain:
@@ -32,6 +34,7 @@ func (e *engine) maintenance() {
 				continue
 			}
 		case now := <-tick.C:
+			late.check(e, now)
 			st := e.r.store.Log().Stats()
 			n := 0
 			if st.GoingBytes > 0 {
@@ -65,6 +68,28 @@ func (e *engine) maintenance() {
 		if failures++; failures == 2 {
 			e.r.logger.Warn("this node could not take a checkpoint or move the start of the log", "err", err)
 		}
+	}
+}
+
+// lateStart notices a log that starts above the lowest retained position, against I34. The repair of earlier versions
+// could leave such a log.
+type lateStart struct {
+	since      time.Time // zero: the start is not late
+	isReported bool
+}
+
+// check logs an error once the start has been late for a minute. A node that has just installed a checkpoint has yet to
+// apply the entry that deleted its records.
+func (l *lateStart) check(e *engine, now time.Time) {
+	start, lowest := record.Position(e.r.store.Log().Start().Offset), e.fsm.lowest()
+	switch v := e.r.View(); {
+	case start <= lowest || !v.Ready || v.LeaderID == "":
+		l.since = time.Time{}
+	case l.since.IsZero():
+		l.since = now
+	case now.Sub(l.since) > time.Minute && !l.isReported:
+		l.isReported = true
+		e.r.logger.Error("this node lacks records that the cluster retains", "node", e.r.cfg.ID, "from_position", lowest, "below_position", start)
 	}
 }
 

@@ -49,6 +49,7 @@ func (n *node) awaitRepair() {
 	var ended error
 	select {
 	case ended = <-n.ended:
+		n.ended <- ended // for stop
 	default:
 	}
 	require.Fail(n.c.t, "not repaired", "%s: %s, %d damaged, waits for %q, ended with: %v", n.id, s.State, s.Damaged, n.r.WaitsFor(), ended)
@@ -158,7 +159,7 @@ func (n *node) provoke() {
 	for i := log.First(); i <= log.Last(); i++ {
 		_, err := log.Entry(i)
 		var corrupt *commitlog.CorruptError
-		require.True(n.c.t, err == nil || errors.As(err, &corrupt), "%s: entry %d: %v", n.id, i, err)
+		require.True(n.c.t, err == nil || errors.As(err, &corrupt) || i < log.First(), "%s: entry %d: %v", n.id, i, err)
 	}
 	for off := log.Lowest(); off < log.Visible(); off++ {
 		_, err := log.Read(off, 1)

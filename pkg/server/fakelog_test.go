@@ -87,13 +87,13 @@ func (n *node) ReadInto(off uint64, maxBytes int, room func(int) []byte) ([]comm
 	return got, nil
 }
 
-func (n *node) OffsetAt(ns int64) uint64 {
+func (n *node) FindTime(ns int64) (uint64, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, b := range n.batches {
 		if b.Timestamp >= ns {
-			return b.FirstOffset
+			return b.FirstOffset, nil
 		}
 	}
-	return n.next
+	return n.next, nil
 }

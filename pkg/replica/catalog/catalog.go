@@ -38,7 +38,7 @@ type Log interface {
 	Visible() uint64
 	Lowest() uint64
 	Wait(ctx context.Context, position uint64) error
-	OffsetAt(unixNano int64) uint64
+	FindTime(unixNano int64) (uint64, error)
 	BatchAt(position uint64) (commitlog.Applied, error)
 	ReadInto(position uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)
 	ReadChain(c commitlog.Chain, offset uint64, maxBytes int, room func(int) []byte) ([]commitlog.RecordBatch, error)

@@ -89,7 +89,11 @@ func (c *Catalog) Lowest(t Topic) (record.Offset, error) {
 
 // OffsetAt returns the lowest readable offset of t that was appended at or after unixNano, or t.Next.
 func (c *Catalog) OffsetAt(t Topic, unixNano int64) (record.Offset, error) {
-	return c.OffsetFrom(t, record.Position(c.log.OffsetAt(unixNano)))
+	position, err := c.log.FindTime(unixNano)
+	if err != nil {
+		return 0, err
+	}
+	return c.OffsetFrom(t, record.Position(position))
 }
 
 // NextPosition returns the position below which this node's records are readable. It takes no lock.

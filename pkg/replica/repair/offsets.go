@@ -47,13 +47,7 @@ func replay(store *raftstore.Store, m *machine.Machine, from uint64, next record
 		if err != nil {
 			return fmt.Errorf("replay entry %d: %w", i, err)
 		}
-		t := raft.LogType(e.Type)
-		if t != raft.LogCommand && t != raft.LogConfiguration {
-			continue
-		}
-		made.Outcomes, made.Accepted = made.Outcomes[:0], made.Accepted[:0]
-		_, err = m.Apply(e.Index, e.Term, t == raft.LogConfiguration, e.Data, &made)
-		if err == nil && len(made.Accepted) > 0 {
+		if err = apply(m, e, &made); err == nil && len(made.Accepted) > 0 {
 			err = accepted(made.Accepted)
 		}
 		if err != nil {
@@ -61,6 +55,15 @@ func replay(store *raftstore.Store, m *machine.Machine, from uint64, next record
 		}
 	}
 	return nil
+}
+
+// apply applies e to m as Raft would. Afterwards made has the result of e alone.
+func apply(m *machine.Machine, e commitlog.Entry, made *machine.Result) (err error) {
+	made.Outcomes, made.Accepted = made.Outcomes[:0], made.Accepted[:0]
+	if t := raft.LogType(e.Type); t == raft.LogCommand || t == raft.LogConfiguration {
+		_, err = m.Apply(e.Index, e.Term, t == raft.LogConfiguration, e.Data, made)
+	}
+	return err
 }
 
 // machineBelow returns the machine of the newest checkpoint that covers no position from first on, and

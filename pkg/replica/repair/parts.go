@@ -38,8 +38,12 @@ func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []stri
 			r.Logger.Info("entries repaired", "node", r.ID, "from", id, "first", d.First, "entries", f.n)
 		}
 		d.First += f.n
-		if f.gone && !r.Node.IsRaftRunning() {
-			return r.beyond(ctx, id)
+		switch {
+		case f.theirs < d.First:
+		case f.theirs >= d.Last || !r.Node.IsRaftRunning():
+			return r.base(ctx, id)
+		default:
+			return false, startsWithin(f.theirs)
 		}
 		if err == nil {
 			err = f.refused
@@ -71,13 +75,13 @@ type runRepair struct {
 	bytes   int
 	n       uint64 // entries replaced
 	refused error  // why the rest were not replaced
-	gone    bool   // the peer's log begins after the requested entry
+	theirs  uint64 // the entry below the peer's log, if it lacks the requested entry
 }
 
 // take implements Source.Entries' callback.
 func (f *runRepair) take(x Extract) error {
 	if len(x.Entries) == 0 {
-		f.gone = x.First > f.d.First+f.n
+		f.theirs = x.First - 1
 		f.refused = fmt.Errorf("has no readable entry %d, its log is [%d, %d]", f.d.First+f.n, x.First, x.Last)
 		return nil
 	}
@@ -290,58 +294,4 @@ func (r *Repairer) stable(ctx context.Context, known []string) error {
 	}
 	r.Logger.Warn("this node has lost its term and vote; it moves to a new term in which it cannot have voted", "node", r.ID, "term", term, "told_by", len(said))
 	return r.Node.Guard(func() error { return r.Store.RepairStable(term) })
-}
-
-// checkpoint replaces unreadable checkpoints with a peer's. If the peer has none that old, a checkpoint from
-// beyond this node's log replaces all data, as on a node that fell behind.
-func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
-	log := r.Store.Log()
-	return each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
-		for _, max := range []uint64{log.Last(), log.Start().Index} {
-			c, err := r.Source.Checkpoint(ctx, id, max)
-			if err != nil {
-				return false, err
-			}
-			if c.Index == 0 || c.Index < log.Start().Index {
-				continue
-			}
-			in, err := c.installed()
-			if err == nil {
-				err = r.Node.Guard(func() error { return r.Store.PutCheckpoint(in) })
-			}
-			if err == nil {
-				r.Logger.Info("checkpoint repaired", "node", r.ID, "from", id, "index", c.Index)
-				r.metrics.checkpoints.Inc()
-				return true, nil
-			}
-			if max == log.Start().Index {
-				return false, err
-			}
-		}
-		return r.beyond(ctx, id)
-	})
-}
-
-// beyond replaces all of this node's data with a peer's checkpoint that covers the whole log.
-func (r *Repairer) beyond(ctx context.Context, id string) (bool, error) {
-	c, err := r.Source.Checkpoint(ctx, id, ^uint64(0))
-	if err != nil {
-		return false, err
-	}
-	d := r.Store.Damage()
-	last := r.Store.Log().Last()
-	open := len(d.Log) > 0 && d.Log[len(d.Log)-1].Open
-	if c.Index == 0 || c.Index < last || open && (d.Stable != nil || c.Term <= r.Store.Term()) {
-		return false, fmt.Errorf("has no checkpoint between entries %d and %d, and none beyond", r.Store.Log().Start().Index, last)
-	}
-	in, err := c.installed()
-	if err != nil {
-		return false, err
-	}
-	if err := r.Node.Guard(func() error { return r.Store.Install(in) }); err != nil {
-		return false, err
-	}
-	r.Installs.Inc()
-	r.Logger.Info("checkpoint installed", "node", r.ID, "from", id, "index", in.Index, "offset", in.Next)
-	return true, nil
 }

@@ -35,6 +35,8 @@ const (
 type Node interface {
 	// Guard runs f, which uses the store. If the store has a fatal fault, f ends and Guard returns the fault.
 	Guard(f func() error) error
+	// WithoutRaft is Guard while Raft neither runs nor starts. If Raft does, it returns an error and does not run f.
+	WithoutRaft(f func() error) error
 	// IsRaftRunning reports whether Raft runs. While it does, entries that it has yet to read are not
 	// replaced.
 	IsRaftRunning() bool
@@ -136,7 +138,7 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	// must see that.
 	interrupted := r.Node.IsRaftRunning() && r.Store.TakeInterrupted()
 	d := r.Store.Damage()
-	if !interrupted && !d.Blocked && len(d.Log) == 0 && len(d.Offsets) == 0 {
+	if !interrupted && !needsRepair(d) {
 		return r.Node.Resume(), false
 	}
 	if !r.damaged {
@@ -156,8 +158,11 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 		err = fmt.Errorf("%s", now.Log[0])
 	}
 	r.waits(now, err)
-	left = r.Node.Resume() || now.Blocked || len(now.Log) > 0 || len(now.Offsets) > 0
-	return left, hasLessDamage(d, now)
+	return r.Node.Resume() || needsRepair(now), hasLessDamage(d, now)
+}
+
+func needsRepair(d raftstore.Damage) bool {
+	return d.Blocked || d.Base != nil || len(d.Log) > 0 || len(d.Offsets) > 0
 }
 
 // hasLessDamage reports whether now has less damage than was.
@@ -167,7 +172,7 @@ func hasLessDamage(was, now raftstore.Damage) bool {
 			n += l.Entries() + 1
 		}
 		n += uint64(len(d.Offsets))
-		for _, err := range []error{d.Stable, d.Checkpoint} {
+		for _, err := range []error{d.Stable, d.Checkpoint, d.Base} {
 			if err != nil {
 				n++
 			}
@@ -191,7 +196,7 @@ func (r *Repairer) done() {
 // waits notes what the repair waits for, and logs it when it changes.
 func (r *Repairer) waits(d raftstore.Damage, err error) {
 	var what []string
-	for _, e := range []error{d.Stable, d.Checkpoint} {
+	for _, e := range []error{d.Stable, d.Checkpoint, d.Base} {
 		if e != nil {
 			what = append(what, e.Error())
 		}
@@ -227,6 +232,12 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	if d.Checkpoint != nil {
 		errs = append(errs, r.checkpoint(ctx, peers))
 		return errors.Join(errs...) // gaps in the log show only after the checkpoint is repaired
+	}
+	if d.Base != nil && len(peers) == 0 {
+		errs = append(errs, r.alone(d))
+	} else if d.Base != nil {
+		errs = append(errs, each(ctx, peers, r.base))
+		d = r.Store.Damage() // the start may have moved
 	}
 	for _, l := range d.Log {
 		if err := r.entries(ctx, l, peers); err != nil {
@@ -267,7 +278,7 @@ func (r *Repairer) doubtful() (d commitlog.Damage, ok bool) {
 func (r *Repairer) alone(d raftstore.Damage) error {
 	err := errors.New("no other node is known to have the data; restore this node's data directory from a backup (logd inspect, logd recover)")
 	if d.Blocked && !r.Node.IsRaftRunning() {
-		for _, e := range []error{d.Stable, d.Checkpoint} {
+		for _, e := range []error{d.Stable, d.Checkpoint, d.Base} {
 			if e != nil {
 				err = fmt.Errorf("%w: %w", e, err)
 			}

@@ -26,10 +26,11 @@ type starting struct {
 	stopped chan struct{} // closed when Raft is stopped since it has lost a goroutine
 }
 
-func (n *starting) Guard(f func() error) error { return f() }
-func (n *starting) IsRaftRunning() bool        { return n.started.Load() }
-func (n *starting) Committed() uint64          { return 5 }
-func (n *starting) Fail(err error)             { panic(err) }
+func (n *starting) Guard(f func() error) error       { return f() }
+func (n *starting) WithoutRaft(f func() error) error { return f() }
+func (n *starting) IsRaftRunning() bool              { return n.started.Load() }
+func (n *starting) Committed() uint64                { return 5 }
+func (n *starting) Fail(err error)                   { panic(err) }
 
 func (n *starting) Resume() (again bool) {
 	if n.started.Load() {

@@ -1,0 +1,155 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/machine"
+)
+
+// A checkpoint has no records, so a log that starts at one lacks all records that it covers. Only a node's base, the
+// checkpoint at the start of its log, is known to cover none that the cluster retains. So this file never starts the
+// log at any other (I34).
+
+// checkpoint gives a node without any checkpoint one from a peer.
+func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
+	log := r.Store.Log()
+	return each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
+		c, err := r.Source.Checkpoint(ctx, id, log.Last())
+		if err != nil {
+			return false, err
+		}
+		if c.Index >= log.Start().Index {
+			if in, err := c.installed(); err == nil && r.putCheckpoint(id, in) == nil {
+				return true, nil
+			}
+		}
+		return r.base(ctx, id)
+	})
+}
+
+func (r *Repairer) putCheckpoint(from string, in raftstore.Installed) error {
+	if err := r.Node.Guard(func() error { return r.Store.PutCheckpoint(in) }); err != nil {
+		return err
+	}
+	r.Logger.Info("checkpoint repaired", "node", r.ID, "from", from, "index", in.Index)
+	r.metrics.checkpoints.Inc()
+	return nil
+}
+
+// base gives this node a base from a peer. If the peer's log starts later, this node's log then starts there too.
+func (r *Repairer) base(ctx context.Context, id string) (bool, error) {
+	var theirs uint64 // the entry below the peer's log
+	if err := r.Source.Entries(ctx, id, 1, 1, func(x Extract) error { theirs = x.First - 1; return nil }); err != nil {
+		return false, err
+	}
+	ours := r.Store.Log().Start().Index
+	c, err := r.Source.Checkpoint(ctx, id, max(ours, theirs))
+	switch {
+	case err != nil:
+		return false, err
+	case c.Index < theirs:
+		return false, fmt.Errorf("has no checkpoint at entry %d, where its log starts", theirs)
+	}
+	in := raftstore.Installed{State: machine.New().Encode()}
+	if c.Index > 0 {
+		in, err = c.installed()
+	}
+	newest, _, _ := r.Store.Checkpoint(^uint64(0))
+	switch {
+	case err != nil:
+	case theirs <= ours:
+		if err = r.advance(ctx, id, &in, ours); err == nil {
+			err = r.putCheckpoint(id, in)
+		}
+	case !r.Node.IsRaftRunning():
+		err = r.Node.WithoutRaft(func() error { return r.moveStart(id, in) })
+	case theirs <= newest.Index && in.Next <= record.Position(r.Store.Log().Lowest()):
+		if err = r.putCheckpoint(id, in); err == nil {
+			err = r.Node.Guard(func() error { _, err := r.Store.Retain(in.Next); return err })
+		}
+	default:
+		err = fmt.Errorf("its log starts after entry %d, and this node's retention has yet to reach that", theirs)
+	}
+	return err == nil, err
+}
+
+// advance applies a peer's entries to the checkpoint in, up to the entry to. The store then checks by the term of that
+// entry that they are this node's entries too.
+func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Installed, to uint64) error {
+	if in.Index == to {
+		return nil
+	}
+	m, err := machine.Decode(in.State)
+	if err != nil {
+		return err
+	}
+	var made machine.Result
+	err = r.Source.Entries(ctx, id, in.Index+1, to, func(x Extract) (err error) {
+		for _, e := range x.Entries {
+			if raft.LogType(e.Type) == raft.LogConfiguration {
+				in.ConfigIndex = e.Index
+				in.Config, err = raftstore.DecodeConfiguration(e.Data)
+			}
+			if err = errors.Join(err, apply(m, e, &made)); err != nil {
+				return err
+			}
+			in.Index, in.Term = e.Index, e.Term
+		}
+		return nil
+	})
+	if err == nil && in.Index != to {
+		err = fmt.Errorf("has no readable entry %d", in.Index+1)
+	}
+	in.Next, in.Bytes, in.State = m.Next, m.Bytes, m.Encode()
+	return err
+}
+
+// moveStart makes a peer's base the start of this node's log. It keeps the entries above that, which this node may
+// have acknowledged, unless they cannot have been committed. It runs in Node.WithoutRaft.
+func (r *Repairer) moveStart(from string, in raftstore.Installed) error {
+	d, last := r.Store.Damage(), r.Store.Log().Last()
+	isOpen := len(d.Log) > 0 && d.Log[len(d.Log)-1].Open
+	term, isKnown := r.termAt(d, in.Index)
+	move := r.Store.Install
+	switch {
+	case isKnown && term != in.Term && in.Index <= r.Node.Committed():
+		return fmt.Errorf("its checkpoint contradicts this node's committed entry %d", in.Index)
+	case isKnown && term != in.Term: // this log has left the committed one at that entry or before
+	case in.Index >= last && (!isOpen || d.Stable == nil && in.Term > r.Store.Term()): // it covers all that was acknowledged
+	case isKnown && in.Index < last:
+		move = r.Store.MoveStart
+	case in.Index >= last:
+		return fmt.Errorf("its log starts after entry %d, and this node's lost entries may reach beyond that; replace this node", in.Index)
+	default:
+		return startsWithin(in.Index)
+	}
+	if err := move(in); err != nil {
+		return err
+	}
+	r.Installs.Inc()
+	r.Logger.Info("checkpoint installed", "node", r.ID, "from", from, "index", in.Index, "offset", in.Next)
+	return nil
+}
+
+// startsWithin returns the error for a peer whose log starts within a run of damaged entries. A repair in place needs
+// the whole run.
+func startsWithin(index uint64) error {
+	return fmt.Errorf("its log starts after entry %d, within this node's damage; wait until retention passes the damage, or replace this node", index)
+}
+
+// termAt returns the term of this node's entry at index, if the entry or its damage shows it.
+func (r *Repairer) termAt(d raftstore.Damage, index uint64) (term uint64, isKnown bool) {
+	if i := slices.IndexFunc(d.Log, func(l commitlog.Damage) bool { return l.After.Known && l.After.Index == index }); i >= 0 {
+		return d.Log[i].After.Term, true
+	}
+	e, err := r.Store.Log().Entry(index)
+	return e.Term, err == nil
+}

@@ -1,0 +1,204 @@
+package replica_test
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"path"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/vfs/faultfs"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
+)
+
+// baseDamage lists the ways in which TestARepairDropsNoRetainedRecord damages a stopped node.
+var baseDamage = map[string]func(*retaining, *node){
+	"tail":            func(s *retaining, n *node) { s.damage(n, "tail") },
+	"segment":         func(s *retaining, n *node) { s.damage(n, "sealed") },
+	"base":            func(s *retaining, n *node) { s.removeBase(n) },
+	"base and index":  func(s *retaining, n *node) { s.removeBase(n); s.damage(n, "offsets") },
+	"base and tail":   func(s *retaining, n *node) { s.removeBase(n); s.damage(n, "tail") },
+	"all checkpoints": func(s *retaining, n *node) { s.remove(n, "data/checkpoints", "") },
+	"start records":   func(s *retaining, n *node) { s.remove(n, "data/log", "start") },
+}
+
+func (s *retaining) damage(n *node, kind string) {
+	t := s.t.(*testing.T)
+	t.Log(damage(t, n, kind, []string{"flip", "flip", "zero", "remove"}[s.rng.IntN(4)], s.rng))
+}
+
+// remove removes a node's files in dir whose names have that prefix.
+func (s *retaining) remove(n *node, dir, prefix string) {
+	names, err := n.fs.List(dir)
+	require.NoError(s.t, err)
+	for _, name := range names {
+		if strings.HasPrefix(name, prefix) {
+			require.NoError(s.t, n.fs.Remove(path.Join(dir, name)))
+		}
+	}
+	require.NoError(s.t, n.fs.SyncDir(dir))
+}
+
+func (s *retaining) removeBase(n *node) {
+	s.remove(n, "data/checkpoints", path.Base(files(s.t, n.fs, "checkpoint")[0]))
+}
+
+// write appends records, and leaves retention the time to follow.
+func (s *retaining) write(records int) {
+	for range records {
+		s.put([16]byte{1})
+	}
+	time.Sleep(3 * time.Second)
+}
+
+// hasAll checks that n has every acknowledged record from the position lowest on.
+func (s *retaining) hasAll(n *node, lowest uint64) {
+	n.visible(uint64(len(s.acked)))
+	first, msgs := n.read()
+	require.LessOrEqual(s.t, first, lowest, "%s lacks retained records", n.id)
+	for i, msg := range msgs {
+		require.Equal(s.t, s.acked[first+uint64(i)], msg)
+	}
+}
+
+// I34: a node is damaged while it is away. Meanwhile retention moves the others' starts by any distance and stops, and
+// they take more checkpoints. The node must get all retained records back, and pass them on to a new node.
+func TestARepairDropsNoRetainedRecord(t *testing.T) {
+	first := simSeed(t)
+	for kind, ruin := range baseDamage {
+		for seed := first; seed < first+5; seed++ {
+			t.Run(fmt.Sprint(kind, "/", seed), func(t *testing.T) {
+				retention(t, seed, replica.Retain{}, nil, nil, func(s *retaining) {
+					s.rng = rand.New(rand.NewPCG(uint64(seed), uint64(len(kind))))
+					s.overtake(200 + s.rng.IntN(40))
+					n := s.node(nodeID(1 + s.rng.IntN(3)))
+					require.NoError(s.t, n.stop())
+					ruin(s, n)
+					lowest := s.overtake(s.rng.IntN(3) * s.rng.IntN(80))
+					s.write(80)
+					lowest = s.repairs(n, lowest)
+					s.hasAll(n, lowest)
+					s.hasAll(s.joinUnder(n), lowest)
+				})
+			})
+		}
+	}
+}
+
+// overtake appends records while retention runs, and returns the lowest position after it has stopped.
+func (s *retaining) overtake(records int) uint64 {
+	for _, keep := range []replica.Retain{{Bytes: 12 << 10}, {}} {
+		for _, n := range s.up() {
+			n.r.Retain(keep)
+		}
+		s.write(records)
+		records = 0
+	}
+	lowest := s.leader().r.Log().Lowest()
+	require.Positive(s.t, lowest)
+	return lowest
+}
+
+// repairs starts a damaged node, cuts its power at some moment, and waits for its repair. It returns the lowest
+// position, which rises if the repair needs retention to go on.
+func (s *retaining) repairs(n *node, lowest uint64) uint64 {
+	var syncs atomic.Int32
+	var crashed atomic.Pointer[memfs.FS]
+	at, disk := int32(s.rng.IntN(30)), n.fs
+	conf := s.conf
+	s.conf = func(cfg *replica.Config) {
+		conf(cfg)
+		cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(faultfs.Is(faultfs.Sync, faultfs.SyncDir, faultfs.Rename), func(faultfs.Op) (int, error) {
+			if syncs.Add(1) == at {
+				crashed.Store(disk.Crash(uint64(at)))
+			}
+			return -1, nil
+		}))
+	}
+	n.start()
+	s.conf = conf
+	time.Sleep(time.Second)
+	if fs := crashed.Load(); fs != nil {
+		_ = n.stop()
+		n.fs = fs
+		n.start()
+	}
+	for range 2 { // the node finds some damage only after it has caught up
+		n.provoke()
+		time.Sleep(10 * time.Second)
+	}
+	if strings.Count(n.r.WaitsFor(), "replace this node") >= 2 { // a base in a later term, or above the damage, helps too
+		require.LessOrEqual(s.t, n.r.Log().Start().Offset, lowest)
+		for old := s.leader(); s.leader() == old; time.Sleep(time.Second) {
+			_ = old.r.Transfer(s.t.Context(), "") // the loop tries again
+		}
+		lowest = s.overtake(200)
+	}
+	n.awaitRepair()
+	s.equal()
+	return lowest
+}
+
+// joinUnder makes n the leader, and returns a new node that n has added.
+func (s *retaining) joinUnder(n *node) *node {
+	for s.leader() != n {
+		_ = s.leader().r.Transfer(s.t.Context(), n.id) // the loop tries again
+		time.Sleep(time.Second)
+	}
+	fresh := s.add(nodeID(4))
+	fresh.start()
+	require.NoError(s.t, fresh.r.Bind(n.r.View().ClusterID))
+	require.NoError(s.t, n.r.AddNonvoter(s.t.Context(), fresh.id))
+	return fresh
+}
+
+// The others' logs start at entry 1, so the node computes its lost base from their entries.
+func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
+	rare := func(cfg *replica.Config) {
+		if cfg.ID != nodeID(2) {
+			cfg.CheckpointEntries = 1000
+		}
+	}
+	retention(t, 1, replica.Retain{}, rare, nil, func(s *retaining) {
+		s.write(200)
+		s.overtake(0)
+		s.write(20)
+		n := s.node(nodeID(2))
+		start := n.r.Log().Start().Index
+		require.Positive(s.t, start)
+		require.Zero(s.t, s.node(nodeID(1)).r.Log().Start().Index)
+		want, err := n.r.NewestCheckpoint(start)
+		require.NoError(s.t, err)
+		require.NoError(s.t, n.stop())
+		s.removeBase(n)
+		n.start()
+		s.eventually(func() bool { return n.r.Store().Damage().Base == nil }, "the base is repaired")
+		got, err := n.r.NewestCheckpoint(start)
+		require.NoError(s.t, err)
+		require.Equal(s.t, want, got)
+	})
+}
+
+func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
+	var log testutil.Log
+	logged := func(cfg *replica.Config) { cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log}) }
+	retention(t, 1, replica.Retain{}, logged, nil, func(s *retaining) {
+		const line = "lacks records that the cluster retains"
+		lowest := s.overtake(200)
+		s.hasAll(s.joinUnder(s.leader()), lowest)
+		time.Sleep(5 * time.Minute)
+		require.Empty(s.t, log.With(line))
+		_, err := s.followers()[0].r.Store().Retain(math.MaxUint64)
+		require.NoError(s.t, err)
+		time.Sleep(5 * time.Minute)
+		require.Len(s.t, log.With("[ERROR]", line), 1)
+	})
+}
