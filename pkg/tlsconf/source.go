@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -53,7 +54,7 @@ type Source struct {
 type material struct {
 	cert     tls.Certificate // Leaf is set
 	roots    *x509.CertPool
-	issuer   *x509.Certificate // the CA that vouches for cert; of several, the one that expires last
+	issuer   *x509.Certificate // see Certificates
 	identity Identity
 }
 
@@ -95,8 +96,8 @@ func (s *Source) Prepare() (use func(), err error) {
 	return func() { s.current.Store(m) }, nil
 }
 
-// Certificates returns the certificate in use and the CA that vouches for it. If several do, it
-// returns the one that expires last. The caller must not change them.
+// Certificates returns the certificate in use and the CA of its chain that expires first. Of several
+// chains, it takes the one that lasts longest. The caller must not change them.
 func (s *Source) Certificates() (leaf, ca *x509.Certificate) {
 	m := s.current.Load()
 	return m.cert.Leaf, m.issuer
@@ -131,8 +132,10 @@ func load(files Files) (*material, error) {
 		return nil, &FileError{files.Cert, fmt.Errorf("against CA file %s: %w%s", files.CA, err, advice)}
 	}
 	for _, c := range verified {
-		if root := c[len(c)-1]; m.issuer == nil || root.NotAfter.After(m.issuer.NotAfter) {
-			m.issuer = root
+		cas := c[min(1, len(c)-1):] // a self-signed certificate is its own CA
+		first := slices.MinFunc(cas, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if m.issuer == nil || first.NotAfter.After(m.issuer.NotAfter) {
+			m.issuer = first
 		}
 	}
 	return m, nil
