@@ -61,6 +61,15 @@ groups:
           summary: '{{ $labels.job }} changed its leader {{ printf "%.0f" $value }} times in 15 minutes.'
           description: A rolling restart causes fewer changes. Each one delays produces by a few heartbeats. The usual causes are a slow disk, lost packets or an overloaded machine.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdleaderflaps
+      - alert: LogdTwoVoters
+        expr: max by (cluster, namespace, job) (logd_replica_voters) == 2
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.job }} has only two voters.'
+          description: The cluster stops if either fails. A node was removed, and no other has got a vote.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtwovoters
       - alert: LogdPeerUnhealthy
         expr: logd_peer_healthy == 0
         for: 5m
@@ -151,13 +160,13 @@ groups:
           description: Clients or proxies have too many connections open, or too many connections stay silent.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconnectionsrefused
       - alert: LogdDamageRemains
-        expr: logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files > 0
+        expr: logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files > 0 or logd_replica_repairing == 1
         for: 15m
         labels:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} has unrepaired damage.'
-          description: '{{ $value }} entries or files have been unreadable for 15 minutes. The node does not serve them. A repair needs a majority of nodes up.'
+          description: Entries or files have been unreadable for 15 minutes. The node does not serve them. A repair needs a majority of nodes up.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddamageremains
       - alert: LogdDamageRecurs
         expr: increase(logd_replica_damages_total[1d]) >= 2
@@ -203,13 +212,13 @@ groups:
           description: That is more than 80 % of retain.size or of the disk, and retain cannot free it. When the disk is full, the cluster refuses the records of all topics.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicpinsdisk
       - alert: LogdTopicsNearLimit
-        expr: max by (cluster, namespace, job) (logd_topics / logd_topics_limit) >= 0.8 or max by (cluster, namespace, job) (logd_topics_state_bytes / logd_topics_state_limit_bytes) >= 0.8
+        expr: max by (cluster, namespace, job) (logd_topics / logd_topics_limit) >= 0.8 or max by (cluster, namespace, job) (logd_topics_state_bytes / logd_topics_state_limit_bytes) >= 0.8 or max by (cluster, namespace, job) (logd_topics_fullest_share_ratio) >= 0.8
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: The topics, cursors and queues of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.
-          description: At topics.max the cluster creates no more topics. At the limit of the state's size, it creates no cursors or queues either. Existing ones keep working.
+          description: At topics.max the cluster creates no more topics. At the limit of the state's size, or of a principal's share of it, it creates no cursors or queues either. Existing ones keep working.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicsnearlimit
       - alert: LogdTopicBlockFails
         expr: logd_topics_blocks_failing == 1
@@ -229,6 +238,14 @@ groups:
           summary: The {{ $labels.kind }} {{ $labels.consumer }} of topic {{ $labels.topic }} is {{ $value | humanizeDuration }} behind.
           description: That is the age of its oldest unfinished record. Retention does not wait for it.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconsumerbehind
+      - alert: LogdConsumerOvertaken
+        expr: max by (cluster, namespace, job) (max_over_time((logd_consumers_skipped_records - min_over_time(logd_consumers_skipped_records[10m]))[1h:1m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Retention has deleted records of {{ $labels.job }} that a cursor or queue had not finished.
+          description: That happened in the last hour. The consumer goes on without them.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconsumerovertaken
       - alert: LogdDeadLettersGrow
         expr: time() - max by (cluster, namespace, job, topic, consumer) (logd_consumer_last_dead_letter_timestamp_seconds > 0) < 1800
         labels:
@@ -257,6 +274,23 @@ groups:
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdversionsdiffer
   - name: logd.shared.alerts
     rules:
+      - alert: LogdRestarts
+        expr: changes(process_start_time_seconds{job=~"(.*/)?(logd|logproxy|logd-mirror)"}[30m]) > 3
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has started {{ $value }} times in 30 minutes.'
+          description: It runs too briefly for the alerts that wait for a lasting fault.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdrestarts
+      - alert: LogdTargetsGone
+        expr: count by (cluster, namespace, job) (max_over_time(up{job=~"(.*/)?logd(-mirror)?"}[6h])) unless count by (cluster, namespace, job) (up{job=~"(.*/)?logd(-mirror)?"})
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Prometheus no longer has any target of {{ $labels.job }}.
+          description: It had some in the last six hours. The alerts on these nodes or mirrors cannot fire.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtargetsgone
       - alert: LogdCertificateEndsSoon
         expr: logd_tls_not_after_seconds - time() < 1209600
         for: 1h
@@ -403,6 +437,15 @@ groups:
           summary: 'The proxy at {{ $labels.instance }} refuses calls: limit {{ $labels.limit }}.'
           description: Its clients make more calls, or need more memory, than its limits allow.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxycallsrefused
+      - alert: LogproxyCallsDenied
+        expr: sum by (cluster, namespace, job, instance) (rate(logproxy_requests_total{code="PermissionDenied"}[5m])) / sum by (cluster, namespace, job, instance) (rate(logproxy_requests_total[5m])) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The nodes deny {{ $value | humanizePercentage }} of the calls through the proxy at {{ $labels.instance }}.
+          description: The policy lacks a rule for the proxy or its clients.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxycallsdenied
       - alert: LogproxyConnectionsRefused
         expr: increase(logproxy_connections_refused_total[5m]) > 0
         for: 5m

@@ -73,7 +73,7 @@ var ofTheScrape = []string{"job", "instance", "cluster", "namespace"}
 
 // The words of PromQL that the expressions use.
 var ofPromQL = strings.Fields(`sum clamp_min max min count rate increase histogram_quantile min_over_time max_over_time predict_linear
-	absent time vector floor and or on group_right by`)
+	absent changes time vector floor and or unless on group_right by`)
 
 func TestEveryMetricAndLabelExists(t *testing.T) {
 	known := metrics(t)

@@ -189,7 +189,8 @@ func Node() Dashboard {
 		{"Damage and divergence", []Panel{
 			graph("Damaged", "none", "Entries and files of the offset index that wait for repair.",
 				query{`logd_commitlog_damaged_entries{@}`, "entries " + perNode},
-				query{`logd_commitlog_damaged_offset_files{@}`, "offset files " + perNode}),
+				query{`logd_commitlog_damaged_offset_files{@}`, "offset files " + perNode},
+				query{`logd_replica_repairing{@}`, "any damage " + perNode}),
 			graph("Repaired", "none", "Damage found and repaired, per interval. Repeated damage points to a failing disk.",
 				query{`sum by (instance) (increase(logd_replica_damages_total{@}[$__rate_interval]))`, "damage found " + perNode},
 				query{`sum by (instance) (increase(logd_commitlog_repaired_entries_total{@}[$__rate_interval]))`, "entries " + perNode},

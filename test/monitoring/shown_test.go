@@ -30,6 +30,7 @@ var notShown = map[string]string{
 	`(logd|logproxy)_serf_((events|queries|joins|leaves|left|updates)_total|.*_message(s|_bytes))`: "members and their changes are shown",
 	`logproxy_forward_dropped_records_total`:                                                       "their clients had left",
 	`logd_consumer_last_dead_letter_timestamp_seconds`:                                             "for an alert; the dead letters are shown",
+	`logd_topics_fullest_share_ratio`:                                                              "for an alert; the whole state is shown",
 	`logproxy_route_tables_total`:                                                                  "what a table changes is shown",
 }
 

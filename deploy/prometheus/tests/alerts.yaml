@@ -15,6 +15,7 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: '{alertname="LogdNotScraped"}', value: 1}
+          - {labels: '{alertname="LogdTargetsGone"}', value: 1}
 
   - name: LogdNodeDown
     interval: 1m
@@ -931,3 +932,99 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="LogdMirrorBehind"}', value: 1}
+
+  - name: LogdTwoVoters
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_replica_voters{cluster="c",job="logd",instance="n1"}', values: '3x5 2x40 3x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="LogdTwoVoters"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 50m, exp_samples: []}
+
+  - name: LogdConsumerOvertaken
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_consumers_skipped_records{cluster="c",job="logd",instance="n1"}', values: '70x15 20x15 120x2 20x90'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 30m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="LogdConsumerOvertaken"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 100m, exp_samples: []}
+
+  - name: LogdRestarts
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'process_start_time_seconds{cluster="c",job="logd",instance="n1"}', values: '0x10 600+60x5 900x90'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 13m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="LogdRestarts"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 50m, exp_samples: []}
+
+  - name: LogdTargetsGone
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'up{cluster="c",job="logd-mirror",instance="m1"}', values: '1x10 stale'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="LogdTargetsGone"}', value: 1}
+
+  - name: LogproxyCallsDenied
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logproxy_requests_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="Produce",code="OK"}', values: '0+600x10 6000x60'}
+      - {series: 'logproxy_requests_total{cluster="c",job="logproxy",instance="p1",upstream="n1",method="Produce",code="PermissionDenied"}', values: '0+60x10 600+600x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="LogproxyCallsDenied"}', value: 1}
+
+  - name: one principal fills its share of the state
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_topics_fullest_share_ratio{cluster="c",job="logd",instance="n1"}', values: '0.7x5 0.9x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LogdTopicsNearLimit"}', value: 1}
+
+  - name: a lost checkpoint is damage too
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x120'}
+      - {series: 'logd_replica_repairing{cluster="c",job="logd",instance="n1"}', values: '0x5 1x24 0x60'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: []}
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="LogdDamageRemains"}', value: 1}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 35m, exp_samples: []}

@@ -64,14 +64,15 @@ type Catalog struct {
 	enabled atomic.Bool // written under mu
 	version atomic.Uint64
 
-	mu        sync.RWMutex // guards all below; never held across a write to the disk
-	summary   machine.Summary
-	bytes     uint64 // of all entries applied
-	links     []machine.Link
-	nextID    uint64 // summary.NextID, as of the last Wake
-	slots     map[string]*slot
-	consumers map[record.Consumer]*consumerSlot // each has its topic in slots
-	holder    *slot                             // see Holder; nil: no topic has records
+	mu           sync.RWMutex // guards all below; never held across a write to the disk
+	summary      machine.Summary
+	fullestShare float64
+	bytes        uint64 // of all entries applied
+	links        []machine.Link
+	nextID       uint64 // summary.NextID, as of the last Wake
+	slots        map[string]*slot
+	consumers    map[record.Consumer]*consumerSlot // each has its topic in slots
+	holder       *slot                             // see Holder; nil: no topic has records
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
 	written           []*slot // by the staged batches

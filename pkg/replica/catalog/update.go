@@ -61,6 +61,9 @@ func (c *Catalog) Stage(m *machine.Machine, u Update) {
 }
 
 func (c *Catalog) stage(m *machine.Machine, u Update) {
+	if m.Summary().Changes != c.summary.Changes {
+		c.fullestShare = m.FullestShare()
+	}
 	c.staged, c.summary, c.bytes, c.links = m.Next, m.Summary(), m.Bytes, m.Links()
 	if !c.enabled.Swap(m.HasTopics()) {
 		u.Floors = true // no topic has a slot yet

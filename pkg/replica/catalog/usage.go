@@ -10,7 +10,10 @@ import (
 )
 
 // Usage says how near the named topics are to their limits. MaxTopics is 0 until topics are enabled.
-type Usage struct{ Topics, MaxTopics, StateBytes, MaxStateBytes int }
+type Usage struct {
+	Topics, MaxTopics, StateBytes, MaxStateBytes int
+	FullestShare                                 float64 // see machine.FullestShare
+}
 
 // Usage returns the current figures.
 func (c *Catalog) Usage() Usage {
@@ -18,7 +21,7 @@ func (c *Catalog) Usage() Usage {
 	defer c.mu.RUnlock()
 	return Usage{
 		Topics: max(len(c.slots)-1, 0), MaxTopics: int(c.summary.Limits.Max),
-		StateBytes: c.summary.StateBytes, MaxStateBytes: machine.MaxTopicBytes,
+		StateBytes: c.summary.StateBytes, MaxStateBytes: machine.MaxTopicBytes, FullestShare: c.fullestShare,
 	}
 }
 

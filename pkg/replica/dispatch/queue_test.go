@@ -372,6 +372,7 @@ func TestConsumersShareTheStateWithTopics(t *testing.T) {
 		}
 		require.Equal(t, 26, create(alice, true, machine.ShareFull))
 		create(alice, false, machine.ShareFull)
+		require.InDelta(t, 1, l.topics.Usage().FullestShare, 0.01)
 		l.refused(machine.ShareFull, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 600}}))
 		require.Equal(t, 245, create(dispatch.Caller{Principal: "admin"}, true, machine.StateFull))
 		l.elect()

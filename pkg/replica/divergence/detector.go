@@ -79,6 +79,9 @@ func (d *Detector) Differs(at Note, by string, digest uint64) {
 		if d.doubt == nil {
 			d.cfg.Logger.Warn("state differs; asking the voters", "node", d.cfg.ID, "index", at.Index, "by", by)
 		}
+		if by != "" { // the other node may stop before a scrape sees its count
+			d.cfg.Metrics.Differ.Inc()
+		}
 		d.doubt = &doubt{index: at.Index, own: at.Digest, answers: make(map[string]answer)}
 		d.cfg.Metrics.doubted.Set(1)
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+	promtest "github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -113,4 +114,8 @@ func TestWhatEndsADoubt(t *testing.T) {
 	d.Differs(Note{45, 7}, other, 9)
 	require.Equal(t, map[string]answer{other: {known: true, digest: 9}}, d.doubt.answers)
 	require.False(t, said(60, other, 7, true))
+	before := promtest.ToFloat64(d.cfg.Metrics.Differ)
+	d.Differs(Note{70, 7}, other, 9)
+	d.Differs(Note{70, 7}, other, 9)
+	require.Equal(t, before+1, promtest.ToFloat64(d.cfg.Metrics.Differ), "a node counts a reported difference once")
 }

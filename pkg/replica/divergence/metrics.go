@@ -14,7 +14,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		return prometheus.Opts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help}
 	}
 	compared := prometheus.NewCounterVec(prometheus.CounterOpts(
-		opts("states_compared_total", "Comparisons of this node's state with the one that a leader announced.")), []string{"result"})
+		opts("states_compared_total", "Comparisons of this node's state with the one that a leader announced, and differences that others reported.")), []string{"result"})
 	m := &Metrics{
 		Agree: compared.WithLabelValues("agree"), Differ: compared.WithLabelValues("differ"), Unknown: compared.WithLabelValues("unknown"),
 		agreed:  prometheus.NewGauge(prometheus.GaugeOpts(opts("state_agreed_index", "Newest index at which this node's state matched that of another node that led."))),

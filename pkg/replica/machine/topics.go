@@ -156,6 +156,19 @@ func (s *topics) charge(creator uint64, size int) {
 	}
 }
 
+// FullestShare returns the largest part of its share of the state that one creator uses, from 0 to 1.
+func (m *Machine) FullestShare() float64 {
+	most := 0
+	if m.topics != nil {
+		for creator, size := range m.topics.shares {
+			if creator != 0 {
+				most = max(most, size)
+			}
+		}
+	}
+	return float64(most) / maxShare
+}
+
 // fits returns the verdict of the limits on size more bytes of state for a creator.
 func (s *topics) fits(size int, creator uint64) Verdict {
 	switch {

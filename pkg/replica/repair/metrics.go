@@ -5,6 +5,7 @@ import "github.com/prometheus/client_golang/prometheus"
 // metrics are the handles of a Repairer.
 type metrics struct {
 	damages, repairs, entries, drops, checkpoints, offsets prometheus.Counter
+	repairing                                              prometheus.Gauge
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -15,7 +16,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}
 		return c
 	}
+	repairing := prometheus.NewGauge(prometheus.GaugeOpts{
+		Namespace: "logd", Subsystem: "replica", Name: "repairing", Help: "1 while this node has damage of any kind.",
+	})
+	if reg != nil {
+		reg.MustRegister(repairing)
+	}
 	return &metrics{
+		repairing:   repairing,
 		damages:     counter("damages_total", "Times an undamaged node found damage."),
 		repairs:     counter("repairs_total", "Times this node repaired all its damage."),
 		entries:     counter("repaired_entries_total", "Damaged entries replaced by a peer's."),

@@ -145,6 +145,7 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 		r.damaged, r.since = true, time.Now()
 		r.first = make(map[string]observation)
 		r.metrics.damages.Inc()
+		r.metrics.repairing.Set(1)
 	}
 	if !r.Node.StandBack(ctx, d, interrupted) {
 		return true, false
@@ -190,6 +191,7 @@ func (r *Repairer) done() {
 	r.damaged, r.said, r.first = false, "", nil
 	r.waitsFor.Store(nil)
 	r.metrics.repairs.Inc()
+	r.metrics.repairing.Set(0)
 	r.Logger.Info("all damage is repaired", "node", r.ID)
 }
 

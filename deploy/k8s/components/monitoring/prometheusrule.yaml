@@ -105,6 +105,16 @@ spec:
       for: 1m
       labels:
         severity: warning
+    - alert: LogdTwoVoters
+      annotations:
+        description: The cluster stops if either fails. A node was removed, and no other
+          has got a vote.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtwovoters
+        summary: '{{ $labels.job }} has only two voters.'
+      expr: max by (cluster, namespace, job) (logd_replica_voters) == 2
+      for: 30m
+      labels:
+        severity: warning
     - alert: LogdPeerUnhealthy
       annotations:
         description: For five minutes it has been silent or too far behind the leader.
@@ -209,12 +219,12 @@ spec:
         severity: warning
     - alert: LogdDamageRemains
       annotations:
-        description: '{{ $value }} entries or files have been unreadable for 15 minutes.
-          The node does not serve them. A repair needs a majority of nodes up.'
+        description: Entries or files have been unreadable for 15 minutes. The node
+          does not serve them. A repair needs a majority of nodes up.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddamageremains
         summary: '{{ $labels.instance }} has unrepaired damage.'
       expr: logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files
-        > 0
+        > 0 or logd_replica_repairing == 1
       for: 15m
       labels:
         severity: critical
@@ -272,13 +282,14 @@ spec:
     - alert: LogdTopicsNearLimit
       annotations:
         description: At topics.max the cluster creates no more topics. At the limit
-          of the state's size, it creates no cursors or queues either. Existing ones
-          keep working.
+          of the state's size, or of a principal's share of it, it creates no cursors
+          or queues either. Existing ones keep working.
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicsnearlimit
         summary: The topics, cursors and queues of {{ $labels.job }} are at {{ $value
           | humanizePercentage }} of a limit.
       expr: max by (cluster, namespace, job) (logd_topics / logd_topics_limit) >= 0.8
         or max by (cluster, namespace, job) (logd_topics_state_bytes / logd_topics_state_limit_bytes)
+        >= 0.8 or max by (cluster, namespace, job) (logd_topics_fullest_share_ratio)
         >= 0.8
       for: 10m
       labels:
@@ -304,6 +315,16 @@ spec:
         > 900 and on (cluster, namespace, job) min by (cluster, namespace, job) (logd_consumers_max_lag_seconds)
         > 900
       for: 10m
+      labels:
+        severity: warning
+    - alert: LogdConsumerOvertaken
+      annotations:
+        description: That happened in the last hour. The consumer goes on without them.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconsumerovertaken
+        summary: Retention has deleted records of {{ $labels.job }} that a cursor or
+          queue had not finished.
+      expr: max by (cluster, namespace, job) (max_over_time((logd_consumers_skipped_records
+        - min_over_time(logd_consumers_skipped_records[10m]))[1h:1m])) > 0
       labels:
         severity: warning
     - alert: LogdDeadLettersGrow
@@ -339,6 +360,26 @@ spec:
         severity: info
   - name: logd.shared.alerts
     rules:
+    - alert: LogdRestarts
+      annotations:
+        description: It runs too briefly for the alerts that wait for a lasting fault.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdrestarts
+        summary: '{{ $labels.instance }} has started {{ $value }} times in 30 minutes.'
+      expr: changes(process_start_time_seconds{job=~"(.*/)?(logd|logproxy|logd-mirror)"}[30m])
+        > 3
+      labels:
+        severity: warning
+    - alert: LogdTargetsGone
+      annotations:
+        description: It had some in the last six hours. The alerts on these nodes or
+          mirrors cannot fire.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtargetsgone
+        summary: Prometheus no longer has any target of {{ $labels.job }}.
+      expr: count by (cluster, namespace, job) (max_over_time(up{job=~"(.*/)?logd(-mirror)?"}[6h]))
+        unless count by (cluster, namespace, job) (up{job=~"(.*/)?logd(-mirror)?"})
+      for: 10m
+      labels:
+        severity: warning
     - alert: LogdCertificateEndsSoon
       annotations:
         description: It is the {{ $labels.certificate }} of {{ $labels.setting }}. Once
@@ -512,6 +553,18 @@ spec:
           }}.'
       expr: increase(logproxy_calls_refused_total[5m]) > 0
       for: 5m
+      labels:
+        severity: warning
+    - alert: LogproxyCallsDenied
+      annotations:
+        description: The policy lacks a rule for the proxy or its clients.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxycallsdenied
+        summary: The nodes deny {{ $value | humanizePercentage }} of the calls through
+          the proxy at {{ $labels.instance }}.
+      expr: sum by (cluster, namespace, job, instance) (rate(logproxy_requests_total{code="PermissionDenied"}[5m]))
+        / sum by (cluster, namespace, job, instance) (rate(logproxy_requests_total[5m]))
+        > 0.5
+      for: 10m
       labels:
         severity: warning
     - alert: LogproxyConnectionsRefused
