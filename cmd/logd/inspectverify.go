@@ -72,6 +72,9 @@ func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, format cli
 	if v.Next.Refused != nil {
 		out.Refused = v.Next.Refused.Error()
 	}
+	if v.Doubt != "" {
+		fmt.Fprintf(env.Stderr, "logd: warning: %s\n", v.Doubt)
+	}
 	if format == cli.JSON {
 		err = cli.WriteJSON(env.Stdout, out)
 	} else {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -53,7 +54,7 @@ recover -yes /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			yes := fs.Bool("yes", false, "do not ask")
 			dry := fs.Bool("dry-run", false, "show what the command would do, but change nothing")
-			damaged := fs.Bool("accept-damage", false, "go on although entries are damaged: their records are lost, and new nodes cannot catch up past them")
+			damaged := fs.Bool("accept-damage", false, "go on although data is damaged or missing: its records are lost, and new nodes cannot catch up past it")
 			format := cli.FormatFlag(fs)
 			var others listFlag
 			fs.Var(&others, "compare", "`file|dir`: another survivor, as its data directory or what 'logd inspect list -format json' wrote.\nMay be repeated")
@@ -203,8 +204,8 @@ func survivor(ctx context.Context, env cli.Env, dir string) (inspection, error) 
 	return d, errors.Join(err, o.Close())
 }
 
-// examine reads a survivor's whole log, and returns its listing. NextStart.Refused also names damaged entries that
-// would not stop a start.
+// examine reads a survivor's whole log, and returns its listing. NextStart.Refused also names damaged entries and
+// missing data that would not stop a start.
 func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (inspection, error) {
 	v, err := verify(ctx, env, o)
 	if err != nil {
@@ -214,6 +215,7 @@ func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (ins
 	if f, ok := o.DamagedEntry(v); ok && d.NextStart.Refused == "" {
 		d.NextStart.Refused = fmt.Sprintf("entry %d cannot be read (%s: %s)", f.Index, f.Path, f.What)
 	}
+	d.NextStart.Refused = cmp.Or(d.NextStart.Refused, v.Doubt)
 	return d, nil
 }
 

@@ -160,7 +160,7 @@ groups:
           description: Clients or proxies have too many connections open, or too many connections stay silent.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdconnectionsrefused
       - alert: LogdDamageRemains
-        expr: logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files > 0 or logd_replica_repairing == 1
+        expr: logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files > 0 or logd_replica_repairing == 1 or logd_replica_lacking_records > 0
         for: 15m
         labels:
           severity: critical

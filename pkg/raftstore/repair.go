@@ -176,7 +176,11 @@ func (s *Store) PutCheckpoint(in Installed) error {
 // made sure that the log has the checkpoint's entry, and that retention has deleted all records that it covers.
 // Raft must not run. After a crash, the store may have the checkpoint and its old start.
 func (s *Store) MoveStart(in Installed) error {
-	if err := s.PutCheckpoint(in); err != nil {
+	err := s.PutCheckpoint(in)
+	if vfs.IsFull(err) && s.failIfFatal(s.log.DropSpare()) == nil { // as in Install
+		err = s.PutCheckpoint(in)
+	}
+	if err != nil {
 		return err
 	}
 	s.enter()

@@ -96,7 +96,7 @@ func (n *damagedNode) WithoutRaft(f func() error) error {
 	if n.IsRaftRunning() {
 		return errors.New("raft has started")
 	}
-	return n.guard(f)
+	return n.guard(func() error { return n.reserve.WithBallast(f) })
 }
 
 // IsRaftRunning implements repair.Node.
@@ -123,7 +123,8 @@ func (n *damagedNode) Resume() (again bool) {
 	return false
 }
 
-// StandBack implements repair.Node. Leadership goes to another voter, if one can take it.
+// StandBack implements repair.Node. Leadership goes to another voter, if one can take it. A node that has lost all
+// checkpoints takes one.
 func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interrupted bool) bool {
 	e := n.engine.Load()
 	if e == nil {
@@ -135,10 +136,16 @@ func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interru
 		cancel()
 		n.logger.Info("this node found damage while it leads; it transfers leadership first", "node", n.cfg.ID, "err", err)
 	}
+	if d.Checkpoint != nil { // the state is left only in memory
+		if err := n.reserve.WithBallast(e.checkpoint); err != nil {
+			n.logger.Warn("this node could not replace its lost checkpoints", "node", n.cfg.ID, "err", err)
+		}
+	}
 	applied := e.fsm.applied.Load()
 	n.interrupted = n.interrupted || interrupted
 	isUnread := func(l commitlog.Damage) bool { return l.Last > applied && !e.hasAppliedTo(l.Last) }
-	if !d.Blocked && !n.interrupted && !slices.ContainsFunc(d.Log, isUnread) {
+	isBlocked := d.Stable != nil || n.store.Log().Quarantined() // a running Raft needs no checkpoint
+	if !isBlocked && !n.interrupted && !slices.ContainsFunc(d.Log, isUnread) {
 		return true
 	}
 	if !n.life.TryLock() {

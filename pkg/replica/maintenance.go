@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/future"
 	"github.com/logd-io/logd/pkg/replica/retention"
 )
@@ -81,16 +80,29 @@ type lateStart struct {
 // check logs an error once the start has been late for a minute. A node that has just installed a checkpoint has yet to
 // apply the entry that deleted its records.
 func (l *lateStart) check(e *engine, now time.Time) {
-	start, lowest := record.Position(e.r.store.Log().Start().Offset), e.fsm.lowest()
-	switch v := e.r.View(); {
-	case start <= lowest || !v.Ready || v.LeaderID == "":
-		l.since = time.Time{}
+	switch lacking := e.lacking(); {
+	case lacking == 0:
+		*l = lateStart{}
+		e.r.metrics.lacking.Set(0)
 	case l.since.IsZero():
 		l.since = now
-	case now.Sub(l.since) > time.Minute && !l.isReported:
-		l.isReported = true
-		e.r.logger.Error("this node lacks records that the cluster retains", "node", e.r.cfg.ID, "from_position", lowest, "below_position", start)
+	case now.Sub(l.since) > time.Minute:
+		e.r.metrics.lacking.Set(float64(lacking))
+		if !l.isReported {
+			l.isReported = true
+			e.r.logger.Error("this node lacks records that the cluster retains", "node", e.r.cfg.ID, "records", lacking)
+		}
 	}
+}
+
+// lacking returns how many positions lie between the lowest retained one and the start of the log. It returns 0 until
+// the node has caught up.
+func (e *engine) lacking() uint64 {
+	if !e.ready.Load() {
+		return 0
+	}
+	start := e.r.store.Log().Start().Offset
+	return start - min(start, uint64(e.fsm.lowest()))
 }
 
 // maintained takes a checkpoint if one is due, and moves the start of the log. It uses the ballast only for the writes

@@ -13,6 +13,7 @@ type metrics struct {
 	compared    *divergence.Metrics
 	leader      prometheus.Gauge
 	unreached   prometheus.Gauge
+	lacking     prometheus.Gauge
 	term        prometheus.Gauge
 	leaders     prometheus.Counter
 	checkpoints prometheus.Counter
@@ -37,6 +38,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		compared:    divergence.NewMetrics(reg),
 		leader:      gauge("leader", "1 while this node leads and has applied an entry of its term."),
 		unreached:   gauge("leader_unreached", "1 while this node hears its leader but cannot connect to it."),
+		lacking:     gauge("lacking_records", "Retained records that lie below the start of this node's log."),
 		term:        gauge("term", "Raft's current term."),
 		leaders:     counter("leader_changes_total", "Leader changes that this node saw. The first leader after its start does not count."),
 		checkpoints: counter("checkpoints_total", "Checkpoints taken."),
@@ -54,7 +56,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.leader, m.unreached, m.term, m.leaders, m.checkpoints, m.installs,
+		reg.MustRegister(m.leader, m.unreached, m.lacking, m.term, m.leaders, m.checkpoints, m.installs,
 			m.diskRefused, m.reads, m.readSeconds)
 	}
 	return m

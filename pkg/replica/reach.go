@@ -149,10 +149,10 @@ func (e *engine) leaveUnreached() {
 
 // betterReached returns the voters that are better connected than this leader (successors), and the voters
 // that cannot connect to it (complaints). A voter below its reserve is no successor. While this node repairs its log,
-// both lists are empty.
+// both lists are empty. A lost base does not count, since it may stay lost.
 func (e *engine) betterReached() (successors, complaints []string) {
 	v := e.r.View()
-	if !v.IsLeader || v.Draining || e.r.WaitsFor() != "" {
+	if !v.IsLeader || v.Draining || e.r.WaitsFor() != "" && e.r.store.Damage().Base == nil {
 		return nil, nil
 	}
 	voters, low := 0, make(map[string]bool)

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -200,5 +202,61 @@ func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 		require.NoError(s.t, err)
 		time.Sleep(5 * time.Minute)
 		require.Len(s.t, log.With("[ERROR]", line), 1)
+	})
+}
+
+// The state in memory is the last copy, so the nodes go on and write it down.
+func TestRunningNodesThatLoseAllCheckpointsTakeNewOnes(t *testing.T) {
+	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+		lowest := s.overtake(200)
+		for _, n := range s.up() {
+			s.remove(n, "data/checkpoints", "")
+		}
+		for _, n := range s.up() {
+			require.NoError(s.t, n.r.Store().Scrub(s.t.Context(), 0, func(context.Context, int64) error { return nil }))
+		}
+		s.write(0)
+		for _, n := range s.up() {
+			require.NoError(s.t, n.stop())
+			require.Contains(s.t, n.doubt(), "no node could join")
+			n.start()
+		}
+		s.write(1)
+		for _, n := range s.up() {
+			s.hasAll(n, lowest)
+		}
+	})
+}
+
+// doubt returns the Doubt of a stopped node's verdict.
+func (n *node) doubt() string {
+	o, err := offline.Open(n.fs, ".", "data")
+	require.NoError(n.c.t, err)
+	defer o.Close()
+	v, err := o.Verify(nil)
+	require.NoError(n.c.t, err)
+	return v.Doubt
+}
+
+func TestALateStartDoesNotSpreadByARepair(t *testing.T) {
+	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+		lowest := s.overtake(200)
+		late, whole, damaged := s.node(nodeID(1)), s.node(nodeID(2)), s.node(nodeID(3))
+		s.write(40)
+		require.NoError(s.t, damaged.stop())
+		require.Empty(s.t, damaged.doubt())
+		s.remove(damaged, "data/log", path.Base(files(s.t, damaged.fs, ".seg")[len(files(s.t, damaged.fs, ".seg"))-1]))
+		s.write(80)
+		_, err := late.r.Store().Retain(math.MaxUint64)
+		require.NoError(s.t, err)
+		require.NoError(s.t, whole.stop())
+		damaged.start()
+		time.Sleep(time.Minute)
+		require.NotEmpty(s.t, damaged.r.WaitsFor())
+		whole.start()
+		damaged.awaitRepair()
+		s.hasAll(damaged, lowest)
+		require.NoError(s.t, late.stop())
+		require.Contains(s.t, late.doubt(), "lacks the positions")
 	})
 }

@@ -135,7 +135,7 @@ func nodeAlerts() []Rule {
 			"{{ $labels.instance }} closes connections: limit {{ $labels.why }}.",
 			"Clients or proxies have too many connections open, or too many connections stay silent."),
 		alert(critical, "LogdDamageRemains", "15m",
-			`logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files > 0 or logd_replica_repairing == 1`,
+			`logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files > 0 or logd_replica_repairing == 1 or logd_replica_lacking_records > 0`,
 			"{{ $labels.instance }} has unrepaired damage.",
 			"Entries or files have been unreadable for 15 minutes. The node does not serve them. A repair needs a majority of nodes up."),
 		alert(warning, "LogdDamageRecurs", "",

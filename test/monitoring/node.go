@@ -190,6 +190,7 @@ func Node() Dashboard {
 			graph("Damaged", "none", "Entries and files of the offset index that wait for repair.",
 				query{`logd_commitlog_damaged_entries{@}`, "entries " + perNode},
 				query{`logd_commitlog_damaged_offset_files{@}`, "offset files " + perNode},
+				query{`logd_replica_lacking_records{@}`, "missing records " + perNode},
 				query{`logd_replica_repairing{@}`, "any damage " + perNode}),
 			graph("Repaired", "none", "Damage found and repaired, per interval. Repeated damage points to a failing disk.",
 				query{`sum by (instance) (increase(logd_replica_damages_total{@}[$__rate_interval]))`, "damage found " + perNode},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"path"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -20,6 +21,8 @@ type Verdict struct {
 	Bytes            int64 // of payload
 	Findings         []commitlog.Finding
 	Next             NextStart
+	// Doubt says why a cluster that is rebuilt from this node would lack records, or could not grow. Empty: no reason.
+	Doubt string
 }
 
 // Verify reads and checks every byte of the directory: each frame, the chain of segments, Raft's state, and
@@ -48,7 +51,7 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 		return nil, a.indexErr
 	}
 	o.identity(a)
-	a.v.Findings, a.v.Next = o.findings, next
+	a.v.Findings, a.v.Next, a.v.Doubt = o.findings, next, a.doubt()
 	return &a.v, nil
 }
 
@@ -220,6 +223,24 @@ func (a *audit) end() {
 		a.o.found(commitlog.Finding{Kind: commitlog.FindOffsets, Path: path.Join(a.o.dir, "log", a.rec.File), Place: a.rec.FilePlace, Index: a.rec.Index,
 			What: fmt.Sprintf("it goes on with position %d in entry %d, where the entries have none", a.rec.FirstOffset, a.rec.Index)})
 	}
+}
+
+// doubt returns Verdict.Doubt, once all entries are replayed.
+func (a *audit) doubt() string {
+	start := a.o.Store.Log.Start
+	if a.m == nil || start.Index == 0 {
+		return ""
+	}
+	isBase := func(c raftstore.CheckpointInfo) bool {
+		return c.Damage == "" && c.Index >= start.Index && uint64(c.Next) <= uint64(a.m.Lowest)
+	}
+	switch {
+	case start.Offset > uint64(a.m.Lowest):
+		return fmt.Sprintf("the log lacks the positions %d to %d, which its entries do not show as deleted", a.m.Lowest, start.Offset-1)
+	case !slices.ContainsFunc(a.o.Store.Checkpoints, isBase):
+		return "the checkpoint at the start of the log is lost, so no node could join (logd backup and inspect import still work)"
+	}
+	return ""
 }
 
 // identity compares the node's and the cluster's id with the log.

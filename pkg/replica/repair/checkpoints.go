@@ -1,9 +1,11 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -21,18 +23,27 @@ import (
 // checkpoint gives a node without any checkpoint one from a peer.
 func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
 	log := r.Store.Log()
-	return each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
+	err := each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
 		c, err := r.Source.Checkpoint(ctx, id, log.Last())
 		if err != nil {
 			return false, err
 		}
-		if c.Index >= log.Start().Index {
-			if in, err := c.installed(); err == nil && r.putCheckpoint(id, in) == nil {
-				return true, nil
-			}
+		if c.Index < log.Start().Index {
+			return false, fmt.Errorf("has no checkpoint between entries %d and %d", log.Start().Index, log.Last())
 		}
-		return r.base(ctx, id)
+		in, err := c.installed()
+		if err == nil {
+			err = r.putCheckpoint(id, in)
+		}
+		return err == nil, err
 	})
+	if err == nil {
+		return nil
+	}
+	if failed := r.base(ctx, r.startsOf(ctx, peers)); failed != nil {
+		return errors.Join(err, failed)
+	}
+	return nil
 }
 
 func (r *Repairer) putCheckpoint(from string, in raftstore.Installed) error {
@@ -44,12 +55,33 @@ func (r *Repairer) putCheckpoint(from string, in raftstore.Installed) error {
 	return nil
 }
 
-// base gives this node a base from a peer. If the peer's log starts later, this node's log then starts there too.
-func (r *Repairer) base(ctx context.Context, id string) (bool, error) {
-	var theirs uint64 // the entry below the peer's log
-	if err := r.Source.Entries(ctx, id, 1, 1, func(x Extract) error { theirs = x.First - 1; return nil }); err != nil {
-		return false, err
+// startsOf returns the entry below the log of each peer that answers.
+func (r *Repairer) startsOf(ctx context.Context, peers []string) map[string]uint64 {
+	starts := map[string]uint64{}
+	for _, id := range peers {
+		err := r.Source.Entries(ctx, id, 1, 1, func(x Extract) error {
+			starts[id] = x.First - 1
+			return nil
+		})
+		if err != nil {
+			r.Logger.Debug("a peer does not say where its log starts", "node", r.ID, "peer", id, "err", err)
+		}
 	}
+	return starts
+}
+
+// base gives this node a base from one of the peers in starts. It prefers the longest log.
+func (r *Repairer) base(ctx context.Context, starts map[string]uint64) error {
+	if len(starts) == 0 {
+		return errors.New("no other node answers")
+	}
+	peers := slices.SortedFunc(maps.Keys(starts), func(a, b string) int { return cmp.Or(cmp.Compare(starts[a], starts[b]), cmp.Compare(a, b)) })
+	return each(ctx, peers, func(ctx context.Context, id string) (bool, error) { return r.baseFrom(ctx, id, starts[id]) })
+}
+
+// baseFrom gives this node a base from a peer whose log starts after the entry theirs. If that is later than this
+// node's start, the start moves there.
+func (r *Repairer) baseFrom(ctx context.Context, id string, theirs uint64) (bool, error) {
 	ours := r.Store.Log().Start().Index
 	c, err := r.Source.Checkpoint(ctx, id, max(ours, theirs))
 	switch {

@@ -22,9 +22,10 @@ const patience = 20
 var errEnough = errors.New("enough")
 
 // entries repairs one run of damaged entries from the first peers that can prove
-// theirs.
+// theirs. If none can, and retention has removed the entries from a peer, this node's log starts where that peer's does.
 func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []string) error {
-	return each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
+	later := map[string]uint64{} // by peer, a start that would end the damage
+	err := each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
 		f := &runRepair{r: r, d: d, anchor: anchorOf(r.Store.Damage().Log, d)}
 		last := max(d.Last, f.anchor.Index)
 		if d.Open {
@@ -41,7 +42,7 @@ func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []stri
 		switch {
 		case f.theirs < d.First:
 		case f.theirs >= d.Last || !r.Node.IsRaftRunning():
-			return r.base(ctx, id)
+			later[id] = f.theirs
 		default:
 			return false, startsWithin(f.theirs)
 		}
@@ -50,6 +51,13 @@ func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []stri
 		}
 		return d.First > d.Last && !d.Open, err
 	})
+	if err == nil || len(later) == 0 {
+		return err
+	}
+	if failed := r.base(ctx, later); failed != nil {
+		return errors.Join(err, failed)
+	}
+	return nil
 }
 
 // anchorOf returns the first entry after d whose term is known. It skips other damage that follows d without

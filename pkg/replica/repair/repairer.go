@@ -35,7 +35,8 @@ const (
 type Node interface {
 	// Guard runs f, which uses the store. If the store has a fatal fault, f ends and Guard returns the fault.
 	Guard(f func() error) error
-	// WithoutRaft is Guard while Raft neither runs nor starts. If Raft does, it returns an error and does not run f.
+	// WithoutRaft is Guard while Raft neither runs nor starts. If Raft does, it returns an error and does not run f. If
+	// f meets a full disk, it may make room and repeat f.
 	WithoutRaft(f func() error) error
 	// IsRaftRunning reports whether Raft runs. While it does, entries that it has yet to read are not
 	// replaced.
@@ -231,14 +232,13 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 		return r.alone(d)
 	}
 	var errs []error
-	if d.Checkpoint != nil {
-		errs = append(errs, r.checkpoint(ctx, peers))
-		return errors.Join(errs...) // gaps in the log show only after the checkpoint is repaired
+	if d.Checkpoint != nil && !r.Node.IsRaftRunning() { // else StandBack takes one
+		return r.checkpoint(ctx, peers) // gaps in the log show only after the checkpoint is repaired
 	}
 	if d.Base != nil && len(peers) == 0 {
 		errs = append(errs, r.alone(d))
 	} else if d.Base != nil {
-		errs = append(errs, each(ctx, peers, r.base))
+		errs = append(errs, r.base(ctx, r.startsOf(ctx, peers)))
 		d = r.Store.Damage() // the start may have moved
 	}
 	for _, l := range d.Log {

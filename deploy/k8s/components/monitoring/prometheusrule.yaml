@@ -224,7 +224,7 @@ spec:
         runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logddamageremains
         summary: '{{ $labels.instance }} has unrepaired damage.'
       expr: logd_commitlog_damaged_entries > 0 or logd_commitlog_damaged_offset_files
-        > 0 or logd_replica_repairing == 1
+        > 0 or logd_replica_repairing == 1 or logd_replica_lacking_records > 0
       for: 15m
       labels:
         severity: critical
