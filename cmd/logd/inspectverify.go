@@ -50,6 +50,7 @@ type verifyResult struct {
 	Records uint64            `json:"records"`
 	Bytes   int64             `json:"payload_bytes"`
 	Refused string            `json:"refused,omitempty"`
+	Warning string            `json:"warning,omitempty"`
 	Damage  []inspectedDamage `json:"damage"`
 }
 
@@ -68,17 +69,17 @@ func inspectVerify(ctx context.Context, env cli.Env, o *offline.Node, format cli
 	if err != nil {
 		return err
 	}
-	out := verifyResult{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Damage: damages(v)}
+	out := verifyResult{Entries: v.Entries, Records: v.Records, Bytes: v.Bytes, Warning: v.Doubt, Damage: damages(v)}
 	if v.Next.Refused != nil {
 		out.Refused = v.Next.Refused.Error()
-	}
-	if v.Doubt != "" {
-		fmt.Fprintf(env.Stderr, "logd: warning: %s\n", v.Doubt)
 	}
 	if format == cli.JSON {
 		err = cli.WriteJSON(env.Stdout, out)
 	} else {
 		writeDamages(env, out.Damage)
+		if out.Warning != "" {
+			fmt.Fprintf(env.Stdout, "Warning: %s\n", out.Warning)
+		}
 		if out.Refused != "" {
 			fmt.Fprintf(env.Stdout, "A start now would find: %s\n", out.Refused)
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/repair"
@@ -60,7 +61,7 @@ func (r *Replica) begin() error {
 		if !ok {
 			return nil
 		}
-		return repair.ExtendOffsets(r.store, newest.Next, r.logger)
+		return r.reserve.WithBallast(func() error { return repair.ExtendOffsets(r.store, newest.Next, r.logger) })
 	}); {
 	case errors.As(err, &damaged):
 		return nil // the repair comes first
@@ -137,9 +138,7 @@ func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interru
 		n.logger.Info("this node found damage while it leads; it transfers leadership first", "node", n.cfg.ID, "err", err)
 	}
 	if d.Checkpoint != nil { // the state is left only in memory
-		if err := n.reserve.WithBallast(e.checkpoint); err != nil {
-			n.logger.Warn("this node could not replace its lost checkpoints", "node", n.cfg.ID, "err", err)
-		}
+		wait.Wake(e.maintain)
 	}
 	applied := e.fsm.applied.Load()
 	n.interrupted = n.interrupted || interrupted

@@ -50,15 +50,11 @@ func (r *Replica) committed() uint64 {
 }
 
 // NewestCheckpoint returns the newest checkpoint of this node at or below max, for a peer
-// that has none; Index is 0 when there is none. It needs no Raft. A node whose log starts too late keeps its base
-// to itself (I34).
+// that has none; Index is 0 when there is none. It needs no Raft.
 func (r *Replica) NewestCheckpoint(max uint64) (repair.Checkpoint, error) {
 	c, ok, err := r.store.Checkpoint(max)
 	if !ok {
 		return repair.Checkpoint{}, err
-	}
-	if e := r.engine.Load(); e != nil && c.Index == r.store.Log().Start().Index && e.lacking() > 0 {
-		return repair.Checkpoint{}, errors.New("this node may lack records that the cluster retains")
 	}
 	return repair.Checkpoint{
 		Index: c.Index, Term: c.Term, Next: c.Next, Bytes: c.Bytes,

@@ -105,8 +105,8 @@ func (e *engine) lacking() uint64 {
 	return start - min(start, uint64(e.fsm.lowest()))
 }
 
-// maintained takes a checkpoint if one is due, and moves the start of the log. It uses the ballast only for the writes
-// that a deletion of segments waits for.
+// maintained takes a checkpoint if one is due or all are lost, and moves the start of the log. It uses the ballast
+// only for the writes that a restart or a deletion of segments waits for.
 func (e *engine) maintained() error {
 	run := func(isUrgent bool, write func() error) error {
 		if isUrgent && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 {
@@ -115,7 +115,9 @@ func (e *engine) maintained() error {
 		return write()
 	}
 	var errs []error
-	if e.fsm.isCheckpointDue() {
+	if e.r.store.Damage().Checkpoint != nil {
+		errs = append(errs, e.r.reserve.WithBallast(e.checkpoint))
+	} else if e.fsm.isCheckpointDue() {
 		errs = append(errs, run(e.fsm.isRetainedBeyondCheckpoint(), e.checkpoint))
 	}
 	if lowest := e.fsm.lowest(); lowest > 0 {

@@ -63,8 +63,9 @@ func (s *retaining) write(records int) {
 
 // hasAll checks that n has every acknowledged record from the position lowest on.
 func (s *retaining) hasAll(n *node, lowest uint64) {
-	n.visible(uint64(len(s.acked)))
+	s.eventually(func() bool { return n.r.Stats().AppliedIndex == s.leader().r.Stats().AppliedIndex }, "%s catches up", n.id)
 	first, msgs := n.read()
+	require.Len(s.t, msgs, len(s.acked)-int(first))
 	require.LessOrEqual(s.t, first, lowest, "%s lacks retained records", n.id)
 	for i, msg := range msgs {
 		require.Equal(s.t, s.acked[first+uint64(i)], msg)
@@ -149,12 +150,16 @@ func (s *retaining) repairs(n *node, lowest uint64) uint64 {
 	return lowest
 }
 
-// joinUnder makes n the leader, and returns a new node that n has added.
-func (s *retaining) joinUnder(n *node) *node {
+func (s *retaining) makeLeader(n *node) {
 	for s.leader() != n {
 		_ = s.leader().r.Transfer(s.t.Context(), n.id) // the loop tries again
 		time.Sleep(time.Second)
 	}
+}
+
+// joinUnder makes n the leader, and returns a new node that n has added.
+func (s *retaining) joinUnder(n *node) *node {
+	s.makeLeader(n)
 	fresh := s.add(nodeID(4))
 	fresh.start()
 	require.NoError(s.t, fresh.r.Bind(n.r.View().ClusterID))
@@ -209,12 +214,7 @@ func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 func TestRunningNodesThatLoseAllCheckpointsTakeNewOnes(t *testing.T) {
 	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
 		lowest := s.overtake(200)
-		for _, n := range s.up() {
-			s.remove(n, "data/checkpoints", "")
-		}
-		for _, n := range s.up() {
-			require.NoError(s.t, n.r.Store().Scrub(s.t.Context(), 0, func(context.Context, int64) error { return nil }))
-		}
+		s.loseCheckpoints(s.up()...)
 		s.write(0)
 		for _, n := range s.up() {
 			require.NoError(s.t, n.stop())
@@ -228,6 +228,16 @@ func TestRunningNodesThatLoseAllCheckpointsTakeNewOnes(t *testing.T) {
 	})
 }
 
+// loseCheckpoints removes all checkpoints of running nodes, and has the nodes notice that.
+func (s *retaining) loseCheckpoints(nodes ...*node) {
+	for _, n := range nodes {
+		s.remove(n, "data/checkpoints", "")
+	}
+	for _, n := range nodes {
+		require.NoError(s.t, n.r.Store().Scrub(s.t.Context(), 0, func(context.Context, int64) error { return nil }))
+	}
+}
+
 // doubt returns the Doubt of a stopped node's verdict.
 func (n *node) doubt() string {
 	o, err := offline.Open(n.fs, ".", "data")
@@ -238,10 +248,11 @@ func (n *node) doubt() string {
 	return v.Doubt
 }
 
-func TestALateStartDoesNotSpreadByARepair(t *testing.T) {
+func TestARepairPrefersAWholePeerToOneThatStartsTooLate(t *testing.T) {
 	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
 		lowest := s.overtake(200)
-		late, whole, damaged := s.node(nodeID(1)), s.node(nodeID(2)), s.node(nodeID(3))
+		late, damaged := s.node(nodeID(1)), s.node(nodeID(3))
+		s.makeLeader(s.node(nodeID(2)))
 		s.write(40)
 		require.NoError(s.t, damaged.stop())
 		require.Empty(s.t, damaged.doubt())
@@ -249,11 +260,7 @@ func TestALateStartDoesNotSpreadByARepair(t *testing.T) {
 		s.write(80)
 		_, err := late.r.Store().Retain(math.MaxUint64)
 		require.NoError(s.t, err)
-		require.NoError(s.t, whole.stop())
 		damaged.start()
-		time.Sleep(time.Minute)
-		require.NotEmpty(s.t, damaged.r.WaitsFor())
-		whole.start()
 		damaged.awaitRepair()
 		s.hasAll(damaged, lowest)
 		require.NoError(s.t, late.stop())

@@ -236,7 +236,7 @@ func (a *audit) doubt() string {
 	}
 	switch {
 	case start.Offset > uint64(a.m.Lowest):
-		return fmt.Sprintf("the log lacks the positions %d to %d, which its entries do not show as deleted", a.m.Lowest, start.Offset-1)
+		return fmt.Sprintf("the log lacks the positions %d to %d, which its entries do not show as deleted (or the node was still catching up)", a.m.Lowest, start.Offset-1)
 	case !slices.ContainsFunc(a.o.Store.Checkpoints, isBase):
 		return "the checkpoint at the start of the log is lost, so no node could join (logd backup and inspect import still work)"
 	}

@@ -23,13 +23,17 @@ import (
 // checkpoint gives a node without any checkpoint one from a peer.
 func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
 	log := r.Store.Log()
+	last := log.Last()
+	if r.Node.IsRaftRunning() {
+		last = log.Applied() // retention could move the start to a later one before Raft has read the entries
+	}
 	err := each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
-		c, err := r.Source.Checkpoint(ctx, id, log.Last())
+		c, err := r.Source.Checkpoint(ctx, id, last)
 		if err != nil {
 			return false, err
 		}
 		if c.Index < log.Start().Index {
-			return false, fmt.Errorf("has no checkpoint between entries %d and %d", log.Start().Index, log.Last())
+			return false, fmt.Errorf("has no checkpoint between entries %d and %d", log.Start().Index, last)
 		}
 		in, err := c.installed()
 		if err == nil {

@@ -124,5 +124,8 @@ func ExtendOffsets(store *raftstore.Store, next record.Position, logger hclog.Lo
 	if err := log.Rewind(uint64(m.Next)); err != nil {
 		return err
 	}
-	return replay(store, m, from, next, log.Publish)
+	if err := replay(store, m, from, next, log.Publish); err != nil {
+		return err
+	}
+	return log.SyncOffsets() // Raft's start drops what a full disk has kept in memory
 }

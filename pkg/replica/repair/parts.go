@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -25,6 +26,7 @@ var errEnough = errors.New("enough")
 // theirs. If none can, and retention has removed the entries from a peer, this node's log starts where that peer's does.
 func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []string) error {
 	later := map[string]uint64{} // by peer, a start that would end the damage
+	first := d.First
 	err := each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
 		f := &runRepair{r: r, d: d, anchor: anchorOf(r.Store.Damage().Log, d)}
 		last := max(d.Last, f.anchor.Index)
@@ -51,7 +53,7 @@ func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []stri
 		}
 		return d.First > d.Last && !d.Open, err
 	})
-	if err == nil || len(later) == 0 {
+	if err == nil || len(later) == 0 || d.First > first {
 		return err
 	}
 	if failed := r.base(ctx, later); failed != nil {
@@ -175,6 +177,12 @@ func (r *Repairer) put(part []commitlog.Entry, commit uint64) (n uint64, err err
 		case !errors.As(rerr, &proof) || !d.Before.Known || r.Node.IsRaftRunning():
 			return n, rerr
 		}
+		if committed := r.Node.Committed(); e.Index <= committed {
+			if d.Pinned && d.Term != e.Term { // the others have gone on without this entry
+				r.Node.Fail(&commitlog.CommittedError{From: e.Index, Committed: committed})
+			}
+			return n, rerr
+		}
 		r.Logger.Warn("the end of the log was never committed and is cut off", "node", r.ID, "from", e.Index, "why", rerr)
 		return n, r.drop(e.Index)
 	}
@@ -277,7 +285,8 @@ func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observa
 func (r *Repairer) stable(ctx context.Context, known []string) error {
 	var said []witness
 	var errs []error
-	for _, id := range known {
+	for voters, i := slices.Clone(known), 0; i < min(len(voters), maxPeers); i++ {
+		id := voters[i]
 		if id == r.ID {
 			continue
 		}
@@ -292,10 +301,15 @@ func (r *Repairer) stable(ctx context.Context, known []string) error {
 			continue
 		}
 		said = append(said, witness{id: id, Standing: st})
+		for _, voter := range st.Voters { // the cluster may have grown while this node was away
+			if !slices.Contains(voters, voter) {
+				voters = append(voters, voter)
+			}
+		}
 	}
 	term, ok := safeTerm(r.ID, r.Store.Damage().TermAtLeast, [][]string{known}, said)
 	if !ok {
-		return errors.Join(append(errs, fmt.Errorf("only %d other voters reported their term, which is too few", len(said)))...)
+		return errors.Join(append(errs, fmt.Errorf("only %d other voters reported their term, which is too few; if a voter has been replaced, replace this node too", len(said)))...)
 	}
 	if len(said) < len(known)-1 && time.Since(r.since) < patience*r.Heartbeat {
 		return errors.Join(errs...) // if all voters answer, the new term need not jump by unheardTerms

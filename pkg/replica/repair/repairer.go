@@ -232,7 +232,7 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 		return r.alone(d)
 	}
 	var errs []error
-	if d.Checkpoint != nil && !r.Node.IsRaftRunning() { // else StandBack takes one
+	if d.Checkpoint != nil {
 		return r.checkpoint(ctx, peers) // gaps in the log show only after the checkpoint is repaired
 	}
 	if d.Base != nil && len(peers) == 0 {

@@ -1,0 +1,106 @@
+package replica_test
+
+import (
+	"math/rand/v2"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/vfs/faultfs"
+)
+
+// The tests of this file combine damage with another fault.
+
+// I27: the only node with all records is repairing its vote, and pauses between its attempts, when the others start.
+func TestANodeFromThePastWaitsForARepairingVoter(t *testing.T) {
+	for delay := 11 * time.Second; delay < 17*time.Second; delay += time.Second {
+		testutil.Bubble(t, func(t *testing.T) {
+			c, whole, old, late := lostMemory(t)
+			defer c.close()
+			damage(t, whole, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
+			whole.start()
+			time.Sleep(delay)
+			old.start()
+			late.start()
+			require.Equal(t, whole, c.leader(), delay)
+			old.visible(40)
+		})
+	}
+}
+
+func TestADamagedNodeReportsRecordsThatTheClusterHasLost(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c, whole, old, late := lostMemory(t)
+		defer c.close()
+		whole.flipAt(replica.Framed(numbered(10, 20)...), false)
+		old.start()
+		late.start()
+		for i := range uint64(10) {
+			c.produce([16]byte{2}, i, "another record")
+		}
+		whole.start()
+		time.Sleep(time.Minute)
+		require.ErrorContains(t, whole.stop(), "the cluster has lost records")
+	})
+}
+
+func TestALostVoteIsRepairedInAClusterThatHasGrown(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		s := filled(t, 10, nil)
+		defer s.close()
+		n, leader := s.followers()[0], s.leader()
+		require.NoError(t, n.stop())
+		damage(t, n, "stable", "remove", s.rng)
+		for _, id := range []string{nodeID(4), nodeID(5)} {
+			fresh := s.add(id)
+			fresh.start()
+			require.NoError(t, fresh.r.Bind(testCluster))
+			require.NoError(t, leader.r.AddVoter(t.Context(), id))
+		}
+		n.start()
+		n.awaitRepair()
+	})
+}
+
+func TestAFullDiskThatKeepsALostIndexFromBeingWrittenIsNamed(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		var isFull atomic.Bool
+		s := filled(t, 100, func(cfg *replica.Config) {
+			small(cfg)
+			ofIndex := faultfs.All(faultfs.Is(faultfs.Create), faultfs.Name("*.off"))
+			cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(func(op faultfs.Op) bool { return isFull.Load() && ofIndex(op) }, faultfs.Fail(syscall.ENOSPC)))
+		})
+		defer s.close()
+		n := s.followers()[0]
+		require.NoError(t, n.stop())
+		damage(t, n, "offsets", "remove", s.rng)
+		isFull.Store(true)
+		n.start()
+		time.Sleep(5 * time.Second)
+		require.ErrorIs(t, n.stop(), syscall.ENOSPC)
+		isFull.Store(false)
+		n.start()
+		s.check()
+	})
+}
+
+func TestANodeEndsIfItCannotReplaceItsLostCheckpoints(t *testing.T) {
+	var fails atomic.Bool
+	failing := func(cfg *replica.Config) {
+		cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(func(op faultfs.Op) bool { return fails.Load() && faultfs.Name("*.ckp*")(op) && op.Kind == faultfs.Create },
+			faultfs.Fail(syscall.EIO)))
+	}
+	retention(t, 1, replica.Retain{}, failing, nil, func(s *retaining) {
+		s.overtake(200)
+		n := s.followers()[0]
+		fails.Store(true)
+		s.loseCheckpoints(n)
+		time.Sleep(time.Minute)
+		require.ErrorIs(s.t, n.stop(), syscall.EIO)
+	})
+}
