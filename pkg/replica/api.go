@@ -165,4 +165,5 @@ type Stats struct {
 	Draining       bool
 	Damaged        uint64 // entries that cannot be read and wait for repair
 	Scrub          commitlog.Scrubbed
+	Frontiers      []byte // see election.Frontiers.Wire
 }

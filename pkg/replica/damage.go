@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/repair"
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // damageFound wakes the repair, and delays this node's candidacy. It does not block.
@@ -57,6 +58,7 @@ func (r *Replica) begin() error {
 		return nil
 	}
 	var damaged *commitlog.CorruptError
+	var full error // Raft may still start, from an older checkpoint
 	switch err := r.guard(func() error {
 		if !ok {
 			return nil
@@ -65,13 +67,15 @@ func (r *Replica) begin() error {
 	}); {
 	case errors.As(err, &damaged):
 		return nil // the repair comes first
+	case vfs.IsFull(err):
+		full = fmt.Errorf("offset index: %w", err)
 	case err != nil:
 		return fmt.Errorf("offset index: %w", err)
 	}
-	if err := r.startEngine(); !errors.Is(err, errInterrupted) {
-		return err
+	if err := r.startEngine(); err != nil && !errors.Is(err, errInterrupted) {
+		return errors.Join(full, err)
 	}
-	return nil // Raft met new damage: the repair comes first
+	return nil // Raft runs, or met new damage: the repair comes first
 }
 
 // WaitsFor returns what this node's repair waits for, "" if nothing is damaged.
@@ -137,8 +141,8 @@ func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interru
 		cancel()
 		n.logger.Info("this node found damage while it leads; it transfers leadership first", "node", n.cfg.ID, "err", err)
 	}
-	if d.Checkpoint != nil { // the state is left only in memory
-		wait.Wake(e.maintain)
+	if d.Checkpoint != nil {
+		e.saveState(ctx)
 	}
 	applied := e.fsm.applied.Load()
 	n.interrupted = n.interrupted || interrupted
@@ -157,4 +161,14 @@ func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interru
 		n.stopEngine()
 	}
 	return true
+}
+
+// saveState has maintenance replace the lost checkpoints, and waits a moment for that. The state is left only in
+// memory, which a stop of Raft discards.
+func (e *engine) saveState(ctx context.Context) {
+	wait.Wake(e.maintain)
+	ctx, cancel := context.WithTimeout(ctx, 2*maintenanceRetry)
+	defer cancel()
+	for e.r.store.Damage().Checkpoint != nil && wait.Sleep(ctx, 10*time.Millisecond) == nil {
+	}
 }

@@ -47,7 +47,7 @@ func (p peers) Standing(_ context.Context, id string) (s repair.Standing, err er
 		return s, err
 	}
 	v := r.View()
-	s = repair.Standing{Term: r.Stats().Term, Running: v.State != replica.StateIdle, Leads: v.State == replica.StateLeader}
+	s = repair.Standing{Term: r.Stats().Term, Running: v.State != replica.StateIdle, Leads: v.State == replica.StateLeader, Frontiers: r.Stats().Frontiers}
 	for _, x := range v.Peers {
 		if x.Voter {
 			s.Voters = append(s.Voters, x.ID)

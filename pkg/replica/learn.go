@@ -4,12 +4,12 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/election"
-	"github.com/logd-io/logd/pkg/replica/repair"
 )
 
 // learn asks the other voters, once per process, how far this node had acknowledged. Then it watches for
@@ -47,22 +47,19 @@ func (e *engine) learn() {
 }
 
 // askAtStart returns the answers of the other nodes to this one, which has just started. If they show that
-// its data is outdated, a silent voter may be the only one with the newest records. So may a voter that is
-// repairing a longer log. The node then goes on asking, until there is a leader or election.LongPatience is over.
+// its data is outdated, a silent voter may be the only one with the newest records. The node then goes on
+// asking, until there is a leader or election.LongPatience is over.
 func (e *engine) askAtStart() map[string]election.Answer {
 	began := time.Now()
 	said, _ := e.askVoters()
 	maps.Copy(said, e.askWitnesses(said))
-	for first := true; e.isLeaderless() && time.Since(began) < election.LongPatience; first = false {
+	e.askRepairing(said)
+	for first := true; e.r.votes.IsFromThePast() && e.isLeaderless() && time.Since(began) < election.LongPatience; first = false {
 		silent := slices.DeleteFunc(e.voterIDs(), func(id string) bool { _, ok := said[id]; return ok || id == e.r.cfg.ID })
-		isOutdated := e.r.votes.IsFromThePast()
-		if len(silent) == 0 || !isOutdated && !e.hasLongerLog(silent, said) || !wait.Until(firstAsk, e.trans.Context().Done()) {
+		if len(silent) == 0 || !wait.Until(firstAsk, e.trans.Context().Done()) {
 			break
 		}
-		if first && !isOutdated {
-			e.r.logger.Warn("a voter with a longer log is not running Raft, and this node waits for it before it votes",
-				"node", e.r.cfg.ID, "silent", silent, "at_most", election.LongPatience)
-		} else if first {
+		if first {
 			e.r.logger.Warn("this node lacks entries that it had acknowledged, and waits for silent voters before it votes: start them",
 				"node", e.r.cfg.ID, "silent", silent, "at_most", election.LongPatience)
 		}
@@ -70,29 +67,6 @@ func (e *engine) askAtStart() map[string]election.Answer {
 		maps.Copy(said, more)
 	}
 	return said
-}
-
-// hasLongerLog reports whether one of the silent voters is up, and has a longer log than this node and all in said.
-// A node that repairs its data answers only the calls of a repair.
-func (e *engine) hasLongerLog(silent []string, said map[string]election.Answer) (isLonger bool) {
-	cfg, longest := &e.r.cfg, e.r.store.Log().Last()
-	if cfg.Source == nil {
-		return false
-	}
-	for id, a := range said {
-		longest = max(longest, a.Frontiers[id].Index)
-	}
-	ctx, cancel := context.WithTimeout(e.trans.Context(), witnessPatience)
-	defer cancel()
-	for _, id := range silent {
-		if cfg.Witnesses == nil || slices.Contains(cfg.Witnesses(), id) {
-			_ = cfg.Source.Entries(ctx, id, longest+1, longest+1, func(x repair.Extract) error { // no answer means no
-				isLonger = isLonger || x.Last > longest
-				return nil
-			})
-		}
-	}
-	return isLonger
 }
 
 // askVoters asks the other nodes how far the voters had acknowledged, for election.Patience at most.
@@ -124,6 +98,27 @@ func (e *engine) askWitnesses(said map[string]election.Answer) map[string]electi
 	defer cancel()
 	more, _ := e.r.votes.Poll(ctx, nil, strangers, e.trans.Ask)
 	return more
+}
+
+// askRepairing raises this node's frontier to what the voters know that are up but not in said. A node that repairs its
+// data runs no Raft, and answers only the calls of a repair.
+func (e *engine) askRepairing(said map[string]election.Answer) {
+	cfg := &e.r.cfg
+	ctx, cancel := context.WithTimeout(e.trans.Context(), witnessPatience)
+	defer cancel()
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	for _, id := range e.voterIDs() {
+		_, answered := said[id]
+		if answered || id == cfg.ID || cfg.Source == nil || cfg.Witnesses != nil && !slices.Contains(cfg.Witnesses(), id) {
+			continue
+		}
+		asking.Go(func() {
+			st, _ := cfg.Source.Standing(ctx, id)
+			frontiers, _ := election.Decode(st.Frontiers) // none from a silent node or an older version
+			e.r.votes.Frontiers.Raise(cfg.ID, frontiers[cfg.ID])
+		})
+	}
 }
 
 func (e *engine) isLeaderless() bool {

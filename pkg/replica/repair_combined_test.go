@@ -33,6 +33,20 @@ func TestANodeFromThePastWaitsForARepairingVoter(t *testing.T) {
 	}
 }
 
+// I27: the other 29 records are intact, and an operator can save them.
+func TestANodeFromThePastElectsNoLeaderWhileTheOnlyCopyIsDamaged(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c, whole, old, late := lostMemory(t)
+		defer c.close()
+		whole.flipAt(replica.Framed(numbered(10, 20)...), false)
+		for _, n := range []*node{whole, old, late} {
+			n.start()
+		}
+		time.Sleep(10 * time.Minute)
+		require.Empty(t, old.r.View().LeaderID)
+	})
+}
+
 func TestADamagedNodeReportsRecordsThatTheClusterHasLost(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
@@ -92,7 +106,9 @@ func TestAFullDiskThatKeepsALostIndexFromBeingWrittenIsNamed(t *testing.T) {
 func TestANodeEndsIfItCannotReplaceItsLostCheckpoints(t *testing.T) {
 	var fails atomic.Bool
 	failing := func(cfg *replica.Config) {
-		cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(func(op faultfs.Op) bool { return fails.Load() && faultfs.Name("*.ckp*")(op) && op.Kind == faultfs.Create },
+		cfg.FS = faultfs.Wrap(cfg.FS, faultfs.When(func(op faultfs.Op) bool {
+			return fails.Load() && faultfs.Name("*.ckp*")(op) && op.Kind == faultfs.Create
+		},
 			faultfs.Fail(syscall.EIO)))
 	}
 	retention(t, 1, replica.Retain{}, failing, nil, func(s *retaining) {

@@ -18,7 +18,7 @@ func (r *Replica) Stats() Stats {
 		DiskFree: free, DiskReserve: reserved, DiskLow: low,
 		RefusesRecords: v.LeaderID != "" && !v.IsLeader && (r.reserve.IsRefusing() || r.store.IsStuck()),
 		Next:           record.Position(log.Visible()), Lowest: record.Position(log.Lowest()), LogBytes: ls.Bytes, Segments: ls.Segments,
-		Damaged: ls.Damaged, Scrub: ls.Scrub,
+		Damaged: ls.Damaged, Scrub: ls.Scrub, Frontiers: r.votes.Frontiers.Wire(),
 	}
 	if start := log.Start(); s.LastIndex == start.Index {
 		s.LastTerm = start.Term

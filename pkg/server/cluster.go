@@ -270,6 +270,7 @@ func (s *Server) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 		DiskFreeBytes: st.DiskFree, DiskLow: st.DiskLow,
 		ClockUnixNano: s.cfg.Clock().UnixNano(), DamagedEntries: st.Damaged,
 		Autopilot: pilot, Process: s.cfg.Process, Hold: s.cfg.Hold(), Format: replica.Format, Retention: s.cfg.Retention(),
+		Frontiers: st.Frontiers,
 	}, nil
 }
 

@@ -35,6 +35,8 @@ type Standing struct {
 	Running bool   // its Raft runs, so its log is whole above its newest checkpoint
 	Leads   bool
 	Voters  []string // of its configuration; nil while its Raft does not run
+	// Frontiers says, in election's wire form, how far the nodes had acknowledged.
+	Frontiers []byte
 }
 
 // configuration returns the newest Raft configuration in the store, an empty one if there is none.

@@ -2115,7 +2115,9 @@ type StatsResponse struct {
 	// The newest format of entries and checkpoints that this node reads. 0 means 1.
 	Format uint32 `protobuf:"varint,27,opt,name=format,proto3" json:"format,omitempty"`
 	// Missing: the node is too old to tell.
-	Retention     *Retention `protobuf:"bytes,28,opt,name=retention,proto3" json:"retention,omitempty"`
+	Retention *Retention `protobuf:"bytes,28,opt,name=retention,proto3" json:"retention,omitempty"`
+	// The `acknowledged` of docs/format.md, as nodes exchange it. It is there while Raft does not run, too.
+	Frontiers     []byte `protobuf:"bytes,29,opt,name=frontiers,proto3" json:"frontiers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2342,6 +2344,13 @@ func (x *StatsResponse) GetFormat() uint32 {
 func (x *StatsResponse) GetRetention() *Retention {
 	if x != nil {
 		return x.Retention
+	}
+	return nil
+}
+
+func (x *StatsResponse) GetFrontiers() []byte {
+	if x != nil {
+		return x.Frontiers
 	}
 	return nil
 }
@@ -3885,7 +3894,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tinitiator\x18\x02 \x01(\tR\tinitiator\x12\x18\n" +
 	"\aservers\x18\x03 \x03(\tR\aservers\"\x11\n" +
 	"\x0fPromiseResponse\"\x0e\n" +
-	"\fStatsRequest\"\x84\a\n" +
+	"\fStatsRequest\"\xa2\a\n" +
 	"\rStatsResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -3918,7 +3927,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\aprocess\x18\x19 \x01(\tR\aprocess\x12!\n" +
 	"\x04hold\x18\x1a \x01(\v2\r.node.v1.HoldR\x04hold\x12\x16\n" +
 	"\x06format\x18\x1b \x01(\rR\x06format\x120\n" +
-	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\"\xcf\x01\n" +
+	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\x12\x1c\n" +
+	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\"\xcf\x01\n" +
 	"\tRetention\x12\x1b\n" +
 	"\tage_nanos\x18\x01 \x01(\x03R\bageNanos\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12M\n" +
