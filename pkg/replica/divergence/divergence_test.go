@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
-	promtest "github.com/prometheus/client_golang/prometheus/testutil"
+	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -114,8 +114,10 @@ func TestWhatEndsADoubt(t *testing.T) {
 	d.Differs(Note{45, 7}, other, 9)
 	require.Equal(t, map[string]answer{other: {known: true, digest: 9}}, d.doubt.answers)
 	require.False(t, said(60, other, 7, true))
-	before := promtest.ToFloat64(d.cfg.Metrics.Differ)
+	var before, after dto.Metric
+	require.NoError(t, d.cfg.Metrics.Differ.Write(&before))
 	d.Differs(Note{70, 7}, other, 9)
 	d.Differs(Note{70, 7}, other, 9)
-	require.Equal(t, before+1, promtest.ToFloat64(d.cfg.Metrics.Differ), "a node counts a reported difference once")
+	require.NoError(t, d.cfg.Metrics.Differ.Write(&after))
+	require.Equal(t, before.GetCounter().GetValue()+1, after.GetCounter().GetValue(), "a node counts a reported difference once")
 }
