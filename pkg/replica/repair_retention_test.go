@@ -267,3 +267,24 @@ func TestARepairPrefersAWholePeerToOneThatStartsTooLate(t *testing.T) {
 		require.Contains(s.t, late.doubt(), "lacks the positions")
 	})
 }
+
+// I34: the node has the last copy of some records, and needs no base to start Raft.
+func TestALostBaseCostsNoRecordWhileOtherDamageStopsRaft(t *testing.T) {
+	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
+		lowest := s.overtake(200)
+		late, gone, n := s.node(nodeID(1)), s.node(nodeID(2)), s.node(nodeID(3))
+		s.write(40)
+		_, err := late.r.Store().Retain(math.MaxUint64)
+		require.NoError(s.t, err)
+		s.write(2)
+		last, err := n.r.Log().Entry(n.r.Log().Last())
+		require.NoError(s.t, err)
+		require.NoError(s.t, n.stop())
+		require.NoError(s.t, gone.stop())
+		s.removeBase(n)
+		n.flipAt(last.Data, false)
+		n.start()
+		s.write(1)
+		s.hasAll(n, lowest)
+	})
+}

@@ -74,6 +74,12 @@ func (r *Repairer) startsOf(ctx context.Context, peers []string) map[string]uint
 	return starts
 }
 
+// canBaseWait reports whether other damage keeps Raft stopped, and Raft can start without the lost base. Only a running
+// node knows which records are retained, and so refuses the base of a peer whose log starts too late.
+func (r *Repairer) canBaseWait(d raftstore.Damage) bool {
+	return !r.Node.IsRaftRunning() && (len(d.Log) > 0 || d.Stable != nil) && len(d.Offsets) == 0 && r.Store.HasCheckpoint()
+}
+
 // base gives this node a base from one of the peers in starts. It prefers the longest log.
 func (r *Repairer) base(ctx context.Context, starts map[string]uint64) error {
 	if len(starts) == 0 {

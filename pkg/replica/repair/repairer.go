@@ -237,7 +237,7 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	}
 	if d.Base != nil && len(peers) == 0 {
 		errs = append(errs, r.alone(d))
-	} else if d.Base != nil {
+	} else if d.Base != nil && !r.canBaseWait(d) {
 		errs = append(errs, r.base(ctx, r.startsOf(ctx, peers)))
 		d = r.Store.Damage() // the start may have moved
 	}
