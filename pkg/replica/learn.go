@@ -65,6 +65,7 @@ func (e *engine) askAtStart() map[string]election.Answer {
 		}
 		more, _ := e.askVoters()
 		maps.Copy(said, more)
+		e.askRepairing(said)
 	}
 	return said
 }
@@ -100,17 +101,23 @@ func (e *engine) askWitnesses(said map[string]election.Answer) map[string]electi
 	return more
 }
 
-// askRepairing raises this node's frontier to what the voters know that are up but not in said. A node that repairs its
+// askRepairing raises this node's frontier to what the nodes know that are up but not in said. A node that repairs its
 // data runs no Raft, and answers only the calls of a repair.
 func (e *engine) askRepairing(said map[string]election.Answer) {
 	cfg := &e.r.cfg
+	if cfg.Source == nil {
+		return
+	}
+	known := cfg.Witnesses
+	if known == nil {
+		known = cfg.Source.Known
+	}
 	ctx, cancel := context.WithTimeout(e.trans.Context(), witnessPatience)
 	defer cancel()
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	for _, id := range e.voterIDs() {
-		_, answered := said[id]
-		if answered || id == cfg.ID || cfg.Source == nil || cfg.Witnesses != nil && !slices.Contains(cfg.Witnesses(), id) {
+	for _, id := range known() { // any of them may have become a voter since
+		if _, answered := said[id]; answered || id == cfg.ID {
 			continue
 		}
 		asking.Go(func() {

@@ -120,3 +120,63 @@ func TestANodeEndsIfItCannotReplaceItsLostCheckpoints(t *testing.T) {
 		require.ErrorIs(s.t, n.stop(), syscall.EIO)
 	})
 }
+
+// I27: the restored node knows that it is outdated, and the damaged voter starts while the node waits for it.
+func TestANodeFromThePastAsksARepairingVoterThatStartsLater(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := boot(t, 3, nil)
+		defer c.close()
+		c.produce([16]byte{1}, 0, numbered(0, 5)...)
+		c.equal()
+		whole, rest := c.leader(), c.followers()
+		old, late := rest[0], rest[1]
+		before := old.fs.Kill()
+		c.produce([16]byte{1}, 5, numbered(5, 10)...)
+		time.Sleep(2 * time.Second) // late hears of old's frontier
+		_ = late.stop()
+		c.produce([16]byte{1}, 10, numbered(10, 20)...)
+		c.produce([16]byte{1}, 20, numbered(20, 40)...)
+		_ = old.stop()
+		_ = whole.stop()
+		old.fs = before
+		whole.flipAt(replica.Framed(numbered(10, 20)...), false)
+		old.start()
+		late.start()
+		time.Sleep(10 * time.Second)
+		whole.start()
+		require.False(t, c.hasLeaderWithin(2*time.Minute), "a node leads without acknowledged records")
+	})
+}
+
+// I27: the restored node knows the repairing voter only as a non-voter.
+func TestANodeFromBeforeAPromotionAsksARepairingVoter(t *testing.T) {
+	for delay := 11 * time.Second; delay < 17*time.Second; delay += time.Second {
+		testutil.Bubble(t, func(t *testing.T) {
+			c, old, late, young, before := promoted(t)
+			defer c.close()
+			_ = old.stop()
+			_ = young.stop()
+			before()
+			damage(t, young, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
+			young.start()
+			time.Sleep(delay)
+			old.start()
+			late.start()
+			c.leader().visible(40)
+		})
+	}
+}
+
+// I27: only gossip tells the restored node of the repairing voter.
+func TestANodeFromBeforeAReplacementAsksARepairingWitness(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c := newCluster(t, func(cfg *replica.Config) { cfg.Witnesses = func() []string { return []string{nodeID(4)} } })
+		defer c.close()
+		old, young := replacedAndRestored(t, c)
+		_ = young.stop()
+		damage(t, young, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
+		young.start()
+		old.start()
+		require.False(t, c.hasLeaderWithin(2*time.Minute), "a node leads without acknowledged records")
+	})
+}
