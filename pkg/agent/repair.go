@@ -39,6 +39,7 @@ func (s source) Known() []string { return s.book.ids() }
 
 func (s source) Standing(ctx context.Context, id string) (st repair.Standing, err error) {
 	err = s.ask(ctx, id, peerTimeout, func(_ context.Context, _ func(), _ nodev1.NodeClient, stats *nodev1.StatsResponse) error {
+		st.Newest.Index, st.Newest.Term = stats.GetLastIndex(), stats.GetLastTerm()
 		st.Term, st.Frontiers = stats.GetTerm(), stats.GetFrontiers()
 		st.Running = stats.GetState() != string(replica.StateIdle) && stats.GetState() != string(replica.StateShutdown)
 		st.Leads = stats.GetState() == string(replica.StateLeader)

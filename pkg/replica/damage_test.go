@@ -48,6 +48,8 @@ func (p peers) Standing(_ context.Context, id string) (s repair.Standing, err er
 	}
 	v := r.View()
 	s = repair.Standing{Term: r.Stats().Term, Running: v.State != replica.StateIdle, Leads: v.State == replica.StateLeader, Frontiers: r.Stats().Frontiers}
+	stats := r.Stats()
+	s.Newest.Index, s.Newest.Term = stats.LastIndex, stats.LastTerm
 	for _, x := range v.Peers {
 		if x.Voter {
 			s.Voters = append(s.Voters, x.ID)

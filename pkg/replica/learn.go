@@ -53,21 +53,43 @@ func (e *engine) askAtStart() map[string]election.Answer {
 	began := time.Now()
 	said, _ := e.askVoters()
 	maps.Copy(said, e.askWitnesses(said))
-	e.askRepairing(said)
-	for first := true; e.r.votes.IsFromThePast() && e.isLeaderless() && time.Since(began) < election.LongPatience; first = false {
+	newest := e.askRepairing(said)
+	isOutdated := func() bool { return e.r.votes.IsFromThePast() || e.isBeyondAll(newest, said) }
+	for first := true; isOutdated() && e.isLeaderless() && time.Since(began) < election.LongPatience; first = false {
 		silent := slices.DeleteFunc(e.voterIDs(), func(id string) bool { _, ok := said[id]; return ok || id == e.r.cfg.ID })
 		if len(silent) == 0 || !wait.Until(firstAsk, e.trans.Context().Done()) {
 			break
 		}
-		if first {
+		if first && !e.r.votes.IsFromThePast() {
+			e.r.logger.Warn("a voter with a newer log is not running Raft, and this node waits for it before it votes",
+				"node", e.r.cfg.ID, "silent", silent, "at_most", election.LongPatience)
+		} else if first {
 			e.r.logger.Warn("this node lacks entries that it had acknowledged, and waits for silent voters before it votes: start them",
 				"node", e.r.cfg.ID, "silent", silent, "at_most", election.LongPatience)
 		}
 		more, _ := e.askVoters()
 		maps.Copy(said, more)
-		e.askRepairing(said)
+		newest = newer(newest, e.askRepairing(said))
 	}
 	return said
+}
+
+// isBeyondAll reports whether this node's log and all logs in said end before the entry m. That entry may be committed
+// although no frontier shows it, because a leader's frontier spreads only with its next heartbeat.
+func (e *engine) isBeyondAll(m raftstore.EntryID, said map[string]election.Answer) bool {
+	for id, a := range said {
+		if a.Frontiers == nil || !election.IsOlder(a.Frontiers[id], m) { // an older version does not tell
+			return false
+		}
+	}
+	return election.IsOlder(e.r.newest(), m)
+}
+
+func newer(a, b raftstore.EntryID) raftstore.EntryID {
+	if election.IsOlder(a, b) {
+		return b
+	}
+	return a
 }
 
 // askVoters asks the other nodes how far the voters had acknowledged, for election.Patience at most.
@@ -102,11 +124,11 @@ func (e *engine) askWitnesses(said map[string]election.Answer) map[string]electi
 }
 
 // askRepairing raises this node's frontier to what the nodes know that are up but not in said. A node that repairs its
-// data runs no Raft, and answers only the calls of a repair.
-func (e *engine) askRepairing(said map[string]election.Answer) {
+// data runs no Raft, and answers only the calls of a repair. It returns the newest entry of the voters among them.
+func (e *engine) askRepairing(said map[string]election.Answer) (newest raftstore.EntryID) {
 	cfg := &e.r.cfg
 	if cfg.Source == nil {
-		return
+		return newest
 	}
 	known := cfg.Witnesses
 	if known == nil {
@@ -114,8 +136,8 @@ func (e *engine) askRepairing(said map[string]election.Answer) {
 	}
 	ctx, cancel := context.WithTimeout(e.trans.Context(), witnessPatience)
 	defer cancel()
+	var mu sync.Mutex // guards newest
 	var asking sync.WaitGroup
-	defer asking.Wait()
 	for _, id := range known() { // any of them may have become a voter since
 		if _, answered := said[id]; answered || id == cfg.ID {
 			continue
@@ -124,8 +146,15 @@ func (e *engine) askRepairing(said map[string]election.Answer) {
 			st, _ := cfg.Source.Standing(ctx, id)
 			frontiers, _ := election.Decode(st.Frontiers) // none from a silent node or an older version
 			e.r.votes.Frontiers.Raise(cfg.ID, frontiers[cfg.ID])
+			if slices.Contains(e.voterIDs(), id) {
+				mu.Lock()
+				defer mu.Unlock()
+				newest = newer(newest, st.Newest)
+			}
 		})
 	}
+	asking.Wait()
+	return newest
 }
 
 func (e *engine) isLeaderless() bool {

@@ -180,3 +180,30 @@ func TestANodeFromBeforeAReplacementAsksARepairingWitness(t *testing.T) {
 		require.False(t, c.hasLeaderWithin(2*time.Minute), "a node leads without acknowledged records")
 	})
 }
+
+// I27: the restored node led, and stopped before a heartbeat had spread its frontier.
+func TestALeaderFromThePastWaitsForARepairingVoter(t *testing.T) {
+	for delay := 11 * time.Second; delay < 17*time.Second; delay += time.Second {
+		testutil.Bubble(t, func(t *testing.T) {
+			c := boot(t, 3, nil)
+			defer c.close()
+			c.produce([16]byte{1}, 0, numbered(0, 10)...)
+			c.equal()
+			old, rest := c.leader(), c.followers()
+			whole, late := rest[0], rest[1]
+			_ = late.stop()
+			before := old.fs.Kill()
+			c.produce([16]byte{1}, 10, numbered(10, 40)...)
+			whole.visible(40)
+			_ = old.stop()
+			_ = whole.stop()
+			old.fs = before
+			damage(t, whole, "stable", "remove", rand.New(rand.NewPCG(1, 1)))
+			whole.start()
+			time.Sleep(delay)
+			old.start()
+			late.start()
+			c.leader().visible(40)
+		})
+	}
+}

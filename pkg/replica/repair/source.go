@@ -37,6 +37,8 @@ type Standing struct {
 	Voters  []string // of its configuration; nil while its Raft does not run
 	// Frontiers says, in election's wire form, how far the nodes had acknowledged.
 	Frontiers []byte
+	// Newest is the last entry of its log. The term is 0 if that entry is damaged.
+	Newest raftstore.EntryID
 }
 
 // configuration returns the newest Raft configuration in the store, an empty one if there is none.
