@@ -198,6 +198,12 @@ func (r *Replica) newest() raftstore.EntryID {
 	}
 }
 
+// hasForgotten is repair.Config.Forgot.
+func (r *Replica) hasForgotten(id string, first uint64, newest raftstore.EntryID) bool {
+	m := r.votes.Frontiers.Of(id)
+	return m.Index >= first && election.IsOlder(newest, m)
+}
+
 // replaces notes that a leader's entries replace this node's entries after below.
 func (r *Replica) replaces(below raftstore.EntryID) {
 	r.votes.Frontiers.Replaced(r.newest(), r.store.Term(), below)

@@ -207,3 +207,16 @@ func TestALeaderFromThePastWaitsForARepairingVoter(t *testing.T) {
 		})
 	}
 }
+
+// I27: the damaged node stopped before it had stored that the entry is committed, and both other voters lack the entry.
+func TestARepairCutsNoEntryThatARestoredVoterHadAcknowledged(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c, whole, old, late := lostMemory(t)
+		defer c.close()
+		whole.flipAt(replica.Framed(numbered(30, 40)...), false)
+		for _, n := range []*node{whole, old, late} {
+			n.start()
+		}
+		require.False(t, c.hasLeaderWithin(2*time.Minute), "a node leads without acknowledged records")
+	})
+}

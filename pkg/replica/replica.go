@@ -122,7 +122,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 		r.setCluster(uuid)
 	}
 	r.repair = repair.New(repair.Config{
-		ID: cfg.ID, Heartbeat: cfg.Heartbeat, Node: &damagedNode{Replica: r}, Source: cfg.Source,
+		ID: cfg.ID, Heartbeat: cfg.Heartbeat, Node: &damagedNode{Replica: r}, Source: cfg.Source, Forgot: r.hasForgotten,
 		Logger: r.logger, Installs: r.metrics.installs, Registerer: cfg.Registerer,
 	})
 	err = r.guard(func() (err error) {

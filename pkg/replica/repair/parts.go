@@ -233,6 +233,11 @@ func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string)
 			errs = append(errs, fmt.Errorf("%s: %w", id, err))
 			continue
 		}
+		if r.Forgot != nil && r.Forgot(id, d.First, o.Newest) {
+			errs = append(errs, fmt.Errorf("%s: lacks entries that it had acknowledged", id))
+			said = append(said, witness{id: id, Standing: o.Standing})
+			continue
+		}
 		first, ok := r.first[id]
 		if !ok {
 			first = o

@@ -61,6 +61,9 @@ type Config struct {
 	Node      Node
 	Source    Source
 	Logger    hclog.Logger
+	// Forgot reports whether a node had acknowledged entries from first on, and its log, which ends at newest, has lost
+	// them. It may be nil.
+	Forgot func(id string, first uint64, newest raftstore.EntryID) bool
 	// Installs counts checkpoints that replaced all of this node's data.
 	Installs   prometheus.Counter
 	Registerer prometheus.Registerer // may be nil
