@@ -51,6 +51,7 @@ mirror -from a1:8400 -to b1:8400 -topic 'orders.*' -rate 20MiB`,
 const maxLagUsage = "`duration` that the target may lag before the mirror reports a problem. Default: 1m"
 
 func runMirror(ctx context.Context, conf config.MirrorFile, build telemetry.Build, env cli.Env) error {
+	defer cli.TuneRuntime()()
 	registry := telemetry.NewRegistry("logd_mirror", build)
 	logger, err := telemetry.NewLogger(telemetry.LogOptions{Name: "mirror", Level: conf.LogLevel, Format: conf.LogFormat, Output: env.Stderr})
 	if err != nil {
@@ -65,7 +66,6 @@ func runMirror(ctx context.Context, conf config.MirrorFile, build telemetry.Buil
 	if err != nil {
 		return err
 	}
-	defer cli.PaceGC()()
 	return cli.Serve(ctx, env, cli.Service{Title: "logd mirror running!", Process: p, Facts: []cli.Fact{
 		{Name: "Version", Value: build.String()},
 		{Name: "Source", Value: strings.Join(conf.Mirror.From.Addresses, ", ")},

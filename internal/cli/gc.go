@@ -1,16 +1,13 @@
 package cli
 
 import (
-	"context"
-	"os"
-	"runtime/debug"
 	"runtime/metrics"
 	"time"
 )
 
 // Each of our servers uses little memory but allocates much. With Go's default, it would collect a few MiB of
 // garbage dozens of times a second, which takes an eighth of its CPU time. While a server
-// is busy, PaceGC lets gcSlack bytes of garbage accumulate. If the live heap is larger than that, Go's default
+// is busy, TuneRuntime lets gcSlack bytes of garbage accumulate. If the live heap is larger than that, Go's default
 // applies. The slack lasts through a short pause between two bursts.
 const (
 	gcSlack  = 16 << 20
@@ -21,37 +18,6 @@ const (
 	gcAsEver = 100
 )
 
-// PaceGC adjusts the garbage collection until the caller calls the returned function. If GOGC is
-// set, PaceGC does nothing.
-func PaceGC() (stop func()) {
-	if os.Getenv("GOGC") != "" {
-		return func() {}
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() { // ends with ctx; stop waits for it
-		defer close(done)
-		tick := time.NewTicker(gcEvery)
-		defer tick.Stop()
-		var pace gcPace
-		for set := gcAsEver; ; {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
-			}
-			if percent := pace.percent(heap()); percent != set {
-				set = percent
-				debug.SetGCPercent(percent)
-			}
-		}
-	}()
-	return func() {
-		cancel()
-		<-done
-	}
-}
-
 // heap returns how many bytes were ever allocated, and how many were live at the last collection.
 func heap() (allocated, live uint64) {
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
@@ -59,7 +25,7 @@ func heap() (allocated, live uint64) {
 	return sample[0].Value.Uint64(), sample[1].Value.Uint64()
 }
 
-// gcPace is the state that PaceGC keeps between two samples of the heap.
+// gcPace is the state that TuneRuntime keeps between two samples of the heap.
 type gcPace struct {
 	allocated uint64 // at the last sample; 0: none yet, so the program's start does not count as load
 	linger    int    // the number of samples for which the slack remains

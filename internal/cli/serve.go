@@ -40,12 +40,13 @@ type Service struct {
 	Useful bool
 }
 
-// RunAgent opens a service and serves it, with the garbage collector paced for a server. It returns nil if ctx
+// RunAgent opens a service and serves it, with the runtime tuned for a server. It returns nil if ctx
 // ends while open fails, since the process was then told to stop during its start. A SIGHUP during the start
 // takes effect after it.
 func RunAgent(ctx context.Context, env Env, open func() (Service, error)) error {
 	hangups := catchHangups()
 	defer signal.Stop(hangups)
+	defer TuneRuntime()()
 	s, err := open()
 	if err != nil && ctx.Err() != nil {
 		return nil
@@ -53,7 +54,6 @@ func RunAgent(ctx context.Context, env Env, open func() (Service, error)) error 
 	if err != nil {
 		return err
 	}
-	defer PaceGC()()
 	return serve(ctx, env, s, hangups)
 }
 

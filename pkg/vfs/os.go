@@ -10,6 +10,7 @@ import (
 	"sort"
 	"syscall"
 
+	"github.com/logd-io/logd/internal/blocking"
 	"github.com/logd-io/logd/internal/owner"
 )
 
@@ -142,6 +143,8 @@ func (f osFile) Size() (int64, error) {
 	}
 	return info.Size(), nil
 }
+
+func (f osFile) ReadAt(b []byte, off int64) (int, error) { return blocking.ReadAt(f.File, b, off) }
 
 // writebackEvery is the size of the pieces in which a large write goes to the disk.
 const writebackEvery = 1 << 20

@@ -6,6 +6,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/logd-io/logd/internal/blocking"
 )
 
 // writeback starts to write pages to the disk with sync_file_range(2). It makes nothing durable.
@@ -25,7 +27,7 @@ func writeback(f *os.File, off, n int64) error {
 // as the length. It repeats an interrupted call. All other errors are final.
 func datasync(f *os.File) error {
 	for {
-		err := syscall.Fdatasync(int(f.Fd()))
+		err := blocking.Fdatasync(int(f.Fd()))
 		if !errors.Is(err, syscall.EINTR) {
 			return err
 		}

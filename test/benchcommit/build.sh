@@ -10,34 +10,44 @@ tree=$(realpath "$1") out=$(realpath -m "$2")
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
 
-call='syscall.Fdatasync(int(f.Fd()))'
-sed "s/$(sed 's/[.()]/\\&/g' <<<"$call" | sed 's/\\(/(/g; s/\\)/)/g')/slowDatasync(f)/" "$tree/pkg/vfs/os_linux.go" >"$tmp/os_linux.go"
-grep -q 'slowDatasync(f)' "$tmp/os_linux.go" || { echo "$tree/pkg/vfs/os_linux.go does not call $call" >&2; exit 1; }
-cat >"$tmp/slow_linux.go" <<'GO'
-package vfs
+# The pause stands where the real sync blocks, so that Go's scheduler treats both alike.
+if [[ -d $tree/internal/blocking ]]; then
+	file=$tree/internal/blocking/call.go how=RawSyscall6
+	edit='s/^\texitsyscall()$/if trap == syscall.SYS_FDATASYNC { slowDown(nil) }; &/'
+else
+	file=$tree/pkg/vfs/os_linux.go how=Syscall6
+	edit='s/syscall.Fdatasync(int(f.Fd()))/slowDown(&)/'
+fi
+sed "$edit" "$file" >"$tmp/edited.go"
+grep -q 'slowDown(' "$tmp/edited.go" || { echo "$edit changes nothing in $file" >&2; exit 1; }
+folder=$(dirname "$file")
+cat >"$tmp/slow.go" <<GO
+package $(basename "$folder")
 
 import (
 	"os"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
+	"unsafe"
 )
 
-var slower, _ = time.ParseDuration(os.Getenv("SLOW_SYNC"))
+var (
+	slower, _ = time.ParseDuration(os.Getenv("SLOW_SYNC"))
+	pause     = syscall.NsecToTimespec(int64(slower))
+)
 
-// slowDatasync blocks its thread, as a disk does.
-func slowDatasync(f *os.File) error {
-	err := syscall.Fdatasync(int(f.Fd()))
+// slowDown blocks its thread, as a disk does, and returns err.
+//
+//go:nosplit
+func slowDown(err error) error {
 	if slower > 0 {
-		ts := unix.NsecToTimespec(int64(slower))
-		_ = unix.Nanosleep(&ts, nil)
+		syscall.$how(syscall.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&pause)), 0, 0, 0, 0, 0)
 	}
 	return err
 }
 GO
 cat >"$tmp/overlay.json" <<JSON
-{"Replace": {"$tree/pkg/vfs/os_linux.go": "$tmp/os_linux.go", "$tree/pkg/vfs/slow_linux.go": "$tmp/slow_linux.go"}}
+{"Replace": {"$file": "$tmp/edited.go", "$folder/slow.go": "$tmp/slow.go"}}
 JSON
 cd "$tree"
 CGO_ENABLED=0 GOWORK=off go build -buildvcs=false -tags grpcnotrace -ldflags '-s -w' -overlay "$tmp/overlay.json" -o "$out/" ./cmd/logd ./cmd/logproxy

@@ -21,7 +21,7 @@ var may = deptest.May{
 	}},
 	{Package: "cmd/logproxy", Imports: []string{"internal/cli/...", "config", "pkg/proxy", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/cli/validate", Imports: []string{"internal/cli", "config"}},
-	{Package: "internal/cli/...", Imports: []string{"internal/cli/...", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
+	{Package: "internal/cli/...", Imports: []string{"internal/cli/...", "internal/sysmon", "pkg/client/...", "pkg/api/...", "pkg/apierr"}},
 	{Package: "config", Imports: []string{"pkg/record"}},
 
 	{Package: "pkg/api/..."},
@@ -29,7 +29,9 @@ var may = deptest.May{
 	{Package: "pkg/client/...", Imports: []string{"pkg/client/...", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record"}},
 
 	{Package: "pkg/record"},
-	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/..."}},
+	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/...", "internal/blocking"}},
+	{Package: "internal/blocking"},
+	{Package: "internal/sysmon"},
 	{Package: "internal/planted"},
 	{Package: "internal/ascii"},
 	{Package: "internal/wait"},

@@ -1,0 +1,57 @@
+//go:build linux && (amd64 || arm64)
+
+package blocking
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Fdatasync has the effect and the errors of [syscall.Fdatasync].
+func Fdatasync(fd int) error {
+	if _, errno := call(unix.SYS_FDATASYNC, uintptr(fd), nil, 0, 0); errno != 0 {
+		return errno
+	}
+	return nil
+}
+
+// ReadAt has the results of [os.File.ReadAt]. It keeps the processor for bytes that are in the page cache, if the
+// filesystem can tell.
+func ReadAt(f *os.File, b []byte, off int64) (n int, err error) {
+	raw, invalid := f.SyscallConn()
+	if invalid != nil || off < 0 || raw.Control(func(fd uintptr) { n, err = readFull(fd, b, off) }) != nil {
+		return f.ReadAt(b, off) // for the usual error of a negative offset or a closed file
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		err = &fs.PathError{Op: "read", Path: f.Name(), Err: err}
+	}
+	return n, err
+}
+
+// readFull fills b from the offset off. It returns io.EOF if the file ends first.
+func readFull(fd uintptr, b []byte, off int64) (int, error) {
+	// Only the bytes of this read count. Its error may mean that the flag is not supported, and Linux 5.9 and 5.10
+	// may return 0 before the end of the file.
+	n, err := unix.Preadv2(int(fd), [][]byte{b}, off, unix.RWF_NOWAIT)
+	if err != nil {
+		n = 0
+	}
+	for n < len(b) {
+		got, errno := call(unix.SYS_PREAD64, fd, unsafe.Pointer(&b[n]), uintptr(len(b)-n), uintptr(off)+uintptr(n))
+		switch {
+		case errno == unix.EINTR:
+		case errno != 0:
+			return n, errno
+		case got == 0:
+			return n, io.EOF
+		default:
+			n += got
+		}
+	}
+	return n, nil
+}

@@ -1,0 +1,99 @@
+package sysmon
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"os/exec"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// inChild runs the test f in a process of its own, whose threads begin with that slack.
+func inChild(t *testing.T, slack time.Duration, f func()) {
+	t.Helper()
+	if os.Getenv("SYSMON_TEST_CHILD") != "" {
+		f()
+		return
+	}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	defer setThreadSlack(threadSlack())
+	setThreadSlack(slack)
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), "SYSMON_TEST_CHILD=1")
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+}
+
+// hasCgo reports whether the runtime refuses calls on all threads, as it does with the race detector.
+func hasCgo() bool {
+	_, _, errno := syscall.AllThreadsSyscall(syscall.SYS_GETPID, 0, 0, 0)
+	return errno == syscall.ENOTSUP
+}
+
+// slowedThreads counts the threads with the monitor's slack. ok is false without the privilege to look.
+func slowedThreads(t *testing.T) (n int, ok bool) {
+	t.Helper()
+	threads, err := os.ReadDir("/proc/self/task")
+	require.NoError(t, err)
+	for _, thread := range threads {
+		slack, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
+		if errors.Is(err, fs.ErrPermission) {
+			return 0, false
+		}
+		require.NoError(t, err)
+		if strings.TrimSpace(string(slack)) == strconv.Itoa(int(monitorSlack)) {
+			n++
+		}
+	}
+	return n, true
+}
+
+func TestSlowSparesTheThreadsThatRunGoroutines(t *testing.T) {
+	inChild(t, usualSlack, func() {
+		for range 2 {
+			onIdleThreads(func() {}) // leaves more idle threads than the limit below
+		}
+		Slow()
+		require.Equal(t, !hasCgo(), isSlowed.Load())
+		if n, ok := slowedThreads(t); ok && isSlowed.Load() {
+			require.Positive(t, n)
+			// Besides the monitor: the thread that starts threads, one that polls, and one for each processor.
+			require.LessOrEqual(t, n, 3+runtime.GOMAXPROCS(0))
+		}
+	})
+}
+
+func TestRestoreThreadUndoesAnInheritedSlack(t *testing.T) {
+	inChild(t, usualSlack, func() {
+		isSlowed.Store(true)
+		runtime.LockOSThread()
+		defer runtime.UnlockOSThread()
+		setThreadSlack(monitorSlack)
+		RestoreThread()
+		require.Equal(t, usualSlack, threadSlack())
+	})
+}
+
+func TestTheOperatorsSlackStays(t *testing.T) {
+	const chosen = 49 * time.Microsecond
+	inChild(t, chosen, func() {
+		Slow()
+		require.False(t, isSlowed.Load())
+		var changed atomic.Int32
+		onIdleThreads(func() {
+			if RestoreThread(); threadSlack() != chosen {
+				changed.Add(1)
+			}
+		})
+		require.Zero(t, changed.Load())
+	})
+}
