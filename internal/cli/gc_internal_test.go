@@ -21,9 +21,16 @@ func TestGarbageWaitsOnlyWhileItIsMuchAndCheap(t *testing.T) {
 	require.Equal(t, 400, after(200*mib, 3*mib))
 	require.Equal(t, 250, after(200*mib, 6*mib))
 	require.Equal(t, 100, after(200*mib, 12*mib))
-	require.Equal(t, 100, after(200*mib, 1000*mib), "never less than Go's own")
+	require.Equal(t, 100, after(200*mib, 1000*mib), "never less than Go's own under a heavy load")
 	for range gcLinger - 1 {
 		require.Equal(t, 400, after(0, 3*mib), "a pause between two bursts")
 	}
 	require.Equal(t, 100, after(0, 3*mib), "idle again")
+	require.Equal(t, 50, after(0, 30*mib), "large and idle")
+	require.Equal(t, 25, after(2*mib, 1000*mib), "large, with a light load")
+	require.Equal(t, 100, after(gcHeavy, 1000*mib))
+	for range gcLinger - 1 {
+		require.Equal(t, 100, after(0, 1000*mib), "a pause between two bursts")
+	}
+	require.Equal(t, 25, after(0, 1000*mib))
 }

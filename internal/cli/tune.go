@@ -19,7 +19,7 @@ func TuneRuntime() (stop func()) {
 	var tuning sync.WaitGroup
 	tuning.Go(func() {
 		var pace gcPace
-		for set := gcAsEver; wait.Sleep(ctx, gcEvery) == nil; {
+		for set := gcDefault; wait.Sleep(ctx, gcEvery) == nil; {
 			sysmon.RestoreThread()
 			if percent := pace.percent(heap()); isPaced && percent != set {
 				set = percent
