@@ -4,5 +4,5 @@
 // the runtime's monitor thread takes it away, which can take milliseconds (see the package sysmon). A few
 // slow reads would hold up the whole process. These calls give up the processor at once.
 //
-// That holds for Linux on amd64 and arm64. Elsewhere the calls are the ordinary ones.
+// That holds in a process with a slowed monitor, on Linux for amd64 and arm64. Elsewhere the calls are the ordinary ones.
 package blocking

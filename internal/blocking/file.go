@@ -7,13 +7,23 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/logd-io/logd/internal/sysmon"
 )
+
+// isNeeded reports whether calls have to give up their processor, which may cost the wake-up of another thread.
+// Tests replace it.
+var isNeeded = sysmon.IsSlowed
 
 // Fdatasync has the effect and the errors of [syscall.Fdatasync].
 func Fdatasync(fd int) error {
+	if !isNeeded() {
+		return syscall.Fdatasync(fd)
+	}
 	if _, errno := call(unix.SYS_FDATASYNC, uintptr(fd), nil, 0, 0); errno != 0 {
 		return errno
 	}
@@ -23,6 +33,9 @@ func Fdatasync(fd int) error {
 // ReadAt has the results of [os.File.ReadAt]. It keeps the processor for bytes that are in the page cache, if the
 // filesystem can tell.
 func ReadAt(f *os.File, b []byte, off int64) (n int, err error) {
+	if !isNeeded() {
+		return f.ReadAt(b, off)
+	}
 	raw, invalid := f.SyscallConn()
 	if invalid != nil || off < 0 || raw.Control(func(fd uintptr) { n, err = readFull(fd, b, off) }) != nil {
 		return f.ReadAt(b, off) // for the usual error of a negative offset or a closed file

@@ -21,6 +21,11 @@ import (
 	"github.com/logd-io/logd/internal/sysmon"
 )
 
+func TestMain(m *testing.M) {
+	isNeeded = func() bool { return true } // also with the race detector, which keeps the usual monitor
+	m.Run()
+}
+
 const fileBytes = 4<<20 + 17
 
 func open(t *testing.T, name string, flag int) *os.File {

@@ -1,8 +1,8 @@
-//go:build !linux
+//go:build !linux || !(amd64 || arm64)
 
 package sysmon
 
-// Slow does nothing, since only Linux has timer slack.
+// Slow does nothing, since the package blocking does not support this system.
 func Slow() {}
 
 // RestoreThread does nothing.

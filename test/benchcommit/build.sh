@@ -13,7 +13,8 @@ trap 'rm -rf "$tmp"' EXIT
 # The pause stands where the real sync blocks, so that Go's scheduler treats both alike.
 if [[ -d $tree/internal/blocking ]]; then
 	file=$tree/internal/blocking/call.go how=RawSyscall6
-	edit='s/^\texitsyscall()$/if trap == syscall.SYS_FDATASYNC { slowDown(nil) }; &/'
+	edit='s/^\texitsyscall()$/if trap == syscall.SYS_FDATASYNC { slowDown(nil) }; &/
+		$a func init() { isNeeded = func() bool { return true } }'
 else
 	file=$tree/pkg/vfs/os_linux.go how=Syscall6
 	edit='s/syscall.Fdatasync(int(f.Fd()))/slowDown(&)/'

@@ -30,7 +30,7 @@ var may = deptest.May{
 
 	{Package: "pkg/record"},
 	{Package: "pkg/vfs/...", Imports: []string{"pkg/vfs/...", "internal/blocking"}},
-	{Package: "internal/blocking"},
+	{Package: "internal/blocking", Imports: []string{"internal/sysmon"}},
 	{Package: "internal/sysmon"},
 	{Package: "internal/planted"},
 	{Package: "internal/ascii"},

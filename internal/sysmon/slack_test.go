@@ -1,3 +1,5 @@
+//go:build linux && (amd64 || arm64)
+
 package sysmon
 
 import (
@@ -63,8 +65,8 @@ func TestSlowSparesTheThreadsThatRunGoroutines(t *testing.T) {
 			onIdleThreads(func() {}) // leaves more idle threads than the limit below
 		}
 		Slow()
-		require.Equal(t, !hasCgo(), isSlowed.Load())
-		if n, ok := slowedThreads(t); ok && isSlowed.Load() {
+		require.Equal(t, !hasCgo(), IsSlowed())
+		if n, ok := slowedThreads(t); ok && IsSlowed() {
 			require.Positive(t, n)
 			// Besides the monitor: the thread that starts threads, one that polls, and one for each processor.
 			require.LessOrEqual(t, n, 3+runtime.GOMAXPROCS(0))
@@ -87,7 +89,7 @@ func TestTheOperatorsSlackStays(t *testing.T) {
 	const chosen = 49 * time.Microsecond
 	inChild(t, chosen, func() {
 		Slow()
-		require.False(t, isSlowed.Load())
+		require.False(t, IsSlowed())
 		var changed atomic.Int32
 		onIdleThreads(func() {
 			if RestoreThread(); threadSlack() != chosen {

@@ -1,3 +1,5 @@
+//go:build linux && (amd64 || arm64)
+
 package sysmon
 
 import (
@@ -37,6 +39,9 @@ func Slow() {
 	isSlowed.Store(true)
 	onIdleThreads(RestoreThread)
 }
+
+// IsSlowed reports whether [Slow] has taken effect.
+func IsSlowed() bool { return isSlowed.Load() }
 
 // RestoreThread gives the caller's thread the usual slack, so that its timers are on time. A thread needs that if
 // it was blocked during [Slow], or has inherited the monitor's slack. The runtime prefers the threads that it used
