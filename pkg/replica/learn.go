@@ -47,8 +47,8 @@ func (e *engine) learn() {
 }
 
 // askAtStart returns the answers of the other nodes to this one, which has just started. If they show that
-// its data is outdated, a silent voter may be the only one with the newest records. The node then goes on
-// asking, until there is a leader or election.LongPatience is over.
+// its data is outdated, or that a repairing voter has the newest log, a silent voter may be the only one with the
+// newest records. The node then goes on asking, until there is a leader or election.LongPatience is over.
 func (e *engine) askAtStart() map[string]election.Answer {
 	began := time.Now()
 	said, _ := e.askVoters()
