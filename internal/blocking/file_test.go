@@ -76,6 +76,14 @@ func TestReadAtOnAFilesystemThatCannotTellWhetherItWouldWait(t *testing.T) {
 }
 
 func TestErrorsReachTheCaller(t *testing.T) {
+	defer func(before func() bool) { isNeeded = before }(isNeeded)
+	for name, isSlowed := range map[string]bool{"usual monitor": false, "slowed monitor": true} {
+		isNeeded = func() bool { return isSlowed }
+		t.Run(name, testErrors)
+	}
+}
+
+func testErrors(t *testing.T) {
 	f := randomFile(t)
 	require.ErrorIs(t, compare(t, open(t, f.Name(), os.O_WRONLY), 1, 0), syscall.EBADF)
 	require.ErrorIs(t, compare(t, open(t, t.TempDir(), os.O_RDONLY), 1, 0), syscall.EISDIR)
@@ -83,6 +91,21 @@ func TestErrorsReachTheCaller(t *testing.T) {
 	require.ErrorIs(t, compare(t, f, 1, 0), os.ErrClosed)
 	require.ErrorIs(t, Fdatasync(int(f.Fd())), syscall.EBADF)
 	require.ErrorIs(t, Fdatasync(int(open(t, os.DevNull, os.O_WRONLY).Fd())), syscall.EINVAL)
+}
+
+// The call fails at once, so the monitor has no time to take the processor away.
+func TestAWaitingGoroutineRunsDuringASync(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const tries = 200
+	during := 0
+	for range tries {
+		ran := make(chan struct{}, 1)
+		go func() { ran <- struct{}{} }()
+		_ = Fdatasync(-1)
+		during += len(ran)
+		<-ran
+	}
+	require.Greater(t, during, tries/2) // the scheduler sometimes prefers the caller
 }
 
 // growStack leaves the caller a stack that the collector would shrink, and so move.

@@ -32,7 +32,7 @@ func heap() (allocated, live uint64) {
 
 // gcPace is the state that TuneRuntime keeps between two samples of the heap.
 type gcPace struct {
-	allocated   uint64 // at the last sample; 0: none yet, so the program's start does not count as load
+	allocated   uint64 // at the last sample; 0: none yet, so the first period does not count as load
 	busy, heavy int    // the number of samples for which that load still counts
 }
 

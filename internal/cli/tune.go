@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// TuneRuntime adapts Go's runtime to a server, until the caller calls the returned function. It slows the monitor
-// thread, and paces the garbage collection unless GOGC is set. Call it before the server opens its data.
+// TuneRuntime adapts Go's runtime to a server. It slows the monitor thread, and paces the garbage collection
+// unless GOGC is set. Call it before the server opens its data. stop ends the adjustments, and undoes none.
 func TuneRuntime() (stop func()) {
 	sysmon.Slow()
 	isPaced := os.Getenv("GOGC") == ""

@@ -15,8 +15,8 @@ import (
 const (
 	// usualSlack is the default of Linux.
 	usualSlack = 50 * time.Microsecond
-	// monitorSlack keeps two rounds of the monitor, which it needs to notice a blocked goroutine, below its
-	// own longest sleep of 10 ms.
+	// monitorSlack adds to each sleep of the monitor, which lasts up to 10 ms by itself. The monitor needs two rounds
+	// to notice a blocked goroutine.
 	monitorSlack = 4 * time.Millisecond
 )
 
@@ -44,8 +44,8 @@ func Slow() {
 func IsSlowed() bool { return isSlowed.Load() }
 
 // RestoreThread gives the caller's thread the usual slack, so that its timers are on time. A thread needs that if
-// it was blocked during [Slow], or has inherited the monitor's slack. The runtime prefers the threads that it used
-// last, so periodic calls soon reach those that do the work.
+// it was blocked during [Slow], or has inherited the monitor's slack. Periodic calls reach such a thread only by
+// chance, but the sooner the more work it does.
 func RestoreThread() {
 	if isSlowed.Load() {
 		setThreadSlack(usualSlack)

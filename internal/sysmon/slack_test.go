@@ -8,8 +8,10 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -61,16 +63,36 @@ func slowedThreads(t *testing.T) (n int, ok bool) {
 
 func TestSlowSparesTheThreadsThatRunGoroutines(t *testing.T) {
 	inChild(t, usualSlack, func() {
-		for range 2 {
-			onIdleThreads(func() {}) // leaves more idle threads than the limit below
+		runtime.GOMAXPROCS(2)
+		var mu sync.Mutex
+		var idle []int // guarded by mu
+		for range 3 {  // each round adds threads
+			onIdleThreads(func() {
+				mu.Lock()
+				defer mu.Unlock()
+				idle = append(idle, syscall.Gettid())
+			})
 		}
 		Slow()
 		require.Equal(t, !hasCgo(), IsSlowed())
-		if n, ok := slowedThreads(t); ok && IsSlowed() {
-			require.Positive(t, n)
-			// Besides the monitor: the thread that starts threads, one that polls, and one for each processor.
-			require.LessOrEqual(t, n, 3+runtime.GOMAXPROCS(0))
-		}
+		var late atomic.Int32
+		onIdleThreads(func() {
+			if slices.Contains(idle, syscall.Gettid()) && threadSlack() != usualSlack {
+				late.Add(1)
+			}
+		})
+		require.LessOrEqual(t, int(late.Load()), 1+runtime.GOMAXPROCS(0), "only threads that polled or looked for work")
+	})
+}
+
+func TestSlowReachesAThreadThatRunsNoGoroutines(t *testing.T) {
+	if _, ok := slowedThreads(t); !ok || hasCgo() {
+		t.Skip("needs CAP_SYS_NICE to see the slack of other threads, and a build without cgo")
+	}
+	inChild(t, usualSlack, func() {
+		Slow()
+		n, _ := slowedThreads(t)
+		require.Positive(t, n)
 	})
 }
 
