@@ -67,9 +67,10 @@ func TestSystemPromtoolTakesTheRules(t *testing.T) {
 
 // rightlyEmpty are selectors, or metrics, that need not have a value here, and why.
 var rightlyEmpty = map[string]string{
-	`up{job=~"(.*/)?logd-mirror"}`: "this test has no mirror",
-	"logd_mirror_ready":            "this test has no mirror",
-	"logd_mirror_stopped_topics":   "this test has no mirror",
+	`logproxy_requests_total{code="PermissionDenied"}`: "the series begins with the first denied call",
+	`up{job=~"(.*/)?logd-mirror"}`:                     "this test has no mirror",
+	"logd_mirror_ready":                                "this test has no mirror",
+	"logd_mirror_stopped_topics":                       "this test has no mirror",
 
 	"logd_gossip_health_score":     "memberlist shows it first when it changes",
 	"logproxy_gossip_health_score": "memberlist shows it first when it changes",
