@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/divergence"
+	"github.com/logd-io/logd/pkg/replica/followers"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/raftlog"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
@@ -35,8 +36,8 @@ type engine struct {
 	detector *divergence.Detector
 	enabling *rounds.Group[struct{}] // attempts to enable topics
 
-	voters voters // the followers' answers to this node while it leads
-	reach  reach  // what this node tells its leader
+	followers *followers.Table // the followers' answers to this node while it leads
+	reach     reach            // what this node tells its leader
 
 	complained string // the nodes that cannot connect to this one, as last logged; used only by handover
 
@@ -63,7 +64,7 @@ func (r *Replica) startEngine() (err error) {
 	}
 	e.reads = newReads(e.readRound, !r.rules.fresh)
 	e.enabling = rounds.New(e.enable)
-	e.voters.requests = make(chan relayedTransfer, 1)
+	e.followers = followers.New(r.cfg.ID, r.cfg.Heartbeat)
 	e.detector = e.newDetector()
 	snaps := r.store.Snapshots()
 	log := r.store.Log()
@@ -131,7 +132,7 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Rules: r.rules.net,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
 		Restored: snaps.Flip, Heard: e.heard, Replicates: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
-		Low: r.reserve.IsLow, Full: r.store.Full, Answered: e.voters.heard, Remarks: e.remarks,
+		Low: r.reserve.IsLow, Full: r.store.Full, Answered: e.followers.Record, Remarks: e.remarks,
 	}
 	if r.rules.reserve {
 		opt.Takes = r.reserve.Admit

@@ -2,11 +2,21 @@ package replica
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
+
+	"github.com/logd-io/logd/pkg/replica/followers"
 )
 
-// handoverPeriod is how often a leader checks whether another node should lead.
-const handoverPeriod = time.Second
+const (
+	// handoverPeriod is how often a leader checks whether another node should lead.
+	handoverPeriod = time.Second
+	// leavePause is how long a node waits, after it handed leadership on because others could not connect
+	// to it, before it does so again. leaveRetry is the wait if no other node took over.
+	leavePause = time.Minute
+	leaveRetry = 5 * time.Second
+)
 
 // handover hands leadership on in three cases: only this node's low disk keeps the cluster from accepting
 // records (as a follower it would block none), other nodes cannot connect to it, or a follower asks for a
@@ -25,7 +35,7 @@ func (e *engine) handover() {
 			}
 			hadSuccessors = len(successors) > 0
 			e.leaveUnreached()
-		case req := <-e.voters.requests:
+		case req := <-e.followers.Transfers():
 			e.handOnFor(req)
 		case <-e.stop:
 			return
@@ -50,7 +60,7 @@ func (e *engine) handOn(why string, successors []string) bool {
 
 // successors returns the voters above their reserve, if this node leads, is below its own reserve, and those
 // voters are a majority.
-func (e *engine) successors() (ids []string) {
+func (e *engine) successors() []string {
 	if !e.r.rules.reserve || !e.r.reserve.IsLow() {
 		return nil
 	}
@@ -58,18 +68,45 @@ func (e *engine) successors() (ids []string) {
 	if !v.IsLeader || v.Draining {
 		return nil
 	}
-	voters := 0
-	for _, p := range v.Peers {
-		if !p.Voter {
-			continue
-		}
-		voters++
-		if low, answers := e.voters.stand(p.ID, e.silence()); p.ID != v.LeaderID && !low && answers {
-			ids = append(ids, p.ID)
+	if d := e.followers.Disks(votersOf(v.Peers), true); d.IsMajorityAbove() {
+		return d.Above
+	}
+	return nil
+}
+
+// leaveUnreached hands leadership on when a majority cannot connect to this node and another voter is
+// better connected. It waits while this node repairs its log.
+func (e *engine) leaveUnreached() {
+	now := time.Now()
+	if now.UnixNano() < e.r.stays.Load() {
+		return
+	}
+	var successors, complaints []string
+	isRepairing := e.r.WaitsFor() != "" && e.r.store.Damage().Base == nil // a lost base may stay lost
+	if v := e.r.View(); v.IsLeader && !v.Draining && !isRepairing {
+		successors, complaints = e.followers.BetterConnected(votersOf(v.Peers))
+	}
+	if said := strings.Join(complaints, ", "); said != e.complained {
+		if e.complained = said; said != "" {
+			e.r.logger.Warn("this node leads, and other nodes cannot connect to it; clients may not be able to either",
+				"node", e.r.cfg.ID, "others", said, "better", strings.Join(successors, ", "))
 		}
 	}
-	if len(ids) <= voters/2 {
-		return nil
+	if len(successors) == 0 {
+		return
 	}
-	return ids
+	pause := leaveRetry
+	if e.handOn("other nodes cannot connect to this one, which leads; leadership is handed on", successors) {
+		pause = leavePause
+	}
+	e.r.stays.Store(now.Add(pause).UnixNano())
+}
+
+// handOnFor hands leadership on because a follower asks for it.
+func (e *engine) handOnFor(req followers.Transfer) {
+	v := e.r.View()
+	if !v.IsLeader || v.Term != req.Term || !slices.Contains(votersOf(v.Peers), req.By) {
+		return // it was for an earlier leader
+	}
+	e.handOn(req.By+" passes on a request to hand leadership on", []string{req.Target})
 }

@@ -37,13 +37,7 @@ func newRetentionMetrics(reg prometheus.Registerer, r *Replica) *retentionMetric
 	})
 	gauge("last_index", "Raft index of the last entry on disk.", func() float64 { return float64(log.Last()) })
 	gauge("voters", "Servers with a vote in the Raft configuration.", func() float64 {
-		n := 0
-		for _, p := range r.View().Peers {
-			if p.Voter {
-				n++
-			}
-		}
-		return float64(n)
+		return float64(len(votersOf(r.View().Peers)))
 	})
 	gauge("lowest_offset", "Lowest position that any topic keeps; without named topics, the lowest offset.", func() float64 { return float64(log.Lowest()) })
 	gauge("visible_offset", "Position of the next record, counted over all topics; without named topics, its offset.", func() float64 { return float64(log.Visible()) })

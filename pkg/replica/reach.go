@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,10 +19,6 @@ const (
 	retryPeriod = time.Second
 	// tries is how many attempts in a row must fail before the follower tells the leader.
 	tries = 2
-	// leavePause is how long a node waits, after it handed leadership on because others could not connect
-	// to it, before it does so again. leaveRetry is the wait if no other node took over.
-	leavePause = time.Minute
-	leaveRetry = 5 * time.Second
 	// passTimeout bounds a transfer that a follower asks its leader for.
 	passTimeout = 10 * time.Second
 )
@@ -123,89 +118,6 @@ func (e *engine) tryOthers(leader string) (unreached []string) {
 	return unreached
 }
 
-// leaveUnreached hands leadership on when a majority cannot connect to this node and another voter is
-// better connected.
-func (e *engine) leaveUnreached() {
-	now := time.Now()
-	if now.UnixNano() < e.r.stays.Load() {
-		return
-	}
-	successors, complaints := e.betterReached()
-	if said := strings.Join(complaints, ", "); said != e.complained {
-		if e.complained = said; said != "" {
-			e.r.logger.Warn("this node leads, and other nodes cannot connect to it; clients may not be able to either",
-				"node", e.r.cfg.ID, "others", said, "better", strings.Join(successors, ", "))
-		}
-	}
-	if len(successors) == 0 {
-		return
-	}
-	pause := leaveRetry
-	if e.handOn("other nodes cannot connect to this one, which leads; leadership is handed on", successors) {
-		pause = leavePause
-	}
-	e.r.stays.Store(now.Add(pause).UnixNano())
-}
-
-// betterReached returns the voters that are better connected than this leader (successors), and the voters
-// that cannot connect to it (complaints). A voter below its reserve is no successor. While this node repairs its log,
-// both lists are empty. A lost base does not count, since it may stay lost.
-func (e *engine) betterReached() (successors, complaints []string) {
-	v := e.r.View()
-	if !v.IsLeader || v.Draining || e.r.WaitsFor() != "" && e.r.store.Damage().Base == nil {
-		return nil, nil
-	}
-	voters, low := 0, make(map[string]bool)
-	unreached := map[string][]string{e.r.cfg.ID: nil}
-	for _, p := range v.Peers {
-		if !p.Voter {
-			continue
-		}
-		voters++
-		if isLow, answers := e.voters.stand(p.ID, e.silence()); answers && p.ID != e.r.cfg.ID {
-			low[p.ID], unreached[p.ID] = isLow, e.voters.of(p.ID).unreached
-		}
-	}
-	for id, cannot := range unreached {
-		if slices.Contains(cannot, e.r.cfg.ID) {
-			complaints = append(complaints, id)
-		}
-	}
-	if len(complaints) == 0 {
-		return nil, nil
-	}
-	slices.Sort(complaints)
-	successors = better(e.r.cfg.ID, voters, unreached)
-	return slices.DeleteFunc(successors, func(id string) bool { return low[id] }), complaints
-}
-
-// better returns, sorted, the voters that can connect to a majority and that a majority can connect to. It
-// returns none while a majority can connect to the leader. unreached maps each voter that answers to the
-// voters that it cannot connect to.
-func better(leader string, voters int, unreached map[string][]string) (successors []string) {
-	reached := func(id string) (by, to int) {
-		for other, cannot := range unreached {
-			if !slices.Contains(cannot, id) {
-				by++
-			}
-			if !slices.Contains(unreached[id], other) {
-				to++
-			}
-		}
-		return by, to
-	}
-	if by, _ := reached(leader); 2*by > voters {
-		return nil
-	}
-	for id := range unreached {
-		if by, to := reached(id); id != leader && 2*by > voters && 2*to > voters {
-			successors = append(successors, id)
-		}
-	}
-	slices.Sort(successors)
-	return successors
-}
-
 // PassTransfer asks the leader to hand leadership to target, or to any suitable voter if target is "", and
 // returns the next leader. A follower calls it when it cannot connect to the leader: the request travels in
 // its answers to AppendEntries. A leader of an older version ignores the request.
@@ -241,14 +153,4 @@ func (r *Replica) PassTransfer(ctx context.Context, target string) (leader strin
 			return "", e.notLeader()
 		}
 	}
-}
-
-// handOnFor hands leadership on because a follower asks for it.
-func (e *engine) handOnFor(req relayedTransfer) {
-	v := e.r.View()
-	voter := slices.ContainsFunc(v.Peers, func(p Peer) bool { return p.Voter && p.ID == req.by })
-	if !v.IsLeader || v.Term != req.Term || !voter {
-		return // it was for an earlier leader
-	}
-	e.handOn(req.by+" passes on a request to hand leadership on", []string{req.Target})
 }

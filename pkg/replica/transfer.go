@@ -107,11 +107,11 @@ func (e *engine) successor(ctx context.Context, target string, since time.Time) 
 	defer timer.Stop()
 	e.raft.VerifyLeader() // makes every follower answer at once
 	for {
-		news, changed := e.voters.news(), e.r.Changes()
+		news, changed := e.followers.NextAnswer(), e.r.Changes()
 		if e.raft.State() != raft.Leader {
 			return "", e.notLeader()
 		}
-		successor, why := e.fit(target, since)
+		successor, why := e.followers.Successor(votersOf(e.peers()), target, e.raft.LastIndex(), since)
 		if why == nil {
 			return successor, nil
 		}
@@ -126,31 +126,4 @@ func (e *engine) successor(ctx context.Context, target string, since time.Time) 
 			return "", context.Cause(ctx)
 		}
 	}
-}
-
-// fit returns target if it has answered after since and has the whole log. If target is "", it returns any
-// such voter, and prefers one above its disk reserve. Otherwise why gives the reason.
-func (e *engine) fit(target string, since time.Time) (successor string, why error) {
-	last := e.raft.LastIndex()
-	why = errors.New("no other voter answers")
-	if target != "" {
-		why = fmt.Errorf("%s does not answer", target)
-	}
-	low := false // the successor is below its reserve
-	for _, p := range e.peers() {
-		if !p.Voter || p.ID == e.r.cfg.ID || target != "" && p.ID != target {
-			continue
-		}
-		v := e.voters.of(p.ID)
-		switch {
-		case !v.last.After(since):
-		case v.log.end() < last:
-			if successor == "" {
-				why = fmt.Errorf("%s is behind by %d entries", p.ID, last-v.log.end())
-			}
-		case successor == "" || low && !v.low:
-			successor, low, why = p.ID, v.low, nil
-		}
-	}
-	return successor, why
 }

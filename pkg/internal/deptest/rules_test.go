@@ -59,6 +59,7 @@ var may = deptest.May{
 	{Package: "pkg/replica/election", Imports: []string{"pkg/raftstore", "pkg/vfs"}},
 	{Package: "pkg/replica/raftnet", Imports: []string{"pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/commitlog", "pkg/raftstore"}},
 	{Package: "pkg/replica/repair", Imports: []string{"pkg/record", "pkg/replica/datadir", "pkg/replica/machine", "pkg/commitlog", "pkg/raftstore", "pkg/vfs"}},
+	{Package: "pkg/replica/followers", Imports: []string{"pkg/replica/raftnet"}},
 	{Package: "pkg/replica/future"},
 	{Package: "pkg/replica/raftlog", Imports: []string{"pkg/replica/election"}},
 	{Package: "pkg/replica/retention", Imports: []string{"pkg/commitlog", "pkg/record"}},
@@ -70,7 +71,7 @@ var may = deptest.May{
 	{Package: "pkg/replica", Imports: []string{
 		"pkg/replica/batcher", "pkg/replica/divergence", "pkg/replica/future", "pkg/replica/raftlog", "pkg/replica/reserve", "pkg/replica/retention",
 		"pkg/replica/datadir", "pkg/replica/election", "pkg/replica/entry", "pkg/replica/identity", "pkg/replica/machine", "pkg/replica/raftnet",
-		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch",
+		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/followers",
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs", "internal/planted",
 	}},
 	{Package: "pkg/membership/...", Imports: []string{"pkg/membership/..."}},

@@ -1,8 +1,9 @@
-package replica
+package followers
 
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
@@ -44,9 +45,9 @@ func TestHowFarAPeerIsKnownToBe(t *testing.T) {
 		"a new term begins":                              {[]answer{ten, beat(4, 10)}, 0},
 		"an answer of an earlier term comes late":        {[]answer{accepts(4, 5, 1), ten}, 6},
 	} {
-		var v voters
+		v := New("leader", time.Second)
 		for _, a := range tc.answers {
-			v.heard("n1.00000001", &a.req, &a.resp, a.err)
+			v.Record("n1.00000001", &a.req, &a.resp, a.err)
 		}
 		require.Equal(t, tc.want, v.of("n1.00000001").log.end(), name)
 	}
@@ -54,19 +55,40 @@ func TestHowFarAPeerIsKnownToBe(t *testing.T) {
 
 // A leader takes note of what a follower says about its disk, its connections and transfers.
 func TestALeaderHearsItsFollowers(t *testing.T) {
-	v := voters{requests: make(chan relayedTransfer, 1)}
+	v := New("leader", time.Second)
 	say := func(remarks string) {
 		resp := &raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: []byte("n1.00000001" + remarks)}, Success: true}
-		v.heard("n1.00000001", &raft.AppendEntriesRequest{}, resp, nil)
+		v.Record("n1.00000001", &raft.AppendEntriesRequest{}, resp, nil)
 	}
 	say("\x00!n2.00000002\x00to:7:8:\x00low")
-	require.True(t, v.anyLow.Load())
+	require.True(t, v.IsAnyLow())
 	require.True(t, v.of("n1.00000001").low)
 	require.Equal(t, []string{"n2.00000002"}, v.of("n1.00000001").unreached)
 	say("\x00to:7:8:") // the request is repeated until it is answered
-	require.Len(t, v.requests, 1)
-	require.Equal(t, relayedTransfer{by: "n1.00000001", TransferRequest: raftnet.TransferRequest{Term: 7, Number: 8}}, <-v.requests)
+	require.Len(t, v.Transfers(), 1)
+	require.Equal(t, Transfer{By: "n1.00000001", TransferRequest: raftnet.TransferRequest{Term: 7, Number: 8}}, <-v.Transfers())
 	say("")
-	require.False(t, v.anyLow.Load())
+	require.False(t, v.IsAnyLow())
 	require.Empty(t, v.of("n1.00000001").unreached)
+}
+
+func TestTheDisksOfAMajority(t *testing.T) {
+	now := time.Now().Add(time.Hour)
+	above, low, spent, silent := report{last: now}, report{last: now, low: true}, report{last: now, low: true, spent: true}, report{}
+	for name, tc := range map[string]struct {
+		isLeaderLow      bool
+		b, c             report
+		isAbove, canFree bool
+	}{
+		"one follower is low":               {false, above, low, true, true},
+		"the leader is low":                 {true, above, above, true, true},
+		"the leader and a follower are low": {true, above, low, false, true},
+		"one is low and one silent":         {false, low, silent, false, true},
+		"one is spent and one silent":       {false, spent, silent, false, false},
+	} {
+		v, voters := New("a", time.Second), []string{"a", "b", "c"}
+		v.reports = map[string]report{"b": tc.b, "c": tc.c, "no voter": above}
+		require.Equal(t, tc.isAbove, v.Disks(voters, tc.isLeaderLow).IsMajorityAbove(), name)
+		require.Equal(t, tc.canFree, v.CanMajorityFreeSpace(voters), name)
+	}
 }

@@ -1,0 +1,46 @@
+package followers
+
+// IsAnyLow reports whether some follower was below its reserve at its last answer. It takes no lock.
+func (t *Table) IsAnyLow() bool { return t.anyLow.Load() }
+
+// Disks sorts the voters by the state of their disks.
+type Disks struct {
+	Above  []string // above their reserve
+	Low    []string // below it, at their last answer
+	Silent []string // above it at their last answer, which is too old
+}
+
+// Disks returns the state of the voters' disks. isLeaderLow is that of the leader's own.
+func (t *Table) Disks(voters []string, isLeaderLow bool) (d Disks) {
+	for _, id := range voters {
+		isLow, isCurrent := isLeaderLow, true
+		if id != t.leader {
+			r := t.of(id)
+			isLow, isCurrent = r.low, t.isCurrent(r)
+		}
+		switch {
+		case isLow:
+			d.Low = append(d.Low, id)
+		case !isCurrent:
+			d.Silent = append(d.Silent, id)
+		default:
+			d.Above = append(d.Above, id)
+		}
+	}
+	return d
+}
+
+// IsMajorityAbove reports whether a majority of voters is known to be above its reserve.
+func (d Disks) IsMajorityAbove() bool { return len(d.Above) > len(d.Low)+len(d.Silent) }
+
+// CanMajorityFreeSpace reports whether a majority of voters has room for an entry that frees space. It assumes that
+// the leader has.
+func (t *Table) CanMajorityFreeSpace(voters []string) bool {
+	able := 0
+	for _, id := range voters {
+		if r := t.of(id); id == t.leader || !r.spent && t.isCurrent(r) {
+			able++
+		}
+	}
+	return able > len(voters)/2
+}

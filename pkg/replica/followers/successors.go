@@ -1,0 +1,78 @@
+package followers
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Successor returns target if it has answered after since and has the log up to the entry last. If target is "", it
+// returns any such voter, and prefers one above its disk reserve. The error says why there is none.
+func (t *Table) Successor(voters []string, target string, last uint64, since time.Time) (successor string, err error) {
+	err = errors.New("no other voter answers")
+	if target != "" {
+		err = fmt.Errorf("%s does not answer", target)
+	}
+	low := false // the successor is below its reserve
+	for _, id := range voters {
+		if id == t.leader || target != "" && id != target {
+			continue
+		}
+		switch r := t.of(id); {
+		case !r.last.After(since):
+		case r.log.end() < last:
+			if successor == "" {
+				err = fmt.Errorf("%s is behind by %d entries", id, last-r.log.end())
+			}
+		case successor == "" || low && !r.low:
+			successor, low, err = id, r.low, nil
+		}
+	}
+	return successor, err
+}
+
+// BetterConnected returns the voters that are better connected than the leader (successors), and the voters that
+// cannot connect to it (complaints). A voter below its reserve is no successor.
+func (t *Table) BetterConnected(voters []string) (successors, complaints []string) {
+	unreached := map[string][]string{t.leader: nil}
+	for _, id := range voters {
+		if r := t.of(id); id != t.leader && t.isCurrent(r) {
+			if unreached[id] = r.unreached; slices.Contains(r.unreached, t.leader) {
+				complaints = append(complaints, id)
+			}
+		}
+	}
+	if len(complaints) == 0 {
+		return nil, nil
+	}
+	successors = better(t.leader, len(voters), unreached)
+	return slices.DeleteFunc(successors, func(id string) bool { return t.of(id).low }), complaints
+}
+
+// better returns, sorted, the voters that can connect to a majority and that a majority can connect to. It
+// returns none while a majority can connect to the leader. unreached maps each voter that answers to the
+// voters that it cannot connect to.
+func better(leader string, voters int, unreached map[string][]string) (successors []string) {
+	reached := func(id string) (by, to int) {
+		for other, cannot := range unreached {
+			if !slices.Contains(cannot, id) {
+				by++
+			}
+			if !slices.Contains(unreached[id], other) {
+				to++
+			}
+		}
+		return by, to
+	}
+	if by, _ := reached(leader); 2*by > voters {
+		return nil
+	}
+	for id := range unreached {
+		if by, to := reached(id); id != leader && 2*by > voters && 2*to > voters {
+			successors = append(successors, id)
+		}
+	}
+	slices.Sort(successors)
+	return successors
+}
