@@ -73,9 +73,7 @@ type Replica struct {
 	repair    *repair.Repairer // its Run is started only with a Config.Source
 	candidacy candidacy
 
-	votes     *election.Votes
-	learned   bool   // the other voters were asked since Open; used only by learn
-	startTerm uint64 // Raft's term at Open
+	votes *election.Votes
 
 	installs chan raftstore.Installed // unbuffered: to Run
 	again    chan struct{}            // capacity 1: "start Raft again"; to Run
@@ -146,11 +144,8 @@ func Open(cfg Config) (_ *Replica, err error) {
 	r.consumers = dispatch.New(dispatchRaft{r}, r.topics)
 	r.SetTopicLimits(cfg.TopicLimits)
 	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newest, r.logger)
-	r.startTerm = r.store.Term()
-	if r.store.HasState() {
-		r.votes.Start()
-	} else {
-		r.learned = true // a node without state has nothing to forget
+	if r.store.HasState() { // a node without state has nothing to forget
+		r.votes.Suspend(r.store.Term())
 	}
 	r.reserve = reserve.New(reserve.Config{
 		FS: cfg.FS, Dir: cfg.Dir, Fixed: uint64(cfg.Reserve), Segment: uint64(cfg.SegmentBytes),

@@ -2,11 +2,11 @@
 //
 // Raft is safe as long as every node keeps what it acknowledged and how it voted. A node that was restored
 // from a snapshot of its machine does not. Frontiers records what each node had acknowledged, in memory and on
-// disk, and Votes has the rules that use the frontiers. Not promised to importers outside this repository.
+// disk, Votes has the rules that use the frontiers, and inquiry.go asks the other nodes.
+// Not promised to importers outside this repository.
 package election
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -46,10 +46,11 @@ type Votes struct {
 	Newest    func() raftstore.EntryID // newest entry of this node's log
 	logger    hclog.Logger
 
-	Blocked chan struct{} // capacity 1: a frontier has blocked a candidate
+	blocked chan struct{} // capacity 1: a frontier has blocked a candidate
 
 	mu     sync.Mutex
 	asking bool              // the other voters are being asked; guarded by mu
+	first  uint64            // the term that this node started with; guarded by mu
 	best   raftstore.EntryID // newest entry of any voter that was asked, or of a candidate meanwhile; counts until ends; guarded by mu
 	ends   time.Time         // when best stops counting; guarded by mu
 	term   uint64            // the newest term in which this node may have cast a vote that it lost; guarded by mu
@@ -59,8 +60,8 @@ const (
 	// Patience bounds the time for which a node that starts waits for the
 	// answers of the other voters. It covers the start of a whole cluster at once.
 	Patience = 3 * time.Second
-	// LongPatience replaces Patience once the node knows that its data is outdated.
-	LongPatience = 30 * time.Second
+	// longPatience replaces Patience once the node knows that its data is outdated.
+	longPatience = 30 * time.Second
 	// bestCounts is for how many heartbeat timeouts after its start a node votes only for candidates as
 	// complete as the best voter.
 	bestCounts = 10
@@ -84,12 +85,12 @@ func (v *Votes) Admits(candidate string, offer raftstore.EntryID) error {
 		return nil
 	}
 	if m := v.Frontiers.Of(candidate); IsOlder(offer, m) {
-		wait.Wake(v.Blocked)
+		wait.Wake(v.blocked)
 		return Refuse("%s has entries up to %d of term %d and had acknowledged %d of term %d: its data is from an earlier time",
 			candidate, offer.Index, offer.Term, m.Index, m.Term)
 	}
 	if m, behind := v.behind(); behind && IsOlder(offer, m) {
-		wait.Wake(v.Blocked)
+		wait.Wake(v.blocked)
 		return Refuse("%s lacks entry %d of term %d, which %s had acknowledged", candidate, m.Index, m.Term, v.self)
 	}
 	v.mu.Lock()
@@ -112,7 +113,7 @@ func (v *Votes) Stands() error {
 		return nil
 	}
 	if m, behind := v.behind(); behind {
-		wait.Wake(v.Blocked)
+		wait.Wake(v.blocked)
 		return Refuse("%s had acknowledged entry %d of term %d and does not have it", v.self, m.Index, m.Term)
 	}
 	return v.Admits(v.self, v.Newest())
@@ -128,8 +129,8 @@ func (v *Votes) FreeTerm() uint64 {
 	return v.term + 1
 }
 
-// IsFromThePast reports whether this node's log ends before an entry that it is known to have acknowledged.
-func (v *Votes) IsFromThePast() bool {
+// isFromThePast reports whether this node's log ends before an entry that it is known to have acknowledged.
+func (v *Votes) isFromThePast() bool {
 	_, behind := v.behind()
 	return behind
 }
@@ -142,7 +143,7 @@ func (v *Votes) behind() (m raftstore.EntryID, behind bool) {
 
 // New returns the rules for the node that owns the frontiers. last returns the newest entry of its log.
 func New(frontiers *Frontiers, last func() raftstore.EntryID, logger hclog.Logger) *Votes {
-	return &Votes{self: frontiers.self, Frontiers: frontiers, Newest: last, logger: logger, Blocked: make(chan struct{}, 1)}
+	return &Votes{self: frontiers.self, Frontiers: frontiers, Newest: last, logger: logger, blocked: make(chan struct{}, 1)}
 }
 
 // Answer returns the reply to asker in wire form: the frontiers of asker and of each voter, and the end of this
@@ -156,16 +157,22 @@ func (v *Votes) Answer(asker string, voters []string) []byte {
 	return encode(frontiers)
 }
 
-// Start suspends voting until Started is called.
-func (v *Votes) Start() {
+// Suspend stops voting until Run has asked the other nodes. term is the one that this node starts with.
+func (v *Votes) Suspend(term uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.asking = true
+	v.asking, v.first = true, term
 }
 
-// Started resumes voting. said has the answers of the other voters, by id; term is the one that this node
-// started with.
-func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Duration) {
+func (v *Votes) isSuspended() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.asking
+}
+
+// resume resumes voting. said has the answers of the other nodes, by id, and term is the newest term of the
+// repairing ones.
+func (v *Votes) resume(said map[string]Answer, term uint64, heartbeat time.Duration) {
 	var best raftstore.EntryID
 	newest := max(term, v.Newest().Term) // the file with the term may be older than the log
 	for id, a := range said {
@@ -189,70 +196,9 @@ func (v *Votes) Started(said map[string]Answer, term uint64, heartbeat time.Dura
 	if v.ends = time.Now().Add(bestCounts * heartbeat); IsOlder(v.best, best) {
 		v.best = best
 	}
-	if newest > term || behind { // a copy may predate a vote in its own term
-		v.term = newest
+	if newest > v.first || behind { // a copy may predate a vote in its own term
+		v.term = max(newest, v.first)
 	}
-}
-
-// Poll calls ask for each of voters and others, and for the voters that a node with a newer log names,
-// since this node's configuration may be old. It returns when all have answered or ctx ends. It raises this
-// node's frontier to what they report. everyone is true if all voters of the newest log reported the end of
-// their log.
-func (v *Votes) Poll(ctx context.Context, voters, others []string, ask func(context.Context, string) (Answer, bool)) (said map[string]Answer, everyone bool) {
-	type reply struct {
-		id string
-		Answer
-	}
-	answers := make(chan *reply, maxNodes) // nil: a node that did not answer
-	var asking sync.WaitGroup
-	defer asking.Wait()
-	asked := map[string]bool{v.self: true}
-	waiting := 0
-	begin := func(ids []string) {
-		for _, id := range ids {
-			if asked[id] || len(asked) > maxNodes {
-				continue
-			}
-			asked[id] = true
-			waiting++
-			asking.Go(func() {
-				a, ok := ask(ctx, id)
-				if !ok {
-					answers <- nil
-					return
-				}
-				answers <- &reply{id: id, Answer: a}
-			})
-		}
-	}
-	newest := v.Newest()
-	begin(voters)
-	begin(others)
-	said = make(map[string]Answer)
-	for ; waiting > 0; waiting-- {
-		select {
-		case a := <-answers:
-			if a == nil {
-				continue
-			}
-			said[a.id] = a.Answer
-			last := a.Frontiers[a.id]
-			v.Frontiers.Raise(v.self, a.Frontiers[v.self])
-			v.Frontiers.correct(a.id, last, a.Frontiers[renewedKey].Term)
-			if IsOlder(newest, last) {
-				newest, voters = last, a.voters()
-				begin(voters)
-			}
-		case <-ctx.Done(): // a dial may take longer
-			return said, false
-		}
-	}
-	for _, id := range voters {
-		if id != v.self && said[id].Frontiers[id] == (raftstore.EntryID{}) { // silent, of an older version, or damaged
-			return said, false
-		}
-	}
-	return said, true
 }
 
 // Answer is a voter's reply to a starting node.
@@ -271,9 +217,9 @@ func (a Answer) voters() (ids []string) {
 	return ids
 }
 
-// GiveUp drops the frontiers that lie beyond the log of every voter. Their entries are lost, so waiting for them
+// giveUp drops the frontiers that lie beyond the log of every voter. Their entries are lost, so waiting for them
 // is useless.
-func (v *Votes) GiveUp(frontiers map[string]raftstore.EntryID, said map[string]Answer) {
+func (v *Votes) giveUp(frontiers map[string]raftstore.EntryID, said map[string]Answer) {
 	best := v.Newest()
 	for id, a := range said {
 		if m := a.Frontiers[id]; IsOlder(best, m) {

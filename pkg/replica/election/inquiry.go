@@ -1,0 +1,228 @@
+package election
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/raftstore"
+)
+
+const (
+	// witnessPatience is how long a starting node waits for witnesses. It is short, because they were just seen alive.
+	witnessPatience = time.Second
+	// askPause is the time between two rounds of questions.
+	askPause = 100 * time.Millisecond
+)
+
+// Cluster is a running Raft's access to the other nodes.
+type Cluster struct {
+	Heartbeat    time.Duration // Raft's heartbeat timeout
+	IsLeaderless func() bool
+	// Members returns the nodes of this node's newest configuration, and Voters those with a vote.
+	Members, Voters func() []string
+	// Witnesses returns the nodes that were just seen alive, members or not. It may be nil.
+	Witnesses func() []string
+	// Ask returns the answer of a node's Raft, and false if there is none before ctx ends.
+	Ask func(ctx context.Context, id string) (Answer, bool)
+	// Known returns the nodes to pass to AskRepairing. Both may be nil.
+	Known func() []string
+	// AskRepairing is Ask for a node that runs no Raft because it repairs its data. The Answer of a silent node is empty.
+	AskRepairing func(ctx context.Context, id string) Answer
+}
+
+// inquiry asks the other nodes for the facts that Votes needs.
+type inquiry struct {
+	*Votes
+	Cluster
+}
+
+// Run asks the other nodes how far this node had acknowledged, if voting is suspended, and resumes voting. Then it
+// watches for frontiers that no voter can reach, until ctx ends. If every machine of a cluster was restored, the entries
+// at some frontiers are on no disk, and no node would ever be elected.
+func (v *Votes) Run(ctx context.Context, c Cluster) {
+	q := &inquiry{v, c}
+	if v.isSuspended() {
+		said, repairing := q.askAtStart(ctx)
+		if ctx.Err() != nil {
+			return // the next Run asks again
+		}
+		v.resume(said, repairing.term, c.Heartbeat)
+	}
+	for {
+		select {
+		case <-v.blocked:
+		case <-ctx.Done():
+			return
+		}
+		if !wait.Until(Patience, ctx.Done()) {
+			return
+		}
+		if c.IsLeaderless() {
+			frontiers := v.Frontiers.All() // read before asking: a later answer then covers these frontiers, unless their entries are lost
+			if said, everyone := q.askMembers(ctx); everyone && c.IsLeaderless() {
+				v.giveUp(frontiers, said)
+			}
+		}
+	}
+}
+
+// progress is how far the repairing nodes had come.
+type progress struct {
+	newest raftstore.EntryID // of the voters among them
+	term   uint64
+}
+
+// askAtStart returns the answers of the other nodes to this one, which has just started. If they show that
+// its data is outdated, or that a repairing voter has the newest log, a silent voter may be the only one with the
+// newest records. The node then goes on asking, until there is a leader or longPatience is over.
+func (q *inquiry) askAtStart(ctx context.Context) (said map[string]Answer, repairing progress) {
+	began := time.Now()
+	said, _ = q.askMembers(ctx)
+	maps.Copy(said, q.askWitnesses(ctx, said))
+	repairing = q.askRepairing(ctx, said, repairing)
+	isOutdated := func() bool { return q.isFromThePast() || q.isBeyondAll(repairing.newest, said) }
+	for first := true; isOutdated() && q.IsLeaderless() && time.Since(began) < longPatience; first = false {
+		silent := q.unanswered(q.Voters(), said)
+		if len(silent) == 0 || !wait.Until(askPause, ctx.Done()) {
+			break
+		}
+		if first && !q.isFromThePast() {
+			q.logger.Warn("a voter with a newer log is not running Raft, and this node waits for it before it votes",
+				"node", q.self, "silent", silent, "at_most", longPatience)
+		} else if first {
+			q.logger.Warn("this node lacks entries that it had acknowledged, and waits for silent voters before it votes: start them",
+				"node", q.self, "silent", silent, "at_most", longPatience)
+		}
+		more, _ := q.askMembers(ctx)
+		maps.Copy(said, more)
+		repairing = q.askRepairing(ctx, said, repairing)
+	}
+	return said, repairing
+}
+
+// unanswered returns ids without this node and the nodes in said.
+func (q *inquiry) unanswered(ids []string, said map[string]Answer) []string {
+	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { _, ok := said[id]; return ok || id == q.self })
+}
+
+// isBeyondAll reports whether this node's log and all logs in said end before the entry m. That entry may be committed
+// although no frontier shows it, because a leader's frontier spreads only with its next heartbeat.
+func (q *inquiry) isBeyondAll(m raftstore.EntryID, said map[string]Answer) bool {
+	for id, a := range said {
+		if a.Frontiers == nil || !IsOlder(a.Frontiers[id], m) { // an older version does not tell
+			return false
+		}
+	}
+	return IsOlder(q.Newest(), m)
+}
+
+// askMembers polls all members, since a non-voter may have become a voter after the end of this node's log.
+func (q *inquiry) askMembers(ctx context.Context) (said map[string]Answer, everyone bool) {
+	return q.poll(ctx, Patience, q.Voters(), q.Members())
+}
+
+// askWitnesses asks the witnesses that are neither members nor in said. If this node's data is from before a voter
+// was replaced, only the new voter may know what it had acknowledged.
+func (q *inquiry) askWitnesses(ctx context.Context, said map[string]Answer) map[string]Answer {
+	if q.Witnesses == nil {
+		return nil
+	}
+	members := q.Members()
+	strangers := slices.DeleteFunc(q.unanswered(q.Witnesses(), said), func(id string) bool { return slices.Contains(members, id) })
+	more, _ := q.poll(ctx, witnessPatience, nil, strangers)
+	return more
+}
+
+// askRepairing asks the known nodes that are not in said. It raises this node's frontier to what they report, and
+// returns p, raised to their progress.
+func (q *inquiry) askRepairing(ctx context.Context, said map[string]Answer, p progress) progress {
+	if q.Known == nil {
+		return p
+	}
+	ctx, cancel := context.WithTimeout(ctx, witnessPatience)
+	defer cancel()
+	var mu sync.Mutex // guards p
+	var asking sync.WaitGroup
+	for _, id := range q.unanswered(q.Known(), said) { // any of them may have become a voter since
+		asking.Go(func() {
+			a := q.AskRepairing(ctx, id)
+			q.Frontiers.Raise(q.self, a.Frontiers[q.self])
+			mu.Lock()
+			defer mu.Unlock()
+			last := a.Frontiers[id]
+			p.term = max(p.term, a.Term, last.Term)
+			if slices.Contains(q.Voters(), id) && IsOlder(p.newest, last) {
+				p.newest = last
+			}
+		})
+	}
+	asking.Wait()
+	return p
+}
+
+// poll asks each of voters and others, and the voters that a node with a newer log names,
+// since this node's configuration may be old. It returns when all have answered or limit is over. It raises this
+// node's frontier to what they report. everyone is true if all voters of the newest log reported the end of
+// their log.
+func (q *inquiry) poll(ctx context.Context, limit time.Duration, voters, others []string) (said map[string]Answer, everyone bool) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	type reply struct {
+		id string
+		Answer
+	}
+	answers := make(chan *reply, maxNodes) // nil: a node that did not answer
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	asked := map[string]bool{q.self: true}
+	waiting := 0
+	begin := func(ids []string) {
+		for _, id := range ids {
+			if asked[id] || len(asked) > maxNodes {
+				continue
+			}
+			asked[id] = true
+			waiting++
+			asking.Go(func() {
+				a, ok := q.Ask(ctx, id)
+				if !ok {
+					answers <- nil
+					return
+				}
+				answers <- &reply{id: id, Answer: a}
+			})
+		}
+	}
+	newest := q.Newest()
+	begin(voters)
+	begin(others)
+	said = make(map[string]Answer)
+	for ; waiting > 0; waiting-- {
+		select {
+		case a := <-answers:
+			if a == nil {
+				continue
+			}
+			said[a.id] = a.Answer
+			last := a.Frontiers[a.id]
+			q.Frontiers.Raise(q.self, a.Frontiers[q.self])
+			q.Frontiers.correct(a.id, last, a.Frontiers[renewedKey].Term)
+			if IsOlder(newest, last) {
+				newest, voters = last, a.voters()
+				begin(voters)
+			}
+		case <-ctx.Done(): // a dial may take longer
+			return said, false
+		}
+	}
+	for _, id := range voters {
+		if id != q.self && said[id].Frontiers[id] == (raftstore.EntryID{}) { // silent, of an older version, or damaged
+			return said, false
+		}
+	}
+	return said, true
+}

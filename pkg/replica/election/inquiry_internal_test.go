@@ -1,0 +1,44 @@
+package election
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/raftstore"
+)
+
+// The restored node a may have elected b, which is repairing. A second vote in that term would give two entries the
+// same index and term.
+func TestTheTermOfARepairingNodeIsNotFree(t *testing.T) {
+	old := raftstore.EntryID{Index: 10, Term: 2}
+	for name, tc := range map[string]struct {
+		repairing Answer
+		free      uint64
+	}{
+		"it reports a later term":       {Answer{Term: 3, Frontiers: map[string]raftstore.EntryID{"b": old}}, 4},
+		"only its log shows that term":  {Answer{Frontiers: map[string]raftstore.EntryID{"b": {Index: 11, Term: 3}}}, 4},
+		"it is in this node's own term": {Answer{Term: 2, Frontiers: map[string]raftstore.EntryID{"b": old}}, 1},
+	} {
+		testutil.Bubble(t, func(t *testing.T) {
+			v := New(newFrontiers("a"), func() raftstore.EntryID { return old }, hclog.NewNullLogger())
+			v.Suspend(old.Term)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*longPatience)
+			defer cancel()
+			all := func() []string { return []string{"a", "b", "c"} }
+			v.Run(ctx, Cluster{
+				Heartbeat: time.Second, IsLeaderless: func() bool { return true }, Members: all, Voters: all, Known: all,
+				Ask: func(_ context.Context, id string) (Answer, bool) {
+					return Answer{Term: old.Term, Frontiers: map[string]raftstore.EntryID{"a": old, "c": old}}, id == "c"
+				},
+				AskRepairing: func(context.Context, string) Answer { return tc.repairing },
+			})
+			require.NoError(t, v.Admits("c", old), name)
+			require.Equal(t, tc.free, v.FreeTerm(), name)
+		})
+	}
+}
