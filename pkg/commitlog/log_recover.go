@@ -40,7 +40,7 @@ func (l *Log) recover() error {
 	l.spares.noteID(l.start.floor)
 	l.spares.noteID(d.id)
 	if r := l.options.Reset; r != nil && l.start.Index < r.Index {
-		if l.start, err = l.finishReset(*r, names); err != nil {
+		if l.start, err = l.finishReset(*r, names, d); err != nil {
 			return err
 		}
 		hasEnd = hasEnd && d.id >= l.start.floor

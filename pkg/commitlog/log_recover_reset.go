@@ -1,12 +1,32 @@
 package commitlog
 
-import "cmp"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
 
 // finishReset writes and returns the start record of a Reset to s, which the log's own record lacks. Mostly a crash
-// has interrupted that Reset. But if segments go on from s, it had finished, and another program has removed
-// the record or copied an older one over it. Their entries may be acknowledged, so the new record keeps them.
-func (l *Log) finishReset(s Start, names []string) (startRecord, error) {
-	id, err := l.firstSegmentAfter(s, names)
+// has interrupted that Reset. But if the log went on from s, it had finished, and another program has removed
+// the record or copied an older one over it. The later entries may be acknowledged, so the new record keeps them.
+// d is the durable end, zero if none is known.
+func (l *Log) finishReset(s Start, names []string, d durableEnd) (startRecord, error) {
+	var segments []*segment
+	defer func() { letGoSegments(segments) }()
+	for _, name := range names {
+		if first, id, _ := parseSegmentName(name); id >= l.start.floor {
+			seg, err := openSegment(l.disk.fs, l.disk.dir, name, first, id, true)
+			if err != nil {
+				return startRecord{}, err
+			}
+			segments = append(segments, seg)
+		}
+	}
+	slices.SortFunc(segments, func(a, b *segment) int { return cmp.Compare(a.id, b.id) })
+	id, err := firstSegmentAfter(s, segments)
+	if len(segments) == 0 && d.id >= l.start.floor && d.index > s.Index && d.term >= s.Term {
+		id = d.id // the entries are lost, and the log must go on missing them
+	}
 	switch {
 	case err != nil:
 		return startRecord{}, err
@@ -18,28 +38,46 @@ func (l *Log) finishReset(s Start, names []string) (startRecord, error) {
 	return r, l.starts.write(r)
 }
 
-// firstSegmentAfter returns the id of the first segment that goes on from s, or 0 if there is none. The proof is a
-// header that names an entry of s's term, at or after s: only a log that has s can have such an entry, and callers
-// do not reset such a log. names are sorted.
-func (l *Log) firstSegmentAfter(s Start, names []string) (uint64, error) {
-	var damaged uint64 // a segment that begins right after s, and whose header proves nothing
-	for _, name := range names {
-		first, id, _ := parseSegmentName(name)
-		if first <= s.Index || id < l.start.floor {
+// firstSegmentAfter returns the id of the first segment that was made after the Reset to s, or 0 if all are older.
+// It returns a *CorruptError if the files do not tell. segments are sorted by id.
+//
+// An entry of s's term, at or after s, proves the new log: only a log that has s can have one, and callers do not
+// reset such a log. A lower term proves the old log. A higher term fits both, since the old log may end with the
+// entries of a deposed leader. Such a segment is old if it continues an old one. It is new if no old one is left,
+// because Reset removes nothing before its record is durable.
+func firstSegmentAfter(s Start, segments []*segment) (uint64, error) {
+	var old, unknown *segment // the newest of the old log; the first after it that may be of the new log
+	for _, seg := range segments {
+		if seg.first <= s.Index {
+			old = seg
 			continue
 		}
-		seg, err := openSegment(l.disk.fs, l.disk.dir, name, first, id, true)
-		if err == nil {
-			err = seg.handle.release()
-		}
-		switch {
-		case err != nil:
-			return 0, err
-		case seg.headless && first == s.Index+1:
-			damaged = id
-		case !seg.headless && seg.prevTerm == s.Term:
-			return min(id, cmp.Or(damaged, id)), nil
+		switch a := seg.anchorBefore(); {
+		case a.Known && a.Term == s.Term:
+			return cmp.Or(unknown, seg).id, nil
+		case a.Known && (a.Term < s.Term || a.Index == s.Index):
+			old, unknown = seg, nil
+		case unknown != nil:
+		case old == nil || seg.headless:
+			unknown = seg
+		default:
+			v, err := old.survey(seg.prevIndex, old.length(), nil)
+			if err != nil {
+				return 0, err
+			}
+			if v.last == (tail{seg.prevIndex, seg.prevTerm}) {
+				old = seg
+			} else {
+				unknown = seg
+			}
 		}
 	}
-	return 0, nil
+	switch {
+	case unknown == nil:
+		return 0, nil
+	case old == nil:
+		return unknown.id, nil
+	}
+	return 0, unknown.corrupt(point{unknown.first, 0},
+		fmt.Sprintf("no start record tells whether this segment is older or newer than the checkpoint that was installed at entry %d", s.Index))
 }

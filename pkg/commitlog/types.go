@@ -40,7 +40,8 @@ type Options struct {
 	// Reset is the newest checkpoint if that one came from elsewhere and empties
 	// the log, else nil. If the log's start is below it, a crash interrupted the
 	// call of Reset. Open then empties the log before it verifies anything,
-	// but keeps segments that go on from this entry.
+	// but keeps segments that go on from this entry. If it cannot tell whether
+	// they do, it returns a *CorruptError.
 	Reset *Start
 
 	// AllowDamage lets Open succeed if Repair can repair the damage that it finds.
