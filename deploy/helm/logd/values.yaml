@@ -28,7 +28,7 @@ settings:
   logLevel: info
   retain: # without both, everything is kept
     age: "" # 168h
-    size: "" # 7GiB
+    size: "" # 7GiB; well below nodes.storage.size
   # More HCL for every node, read after the rest: docs/ops/configuration.md has all settings.
   extra: ""
 

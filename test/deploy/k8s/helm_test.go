@@ -151,3 +151,27 @@ func TestPrometheusRulesAreThoseOfPrometheus(t *testing.T) {
 	rule = named[*monv1.PrometheusRule](t, rendered(t, "helm, cert-manager"), "logd")
 	require.Equal(t, want.Groups, rule.Spec.Groups, "run: go test ./k8s -run PrometheusRule -update")
 }
+
+// The chart warns and still renders: a volume can be larger than nodes.storage.size says.
+func TestTheChartWarnsOfRetentionBeyondTheVolume(t *testing.T) {
+	for _, c := range []struct {
+		retain, volume string
+		warns          bool
+	}{
+		{"", "10Gi", false},
+		{"7GiB", "10Gi", false},
+		{"900GiB", "1Ti", false},
+		{"1048575KiB", "1Gi", false},
+		{"1073741823", "1Gi", false},
+		{"1073741825", "1Gi", true},
+		{"1048577KiB", "1Gi", true},
+		{"10240MiB", "10Gi", true},
+		{"1GiB", "900Mi", true},
+		{"1TiB", "10Gi", true},
+		{"99999999999TiB", "10Gi", true},
+	} {
+		given := `{settings: {retain: {size: "` + c.retain + `"}}, nodes: {storage: {size: ` + c.volume + `}}}`
+		warning := "WARNING: settings.retain.size (" + c.retain + ") is not below nodes.storage.size (" + c.volume + ")"
+		require.Equal(t, c.warns, strings.Contains(helmNotes(t, given), warning), given)
+	}
+}

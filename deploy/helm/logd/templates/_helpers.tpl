@@ -64,3 +64,9 @@ name: {{ include "logd.name" $ }}-ca
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{- /* The bytes of a size such as 1024, 7GiB or 10Gi, as a float, which does not overflow. */ -}}
+{{- define "logd.bytes" -}}
+{{- $units := dict "" 1 "K" 1024 "M" 1048576 "G" 1073741824 "T" 1099511627776 }}
+{{- mulf (regexFind "^[0-9]+" .) (get $units (regexFind "[KMGT]" .)) }}
+{{- end }}
