@@ -109,7 +109,7 @@ func (a *appender) notSent() error {
 		return err
 	}
 	if over := a.overloaded; over != nil {
-		return apierr.Overloaded{RetryAfter: pushback, Why: over.Why, Limit: over.Limit}
+		return apierr.Overloaded{RetryAfter: pushback, Why: over.Why, Limit: over.Limit, IsDiskLow: over.IsDiskLow}
 	}
 	return apierr.NotSent{}
 }

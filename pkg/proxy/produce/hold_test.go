@@ -76,6 +76,17 @@ func TestHoldEnds(t *testing.T) {
 		require.Equal(t, "produce_rate", info.Metadata[apierr.KeyLimit], "whose doing it is")
 		require.Equal(t, []string{"250"}, trailer["grpc-retry-pushback-ms"])
 	})
+	forwardtest.Run(t, "refused for a low disk", func(t *testing.T) {
+		c := forwardtest.NewCluster(t, "a")
+		c.Lead("a")
+		c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error {
+			return apierr.Overloaded{RetryAfter: time.Millisecond, IsDiskLow: true}
+		}
+		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = 50 * time.Millisecond })
+		_, err := p.Produce(forwardtest.Context(t, 20*time.Second), forwardtest.Request("x"))
+		info, _ := apierr.From(err)
+		require.Equal(t, "low", info.Metadata[apierr.KeyDisk])
+	})
 	forwardtest.Run(t, "though the deposed leader still acknowledged", func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")
