@@ -24,6 +24,9 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 		}
 	}
 	due := s.awaited
+	if due != nil && s.now.isBehind(due) { // its consumers have finished records that the source has lost
+		due = nil
+	}
 	switch now := s.now; {
 	case isCopied(now.source, flowing):
 		due, s.awaited = now, nil
@@ -66,6 +69,14 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 // from older data, and its consumers are the newest.
 func (c *comparison) version() uint64 {
 	return max(c.source.GetVersion(), linkTo(c.target, c.link.GetPeer()).GetVersion())
+}
+
+// isBehind reports whether the source has less than in an earlier comparison, as it has on restored disks.
+func (c *comparison) isBehind(earlier *comparison) bool {
+	isShorter := func(was *nodev1.MirrorTopic) bool {
+		return c.isFlowing(was) && c.find(was.GetName()).source.GetNext() < was.GetNext()
+	}
+	return c.source.GetVersion() < earlier.source.GetVersion() || slices.ContainsFunc(earlier.source.GetTopics(), isShorter)
 }
 
 // isCopied reports whether the flowing topics have all records of a description.

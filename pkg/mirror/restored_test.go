@@ -124,3 +124,49 @@ func TestADeletedTopicShowsWhatItsCopyNeverGot(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, TopicStatus{Name: "orders", State: Deleted, LastCopied: new(uint64(1)), LastSeen: new(uint64(4))}, topicOf(once(a, b), "orders"))
 }
+
+// A mirror that lags holds consumers back until their records are copied. The source may lose both meanwhile.
+func TestConsumersThatTheSourceHasLostAreNotAwaited(t *testing.T) {
+	for name, tc := range map[string]struct{ orders, others int }{ // the records after the restore
+		"the topic stays shorter":     {orders: 1},
+		"the topic grows as long":     {orders: 20},
+		"the version is higher again": {orders: 20, others: 40},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, a, b := twoSites(t)
+			moveCursor := func(to uint64) {
+				_, err := a.Topic("orders").Cursor("billing").Rewind(ctx, to)
+				require.NoError(t, err)
+			}
+			a.produce("orders", 3)
+			moveCursor(1)
+			once(a, b)
+			restore := a.snapshot()
+			a.produce("orders", 20)
+			moveCursor(23)
+			s := &session{Mirror: between(a, b), task: &task{}}
+			require.NoError(t, s.survey(ctx))
+
+			restore()
+			moveCursor(2)
+			a.produce("other", tc.others)
+			a.produce("orders", 1)
+			require.NoError(t, s.survey(ctx))
+			a.produce("orders", tc.orders-1)
+			stream, err := s.openStream(ctx)
+			require.NoError(t, err)
+			for s.records.Load() < uint64(tc.orders+tc.others) {
+				resp, err := stream.Recv()
+				require.NoError(t, err)
+				require.NoError(t, s.write(ctx, resp, nil))
+			}
+			a.produce("orders", 1) // a busy source is always ahead
+			require.NoError(t, s.survey(ctx))
+
+			force(a, b)
+			cursor, err := b.Topic("orders").Cursor("billing").Describe(ctx)
+			require.NoError(t, err)
+			require.EqualValues(t, 2, cursor.GetNext())
+		})
+	}
+}
