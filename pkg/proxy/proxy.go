@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -21,6 +20,7 @@ import (
 	"google.golang.org/grpc/health"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/diskfull"
 	"github.com/logd-io/logd/internal/lookup"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/balance"
@@ -224,7 +224,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 		p.addrs.Gossip = p.gossip.Addr()
 	}
 	switch err := p.addrs.write(cfg.DataDir); {
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case diskfull.Is(err):
 		p.log.Warn("the disk is full, so addrs.json may be out of date", "err", err)
 	case err != nil:
 		return nil, err

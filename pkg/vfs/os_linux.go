@@ -17,7 +17,7 @@ import (
 func writeback(f *os.File, off, n int64) error {
 	err := unix.SyncFileRange(int(f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE)
 	switch {
-	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case errors.Is(err, syscall.EIO), IsFull(err):
 		return err
 	}
 	return nil

@@ -3,7 +3,8 @@ package vfs
 import (
 	"errors"
 	"io"
-	"syscall"
+
+	"github.com/logd-io/logd/internal/diskfull"
 )
 
 // ErrLocked is returned by [FS.Lock] if another process, or another caller in this one, holds the
@@ -79,4 +80,4 @@ type Mapping interface {
 
 // IsFull reports whether err means that the disk or the user's quota is full. That only delays a write, while
 // other errors may mean that the disk is broken.
-func IsFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+func IsFull(err error) bool { return diskfull.Is(err) }

@@ -34,6 +34,7 @@ var may = deptest.May{
 	{Package: "internal/sysmon"},
 	{Package: "internal/planted"},
 	{Package: "internal/ascii"},
+	{Package: "internal/diskfull"},
 	{Package: "internal/wait"},
 	{Package: "internal/znode"},
 	{Package: "internal/lookup"},
@@ -126,7 +127,7 @@ var may = deptest.May{
 // compositions and transports.
 var always = []string{
 	"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/ascii", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile",
-	"internal/wait", "internal/znode", "internal/testutil", "internal/exampletest",
+	"internal/diskfull", "internal/wait", "internal/znode", "internal/testutil", "internal/exampletest",
 }
 
 // dataPath are the packages that a client's calls go through in a proxy.

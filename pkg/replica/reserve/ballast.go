@@ -4,11 +4,10 @@ import (
 	"errors"
 	"io/fs"
 	"path"
-	"strings"
 	"sync"
-	"syscall"
 	"time"
 
+	"github.com/logd-io/logd/internal/diskfull"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -95,16 +94,11 @@ func (d *Disk) growBallast() {
 // shrinks the ballast file and calls it again. It returns the last error.
 func (d *Disk) WithBallast(write func() error) error {
 	err, parts := write(), 0
-	for ; parts < ballastSteps && isFull(err) && d.ballast.shrink(); parts++ {
+	for ; parts < ballastSteps && diskfull.IsInText(err) && d.ballast.shrink(); parts++ {
 		err = write()
 	}
 	if parts > 0 {
 		d.cfg.Logger.Warn("the disk is full: shrank the ballast file to make room for retention", "dir", d.cfg.Dir, "parts", parts)
 	}
 	return err
-}
-
-// isFull is vfs.IsFull for an error that may come from Raft, which keeps only the text of a checkpoint's failure.
-func isFull(err error) bool {
-	return err != nil && (strings.Contains(err.Error(), syscall.ENOSPC.Error()) || strings.Contains(err.Error(), syscall.EDQUOT.Error()))
 }
