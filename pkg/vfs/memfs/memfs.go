@@ -301,29 +301,27 @@ func (f *FS) Map(name string) (vfs.Mapping, error) {
 // Corrupt flips bits of the byte at place in name. The change is durable, and no sync notices it,
 // as on a faulty disk.
 func (f *FS) Corrupt(name string, place int64, mask byte) error {
-	name = path.Clean(name)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	id, ok := f.disk.lookup(name)
-	if !ok {
-		return pathError("corrupt", name, fs.ErrNotExist)
-	}
-	f.do(op{kind: opCorrupt, inode: id, off: place, data: []byte{mask}})
-	return nil
+	return f.doOnFile("corrupt", name, op{kind: opCorrupt, off: place, data: []byte{mask}})
 }
 
 // MarkClean forgets that writes of name are unsynced, as a kernel does after a failed fsync.
 // Processes still read the new bytes and the next sync succeeds, but a power loss undoes the
 // writes.
 func (f *FS) MarkClean(name string) error {
+	return f.doOnFile("mark clean", name, op{kind: opMarkClean})
+}
+
+// doOnFile applies o to the file with that name. verb names the operation in the error for a missing file.
+func (f *FS) doOnFile(verb, name string, o op) error {
 	name = path.Clean(name)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	id, ok := f.disk.lookup(name)
 	if !ok {
-		return pathError("mark clean", name, fs.ErrNotExist)
+		return pathError(verb, name, fs.ErrNotExist)
 	}
-	f.do(op{kind: opMarkClean, inode: id})
+	o.inode = id
+	f.do(o)
 	return nil
 }
 
