@@ -141,11 +141,7 @@ func TestPowerLossOfAll(t *testing.T) {
 		for i := range 3 {
 			c.node(nodeID(i + 1)).start()
 		}
-		for _, n := range c.up() {
-			n.visible(uint64(next))
-			_, msgs := n.read()
-			require.Equal(t, numbered(0, next), msgs)
-		}
+		c.requireNumbered(next)
 	}
 }
 
@@ -162,20 +158,10 @@ func TestLaggingAndNewNodeCatchUpAfterRetention(t *testing.T) {
 			next++
 		}
 	}
-	checkpoint := func() {
-		for _, n := range c.up() {
-			n.visible(uint64(next))
-			require.NoError(t, n.r.Checkpoint())
-		}
-	}
+	checkpoint := func() { c.checkpoint(uint64(next)) }
 	put(10)
 	checkpoint()
-	var lagging *node
-	for _, n := range c.up() {
-		if n != c.leader() {
-			lagging = n
-		}
-	}
+	lagging := c.followers()[0]
 	require.NoError(t, lagging.stop())
 	for range 3 {
 		put(10)

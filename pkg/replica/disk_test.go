@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"syscall"
 	"testing"
 	"time"
@@ -34,26 +35,38 @@ func sick(t *testing.T, when faultfs.Predicate, then faultfs.Action) (c *cluster
 	return c, n, switches[n.id]
 }
 
+// isSegment matches the name under which a segment's file was opened.
+var isSegment = faultfs.Name("*.free")
+
+type diskFault struct {
+	when faultfs.Predicate
+	then faultfs.Action
+}
+
+// diskFaults returns the faults that are tried on both leaders and followers, together with more.
+func diskFaults(more map[string]diskFault) map[string]diskFault {
+	faults := map[string]diskFault{
+		"write":              {faultfs.All(faultfs.Is(faultfs.Write), isSegment), faultfs.Fail(syscall.EIO)},
+		"short write":        {faultfs.All(faultfs.Is(faultfs.Write), isSegment), faultfs.Short(30, io.ErrShortWrite)},
+		"silent short write": {faultfs.All(faultfs.Is(faultfs.Write), isSegment), faultfs.Short(30, nil)},
+		"sync":               {faultfs.All(faultfs.Is(faultfs.Sync), isSegment), faultfs.Fail(syscall.EIO)},
+		"roll":               {faultfs.All(faultfs.Is(faultfs.Rename), isSegment), faultfs.Fail(syscall.EIO)},
+		"directory":          {faultfs.Is(faultfs.SyncDir), faultfs.Fail(syscall.EIO)},
+		"offset index":       {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.off")), faultfs.Fail(syscall.EIO)},
+	}
+	maps.Copy(faults, more)
+	return faults
+}
+
 // I14: the leader stops if any part of a write fails, and the others continue. On a healthy disk it comes back
 // with all records.
 func TestALeadersDiskFails(t *testing.T) {
-	segment := faultfs.Name("*.free") // the name under which a segment's file was opened
-	for name, tc := range map[string]struct {
-		when faultfs.Predicate
-		then faultfs.Action
-	}{
-		"write":                  {faultfs.All(faultfs.Is(faultfs.Write), segment), faultfs.Fail(syscall.EIO)},
-		"short write":            {faultfs.All(faultfs.Is(faultfs.Write), segment), faultfs.Short(30, io.ErrShortWrite)},
-		"silent short write":     {faultfs.All(faultfs.Is(faultfs.Write), segment), faultfs.Short(30, nil)},
-		"full during a write":    {faultfs.All(faultfs.Is(faultfs.Write), segment), faultfs.Fail(syscall.ENOSPC)},
-		"sync":                   {faultfs.All(faultfs.Is(faultfs.Sync), segment), faultfs.Fail(syscall.EIO)},
-		"roll":                   {faultfs.All(faultfs.Is(faultfs.Rename), segment), faultfs.Fail(syscall.EIO)},
-		"directory":              {faultfs.Is(faultfs.SyncDir), faultfs.Fail(syscall.EIO)},
-		"offset index":           {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.off")), faultfs.Fail(syscall.EIO)},
+	for name, tc := range diskFaults(map[string]diskFault{
+		"full during a write":    {faultfs.All(faultfs.Is(faultfs.Write), isSegment), faultfs.Fail(syscall.ENOSPC)},
 		"checkpoint":             {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("*.ckp.tmp")), faultfs.Fail(syscall.EIO)},
 		"sync of the offsets":    {faultfs.All(faultfs.Is(faultfs.Sync), faultfs.Name("*.off")), faultfs.Fail(syscall.EIO)},
 		"everything but reading": {faultfs.Is(faultfs.Write, faultfs.Sync, faultfs.Create, faultfs.Rename, faultfs.Remove, faultfs.SyncDir, faultfs.Truncate, faultfs.Allocate), faultfs.Fail(syscall.EIO)},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				c, n, on := sick(t, tc.when, tc.then)
@@ -63,19 +76,12 @@ func TestALeadersDiskFails(t *testing.T) {
 				}
 				var fatal *replica.FatalError
 				require.ErrorAs(t, <-n.ended, &fatal)
-				c.mu.Lock()
-				r := n.r
-				n.r = nil
-				c.mu.Unlock()
+				r := n.detach()
 				_ = r.Close() // on a broken disk
 				on.Set(false)
 				n.fs = n.fs.Crash(7)
 				n.start()
-				for _, x := range c.up() {
-					x.visible(150)
-					_, msgs := x.read()
-					require.Equal(t, numbered(0, 150), msgs, x.id)
-				}
+				c.requireNumbered(150)
 				c.close()
 			})
 		})
@@ -100,11 +106,7 @@ func TestALeadersDiskIsFull(t *testing.T) {
 		default:
 		}
 		on.Set(false)
-		for _, x := range c.up() {
-			x.visible(250)
-			_, msgs := x.read()
-			require.Equal(t, numbered(0, 250), msgs, x.id)
-		}
+		c.requireNumbered(250)
 		require.False(t, n.r.Stats().RefusesRecords)
 		require.False(t, errors.Is(n.stop(), syscall.ENOSPC))
 		c.close()

@@ -50,10 +50,7 @@ func TestAHungWriteEndsTheNode(t *testing.T) {
 	require.ErrorContains(t, fatal, "has not returned")
 	_, err = p.Result()
 	require.ErrorIs(t, err, replica.ErrOutcomeUnknown)
-	c.mu.Lock()
-	r := n.r
-	n.r = nil
-	c.mu.Unlock()
+	r := n.detach()
 	require.ErrorAs(t, r.Close(), &fatal, "nothing can be released under the write")
 	c.produce([16]byte{1}, 1, "after")
 	on.Set(false)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -67,18 +68,33 @@ func boot(t testing.TB, n int, conf func(*replica.Config), off ...replica.Switch
 }
 
 // boot makes the first n nodes and starts them.
-func (c *cluster) boot(n int) {
-	var ids []string
+func (c *cluster) boot(n int) (ids []string) {
 	for i := range n {
 		ids = append(ids, nodeID(i+1))
 	}
 	for _, id := range ids {
 		c.add(id).start()
 	}
+	c.bootstrap(ids)
+	return ids
+}
+
+// bootstrap makes a cluster of the running nodes with these ids.
+func (c *cluster) bootstrap(ids []string) {
+	c.t.Helper()
 	require.NoError(c.t, c.node(ids[0]).r.Bootstrap(context.Background(), testCluster, ids))
 	for _, id := range ids[1:] {
 		require.NoError(c.t, c.node(id).r.Bind(testCluster))
 	}
+}
+
+// bootSettled boots n nodes, gives them ten numbered records, and waits until none counts as just started.
+func (c *cluster) bootSettled(n int) {
+	c.t.Helper()
+	c.boot(n)
+	c.produce([16]byte{1}, 0, numbered(0, 10)...)
+	c.visible(10)
+	time.Sleep(5 * time.Second)
 }
 
 func (c *cluster) add(id string) *node {
@@ -187,10 +203,7 @@ func (n *node) start() {
 
 // stop ends the replica as a kill does, and returns Run's error without checking it.
 func (n *node) stop() error {
-	n.c.mu.Lock()
-	r := n.r
-	n.r = nil
-	n.c.mu.Unlock()
+	r := n.detach()
 	if r == nil {
 		return nil
 	}
@@ -219,6 +232,15 @@ func (c *cluster) close() {
 	}
 }
 
+// detach marks n as stopped and returns its replica, or nil if it has none. The caller closes the replica.
+func (n *node) detach() *replica.Replica {
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	r := n.r
+	n.r = nil
+	return r
+}
+
 // up returns the nodes that run.
 func (c *cluster) up() []*node {
 	c.mu.Lock()
@@ -230,6 +252,19 @@ func (c *cluster) up() []*node {
 		}
 	}
 	return up
+}
+
+// others returns the running nodes except n.
+func (c *cluster) others(n *node) []*node {
+	return without(c.up(), n)
+}
+
+// followers returns the running nodes besides the leader.
+func (c *cluster) followers() []*node { return c.others(c.leader()) }
+
+// without removes n from nodes and returns the rest.
+func without(nodes []*node, n *node) []*node {
+	return slices.DeleteFunc(nodes, func(x *node) bool { return x == n })
 }
 
 // leader waits until one of the running nodes leads.
@@ -356,6 +391,41 @@ func split(t testing.TB, b commitlog.RecordBatch) (msgs []string) {
 func (c *cluster) eventually(ok func() bool, msg string, args ...any) {
 	c.t.Helper()
 	require.Eventually(c.t, ok, testPatience, 2*time.Millisecond, append([]any{msg}, args...)...)
+}
+
+// visible waits until all running nodes show every record below off.
+func (c *cluster) visible(off uint64) {
+	c.t.Helper()
+	for _, n := range c.up() {
+		n.visible(off)
+	}
+}
+
+// checkpoint makes each running node write a checkpoint once it shows every record below off.
+func (c *cluster) checkpoint(off uint64) {
+	c.t.Helper()
+	for _, n := range c.up() {
+		n.visible(off)
+		require.NoError(c.t, n.r.Checkpoint())
+	}
+}
+
+// requireNumbered waits for count records on each running node, and fails unless they are numbered(0, count).
+func (c *cluster) requireNumbered(count int) {
+	c.t.Helper()
+	for _, n := range c.up() {
+		n.visible(uint64(count))
+		_, msgs := n.read()
+		require.Equal(c.t, numbered(0, count), msgs, n.id)
+	}
+}
+
+// requireNoLeader fails if a node leads. It is for times when all running nodes lack acknowledged records.
+func (c *cluster) requireNoLeader() {
+	c.t.Helper()
+	for _, n := range c.up() {
+		require.False(c.t, n.r.View().IsLeader, "%s leads without what was acknowledged", n.id)
+	}
 }
 
 // equal waits until all running nodes have applied the same entries and have equal states.

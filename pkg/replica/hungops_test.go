@@ -94,10 +94,7 @@ func TestAnyHungOperationEndsTheNode(t *testing.T) {
 				require.Fail(t, "the node did not end")
 			}
 			load.Wait()
-			c.mu.Lock()
-			r := n.r
-			n.r = nil
-			c.mu.Unlock()
+			r := n.detach()
 			require.ErrorAs(t, r.Close(), &fatal, "nothing can be released under it")
 			if stuck != nil {
 				<-stuck.Done()

@@ -83,11 +83,9 @@ func TestANameBelongsToOneID(t *testing.T) {
 		}
 		return false
 	})
-	for _, n := range c.up() {
-		if n != l {
-			var notLeader *replica.NotLeaderError
-			require.ErrorAs(t, n.r.RemovePeer(ctx, l.id), &notLeader)
-		}
+	for _, n := range c.others(l) {
+		var notLeader *replica.NotLeaderError
+		require.ErrorAs(t, n.r.RemovePeer(ctx, l.id), &notLeader)
 	}
 }
 
@@ -98,10 +96,7 @@ func TestALeaderThatRemovesItselfStops(t *testing.T) {
 	c.produce([16]byte{1}, 0, "a")
 	_ = l.r.RemovePeer(context.Background(), l.id) // it may stop before it can answer
 	require.ErrorIs(t, <-l.ended, replica.ErrRaftStopped)
-	c.mu.Lock()
-	r := l.r
-	l.r = nil
-	c.mu.Unlock()
+	r := l.detach()
 	require.NoError(t, r.Close())
 	c.produce([16]byte{1}, 1, "b")
 }
@@ -190,10 +185,7 @@ func TestAFailedSyncEndsTheNode(t *testing.T) {
 	err := <-n.ended
 	require.ErrorAs(t, err, &fatal)
 	require.ErrorIs(t, err, broken)
-	c.mu.Lock()
-	r := n.r
-	n.r = nil
-	c.mu.Unlock()
+	r := n.detach()
 	_, err = r.Submit(one("x"))
 	require.Error(t, err)
 	_ = r.Close() // a failed log may report the fault again

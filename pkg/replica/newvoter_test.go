@@ -56,9 +56,7 @@ func TestANodeFromBeforeAPromotion(t *testing.T) {
 		late.start()
 		young.start()
 		require.True(t, c.hasLeaderWithin(time.Minute))
-		for _, n := range c.up() {
-			n.visible(40)
-		}
+		c.visible(40)
 		c.close()
 	})
 }
@@ -69,12 +67,7 @@ func TestANodeThatComesBackLeavesTheLeaderInPeace(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = replica.DefaultHeartbeat })
 		net := pathsOf(c)
-		c.boot(5)
-		c.produce([16]byte{1}, 0, numbered(0, 10)...)
-		for _, n := range c.up() {
-			n.visible(10)
-		}
-		time.Sleep(5 * time.Second)
+		c.bootSettled(5)
 		first := c.leader()
 		second := c.others(first)[0]
 		_ = first.stop()

@@ -38,16 +38,11 @@ func survivor(t testing.TB) (fs *memfs.FS, id string, want []string) {
 		n.fs = fs
 		n.start()
 	}
-	require.NoError(t, c.node(ids[0]).r.Bootstrap(t.Context(), testCluster, ids))
-	for _, id := range ids[1:] {
-		require.NoError(t, c.node(id).r.Bind(testCluster))
-	}
+	c.bootstrap(ids)
 	for i := range 40 {
 		c.produce([16]byte{1}, uint64(i*3), numbered(i*3, i*3+3)...)
 	}
-	for _, n := range c.up() {
-		n.visible(120)
-	}
+	c.visible(120)
 	for _, id := range ids {
 		require.NoError(t, c.node(id).stop())
 	}

@@ -157,31 +157,18 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 			next++
 		}
 	}
-	checkpoint := func() {
-		at := c.leader().r.Log().Visible()
-		for _, n := range c.up() {
-			n.visible(at)
-			require.NoError(t, n.r.Checkpoint())
-		}
-	}
+	checkpoint := func() { c.checkpoint(c.leader().r.Log().Visible()) }
 	put(5)
 	checkpoint()
-	var lagging *node
-	for _, n := range c.up() {
-		if n != c.leader() {
-			lagging = n
-		}
-	}
+	lagging := c.followers()[0]
 	require.NoError(t, lagging.stop())
 
 	h := makePast(c)
 	h.repeat(c.leader(), "at once")
 
 	old := c.leader()
-	for _, n := range c.up() {
-		if n != old {
-			n.await("ready", func(v replica.View) bool { return v.Ready })
-		}
+	for _, n := range c.others(old) {
+		n.await("ready", func(v replica.View) bool { return v.Ready })
 	}
 	require.NoError(t, old.r.Transfer(ctx, ""))
 	for c.leader() == old { // until it has noticed

@@ -19,12 +19,7 @@ func away(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (to
 		p := [16]byte{1}
 		c.produce(p, 0, "record 0")
 		lead := c.leader()
-		var n *node
-		for _, x := range c.up() {
-			if x != lead {
-				n = x
-			}
-		}
+		n := c.others(lead)[0]
 		s := c
 		if cut {
 			s.partition(n)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
@@ -35,10 +34,7 @@ func TestSubmitRefusals(t *testing.T) {
 		_, err := l.r.Submit(b)
 		require.ErrorAs(t, err, &invalid, name)
 	}
-	for _, n := range c.up() {
-		if n == l {
-			continue
-		}
+	for _, n := range c.others(l) {
 		n.await("knows the leader", func(v replica.View) bool { return v.LeaderID == l.id })
 		_, err := n.r.Submit(one("a"))
 		var notLeader *replica.NotLeaderError
@@ -116,11 +112,7 @@ func TestConcurrentProducesShareEntries(t *testing.T) {
 	used := l.r.Stats().LastIndex - before
 	t.Logf("2000 produces in %d entries", used)
 	require.Less(t, used, uint64(1000))
-	for _, n := range c.up() {
-		n.visible(2000)
-		_, msgs := n.read()
-		require.Equal(t, numbered(0, 2000), msgs)
-	}
+	c.requireNumbered(2000)
 	require.Zero(t, l.r.Stats().InFlight)
 }
 
@@ -129,10 +121,8 @@ func TestOverload(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, func(cfg *replica.Config) { cfg.MaxInFlightBytes = 64 << 10 })
 	l := c.leader()
-	for _, n := range c.up() {
-		if n != l {
-			require.NoError(t, n.stop())
-		}
+	for _, n := range c.others(l) {
+		require.NoError(t, n.stop())
 	}
 	var accepted int
 	var overloaded *replica.OverloadedError
@@ -167,10 +157,8 @@ func TestOutcomesWhenRaftStops(t *testing.T) {
 	c := boot(t, 3, nil)
 	l := c.leader()
 	c.produce([16]byte{1}, 0, "first")
-	for _, n := range c.up() {
-		if n != l {
-			require.NoError(t, n.stop())
-		}
+	for _, n := range c.others(l) {
+		require.NoError(t, n.stop())
 	}
 	before := l.r.Log().Last()
 	var pending []*replica.Pending
@@ -204,12 +192,7 @@ func TestTransferDrainsFirst(t *testing.T) {
 		c := boot(t, 3, nil)
 		for round := range 3 {
 			l := c.leader()
-			var target *node
-			for _, n := range c.up() {
-				if n != l {
-					target = n
-				}
-			}
+			target := c.others(l)[0]
 			target.await("ready", func(v replica.View) bool { return v.Ready })
 			var pending []*replica.Pending
 			for i := range 200 {
@@ -241,15 +224,11 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 		t.Parallel()
 		c := boot(t, 3, nil)
 		l := c.leader()
-		for _, n := range c.up() {
-			if n != l {
-				require.NoError(t, n.stop())
-				var failed *replica.TransferError
-				require.ErrorAs(t, l.r.Transfer(context.Background(), n.id), &failed)
-				require.True(t, l.r.View().IsLeader)
-				return
-			}
-		}
+		n := c.others(l)[0]
+		require.NoError(t, n.stop())
+		var failed *replica.TransferError
+		require.ErrorAs(t, l.r.Transfer(context.Background(), n.id), &failed)
+		require.True(t, l.r.View().IsLeader)
 	})
 }
 
@@ -259,23 +238,18 @@ func TestTransferToOneWhoIsAwayHarmsNobody(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
 	l := c.leader()
-	for _, n := range c.up() {
-		if n == l {
-			continue
-		}
-		require.NoError(t, n.stop())
-		c.produce([16]byte{1}, 0, "which it has not got")
-		for range 3 {
-			var failed *replica.TransferError
-			require.ErrorAs(t, l.r.Transfer(context.Background(), n.id), &failed)
-			require.ErrorContains(t, failed, n.id+" ")
-		}
-		p, err := l.r.Submit(one("after"))
-		require.NoError(t, err)
-		_, err = p.Result()
-		require.NoError(t, err)
-		return
+	n := c.others(l)[0]
+	require.NoError(t, n.stop())
+	c.produce([16]byte{1}, 0, "which it has not got")
+	for range 3 {
+		var failed *replica.TransferError
+		require.ErrorAs(t, l.r.Transfer(context.Background(), n.id), &failed)
+		require.ErrorContains(t, failed, n.id+" ")
 	}
+	p, err := l.r.Submit(one("after"))
+	require.NoError(t, err)
+	_, err = p.Result()
+	require.NoError(t, err)
 }
 
 // A transfer without a target goes to a voter that answers, even if an absent voter has as much of the log.
@@ -285,7 +259,7 @@ func TestTransferGoesToOneWhoAnswers(t *testing.T) {
 		c := boot(t, 3, nil)
 		l := c.leader()
 		c.produce([16]byte{1}, 0, "all have it")
-		others := slices.DeleteFunc(c.up(), func(n *node) bool { return n == l })
+		others := c.others(l)
 		for _, n := range others {
 			n.visible(l.r.Log().Visible())
 		}
@@ -323,20 +297,15 @@ func TestWaitPosition(t *testing.T) {
 	require.ErrorAs(t, l.r.WaitPosition(ctx, 3, time.Millisecond), &unknown)
 	require.EqualValues(t, 2, unknown.Next)
 	require.ErrorAs(t, l.r.WaitPosition(ctx, ^record.Position(0), time.Millisecond), &unknown)
-	for _, n := range c.up() {
-		if n == l {
-			continue
-		}
-		require.NoError(t, n.r.WaitPosition(ctx, 2, testPatience))
-		require.ErrorAs(t, n.r.WaitPosition(ctx, 3, time.Millisecond), &behind)
-		require.EqualValues(t, 2, behind.Next)
-		waiting := make(chan error, 1)
-		go func() { waiting <- n.r.WaitPosition(ctx, 3, testPatience) }()
-		gone, cancel := context.WithCancelCause(ctx)
-		cancel(errors.New("client went away"))
-		require.EqualError(t, n.r.WaitPosition(gone, 9, testPatience), "client went away")
-		c.produce([16]byte{1}, 2, "c")
-		require.NoError(t, <-waiting)
-		return
-	}
+	n := c.others(l)[0]
+	require.NoError(t, n.r.WaitPosition(ctx, 2, testPatience))
+	require.ErrorAs(t, n.r.WaitPosition(ctx, 3, time.Millisecond), &behind)
+	require.EqualValues(t, 2, behind.Next)
+	waiting := make(chan error, 1)
+	go func() { waiting <- n.r.WaitPosition(ctx, 3, testPatience) }()
+	gone, cancel := context.WithCancelCause(ctx)
+	cancel(errors.New("client went away"))
+	require.EqualError(t, n.r.WaitPosition(gone, 9, testPatience), "client went away")
+	c.produce([16]byte{1}, 2, "c")
+	require.NoError(t, <-waiting)
 }

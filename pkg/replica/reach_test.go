@@ -18,7 +18,7 @@ func led(t *testing.T) (c *cluster, lead *node, others []*node) {
 	c.produce([16]byte{1}, 0, "before")
 	c.equal()
 	lead = c.leader()
-	return c, lead, slices.DeleteFunc(c.up(), func(n *node) bool { return n == lead })
+	return c, lead, c.others(lead)
 }
 
 // A leader that no node can connect to keeps leading over its own connections, but clients cannot reach it. It

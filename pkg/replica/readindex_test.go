@@ -141,14 +141,7 @@ func slowLeader(t *testing.T, off ...replica.Switch) (*cluster, *node, *gate) {
 		}
 		return conn
 	}
-	ids := []string{nodeID(1), nodeID(2), nodeID(3)}
-	for _, id := range ids {
-		c.add(id).start()
-	}
-	require.NoError(t, c.node(ids[0]).r.Bootstrap(context.Background(), testCluster, ids))
-	for _, id := range ids[1:] {
-		require.NoError(t, c.node(id).r.Bind(testCluster))
-	}
+	c.boot(3)
 	c.produce([16]byte{1}, 0, "first")
 	n1 := c.node(nodeID(1))
 	for {
@@ -271,14 +264,7 @@ func TestAReadWaitsForTheLeadersFirstEntry(t *testing.T) {
 			return conn
 		}
 		defer g.open()
-		ids := []string{nodeID(1), nodeID(2), nodeID(3)}
-		for _, id := range ids {
-			c.add(id).start()
-		}
-		require.NoError(t, c.node(ids[0]).r.Bootstrap(context.Background(), testCluster, ids))
-		for _, id := range ids[1:] {
-			require.NoError(t, c.node(id).r.Bind(testCluster))
-		}
+		c.boot(3)
 		c.produce([16]byte{1}, 0, "first")
 		next := c.node(nodeID(2))
 		next.await("ready", func(v replica.View) bool { return v.Ready })
@@ -403,10 +389,7 @@ func TestReadIndex(t *testing.T) {
 			many.Wait()
 			close(stop)
 			wg.Wait()
-			for _, n := range c.up() {
-				if n == l {
-					continue
-				}
+			for _, n := range c.others(l) {
 				n.await("knows the leader", func(v replica.View) bool { return v.LeaderID == l.id })
 				var notLeader *replica.NotLeaderError
 				_, err := n.r.ReadIndex(ctx)
@@ -449,10 +432,8 @@ func TestAReadSeesWhatAFollowerHasShown(t *testing.T) {
 	defer release()
 	p, err := l.r.Submit(one("second"))
 	require.NoError(t, err)
-	for _, n := range c.up() {
-		if n != l {
-			n.visible(2)
-		}
+	for _, n := range c.others(l) {
+		n.visible(2)
 	}
 	require.Equal(t, uint64(1), l.r.Log().Visible())
 	bounded, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)

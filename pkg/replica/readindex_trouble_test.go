@@ -105,14 +105,7 @@ func troubledReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch)
 		c.wrap = func(from, to string, conn net.Conn) net.Conn {
 			return &lateConn{Conn: conn, l: l, from: from, to: to, closed: make(chan struct{})}
 		}
-		ids := []string{nodeID(1), nodeID(2), nodeID(3)}
-		for _, id := range ids {
-			c.add(id).start()
-		}
-		require.NoError(t, c.node(ids[0]).r.Bootstrap(ctx, testCluster, ids))
-		for _, id := range ids[1:] {
-			require.NoError(t, c.node(id).r.Bind(testCluster))
-		}
+		ids := c.boot(3)
 		c.produce([16]byte{1}, 0, "first")
 
 		var mu sync.Mutex

@@ -69,7 +69,7 @@ func lag(t *testing.T, q *questions) (c *cluster, behind, lead, third *node, rec
 	c.produce(p, 0, "record 0")
 	c.equal()
 	lead = c.leader()
-	others := slices.DeleteFunc(c.up(), func(n *node) bool { return n == lead })
+	others := c.others(lead)
 	behind, third = others[0], others[1]
 	_ = behind.stop()
 	for records = 1; records < 300; records++ {
@@ -151,7 +151,7 @@ func TestAFollowerThatCannotKeepUpIsReadyInTheEnd(t *testing.T) {
 		c.produce([16]byte{1}, 0, "a record")
 		c.equal()
 		lead := c.leader()
-		n := slices.DeleteFunc(c.up(), func(n *node) bool { return n == lead })[0]
+		n := c.others(lead)[0]
 		_ = n.stop()
 		behind = n.id
 		begin := time.Now()

@@ -1,7 +1,6 @@
 package replica_test
 
 import (
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,19 +11,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
-
-// others returns the running nodes except n.
-func (c *cluster) others(n *node) []*node {
-	return without(c.up(), n)
-}
-
-// followers returns the running nodes besides the leader.
-func (c *cluster) followers() []*node { return c.others(c.leader()) }
-
-// without removes n from nodes and returns the rest.
-func without(nodes []*node, n *node) []*node {
-	return slices.DeleteFunc(nodes, func(x *node) bool { return x == n })
-}
 
 // hasLeaderWithin reports whether one of the running nodes leads before d is over.
 func (c *cluster) hasLeaderWithin(d time.Duration) bool {
@@ -44,12 +30,7 @@ func TestAnOldTailIsReplaced(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		net := pathsOf(c)
-		c.boot(3)
-		c.produce([16]byte{1}, 0, numbered(0, 10)...)
-		for _, n := range c.up() {
-			n.visible(10)
-		}
-		time.Sleep(5 * time.Second)
+		c.bootSettled(3)
 		old := c.leader()
 		rest := c.others(old)
 		c.partition(old)
@@ -89,9 +70,7 @@ func TestAnOldLogIsReplacedByACheckpoint(t *testing.T) {
 		c.boot(3)
 		c.produce([16]byte{1}, 0, numbered(0, 10)...)
 		whole := c.leader()
-		for _, n := range c.up() {
-			n.visible(10)
-		}
+		c.visible(10)
 		rest := c.others(whole)
 		old, late := rest[0], rest[1]
 		time.Sleep(5 * time.Second)

@@ -44,15 +44,7 @@ func bootDisks(t *testing.T, off ...replica.Switch) *disks {
 		cfg.Reserve = diskReserve
 		cfg.CheckpointBytes = diskSegment / 2
 	}
-	var ids []string
-	for i := range 3 {
-		ids = append(ids, nodeID(i+1))
-		c.add(ids[i]).start()
-	}
-	require.NoError(t, c.node(ids[0]).r.Bootstrap(context.Background(), testCluster, ids))
-	for _, id := range ids[1:] {
-		require.NoError(t, c.node(id).r.Bind(testCluster))
-	}
+	c.boot(3)
 	d.cluster = c
 	return d
 }

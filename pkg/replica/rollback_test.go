@@ -54,11 +54,7 @@ func TestANodeFromThePastWaitsForWhatItHadAcknowledged(t *testing.T) {
 		time.Sleep(2 * time.Second) // the whole one takes longer to start
 		whole.start()
 		require.Equal(t, whole, c.leader())
-		for _, n := range c.up() {
-			n.visible(40)
-			_, msgs := n.read()
-			require.Equal(t, numbered(0, 40), msgs, n.id)
-		}
+		c.requireNumbered(40)
 		c.close()
 	})
 }
@@ -109,9 +105,7 @@ func TestANodeFromThePastKeepsWhatItWasTold(t *testing.T) {
 		old.start()
 		late.start()
 		time.Sleep(time.Minute)
-		for _, n := range c.up() {
-			require.False(t, n.r.View().IsLeader, "%s leads without what was acknowledged", n.id)
-		}
+		c.requireNoLeader()
 		whole.start()
 		require.Equal(t, whole, c.leader())
 		c.close()
@@ -154,9 +148,7 @@ func TestAWholeClusterFromThePast(t *testing.T) {
 		c.leader().visible(30)
 		res := c.produce([16]byte{2}, 0, "after")
 		require.EqualValues(t, uint64(30), res.FirstOffset)
-		for _, n := range c.up() {
-			n.visible(31)
-		}
+		c.visible(31)
 		c.close()
 	})
 }

@@ -2,8 +2,6 @@ package replica_test
 
 import (
 	"fmt"
-	"io"
-	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -48,11 +46,7 @@ func slowly(t *testing.T, heartbeat, sync time.Duration, leader bool, followers 
 			time.Sleep(100 * time.Millisecond)
 		}
 		terms = c.leader().r.View().Term - term
-		for _, x := range c.up() {
-			x.visible(uint64(records))
-			_, msgs := x.read()
-			require.Equal(t, numbered(0, records), msgs, x.id)
-		}
+		c.requireNumbered(records)
 		c.close()
 	})
 	return records, terms, longest
@@ -91,22 +85,11 @@ func TestSlowSyncs(t *testing.T) {
 // I14: a follower whose disk fails stops, and on a healthy disk comes back with all records. Its leader notices
 // only its absence.
 func TestAFollowersDiskFails(t *testing.T) {
-	segment := faultfs.Name("*.free")
-	for name, tc := range map[string]struct {
-		when faultfs.Predicate
-		then faultfs.Action
-	}{
-		"write":              {faultfs.All(faultfs.Is(faultfs.Write), segment), faultfs.Fail(syscall.EIO)},
-		"short write":        {faultfs.All(faultfs.Is(faultfs.Write), segment), faultfs.Short(30, io.ErrShortWrite)},
-		"silent short write": {faultfs.All(faultfs.Is(faultfs.Write), segment), faultfs.Short(30, nil)},
-		"sync":               {faultfs.All(faultfs.Is(faultfs.Sync), segment), faultfs.Fail(syscall.EIO)},
-		"roll":               {faultfs.All(faultfs.Is(faultfs.Rename), segment), faultfs.Fail(syscall.EIO)},
-		"preallocation":      {faultfs.All(faultfs.Is(faultfs.Allocate), segment), faultfs.Fail(syscall.EIO)},
-		"directory":          {faultfs.Is(faultfs.SyncDir), faultfs.Fail(syscall.EIO)},
-		"durable end":        {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("durable-end")), faultfs.Fail(syscall.EIO)},
-		"offset index":       {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("*.off")), faultfs.Fail(syscall.EIO)},
-		"checkpoint":         {faultfs.All(faultfs.Is(faultfs.Rename), faultfs.Name("*.ckp.tmp")), faultfs.Fail(syscall.EIO)},
-	} {
+	for name, tc := range diskFaults(map[string]diskFault{
+		"preallocation": {faultfs.All(faultfs.Is(faultfs.Allocate), isSegment), faultfs.Fail(syscall.EIO)},
+		"durable end":   {faultfs.All(faultfs.Is(faultfs.Write), faultfs.Name("durable-end")), faultfs.Fail(syscall.EIO)},
+		"checkpoint":    {faultfs.All(faultfs.Is(faultfs.Rename), faultfs.Name("*.ckp.tmp")), faultfs.Fail(syscall.EIO)},
+	}) {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				switches := map[string]*faultfs.Switch{}
@@ -120,7 +103,7 @@ func TestAFollowersDiskFails(t *testing.T) {
 				})
 				c.produce([16]byte{1}, 0, "record 0")
 				l := c.leader()
-				n := slices.DeleteFunc(c.up(), func(x *node) bool { return x == l })[0]
+				n := c.others(l)[0]
 				term := l.r.View().Term
 				switches[n.id].Set(true)
 				for i := 1; i < 150; i++ {
@@ -129,20 +112,13 @@ func TestAFollowersDiskFails(t *testing.T) {
 				var fatal *replica.FatalError
 				require.ErrorAs(t, <-n.ended, &fatal)
 				require.Equal(t, term, l.r.View().Term)
-				c.mu.Lock()
-				r := n.r
-				n.r = nil
-				c.mu.Unlock()
+				r := n.detach()
 				_ = r.Close() // on a broken disk
 				switches[n.id].Set(false)
 				n.fs = n.fs.Crash(7)
 				n.start()
 				c.equal()
-				for _, x := range c.up() {
-					x.visible(150)
-					_, msgs := x.read()
-					require.Equal(t, numbered(0, 150), msgs, x.id)
-				}
+				c.requireNumbered(150)
 				c.close()
 			})
 		})

@@ -75,19 +75,9 @@ func TestANodeWhoseEntriesWereReplacedElects(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
 		net := pathsOf(c)
-		c.boot(3)
-		c.produce([16]byte{1}, 0, numbered(0, 10)...)
-		for _, n := range c.up() {
-			n.visible(10)
-		}
-		time.Sleep(5 * time.Second) // after a start, others count for a while
+		c.bootSettled(3)
 		first := c.leader()
-		var rest []*node
-		for _, n := range c.up() {
-			if n != first {
-				rest = append(rest, n)
-			}
-		}
+		rest := c.others(first)
 
 		// The leader is cut off with entries that take several RPCs.
 		c.partition(first)
@@ -165,13 +155,9 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 		old.start()
 		late.start()
 		time.Sleep(time.Minute)
-		for _, n := range c.up() {
-			require.False(t, n.r.View().IsLeader, "%s leads without what was acknowledged", n.id)
-		}
+		c.requireNoLeader()
 		whole.start()
-		for _, n := range c.up() {
-			n.visible(40)
-		}
+		c.visible(40)
 		c.close()
 	})
 }
@@ -183,16 +169,9 @@ func TestTermsThatAreFarAhead(t *testing.T) {
 		testutil.Bubble(t, func(t *testing.T) {
 			c := boot(t, 3, nil)
 			c.produce([16]byte{1}, 0, numbered(0, 10)...)
-			for _, n := range c.up() {
-				n.visible(10)
-			}
+			c.visible(10)
 			far := c.leader()
-			var rest []*node
-			for _, n := range c.up() {
-				if n != far {
-					rest = append(rest, n)
-				}
-			}
+			rest := c.others(far)
 			late, whole := rest[0], rest[1]
 			_ = late.stop()
 			c.produce([16]byte{1}, 10, numbered(10, 20)...)
