@@ -57,10 +57,9 @@ func TestRoundRobinIsEven(t *testing.T) {
 	require.Equal(t, []int{100, 100, 100}, counts(t, p, 3, 300, nil))
 }
 
-// A new table comes with a new picker several times a second while a cluster
-// changes; the round must not begin again each time.
-func TestRoundRobinGoesOnOverNewPickers(t *testing.T) {
-	pol := balance.NewRoundRobin()
+// requireTurns fails unless pol spreads picks without a key evenly, although each pick has a new picker.
+func requireTurns(t *testing.T, pol balance.Policy) {
+	t.Helper()
 	got := make([]int, 3)
 	for range 300 {
 		i, ok := pol.Build(balancetest.Candidates(3)).Pick("", nil)
@@ -68,6 +67,12 @@ func TestRoundRobinGoesOnOverNewPickers(t *testing.T) {
 		got[i]++
 	}
 	require.Equal(t, []int{100, 100, 100}, got)
+}
+
+// A new table comes with a new picker several times a second while a cluster
+// changes; the round must not begin again each time.
+func TestRoundRobinGoesOnOverNewPickers(t *testing.T) {
+	requireTurns(t, balance.NewRoundRobin())
 }
 
 // A candidate that every call skips, a follower that is behind for instance, does

@@ -109,12 +109,5 @@ func TestConsistentHashIsTheSameEverywhere(t *testing.T) {
 }
 
 func TestConsistentHashTakesTurnsWithoutAKey(t *testing.T) {
-	pol := balance.NewConsistentHash()
-	got := make([]int, 3)
-	for range 300 {
-		i, ok := pol.Build(balancetest.Candidates(3)).Pick("", nil)
-		require.True(t, ok)
-		got[i]++
-	}
-	require.Equal(t, []int{100, 100, 100}, got)
+	requireTurns(t, balance.NewConsistentHash())
 }

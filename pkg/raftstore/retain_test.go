@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -16,11 +17,7 @@ func TestRetentionPassesOverADamagedCheckpoint(t *testing.T) {
 	fs := memfs.New()
 	var fatal error
 	s := open(t, fs, func(err error) { fatal = err })
-	require.NoError(t, s.StoreLogs(entries(1, 20, 2)))
-	publish(t, s, entries(1, 20, 2))
-	for _, index := range []uint64{5, 10, 15} {
-		checkpoint(t, s.Snapshots(), index, index)
-	}
+	fillWithCheckpoints(t, s)
 	name := fmt.Sprintf("data/checkpoints/%020d-%d.ckp", 10, 2)
 	info, err := fs.Stat(name)
 	require.NoError(t, err)
@@ -53,11 +50,7 @@ func TestRetentionRepairsTheCheckpointAtTheStart(t *testing.T) {
 			fs := memfs.New()
 			var fatal error
 			s := open(t, fs, func(err error) { fatal = err })
-			require.NoError(t, s.StoreLogs(entries(1, 20, 2)))
-			publish(t, s, entries(1, 20, 2))
-			for _, index := range []uint64{5, 10, 15} {
-				checkpoint(t, s.Snapshots(), index, index)
-			}
+			fillWithCheckpoints(t, s)
 			moved, err := s.Retain(6)
 			require.NoError(t, err)
 			require.True(t, moved)
@@ -94,5 +87,15 @@ func TestRetentionRepairsTheCheckpointAtTheStart(t *testing.T) {
 			require.Equal(t, uint64(11), s.Log().First(), what)
 			require.NoError(t, s.Close(), what)
 		}
+	}
+}
+
+// fillWithCheckpoints gives s twenty published entries of term 2, with checkpoints at 5, 10 and 15.
+func fillWithCheckpoints(t *testing.T, s *raftstore.Store) {
+	t.Helper()
+	require.NoError(t, s.StoreLogs(entries(1, 20, 2)))
+	publish(t, s, entries(1, 20, 2))
+	for _, index := range []uint64{5, 10, 15} {
+		checkpoint(t, s.Snapshots(), index, index)
 	}
 }

@@ -45,6 +45,20 @@ func (w *world) wipe(nodes ...*harness.Node) {
 	}
 }
 
+// rejoinEmpty kills n, wipes it and removes it from the cluster. It then starts n, and waits until n votes under a new id.
+func (w *world) rejoinEmpty(n *harness.Node) {
+	w.t.Helper()
+	old := w.stats(n).GetNodeId()
+	require.NoError(w.t, n.Kill())
+	w.wipe(n)
+	w.remove(old)
+	require.NoError(w.t, n.Process.Start())
+	require.NoError(w.t, w.NodeReady(w.ctx, n))
+	id := w.stats(n).GetNodeId()
+	require.NotEqual(w.t, old, id)
+	w.voter(id)
+}
+
 // readiness returns a running node's reason for not being ready, or "" if it is ready.
 func (w *world) readiness(n *harness.Node) (string, error) {
 	_, err := harness.Get(w.ctx, "http://"+n.Admin+"/readyz")

@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -156,16 +155,7 @@ func TestWipedNodeRejoins(t *testing.T) {
 	w := start(t)
 	tr := w.load()
 	tr.more(300)
-	n := w.follower()
-	old := w.stats(n).GetNodeId()
-	require.NoError(t, n.Kill())
-	require.NoError(t, os.RemoveAll(n.DataDir))
-	w.remove(old)
-	require.NoError(t, n.Process.Start())
-	require.NoError(t, w.NodeReady(w.ctx, n))
-	id := w.stats(n).GetNodeId()
-	require.NotEqual(t, old, id)
-	w.voter(id)
+	w.rejoinEmpty(w.follower())
 	tr.more(100)
 	tr.finish()
 }

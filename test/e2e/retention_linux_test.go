@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
@@ -129,13 +128,7 @@ func TestRetentionBySize(t *testing.T) {
 	require.Len(t, recs, int(count-begins))
 
 	n := w.follower()
-	old := w.stats(n).GetNodeId()
-	require.NoError(t, n.Kill())
-	require.NoError(t, os.RemoveAll(n.DataDir))
-	w.remove(old)
-	require.NoError(t, n.Process.Start())
-	require.NoError(t, w.NodeReady(w.ctx, n))
-	w.voter(w.stats(n).GetNodeId())
+	w.rejoinEmpty(n)
 	first, mine := w.readRetained(w.dial("client", n), begins, count)
 	require.NotEmpty(t, mine)
 	require.NoError(t, harness.Same(recs[first-begins:], mine))

@@ -210,12 +210,7 @@ func TestANodeThatLeavesFinishesItsCalls(t *testing.T) {
 
 	release := n.Acquire()
 	require.EqualValues(t, 1, n.InFlight())
-	got := make(chan error, 1)
-	go func() {
-		_, err := nodev1.NewNodeClient(n.Conn()).Offsets(context.Background(), &nodev1.OffsetsRequest{})
-		got <- err
-	}()
-	<-srv.entered
+	got := heldCall(srv, n)
 	p.Remove("n.0000000a")
 	close(srv.let)
 	require.NoError(t, <-got)
@@ -247,12 +242,7 @@ func TestDrainingANodeHasAnEnd(t *testing.T) {
 	n, err := p.Ensure("n.0000000a", addr)
 	require.NoError(t, err)
 	defer n.Acquire()()
-	got := make(chan error, 1)
-	go func() {
-		_, err := nodev1.NewNodeClient(n.Conn()).Offsets(context.Background(), &nodev1.OffsetsRequest{})
-		got <- err
-	}()
-	<-srv.entered
+	got := heldCall(srv, n)
 	p.Remove("n.0000000a")
 	require.Equal(t, codes.Canceled, status.Code(<-got))
 }
@@ -310,4 +300,15 @@ func BenchmarkAcquire(b *testing.B) {
 	for b.Loop() {
 		n.Acquire()()
 	}
+}
+
+// heldCall starts a call through n and waits until srv holds it. The channel gets the result of the call.
+func heldCall(srv *node, n *upstream.Node) <-chan error {
+	got := make(chan error, 1)
+	go func() {
+		_, err := nodev1.NewNodeClient(n.Conn()).Offsets(context.Background(), &nodev1.OffsetsRequest{})
+		got <- err
+	}()
+	<-srv.entered
+	return got
 }
