@@ -300,15 +300,7 @@ func TestCallsOfOneConnection(t *testing.T) {
 			first = id
 		}
 	}
-	refused := map[uint32]bool{}
-	c.Until("the refusals", func(f http2.Frame) bool {
-		if rst, ok := f.(*http2.RSTStreamFrame); ok {
-			require.Equal(t, http2.ErrCodeRefusedStream, rst.ErrCode)
-			refused[rst.StreamID] = true
-		}
-		return len(refused) == 5
-	})
-	require.False(t, refused[first])
+	require.False(t, c.Refused(5)[first])
 	r.comesTo(t, "logproxy_calls", 5)
 	require.NoError(t, c.Close())
 	r.comesTo(t, "logproxy_calls", 0)

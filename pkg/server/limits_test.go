@@ -81,14 +81,7 @@ func TestStreamsOfOneConnectionAreBounded(t *testing.T) {
 		id := c.Call(logv1.Log_ConsumeStream_FullMethodName)
 		require.NoError(t, c.WriteData(id, true, []byte{0, 0, 0, 0, 0})) // an empty request
 	}
-	refused := map[uint32]bool{}
-	c.Until("the refusals", func(f http2.Frame) bool {
-		if rst, ok := f.(*http2.RSTStreamFrame); ok {
-			require.Equal(t, http2.ErrCodeRefusedStream, rst.ErrCode)
-			refused[rst.StreamID] = true
-		}
-		return len(refused) == 5
-	})
+	c.Refused(5)
 	testutil.Eventually(t, testBound, func() error {
 		if n := r.node.waiting(); n != 5 {
 			return status.Errorf(codes.Unavailable, "%d tails wait", n)

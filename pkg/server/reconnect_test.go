@@ -119,18 +119,7 @@ func TestClientsOfALeaderlessNodeConnectAnew(t *testing.T) {
 // The health service "leader" shows whether this node leads, for clients that balance by it.
 func TestHealthOfTheLeader(t *testing.T) {
 	r := start(t)
-	watch, err := healthv1.NewHealthClient(r.dial(tlsconf.RoleClient, "app")).Watch(ctxOf(t), &healthv1.HealthCheckRequest{Service: "leader"})
-	require.NoError(t, err)
-	until := func(want healthv1.HealthCheckResponse_ServingStatus) {
-		t.Helper()
-		for {
-			resp, err := watch.Recv()
-			require.NoError(t, err)
-			if resp.Status == want {
-				return
-			}
-		}
-	}
+	until := watchHealth(t, healthv1.NewHealthClient(r.dial(tlsconf.RoleClient, "app")), "leader")
 	until(healthv1.HealthCheckResponse_SERVING)
 	r.follow()
 	until(healthv1.HealthCheckResponse_NOT_SERVING)

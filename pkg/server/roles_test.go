@@ -169,12 +169,12 @@ func TestRequestKeyBelongsToPrincipal(t *testing.T) {
 	require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
 }
 
-func TestHealthAndReflection(t *testing.T) {
-	r := start(t)
-	cc := r.dial(tlsconf.RoleClient, "grpcurl")
-	watch, err := healthv1.NewHealthClient(cc).Watch(ctxOf(t), &healthv1.HealthCheckRequest{Service: "log.v1.Log"})
+// watchHealth watches a service, and returns a function that waits for a status of it.
+func watchHealth(t *testing.T, c healthv1.HealthClient, service string) func(healthv1.HealthCheckResponse_ServingStatus) {
+	t.Helper()
+	watch, err := c.Watch(ctxOf(t), &healthv1.HealthCheckRequest{Service: service})
 	require.NoError(t, err)
-	until := func(want healthv1.HealthCheckResponse_ServingStatus) {
+	return func(want healthv1.HealthCheckResponse_ServingStatus) {
 		for {
 			resp, err := watch.Recv()
 			require.NoError(t, err)
@@ -183,6 +183,12 @@ func TestHealthAndReflection(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestHealthAndReflection(t *testing.T) {
+	r := start(t)
+	cc := r.dial(tlsconf.RoleClient, "grpcurl")
+	until := watchHealth(t, healthv1.NewHealthClient(cc), "log.v1.Log")
 	until(healthv1.HealthCheckResponse_SERVING)
 	r.follow()
 	v := r.View()

@@ -132,6 +132,20 @@ func (c *Conn) PingsTooMuch() {
 	c.IsClosed()
 }
 
+// Refused reads until the server has refused n streams, and returns them.
+func (c *Conn) Refused(n int) map[uint32]bool {
+	c.t.Helper()
+	refused := map[uint32]bool{}
+	c.Until("the refusals", func(f http2.Frame) bool {
+		if rst, ok := f.(*http2.RSTStreamFrame); ok {
+			require.Equal(c.t, http2.ErrCodeRefusedStream, rst.ErrCode)
+			refused[rst.StreamID] = true
+		}
+		return len(refused) == n
+	})
+	return refused
+}
+
 // GoesAway reads until a GOAWAY frame and checks its reason.
 func (c *Conn) GoesAway(why http2.ErrCode) {
 	c.t.Helper()
