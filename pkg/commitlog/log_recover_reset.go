@@ -43,8 +43,9 @@ func (l *Log) finishReset(s Start, names []string, d durableEnd) (startRecord, e
 //
 // An entry of s's term, at or after s, proves the new log: only a log that has s can have one, and callers do not
 // reset such a log. A lower term proves the old log. A higher term fits both, since the old log may end with the
-// entries of a deposed leader. Such a segment is old if it continues an old one. It is new if no old one is left,
-// because Reset removes nothing before its record is durable.
+// entries of a deposed leader. Such a segment is old if the old one before it ends in the same term, because the
+// leader of that term lacked s. It is new if no old one is left, because Reset removes nothing before its record is
+// durable.
 func firstSegmentAfter(s Start, segments []*segment) (uint64, error) {
 	var old, unknown *segment // the newest of the old log; the first after it that may be of the new log
 	for _, seg := range segments {
@@ -58,14 +59,14 @@ func firstSegmentAfter(s Start, segments []*segment) (uint64, error) {
 		case a.Known && (a.Term < s.Term || a.Index == s.Index):
 			old, unknown = seg, nil
 		case unknown != nil:
-		case old == nil || seg.headless:
+		case old == nil || !a.Known:
 			unknown = seg
 		default:
 			v, err := old.survey(seg.prevIndex, old.length(), nil)
 			if err != nil {
 				return 0, err
 			}
-			if v.last == (tail{seg.prevIndex, seg.prevTerm}) {
+			if v.last.term == a.Term {
 				old = seg
 			} else {
 				unknown = seg
