@@ -59,7 +59,7 @@ type appender struct {
 	crowd    peak      // records waiting and in flight; guarded by mu
 	heaviest peak      // bytes held by the client that held most; guarded by mu
 	lights   []*client // light clients, those with a waiting record among them; guarded by mu
-	unevenAt int64     // when a light client's record last came beside a heavy client's; 0: never; guarded by mu
+	spared   []*client // the newest clients that were light at a record, and have not grown heavy since; guarded by mu
 
 	work chan struct{} // has room for one: the sender should look again
 	news chan struct{} // has room for one: run should look again
@@ -239,6 +239,7 @@ func (a *appender) close() {
 	a.mu.Lock()
 	a.fail(&res, len(a.inflight), apierr.OutcomeUnknown{})
 	a.failWaiting(&res, apierr.Draining{})
+	a.forgetLights()
 	a.running = false
 	a.mu.Unlock()
 	res.deliver(a.svc)

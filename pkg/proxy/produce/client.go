@@ -13,15 +13,16 @@ import (
 // of other clients.
 type client struct {
 	// Guarded by the appender's mu.
-	waiting opQueue
-	start   uint64   // the bytes it has been served, in fairQueue's virtual time
-	owed    int      // bytes served that are not in start yet
-	slot    int      // its index in fairQueue.line while a record waits
-	held    load     // its ops without an outcome, waiting or in flight
-	most    peak     // bytes held
-	listed  bool     // it is in the appender's lights
-	over    bool     // it failed or left, so none of its records is sent; never false again
-	refusal *refusal // of a stream's record; nil: the leader has refused no part of it
+	waiting     opQueue
+	start       uint64   // the bytes it has been served, in fairQueue's virtual time
+	owed        int      // bytes served that are not in start yet
+	slot        int      // its index in fairQueue.line while a record waits
+	held        load     // its ops without an outcome, waiting or in flight
+	most        peak     // bytes held
+	listed      bool     // it is in the appender's lights
+	sparedUntil int64    // until when batches stay small for it; 0: it is not in the appender's spared
+	over        bool     // it failed or left, so none of its records is sent; never false again
+	refusal     *refusal // of a stream's record; nil: the leader has refused no part of it
 }
 
 // idleClients is how many connections an appender remembers before it first removes the idle

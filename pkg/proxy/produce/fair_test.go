@@ -314,7 +314,7 @@ func TestBatchesAreSmallBesideLightClients(t *testing.T) {
 			if beside {
 				go func() { _, _ = p.Produce(context.Background(), forwardtest.Request("light")) }()
 			} else {
-				time.Sleep(time.Second) // each was light until it had sent much
+				time.Sleep(time.Second) // the last light client counts for this long
 			}
 			synctest.Wait()
 			c.Lead("a")

@@ -1,18 +1,22 @@
 package produce
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // A client is light if its recent peak of held bytes is at most 1/lightPart of the heaviest client's, and the
 // heaviest held at least heavyBytes. "Recent" means within the last one to two periods of peakFor.
 //
 // For unevenFor after a light client's record came, a batch has at most unevenBytes, unless one
-// record is larger.
+// record is larger. That ends early if the client grows heavy itself, since every new stream begins light.
 const (
 	lightPart   = 8
 	heavyBytes  = 32 << 10
 	unevenBytes = 64 << 10
 	unevenFor   = time.Second
 	peakFor     = 100 * time.Millisecond
+	maxSpared   = 64 // bounds appender.spared
 )
 
 // peak is the greatest recent value: that of this period of peakFor and of the one before.
@@ -47,13 +51,33 @@ func (a *appender) weigh(c *client, now int64) {
 	c.most.see(c.held.bytes, now)
 	a.heaviest.see(c.held.bytes, now)
 	if !a.isLight(c, now) {
+		if c.sparedUntil != 0 && c.held.bytes >= heavyBytes {
+			a.stopSparing(slices.Index(a.spared, c))
+		}
 		return
 	}
-	a.unevenAt = now
+	a.spare(c, now)
 	if !c.listed {
 		c.listed = true
 		a.lights = append(a.lights, c)
 	}
+}
+
+// spare keeps batches small for the light client c. mu is held.
+func (a *appender) spare(c *client, now int64) {
+	if c.sparedUntil == 0 {
+		if len(a.spared) == maxSpared {
+			a.stopSparing(0)
+		}
+		a.spared = append(a.spared, c)
+	}
+	c.sparedUntil = now + int64(unevenFor)
+}
+
+// stopSparing removes the client at index i from spared. mu is held.
+func (a *appender) stopSparing(i int) {
+	a.spared[i].sparedUntil = 0
+	a.spared = slices.Delete(a.spared, i, i+1)
 }
 
 // isLight returns whether c holds so much less than the heaviest client that it would wait for that client's
@@ -67,7 +91,10 @@ func (a *appender) isLight(c *client, now int64) bool {
 // small, since the next light record waits for them. Clients that hold about the same wait for each other
 // whatever the size of a batch is, and large batches cost less. mu is held.
 func (a *appender) isUneven(now int64) bool {
-	return a.unevenAt != 0 && now-a.unevenAt < int64(unevenFor)
+	for len(a.spared) > 0 && a.spared[0].sparedUntil <= now {
+		a.stopSparing(0)
+	}
+	return len(a.spared) > 0
 }
 
 // nextLight returns the first of the light clients with a waiting record, or nil. mu is held.
@@ -90,5 +117,8 @@ func (a *appender) forgetLights() {
 	for _, c := range a.lights {
 		c.listed = false
 	}
-	a.lights, a.unevenAt = nil, 0
+	for _, c := range a.spared {
+		c.sparedUntil = 0
+	}
+	a.lights, a.spared = nil, nil
 }

@@ -3,10 +3,12 @@ package produce
 import (
 	"net"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/mem"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
@@ -170,6 +172,39 @@ func TestALightStreamOutlivesItsAppender(t *testing.T) {
 		a.mu.Unlock()
 		l.client.held = load{}
 	}
+}
+
+// Every stream begins light. Only a client that stays light keeps the batches small.
+func TestClientsThatGrowHeavyLeaveBatchesLarge(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		a := undriven(t, Config{})
+		nextBatch := func() (records int) {
+			for _, n := range a.sends() {
+				records += n
+			}
+			a.settles()
+			return records
+		}
+		a.queues(t, nil, newLane(), 500)
+		second, third := newLane(), newLane()
+		for range 500 {
+			a.queues(t, nil, second, 1)
+			a.queues(t, nil, third, 1)
+		}
+		require.Greater(t, nextBatch(), 200)
+
+		a.queues(t, newAddr(), nil, 1)
+		a.queues(t, nil, newLane(), 500)
+		require.Less(t, nextBatch(), 70, "a growing stream does not end another client's protection")
+
+		for range 2 * maxSpared {
+			a.queues(t, newAddr(), nil, 1)
+		}
+		require.Len(t, a.spared, maxSpared)
+		time.Sleep(unevenFor)
+		require.Greater(t, nextBatch(), 200)
+		require.Empty(t, a.spared)
+	})
 }
 
 // peak forgets a value after two periods.
