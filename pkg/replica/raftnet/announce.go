@@ -18,6 +18,7 @@ const (
 	// announceLate is that time for a commit that no reader on a follower waits for.
 	announceLate = 10 * time.Millisecond
 	// After eagerAfter commits in a row have waited and no entries came, the next eagerFor do not wait.
+	// That count starts again whenever a wait would clearly have been in vain.
 	eagerAfter = 2
 	eagerFor   = 16
 	// readersFor is how long a follower's remark on its readers stays valid, in multiples of Options.Fresh.
@@ -28,11 +29,12 @@ const (
 // pace decides when a leader announces a commit. A busy leader waits for the next entry to carry the commit
 // index, which saves a request. A quiet leader announces at once, so that readers do not wait.
 type pace struct {
-	timer  *time.Timer
-	wait   time.Duration // for the newest commit
-	armed  time.Duration // the wait that the timer was set to; 0: it is not running
-	missed int           // commits in a row during whose wait no entries came
-	eager  int           // commits that will not wait
+	timer   *time.Timer
+	wait    time.Duration // for the newest commit
+	armed   time.Duration // the wait that the timer was set to; 0: it is not running
+	missed  int           // commits in a row during whose wait no entries came
+	eager   int           // commits that will not wait
+	quietAt time.Time     // entries that come later show that the last commit was right not to wait; zero: it waited
 }
 
 // committed sets the wait for a new commit. awaited is the number of its records and changes that readers
@@ -41,12 +43,15 @@ func (c *pace) committed(awaited int) {
 	switch {
 	case awaited == 0:
 		c.wait = announceLate
-	case c.eager > 0:
-		c.wait, c.eager = 0, c.eager-1
+		return
 	case awaited >= crowdRecords:
 		c.wait = announceCrowd
 	default:
 		c.wait = announceAfter
+	}
+	if c.eager > 0 {
+		c.quietAt = time.Now().Add(2 * c.wait) // twice, since the announcement itself delays the producers
+		c.wait, c.eager = 0, c.eager-1
 	}
 }
 
@@ -55,6 +60,10 @@ func (c *pace) isAwaited() bool { return c.armed > 0 && c.armed < announceLate }
 
 // overtaken ends the wait, since entries go out with the commit index.
 func (c *pace) overtaken() {
+	if !c.quietAt.IsZero() && time.Now().After(c.quietAt) {
+		c.eager = eagerFor
+	}
+	c.quietAt = time.Time{}
 	if c.isAwaited() {
 		c.missed = 0
 	}

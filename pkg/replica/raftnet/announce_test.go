@@ -31,6 +31,7 @@ func TestACommitWaitsOnlyWhileEntriesFollowClosely(t *testing.T) {
 		require.Equal(t, 100, waiting(crowdRecords, 2*announceAfter))
 		require.Less(t, waiting(crowdRecords, time.Second), 10)
 		require.Less(t, waiting(1, 2*announceAfter), 10)
+		require.LessOrEqual(t, waiting(1, 3*announceAfter), 1, "a quiet leader does not try waiting again")
 		require.Equal(t, 100, waiting(0, time.Second))
 		require.GreaterOrEqual(t, waiting(1, announceAfter/2), 100-eagerFor)
 
