@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
+	"github.com/logd-io/logd/pkg/internal/bulktls"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -98,12 +99,13 @@ func (d *door) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 	return nil, nil, err
 }
 
-func (d *door) handshake(raw net.Conn) (*tls.Conn, peerInfo, error) {
+func (d *door) handshake(raw net.Conn) (net.Conn, peerInfo, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), d.timeout)
 	defer cancel()
 	turn := d.turns.Begin(raw)
 	defer turn.End()
-	conn := tls.Server(turn, d.tls)
+	below, above := bulktls.Layers(turn)
+	conn := tls.Server(below, d.tls)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, peerInfo{}, err
 	}
@@ -114,7 +116,7 @@ func (d *door) handshake(raw net.Conn) (*tls.Conn, peerInfo, error) {
 	}
 	info := peerInfo{identity: id, opened: time.Now(), TLSInfo: credentials.TLSInfo{State: state}}
 	info.SecurityLevel = credentials.PrivacyAndIntegrity
-	return conn, info, nil
+	return above(conn), info, nil
 }
 
 func (d *door) begin(c net.Conn) bool {

@@ -1,4 +1,4 @@
-// Package bulktls provides a TLS client that sends a large write with few system calls.
+// Package bulktls lets a TLS connection send a large write with few system calls.
 //
 // crypto/tls makes a system call for each TLS record of 16 KiB. A connection of this package joins the TLS
 // records of one Write, and sends all of them before that Write returns. Here "record" always means a TLS record.
@@ -14,18 +14,29 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
+// WriteBufferBytes is the size for gRPC's write buffer above such a connection. With the headers of its records, it fits
+// a pooled buffer of 128 KiB. gRPC too has its buffer only while it writes.
+const WriteBufferBytes = 112 << 10
+
 // joinBytes is the most that one system call sends. A connection has that memory only during a Write.
 const joinBytes = 256 << 10
 
 // Client makes a client's handshake on raw, and returns the secure connection. If that fails, the caller
 // closes raw.
 func Client(ctx context.Context, raw net.Conn, conf *tls.Config) (net.Conn, error) {
-	below := &joiner{Conn: raw}
+	below, above := Layers(raw)
 	secure := tls.Client(below, conf)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	return &conn{Conn: secure, below: below}, nil
+	return above(secure), nil
+}
+
+// Layers is for callers that make their own handshake. They run TLS on below, and use the connection that above returns
+// for the secure one.
+func Layers(raw net.Conn) (below net.Conn, above func(secure net.Conn) net.Conn) {
+	j := &joiner{Conn: raw}
+	return j, func(secure net.Conn) net.Conn { return &conn{Conn: secure, below: j} }
 }
 
 // conn is the TLS connection. It tells the joiner below it how large each Write is.
@@ -56,8 +67,9 @@ type joiner struct {
 
 // Write adds record to the held records. It sends them when the buffer is full or it expects no more bytes.
 func (j *joiner) Write(record []byte) (int, error) {
-	isLast := j.expected.Add(-int64(len(record))) <= 0
-	if j.held != nil && len(*j.held)+len(record) > joinBytes {
+	left := j.expected.Add(-int64(len(record)))
+	isLast := left <= 0
+	if j.held != nil && len(*j.held)+len(record) > cap(*j.held) {
 		if err := j.flush(); err != nil {
 			return 0, err
 		}
@@ -66,7 +78,8 @@ func (j *joiner) Write(record []byte) (int, error) {
 		if isLast {
 			return j.Conn.Write(record)
 		}
-		j.held = buffers.Pool.Get(joinBytes)
+		size := int64(len(record)) + left
+		j.held = buffers.Pool.Get(int(min(size+size/32, joinBytes))) // with room for the headers of records
 		*j.held = (*j.held)[:0]
 	}
 	*j.held = append(*j.held, record...)
