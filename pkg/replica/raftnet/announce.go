@@ -139,7 +139,8 @@ func (p *pusher) announce() {
 	for _, f := range p.followers {
 		if f.asked == nil && !f.asks && f.told < min(p.commit(), f.end) && p.t.begin() {
 			f.asks = true
-			go p.tell(f, p.request(f, nil)) // Transport.Close waits for it
+			req := p.request(f, nil)
+			p.start(func() { p.tell(f, req) })
 		}
 	}
 }

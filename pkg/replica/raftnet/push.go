@@ -25,6 +25,7 @@ type pusher struct {
 	commit  func() uint64 // Raft's commit index
 	counts  time.Duration // how long an answer counts as a sign of life
 	forgets bool          // a planted bug: see Options.Forgets
+	jobs    chan func()   // unbuffered: idle workers receive from it
 
 	// offered is the last entry that followers may have been sent and that is not in this
 	// node's log yet; 0: none. See Replica.Entries.
@@ -107,8 +108,33 @@ func (p *pusher) offer(f *follower) bool {
 		return false
 	}
 	f.asked = make(chan struct{})
-	go p.send(f, p.request(f, p.storing[f.end+1-first:])) // Transport.Close waits for it
+	req := p.request(f, p.storing[f.end+1-first:])
+	p.start(func() { p.send(f, req) })
 	return true
+}
+
+// start runs job on an idle worker, or else on a new one. Workers stay until the transport closes, because a new
+// goroutine has to grow its stack while the commit waits. The caller has called Transport.begin for job.
+func (p *pusher) start(job func()) {
+	select {
+	case p.jobs <- job:
+	default:
+		p.t.wg.Add(1)
+		go p.work(job)
+	}
+}
+
+// work runs job, and then the later jobs that it receives.
+func (p *pusher) work(job func()) {
+	defer p.t.wg.Done()
+	for {
+		job()
+		select {
+		case job = <-p.jobs:
+		case <-p.t.ctx.Done():
+			return
+		}
+	}
 }
 
 // request returns an AppendEntries for a follower that has all entries before these. The caller holds mu.

@@ -79,7 +79,7 @@ func New(opt Options) *Transport {
 	opt.MaxBytes = cmp.Or(opt.MaxBytes, maxAppendBytes)
 	t := &Transport{opt: opt}
 	if opt.Commit != nil {
-		t.push = &pusher{t: t, followers: map[string]*follower{}, commit: opt.Commit, counts: opt.Fresh, forgets: opt.Forgets}
+		t.push = &pusher{t: t, followers: map[string]*follower{}, commit: opt.Commit, counts: opt.Fresh, forgets: opt.Forgets, jobs: make(chan func())}
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.rpcs = make(chan raft.RPC)
