@@ -24,6 +24,7 @@ func Fdatasync(fd int) error {
 	if !isNeeded() {
 		return syscall.Fdatasync(fd)
 	}
+	sysmon.RestoreThread() // syncs pass over all busy threads much sooner than the periodic correction does
 	if _, errno := call(unix.SYS_FDATASYNC, uintptr(fd), nil, 0, 0); errno != 0 {
 		return errno
 	}

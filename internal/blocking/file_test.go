@@ -162,3 +162,17 @@ func BenchmarkSlowCalls(b *testing.B) {
 
 // millisecond is global, so that its address stays valid as a number.
 var millisecond = unix.NsecToTimespec(int64(time.Millisecond))
+
+func TestASyncUndoesAnInheritedSlack(t *testing.T) {
+	if sysmon.Slow(); !sysmon.IsSlowed() {
+		t.Skip("needs a build without cgo, and the usual timer slack")
+	}
+	f := randomFile(t)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	require.NoError(t, unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(4*time.Millisecond), 0, 0, 0))
+	require.NoError(t, Fdatasync(int(f.Fd())))
+	slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+	require.NoError(t, err)
+	require.Equal(t, 50*time.Microsecond, time.Duration(slack))
+}
