@@ -26,8 +26,10 @@ func (b *Builder) Flush(ctx context.Context, send func(any) error) error {
 }
 
 func sendEach(m Messages, send func(any) error) error {
+	left := m.count
 	for data := range m.All() {
-		if err := send(Message{data}); err != nil {
+		left--
+		if err := send(Message{data, left > 0}); err != nil {
 			return err
 		}
 	}
@@ -35,7 +37,13 @@ func sendEach(m Messages, send func(any) error) error {
 }
 
 // Message is one encoded message. The server's codec has to know it.
-type Message struct{ data mem.Buffer }
+type Message struct {
+	data    mem.Buffer
+	hasNext bool
+}
+
+// HasNext returns whether another message of the same burst follows at once.
+func (m Message) HasNext() bool { return m.hasNext }
 
 // Encode returns the message's bytes, which gRPC frees.
 func (m Message) Encode() mem.BufferSlice { return mem.BufferSlice{m.data} }

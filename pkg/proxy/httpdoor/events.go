@@ -35,7 +35,7 @@ func startEvents(w http.ResponseWriter) *events {
 	e.beat = time.AfterFunc(openWithin, func() {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		if e.beat != nil && e.write(":\n", nil) == nil {
+		if e.beat != nil && e.comment("") == nil {
 			e.beat.Reset(beatEvery)
 		}
 	})
@@ -56,9 +56,24 @@ func (e *events) isOpen() bool {
 	return e.open
 }
 
-// send writes an event, of which each part is optional. An id without data only moves the point
-// at which a browser resumes.
+// send adds an event and flushes.
 func (e *events) send(name, id string, data any) error {
+	if err := e.add(name, id, data); err != nil {
+		return err
+	}
+	return e.flush()
+}
+
+// flush sends the buffered events to the client.
+func (e *events) flush() error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return http.NewResponseController(e.w).Flush()
+}
+
+// add buffers an event, of which each part is optional. An id without data only moves the point
+// at which a browser resumes.
+func (e *events) add(name, id string, data any) error {
 	var head string
 	if name != "" {
 		head = "event: " + name + "\n"
@@ -80,10 +95,18 @@ func (e *events) waiting(cause string) error {
 		return nil
 	}
 	e.cause = cause
-	return e.write(": waiting: "+cause+"\n", nil)
+	return e.comment(" waiting: " + cause)
 }
 
-// write sends one block. mu is held.
+// comment sends a comment, after the buffered events. mu is held.
+func (e *events) comment(text string) error {
+	if err := e.write(":"+text+"\n", nil); err != nil {
+		return err
+	}
+	return http.NewResponseController(e.w).Flush()
+}
+
+// write buffers one block. mu is held.
 func (e *events) write(head string, data any) error {
 	if !e.open {
 		e.open = true
@@ -94,13 +117,13 @@ func (e *events) write(head string, data any) error {
 			e.beat.Reset(beatEvery)
 		}
 	}
-	fmt.Fprint(e.w, head) // Flush reports a failed write
+	fmt.Fprint(e.w, head) // after a failed write, the last one fails too
 	if data != nil {
 		fmt.Fprint(e.w, "data: ")
 		if err := writeJSON(e.w, data); err != nil {
 			return err
 		}
 	}
-	fmt.Fprint(e.w, "\n")
-	return http.NewResponseController(e.w).Flush()
+	_, err := fmt.Fprint(e.w, "\n")
+	return err
 }

@@ -98,12 +98,13 @@ func asOutOfRange(err error) (apierr.OutOfRange, bool) {
 }
 
 // follow calls each for n records, from the first of s on. It waits for records that do not exist yet.
-func (x *exchange) follow(ctx context.Context, s span, n uint64, each func(*logv1.Record) error) error {
+// It calls flush, which may be nil, before it waits for more.
+func (x *exchange) follow(ctx context.Context, s span, n uint64, flush func() error, each func(*logv1.Record) error) error {
 	req, err := proto.Marshal(&logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: uint64(s.first)})
 	if err != nil {
 		return err
 	}
-	_, err = x.stream(ctx, logv1.Topics_ConsumeStream_FullMethodName, req, inproc.Sink{Message: func(message []byte) error {
+	_, err = x.stream(ctx, logv1.Topics_ConsumeStream_FullMethodName, req, inproc.Sink{Flush: flush, Message: func(message []byte) error {
 		var resp logv1.ConsumeResponse
 		if err := proto.Unmarshal(message, &resp); err != nil {
 			return apierr.Corrupt{}
@@ -162,7 +163,7 @@ func (x *exchange) list(ctx context.Context, sel selection) error {
 	defer cancel(nil)
 	stalled := time.AfterFunc(x.door.timeout, func() { cancel(apierr.NotRead{Why: "no node sent the records in time"}) })
 	defer stalled.Stop()
-	err = x.follow(ctx, s, n, func(r *logv1.Record) error {
+	err = x.follow(ctx, s, n, nil, func(r *logv1.Record) error {
 		if !begun {
 			begin()
 		}

@@ -145,9 +145,9 @@ func (t *liveTail) deliver(ctx context.Context) error {
 // crowd of tails that each needed two calls in a row would spend the whole rate on the first.
 func (t *liveTail) sendRecords(ctx context.Context) error {
 	for {
-		err := t.follow(ctx, span{topicID: t.sel.topicID, first: record.Offset(t.sel.from.Offset)}, t.sel.n, func(r *logv1.Record) error {
+		err := t.follow(ctx, span{topicID: t.sel.topicID, first: record.Offset(t.sel.from.Offset)}, t.sel.n, t.out.flush, func(r *logv1.Record) error {
 			t.sel.from.Offset, t.sel.n = r.GetOffset()+1, t.sel.n-1
-			return t.out.send("", t.eventID(record.Offset(r.GetOffset())+1), showRecord(r))
+			return t.out.add("", t.eventID(record.Offset(r.GetOffset())+1), showRecord(r))
 		})
 		info, _ := apierr.From(err)
 		if info.Reason != apierr.ReasonOverloaded || info.Metadata[apierr.KeyLimit] == "" {

@@ -11,17 +11,20 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/pkg/internal/burst"
 )
 
 // ErrEnough is the error with which a Sink ends its stream as a success.
 var ErrEnough = errors.New("the caller has all the messages that it wants")
 
-// Sink takes the answers of a stream. Header and Message may run on another goroutine, but one at
+// Sink takes the answers of a stream. Header, Message and Flush may run on another goroutine, but one at
 // a time, and never after Stream has returned.
 type Sink struct {
 	Header  func(metadata.MD) error // called once, before the first message; may be nil
 	Message func([]byte) error
-	// Abort makes a blocked Header or Message return. Stream calls it if an interceptor has ended the stream
+	Flush   func() error // called after each successful Message, unless the next follows at once; may be nil
+	// Abort makes a blocked call of the others return. Stream calls it if an interceptor has ended the stream
 	// while its handler still runs.
 	Abort func()
 }
@@ -123,7 +126,16 @@ func (s *stream) SendMsg(m any) error {
 	if err = s.begin(); err == nil {
 		err = s.sink.Message(message)
 	}
+	if err == nil && s.sink.Flush != nil && !hasNext(m) {
+		err = s.sink.Flush()
+	}
 	return asStatus(err)
+}
+
+// hasNext returns whether the handler sends another message right after m.
+func hasNext(m any) bool {
+	part, ok := m.(burst.Message)
+	return ok && part.HasNext()
 }
 
 // begin gives the sink the header if it lacks it, and fails after the stream's end. mu is held.
