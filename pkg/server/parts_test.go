@@ -74,7 +74,11 @@ func TestARequestIDForDefaultIsTheSameInBothServices(t *testing.T) {
 	require.Zero(t, call(r.alice.Produce(ctx, req)).ok(t).Offset)
 	require.Zero(t, call(r.as("alice").Produce(ctx, &logv1.ProduceRequest{Record: req.Record})).ok(t).Offset)
 	require.Equal(t, apierr.RequestIDReused{}, call(r.as("alice").Produce(ctx, &logv1.ProduceRequest{})).refusal(t))
-	require.Equal(t, []string{"v"}, r.all("default"))
+
+	ctx, req = asRequest(t, "2"), recordAt("default", "w", 2) // first without parts, then as a part
+	require.EqualValues(t, 1, call(r.as("alice").Produce(ctx, &logv1.ProduceRequest{Record: req.Record})).ok(t).Offset)
+	require.EqualValues(t, 1, call(r.alice.Produce(ctx, req)).ok(t).Offset)
+	require.Equal(t, []string{"v", "w"}, r.all("default"))
 }
 
 func TestProduceStreamAppendsNothingBehindARefusal(t *testing.T) {

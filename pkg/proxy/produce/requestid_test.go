@@ -117,3 +117,21 @@ func TestAReusedRequestIDAndANewLeader(t *testing.T) {
 		})
 	}
 }
+
+func TestRequestIDsOfTheDefaultTopicShareABatchOnceThereAreTopics(t *testing.T) {
+	play(t, nil, func(t *testing.T, s scene) {
+		s.callWithID("early", to("default", "early")).gets(0)
+		require.Zero(t, s.a.Enables, "a request id does not switch the cluster's format")
+
+		batches := s.gather()
+		calls := []*pending{s.callWithID("early", to("default", "early"))}
+		for i := range 9 {
+			calls = append(calls, s.callWithID(fmt.Sprint(i), to("default", fmt.Sprint(i))))
+		}
+		s.Lead("a")
+		for i, c := range calls {
+			c.gets(uint64(i))
+		}
+		require.Equal(t, []int{10}, batches())
+	})
+}

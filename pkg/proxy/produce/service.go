@@ -98,7 +98,7 @@ type kind uint8
 
 const (
 	plain   kind = iota // records of the default topic, in batches without parts
-	keyed               // the same with a request id, each in a batch of its own
+	keyed               // the same with a request id, each in a batch of its own; only until topics are enabled
 	inParts             // records of any topic, conditions and ProduceBatches, with or without a request id
 )
 

@@ -152,8 +152,12 @@ func (svc *Service) await(ctx context.Context, o *op) bool {
 
 // queue gives o, which came over the connection from, to the principal's appender.
 func (svc *Service) queue(principal string, o *op, from net.Addr) (*appender, error) {
+	k := o.kind()
+	if k == keyed && svc.relay.Tables.Load().Topics {
+		k = inParts // many parts share a batch, and the log knows a request id in either form
+	}
 	for {
-		a, err := svc.appenderOf(appenderKey{principal, o.kind()})
+		a, err := svc.appenderOf(appenderKey{principal, k})
 		if err != nil {
 			return nil, err
 		}

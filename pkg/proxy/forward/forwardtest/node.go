@@ -84,6 +84,7 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, largest int) (*nodev1
 		}
 		if len(r.RequestKey) > 0 {
 			c.keys[string(r.RequestKey)] = uint64(len(c.Records))
+			c.groups[groupKey(defaultTopic, r.RequestKey)] = keyedGroup{bytes.Clone(r.Records), []uint64{c.next(defaultTopic)}}
 		}
 		resp.FirstOffset = c.next(defaultTopic)
 		c.Records = append(c.Records, recs...)

@@ -79,6 +79,9 @@ func (c *Cluster) appendParts(parts []*nodev1.Part, largest int) (results []*nod
 	return results, refusal
 }
 
+// groupKey returns a key of Cluster.groups.
+func groupKey(topic string, requestKey []byte) string { return fmt.Sprintf("%s/%x", topic, requestKey) }
+
 // appendGroup appends all parts of a group and returns their offsets, or appends none. Mu is held.
 func (c *Cluster) appendGroup(group []*nodev1.Part, largest int) (offsets []uint64, err error) {
 	var records []byte
@@ -88,7 +91,7 @@ func (c *Cluster) appendGroup(group []*nodev1.Part, largest int) (offsets []uint
 		}
 		records = append(records, p.Records...)
 	}
-	key := fmt.Sprintf("%s/%x", group[0].Topic, group[0].RequestKey)
+	key := groupKey(group[0].Topic, group[0].RequestKey)
 	if old, ok := c.groups[key]; ok {
 		if !bytes.Equal(old.records, records) || len(old.offsets) != len(group) {
 			return nil, apierr.RequestIDReused{Offset: old.offsets[0]}
