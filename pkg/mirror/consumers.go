@@ -49,18 +49,26 @@ func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 			all = append(all, changes...)
 		}
 	}
+	refusal, err := s.setConsumers(ctx, due.version(), all)
+	if err == nil {
+		s.hasCaughtUp = true
+	}
+	return refusal, err
+}
+
+// setConsumers sets or removes consumers in the target, and returns its first refusal.
+func (s *session) setConsumers(ctx context.Context, version uint64, all []entry.CopiedConsumer) (refusal string, _ error) {
 	for len(all) > 0 {
 		n := 0
 		for size := 0; n < min(len(all), changeItems) && size < changeBytes; n++ {
 			size += all[n].MaxSize()
 		}
-		why, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Version: due.version(), Consumers: all[:n]})
+		why, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Version: version, Consumers: all[:n]})
 		if err != nil {
 			return "", err
 		}
 		refusal, all = cmp.Or(refusal, why), all[n:]
 	}
-	s.hasCaughtUp = true
 	return refusal, nil
 }
 
@@ -95,6 +103,7 @@ func differences(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedCons
 	if err != nil {
 		return nil, err
 	}
+	delete(want, stopOf(origin))
 	has, err := decodeConsumers(copied)
 	for name, p := range has {
 		if want[name] == nil {
@@ -122,6 +131,7 @@ func (p *pair) skippingConsumer() string {
 	begin, lacksMuch := lowest+record.Offset(p.dropped()), p.dropped() > (p.source.GetNext()-p.source.GetLowest())/10
 	isDropped := func(o entry.Open) bool { return o.Offset >= lowest && o.Offset < begin }
 	consumers, _ := decodeConsumers(p.source) // copyConsumers reports the error
+	delete(consumers, stopOf(p.source))
 	for _, name := range slices.SortedFunc(maps.Keys(consumers), record.Consumer.Compare) {
 		if c := consumers[name]; c.Next < begin && (c.Next >= lowest || lacksMuch) || slices.ContainsFunc(c.Open, isDropped) {
 			return fmt.Sprintf("%s has not finished the offsets below %d, which the target has dropped or left out: "+

@@ -34,6 +34,7 @@ type pair struct {
 	state          State
 	problem        string // why the topic is stopped
 	next           uint64 // the first offset of the source that the target lacks
+	isLost         bool   // the source has lost the topic, or records that the copy got from it
 }
 
 // comparison describes both clusters at about one moment. The target is described first, so that the
@@ -42,6 +43,7 @@ type comparison struct {
 	source, target *nodev1.Description // source is nil if it does not answer
 	link           *nodev1.MirrorLink  // of the target, to the source
 	pairs          []*pair             // by name
+	sourceIDs      map[uint64]bool     // of the described topics
 }
 
 func compare(source, target *nodev1.Description, link *nodev1.MirrorLink) *comparison {
@@ -49,7 +51,9 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink) *compa
 	for _, t := range target.GetTopics() {
 		byName[t.GetName()] = &pair{name: t.GetName(), target: t}
 	}
+	c.sourceIDs = make(map[uint64]bool, len(source.GetTopics()))
 	for _, t := range source.GetTopics() {
+		c.sourceIDs[t.GetId()] = true
 		p := cmp.Or(byName[t.GetName()], &pair{name: t.GetName()})
 		p.source, byName[p.name] = t, p
 	}
@@ -110,6 +114,9 @@ func (c *comparison) judgePromoted(p *pair) {
 		if p.source == nil && c.source != nil {
 			p.state = Deleted
 		}
+		if p.source != nil && hasStop(p.target, p.next) {
+			p.stop(Promoted, "the source had lost records of the copy, so the two may differ below offset %d", p.next)
+		}
 	case p.source != nil:
 		p.state = New
 	}
@@ -123,7 +130,7 @@ func (c *comparison) judgeNew(p *pair) {
 	isBack := back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == dst.GetId()
 	switch {
 	case c.source == nil:
-	case isBack && dst.GetNext() == back.GetCopied() && p.endsDiffer():
+	case isBack && dst.GetNext() == back.GetCopied() && (p.endsDiffer() || dst.GetWritten() && p.isStoppedBy(src)):
 		p.stopForeign(dst.GetNext() - 1)
 	case isBack && dst.GetNext() == back.GetCopied():
 		p.state, p.next = New, dst.GetNext()
@@ -149,9 +156,11 @@ func (c *comparison) judgeCopy(p *pair) {
 	src, origin := p.source, p.target.GetOrigin()
 	p.state, p.next = Copying, p.target.GetNext()
 	switch {
-	case c.source == nil:
-	case src == nil && origin.GetTopicId() >= c.source.GetNextTopicId():
+	case c.isTopicLost(p):
 		p.stopLost(p.target.GetLowest())
+	case src == nil && p.isStoppedBy(p.target):
+		p.stopLost(p.next - 1)
+	case c.source == nil:
 	case src == nil:
 		p.state = Deleted
 	case src.GetId() != origin.GetTopicId():
@@ -161,11 +170,29 @@ func (c *comparison) judgeCopy(p *pair) {
 			origin.GetTopicId(), src.GetId())
 	case p.next > src.GetNext():
 		p.stopLost(src.GetNext())
-	case p.endsDiffer():
+	case p.endsDiffer(), p.isStoppedBy(p.target):
 		p.stopLost(p.next - 1)
 	default:
 		p.checkGap()
 	}
+}
+
+// isTopicLost reports whether the source has gone back to a time before it created the origin of a copy. Otherwise its
+// ids only rise, and each belongs to one name.
+func (c *comparison) isTopicLost(p *pair) bool {
+	id := p.target.GetOrigin().GetTopicId()
+	if c.source == nil || p.source.GetId() == id {
+		return false
+	}
+	return id >= c.source.GetNextTopicId() || c.sourceIDs[id] || p.source != nil && p.source.GetId() < id
+}
+
+// isStoppedBy reports whether t has a stored stop at the target's next offset. The stop is void if the source
+// proves that it has the target's last record.
+func (p *pair) isStoppedBy(t *nodev1.MirrorTopic) bool {
+	appended := p.source.GetAppendedUnixNano()
+	isProved := appended != 0 && appended == p.target.GetAppendedUnixNano()
+	return !isProved && hasStop(t, p.target.GetNext())
 }
 
 // endsDiffer reports whether the source has another record than the target at the target's last offset. A copy keeps the
@@ -177,6 +204,7 @@ func (p *pair) endsDiffer() bool {
 
 // stopLost stops a copy whose record at offset came from the source, which has lost it since.
 func (p *pair) stopLost(offset uint64) {
+	p.isLost = true
 	p.stopForeign(offset)
 	p.problem += " (the source had it once, so its disks may have been restored from older copies; earlier records may differ too)"
 }

@@ -51,6 +51,10 @@ func (s *session) survey(ctx context.Context) error {
 	case stateOf(c.link) == entry.Promote:
 		return ErrPromoted
 	}
+	unstored, err := s.storeStops(ctx, c)
+	if err != nil {
+		return err
+	}
 	if err := s.bind(ctx, c); err != nil {
 		return err
 	}
@@ -62,6 +66,9 @@ func (s *session) survey(ctx context.Context) error {
 	status := c.status()
 	if refusal != "" {
 		status.Problems = append(status.Problems, "the target refuses a cursor or a queue: "+refusal)
+	}
+	if unstored != "" {
+		status.Problems = append(status.Problems, "the target refuses the cursor that keeps a foreign topic stopped: "+unstored)
 	}
 	s.isSettled = status.LagRecords == 0 && len(status.Problems) == 0
 	s.publish(status)

@@ -1,0 +1,175 @@
+package mirror
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// goBack leaves three records of the topic in the target, and the first of them in the restored source.
+func goBack(a, b *site, topic string) {
+	a.t.Helper()
+	a.produce(topic, 1)
+	restore := a.snapshot()
+	a.produce(topic, 2)
+	once(a, b)
+	restore()
+}
+
+func (s *site) cursorNames(topic string) (names []string) {
+	s.t.Helper()
+	cursors, err := s.Cursors(s.t.Context(), topic)
+	require.NoError(s.t, err)
+	for _, c := range cursors {
+		names = append(names, c.GetName())
+	}
+	return names
+}
+
+func (s *site) deleteTopic(name string) {
+	s.t.Helper()
+	_, err := s.Topic(name).Delete(s.t.Context())
+	require.NoError(s.t, err)
+}
+
+func TestAStopOutlastsTheRecordThatDiffers(t *testing.T) {
+	for name, tc := range map[string]struct {
+		topic string
+		grows int
+	}{
+		"retention ends at the copy's end": {"orders", 2},
+		"retention passes the copy's end":  {"orders", 3},
+		"the default topic":                {"default", 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, a, b := twoSites(t)
+			goBack(a, b, tc.topic)
+			require.Equal(t, Foreign, topicOf(once(a, b), tc.topic).State)
+			a.produce(tc.topic, tc.grows)
+			a.expire(tc.topic)
+			a.produce(tc.topic, 1)
+			b.restart()
+
+			require.Equal(t, Foreign, topicOf(once(a, b), tc.topic).State)
+			_, err := between(a, b).Promote(ctx, "", false)
+			require.ErrorIs(t, err, ErrIncomplete)
+			_, err = between(a, b).Skip(ctx, []string{"*"}, agree)
+			require.ErrorContains(t, err, "no copy of * has a gap")
+			kept, err := b.records(tc.topic)
+			require.NoError(t, err)
+			require.Len(t, kept, 3)
+		})
+	}
+}
+
+func TestAStopOutlastsTheSourcesTopicAndEndsWithTheCopy(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	goBack(a, b, "orders")
+	once(a, b)
+	a.deleteTopic("orders")
+	require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
+	b.deleteTopic("orders")
+	_, err := between(a, b).Promote(ctx, "", false)
+	require.NoError(t, err)
+}
+
+func TestAStopIsWrittenOnceAndShowsWithoutTheSource(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	goBack(a, b, "orders")
+	once(a, b)
+	m := between(a, b)
+	c, err := m.look(ctx, "")
+	require.NoError(t, err)
+	_, err = (&session{Mirror: &Mirror{}}).storeStops(ctx, c)
+	require.NoError(t, err, "a mirror without addresses fails at its first call")
+
+	m.source.given = nil
+	s, err := m.Status(ctx, "")
+	require.NoError(t, err)
+	require.Equal(t, Foreign, topicOf(s, "orders").State)
+}
+
+func TestALostTopicStaysForeignWhenItsIDIsReused(t *testing.T) {
+	for name, tc := range map[string]struct {
+		heir       string
+		isSurveyed bool
+	}{
+		"outside the patterns, after a survey": {"private", true},
+		"inside the patterns, before a survey": {"orders.other", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, a, b := twoSites(t)
+			a.produce("orders.old", 1)
+			restore := a.snapshot()
+			a.produce("orders.lost", 2)
+			once(a, b, "orders.*")
+			restore()
+			if tc.isSurveyed {
+				once(a, b)
+			}
+			a.produce(tc.heir, 1)
+			s := once(a, b)
+			require.Equal(t, Foreign, topicOf(s, "orders.lost").State)
+			require.Equal(t, 1, s.Stopped)
+			_, err := between(a, b).Promote(ctx, "", false)
+			require.ErrorIs(t, err, ErrIncomplete)
+		})
+	}
+}
+
+func TestASourceWithAnEarlierTopicOfTheNameHasLostTheCopysTopic(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("orders", 1)
+	restore := a.snapshot()
+	a.deleteTopic("orders")
+	_, err := a.Topic("orders").Create(ctx, 0)
+	require.NoError(t, err)
+	a.produce("orders", 2)
+	once(a, b, "orders")
+	restore()
+	a.produce("private", 1)
+	require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
+}
+
+func TestAStopEndsWhenTheSourceGetsItsNewestDisksBack(t *testing.T) {
+	_, a, b := twoSites(t)
+	a.produce("orders", 1)
+	older := a.snapshot()
+	a.produce("orders", 2)
+	newest := a.snapshot()
+	once(a, b)
+	older()
+	require.Equal(t, 1, once(a, b).Stopped)
+	require.Equal(t, []string{"logd-mirror.foreign"}, b.cursorNames("orders"))
+	newest()
+	require.Empty(t, once(a, b).Problems)
+	require.Empty(t, b.cursorNames("orders"))
+}
+
+func TestAnIdleTopicGoesOnAfterItsRecordsExpire(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("orders", 2)
+	once(a, b)
+	a.expire("orders")
+	a.produce("orders", 1)
+	s, err := between(a, b).Promote(ctx, "", false)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, *topicOf(s, "orders").LastCopied)
+}
+
+func TestTheWayBackHeedsAStopAndDoesNotCopyIt(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	goBack(a, b, "orders")
+	a.produce("orders", 2)
+	s, err := between(a, b).Promote(ctx, "", true)
+	require.NoError(t, err)
+	b.expire("orders")
+	b.produce("orders", 1)
+	require.ErrorContains(t, between(b, a).run(ctx, &task{isHurried: true}), `topic "orders": the record at offset 2`)
+	require.False(t, s.IsComplete(), "the target has other records than the source at two offsets")
+
+	a.deleteTopic("orders")
+	require.Empty(t, once(b, a).Problems)
+	require.NoError(t, differ(a, b, "orders"))
+	require.Empty(t, a.cursorNames("orders"))
+}
