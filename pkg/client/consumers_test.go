@@ -396,6 +396,36 @@ func TestWorkDoesNotRunARecordAgainForANewLeader(t *testing.T) {
 	})
 }
 
+func TestWorkExtendsWithinTheShorterLeaseOfANewLeader(t *testing.T) {
+	for name, before := range map[string]func(*scene){
+		"between extensions":      func(*scene) {},
+		"the old leader is quiet": func(s *scene) { s.answer(nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(s *scene) {
+				finish := make(chan error)
+				s.work(client.WorkOptions{Workers: 2, OnError: func(err error) { s.Error(err) }}, func(context.Context) error { return <-finish })
+				first, second := <-s.calls, <-s.calls
+				first.answer <- delivery("t~q~1~0~1~1~q", 1)
+				synctest.Wait()
+				before(s)
+				again, began := delivery("t~q~1~0~1~2~q", 1), time.Now()
+				again.Deliveries[0].LeaseMs = 300
+				second.answer <- again
+				require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+				s.stop()
+				s.ack(ackExtend, ackOK)
+				receipts, took := s.ack(ackExtend, ackOK).GetReceipts(), time.Since(began)
+				close(finish)
+				s.ack(ackDone, ackOK)
+				require.Equal(s, context.Canceled, <-s.ended)
+				require.Equal(s, 200*time.Millisecond, took)
+				require.Equal(s, []string{"t~q~1~0~1~2~q"}, receipts)
+			})
+		})
+	}
+}
+
 func TestAcknowledgementsCarryTheirActions(t *testing.T) {
 	play(t, func(s *scene) {
 		q := s.client.Topic("t").Queue("q")

@@ -102,10 +102,14 @@ type pool struct {
 
 // job is a record for which fn runs.
 type job struct {
-	key     record.Mark // the same for all receipts of the record
-	offset  uint64
-	lease   time.Duration
-	receipt string // the newest; guarded by pool.mu
+	key    record.Mark // the same for all receipts of the record
+	offset uint64
+
+	// pool.mu guards these:
+
+	receipt   string             // of the newest delivery
+	lease     time.Duration      // of the newest delivery
+	interrupt context.CancelFunc // ends the extensions of an earlier delivery; nil before keepLease runs
 }
 
 // work handles one record after the other. It returns nil when ctx ends.
@@ -259,9 +263,25 @@ func (p *pool) run(ctx context.Context, j *job, d *logv1.Delivery) error {
 
 // keepLease extends the lease of j until ctx ends, the record is finished or the lease is lost.
 func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
+	for {
+		current, cancel := context.WithCancel(ctx)
+		p.mu.Lock()
+		receipt, lease := j.receipt, j.lease
+		j.interrupt = cancel
+		p.mu.Unlock()
+		lost = p.extend(current, receipt, lease)
+		isRedelivered := current.Err() != nil && ctx.Err() == nil
+		cancel()
+		if !isRedelivered {
+			return lost
+		}
+	}
+}
+
+// extend is keepLease for one delivery.
+func (p *pool) extend(ctx context.Context, receipt string, lease time.Duration) (lost bool) {
 	// The upper bound tells a new leader of the lease soon.
-	for lease := j.lease; wait.Sleep(ctx, min(max(lease/3, 20*time.Millisecond), 10*time.Second)) == nil; {
-		receipt := p.receipt(j)
+	for wait.Sleep(ctx, min(max(lease/3, 20*time.Millisecond), 10*time.Second)) == nil {
 		req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{receipt}}
 		switch res, err := p.send(ctx, req); {
 		case ctx.Err() != nil:
@@ -271,7 +291,7 @@ func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
 			p.opt.OnError(err)
 		case res.GetResults()[0] == logv1.AckResult_ACK_RESULT_ALREADY_DONE: // perhaps by fn, with ProduceDone
 			return false
-		case res.GetResults()[0] == logv1.AckResult_ACK_RESULT_STALE && receipt == p.receipt(j):
+		case res.GetResults()[0] == logv1.AckResult_ACK_RESULT_STALE:
 			return true
 		case res.GetLeaseMs() > 0: // older nodes do not say
 			lease = time.Duration(res.GetLeaseMs()) * time.Millisecond
@@ -281,7 +301,7 @@ func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
 }
 
 // begin returns the job for d. A new leader delivers running records again: then the running job gets the
-// new receipt, and begin returns nil.
+// new receipt and lease, which may be shorter, and begin returns nil.
 func (p *pool) begin(d *logv1.Delivery) *job {
 	j := &job{offset: d.GetRecord().GetOffset(), lease: time.Duration(d.GetLeaseMs()) * time.Millisecond, receipt: d.GetReceipt()}
 	if mark, err := record.ParseToken("receipt", j.receipt); err == nil { // a later version may have another form
@@ -289,7 +309,10 @@ func (p *pool) begin(d *logv1.Delivery) *job {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if running := p.running[j.key]; running != nil {
-			running.receipt = j.receipt
+			running.receipt, running.lease = j.receipt, j.lease
+			if running.interrupt != nil {
+				running.interrupt()
+			}
 			return nil
 		}
 		p.running[j.key] = j
