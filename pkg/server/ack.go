@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -77,6 +78,9 @@ func (s *Server) answerAck(ctx context.Context, in *frame) (_ *frame, position r
 	if err := s.openAck(ctx, in, c); err != nil {
 		return nil, 0, err
 	}
+	if c.action == dispatch.Extend {
+		c.lease = s.leaseOf(c.Queue)
+	}
 	if c.action == dispatch.Done {
 		position = s.replica.Consumers().Finish(ctx, by.principal, &c.Finish)
 	} else {
@@ -85,12 +89,20 @@ func (s *Server) answerAck(ctx context.Context, in *frame) (_ *frame, position r
 		})
 	}
 	if c.action == dispatch.Extend {
-		if r, _ := s.topics.Consumer(c.Queue); r.Consumer != nil { // else the queue is gone, and so is the lease
-			c.lease = r.Consumer.Lease
-		}
+		// If the lease has changed meanwhile, the records may have got either one.
+		after := s.leaseOf(c.Queue)
+		c.lease = min(cmp.Or(c.lease, after), after)
 	}
 	response, err := c.response(by)
 	return &frame{out: [][]byte{response}}, position, err
+}
+
+// leaseOf returns the lease of a queue, or 0 if this node knows no such queue.
+func (s *Server) leaseOf(queue record.Consumer) time.Duration {
+	if r, _ := s.topics.Consumer(queue); r.Consumer != nil {
+		return r.Consumer.Lease
+	}
+	return 0
 }
 
 // Finish answers the calls of Topics.Ack that a proxy has gathered for one principal.

@@ -17,6 +17,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/dispatch"
 )
 
 // doneWith returns a request that finishes a record of the queue mail, and asks for further ones.
@@ -67,6 +68,28 @@ func TestAckLeasesTheNextRecords(t *testing.T) {
 	}{{true, ""}, {false, "d"}, {false, ""}} {
 		r.setMail(&logv1.QueueSettings{Paused: &step.paused}).ok(t)
 		require.Equal(t, step.want, delivered(call(r.alice.Ack(r.ctx, doneWith(first, 2, ""))).ok(t)))
+	}
+}
+
+// Consumers first runs the function that the test has left in onConsumers.
+func (d directed) Consumers() *dispatch.Dispatcher {
+	if f := d.onConsumers.Swap(nil); f != nil {
+		(*f)()
+	}
+	return d.Replica.Consumers()
+}
+
+// The extension may have got either lease, and a worker that counts on the longer one could lose its record.
+func TestAnExtensionReportsTheShorterLeaseIfItChangesMeanwhile(t *testing.T) {
+	r := startTopics(t, onlyOrders)
+	r.fill("orders", "a")
+	receipt := call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt
+	for _, c := range []struct{ to, want uint32 }{{60_000, 30_000}, {20_000, 20_000}} {
+		changed := make(chan error, 1)
+		r.onConsumers.Store(new(func() { changed <- r.setMail(&logv1.QueueSettings{LeaseMs: &c.to}).err }))
+		require.Equal(t, c.want, r.ack(logv1.AckAction_ACK_ACTION_EXTEND, receipt).ok(t).LeaseMs)
+		require.NoError(t, <-changed)
+		require.Equal(t, c.to, r.ack(logv1.AckAction_ACK_ACTION_EXTEND, receipt).ok(t).LeaseMs)
 	}
 }
 

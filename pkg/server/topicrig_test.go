@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,7 +27,8 @@ import (
 // to a node: it follows, fails to confirm its lead, or refuses.
 type directed struct {
 	*replica.Replica
-	role *node
+	role        *node
+	onConsumers *atomic.Pointer[func()]
 }
 
 func (d directed) View() replica.View       { return d.role.View() }
@@ -71,6 +73,7 @@ type topicRig struct {
 	real        *replica.Replica
 	ctx         context.Context
 	root, alice logv1.TopicsClient
+	onConsumers *atomic.Pointer[func()] // runs once, when a call next turns to the dispatcher
 }
 
 const (
@@ -97,11 +100,12 @@ func startTopics(t *testing.T, policy string, tweak ...func(*server.Config)) *to
 	})
 	require.NoError(t, rep.Bootstrap(t.Context(), cluster, []string{selfID}))
 	require.Eventually(t, func() bool { return rep.View().IsLeader }, testBound, time.Millisecond)
+	onConsumers := new(atomic.Pointer[func()])
 	p := startPoliced(t, staff+policy, append(tweak, func(c *server.Config) {
-		c.Replica, c.Log = directed{rep, c.Replica.(*node)}, rep.Log()
+		c.Replica, c.Log = directed{rep, c.Replica.(*node), onConsumers}, rep.Log()
 	})...)
 	return &topicRig{
-		policed: p, real: rep, ctx: ctxOf(t),
+		policed: p, real: rep, ctx: ctxOf(t), onConsumers: onConsumers,
 		root:  logv1.NewTopicsClient(p.dial(tlsconf.RoleAdmin, "root")),
 		alice: logv1.NewTopicsClient(p.dial(tlsconf.RoleClient, "alice")),
 	}
