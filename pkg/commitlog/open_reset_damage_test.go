@@ -29,3 +29,20 @@ func TestOpenFinishesTheResetOfADeposedLeadersDamagedLog(t *testing.T) {
 		})
 	}
 }
+
+// The start record that Open writes leaves few ids for the segments that a repair puts back.
+func TestManyLostSegmentsAreRepairedWithoutTheStartRecord(t *testing.T) {
+	for _, kept := range []int{0, 1} {
+		later := entries(51, 650, 4, 100)
+		fs, _ := withoutStart(t, later)
+		names := segments(t, fs)
+		for _, name := range names[:len(names)-kept] {
+			require.NoError(t, fs.Remove(path.Join(dir, name)))
+		}
+		l := open(t, afterReset(fs))
+		_, err := l.Repair(later, 650)
+		require.NoError(t, err)
+		require.NoError(t, l.Close())
+		requireEntries(t, open(t, afterReset(fs)), later)
+	}
+}

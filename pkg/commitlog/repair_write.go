@@ -212,7 +212,12 @@ func (r *repairer) idBetween(low, high uint64) (uint64, error) {
 	if high-low < 2 {
 		return 0, &CorruptError{Path: r.log.disk.dir, Reason: fmt.Sprintf("no room for a segment between the ids %x and %x", low, high)}
 	}
-	return low + 1 + rand.Uint64N(min(high-low-1, 1<<32)), nil
+	step := uint64(1 << 32)
+	if free := high - low - 1; free <= step {
+		// Thousands of segments may have to follow: finishReset puts the floor just below the first id that it knows.
+		step = max(free/1024, 1)
+	}
+	return low + 1 + rand.Uint64N(step), nil
 }
 
 // createSegment creates a segment behind the entry prev, durably. b is all of it, header
