@@ -44,8 +44,11 @@ func (l *Log) finishReset(s Start, names []string, d durableEnd) (startRecord, e
 // An entry of s's term, at or after s, proves the new log: only a log that has s can have one, and callers do not
 // reset such a log. A lower term proves the old log. A higher term fits both, since the old log may end with the
 // entries of a deposed leader. Such a segment is old if the old one before it ends in the same term, because the
-// leader of that term lacked s. It is new if no old one is left, because Reset removes nothing before its record is
-// durable.
+// leader of that term lacked s. It counts as new if no old one is left, because Reset removes nothing before its record
+// is durable.
+//
+// If damage has taken the old ones, the log thus keeps a deposed leader's entries, until a repair or the leader cuts
+// them. They win no election: their leader lacked s, so s was committed in a later term, which a majority has.
 func firstSegmentAfter(s Start, segments []*segment) (uint64, error) {
 	var old, unknown *segment // the newest of the old log; the first after it that may be of the new log
 	for _, seg := range segments {
