@@ -1,5 +1,5 @@
 // Package wait has the ways of waiting that most packages need: for a duration that can be cut short,
-// for a token that another goroutine leaves, and for longer after each failure.
+// for a token or a signal from another goroutine, and for longer after each failure.
 package wait
 
 import (
@@ -37,5 +37,15 @@ func Wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
+	}
+}
+
+// IsClosed reports whether c is closed, and never blocks. It is for channels that carry no values.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
 	}
 }

@@ -32,3 +32,14 @@ func TestWakeLeavesOneToken(t *testing.T) {
 	wait.Wake(c)
 	require.Len(t, c, 1)
 }
+
+func TestSignalWakesOnlyEarlierWaiters(t *testing.T) {
+	var s wait.Signal
+	s.Fire()
+	first, second := s.Next(), s.Next()
+	require.False(t, wait.IsClosed(first))
+	s.Fire()
+	require.True(t, wait.IsClosed(first))
+	require.True(t, wait.IsClosed(second))
+	require.False(t, wait.IsClosed(s.Next()))
+}

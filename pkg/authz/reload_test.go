@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/authz"
 )
 
@@ -66,28 +67,19 @@ func (w *watchedAuthorizer) metric(t *testing.T, name string) float64 {
 	return v
 }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 func TestNewFilesComeInForce(t *testing.T) {
 	watch(t, alone("alice"), func(t *testing.T, w *watchedAuthorizer) {
 		grant, err := w.Check(named("client", "alice"), produce)
 		require.NoError(t, err)
 		require.False(t, w.canCall("bob"))
 		w.later(3)
-		require.False(t, isClosed(grant.Changed()), "nothing has changed")
+		require.False(t, wait.IsClosed(grant.Changed()), "nothing has changed")
 
 		w.policy(alone("bob"))
 		w.later(3)
 		require.True(t, w.canCall("bob"), "the old decision is remembered")
 		require.False(t, w.canCall("alice"), "the old decision is remembered")
-		require.True(t, isClosed(grant.Changed()))
+		require.True(t, wait.IsClosed(grant.Changed()))
 		_, err = w.Renew(grant)
 		require.EqualError(t, err, "/log.v1.Log/Produce: alice may not produce")
 		require.InDelta(t, 1, w.metric(t, "logd_acl_reloads_total ok"), 0)
@@ -115,12 +107,12 @@ func TestABadFileKeepsTheOldRules(t *testing.T) {
 		require.InDelta(t, 4, w.metric(t, "logd_acl_reloads_total failed"), 0)
 		require.ErrorIs(t, w.Reload(), os.ErrNotExist, "an order is answered")
 		require.InDelta(t, 5, w.metric(t, "logd_acl_reloads_total failed"), 0)
-		require.False(t, isClosed(grant.Changed()))
+		require.False(t, wait.IsClosed(grant.Changed()))
 
 		w.policy(alone("alice"))
 		w.later(5)
 		require.InDelta(t, 0, w.metric(t, "logd_acl_reload_failing"), 0, "it is as it was")
-		require.False(t, isClosed(grant.Changed()))
+		require.False(t, wait.IsClosed(grant.Changed()))
 		w.policy(alone("bob"))
 		w.later(5)
 		require.True(t, w.canCall("bob"))
@@ -190,7 +182,7 @@ func TestReloadsRaceCalls(t *testing.T) {
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			for !isClosed(stop) {
+			for !wait.IsClosed(stop) {
 				var g authz.Grant
 				var err error
 				for g, err = a.Check(named("client", "alice"), produce); err == nil; g, err = a.Renew(g) {

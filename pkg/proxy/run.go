@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // part is a goroutine of Run.
@@ -113,14 +115,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 // the whole cluster.
 func (p *Proxy) SkipLeave() { p.skipsLeave.Store(true) }
 
-func (p *Proxy) isAborted() bool {
-	select {
-	case <-p.abort:
-		return true
-	default:
-		return false
-	}
-}
+func (p *Proxy) isAborted() bool { return wait.IsClosed(p.abort) }
 
 // Drain makes Run drain and return, and waits for that or for ctx. Without Run
 // it waits for ctx.

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/registrar"
 )
@@ -107,14 +108,7 @@ func (z *zoo) paths() []string {
 	return slices.Sorted(maps.Keys(z.members))
 }
 
-func (v *visit) isOver() bool {
-	select {
-	case <-v.lost:
-		return true
-	default:
-		return false
-	}
-}
+func (v *visit) isOver() bool { return wait.IsClosed(v.lost) }
 
 func (v *visit) Add(_ context.Context, path, prefix string, data []byte) (string, error) {
 	v.mu.Lock()

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // Process is a program that can be killed and started again with the same arguments. All its runs
@@ -58,14 +60,7 @@ func (p *Process) Start() error {
 	return nil
 }
 
-func (p *Process) isRunning() bool {
-	select {
-	case <-p.done:
-		return false
-	default:
-		return true
-	}
-}
+func (p *Process) isRunning() bool { return !wait.IsClosed(p.done) }
 
 // Running reports whether the process was started and has not ended.
 func (p *Process) Running() bool {

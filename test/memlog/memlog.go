@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -28,7 +29,7 @@ type Log struct {
 
 	mu      sync.Mutex
 	records []*logv1.Record // guarded by mu
-	grew    chan struct{}   // guarded by mu; closed at the next append; nil: no call waits
+	grew    wait.Signal     // guarded by mu; fired by each append
 	breaks  uint64          // the offset at which the next consume stream breaks; guarded by mu; 0: none
 	broken  error           // the error that breaks it; guarded by mu; nil: that of a server that stops
 	cluster string          // the cluster that a position must name, as at a proxy; guarded by mu; empty: it is a node
@@ -54,19 +55,8 @@ func (s *Log) Append(r *logv1.Record) (uint64, error) {
 	r.Offset = uint64(len(s.records))
 	r.Timestamp = int64(len(s.records)) * int64(time.Hour)
 	s.records = append(s.records, r)
-	if s.grew != nil {
-		close(s.grew)
-		s.grew = nil
-	}
+	s.grew.Fire()
 	return r.Offset, nil
-}
-
-// growthLocked returns a channel that the next append closes.
-func (s *Log) growthLocked() <-chan struct{} {
-	if s.grew == nil {
-		s.grew = make(chan struct{})
-	}
-	return s.grew
 }
 
 // Records returns the records so far.
@@ -80,7 +70,7 @@ func (s *Log) Records() []*logv1.Record {
 func (s *Log) Await(n int) {
 	for {
 		s.mu.Lock()
-		have, grew := len(s.records), s.growthLocked()
+		have, grew := len(s.records), s.grew.Next()
 		s.mu.Unlock()
 		if have >= n {
 			return
@@ -177,7 +167,7 @@ func (s *Log) ConsumeStream(req *logv1.ConsumeRequest, stream logv1.Log_ConsumeS
 	}
 	for off := req.GetOffset(); ; {
 		s.mu.Lock()
-		records, grew := s.records, s.growthLocked()
+		records, grew := s.records, s.grew.Next()
 		broken, err := s.breaks > 0 && off == s.breaks, s.broken
 		if broken {
 			s.breaks, s.cluster = 0, cmp.Or(s.next, s.cluster)

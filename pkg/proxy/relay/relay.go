@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/record"
@@ -136,14 +137,7 @@ func (r *Relay) Ending() context.Context { return r.ending }
 func (r *Relay) Closed() <-chan struct{} { return r.closed }
 
 // IsClosed returns whether Close was called.
-func (r *Relay) IsClosed() bool {
-	select {
-	case <-r.closed:
-		return true
-	default:
-		return false
-	}
-}
+func (r *Relay) IsClosed() bool { return wait.IsClosed(r.closed) }
 
 // Span returns the span of a client's call, or nil if none is recorded.
 func (r *Relay) Span(ctx context.Context) trace.Span {

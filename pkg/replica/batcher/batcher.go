@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/internal/planted"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -56,14 +57,14 @@ type Batcher struct {
 	cfg Config
 
 	mu     sync.Mutex
-	queue  []*Pending    // waiting, in Submit's order; guarded by mu
-	queued int64         // bytes of queue; guarded by mu
-	bytes  int64         // of batches waiting or in flight; guarded by mu
-	flying int           // entries in flight; guarded by mu
-	since  time.Time     // when the newest entry was proposed; guarded by mu
-	gather gathering     // guarded by mu
-	closed bool          // guarded by mu; once true nothing is queued
-	idle   chan struct{} // closed when bytes is 0; nil when no goroutine waits; guarded by mu
+	queue  []*Pending  // waiting, in Submit's order; guarded by mu
+	queued int64       // bytes of queue; guarded by mu
+	bytes  int64       // of batches waiting or in flight; guarded by mu
+	flying int         // entries in flight; guarded by mu
+	since  time.Time   // when the newest entry was proposed; guarded by mu
+	gather gathering   // guarded by mu
+	closed bool        // guarded by mu; once true nothing is queued
+	idle   wait.Signal // fired when bytes is 0; guarded by mu
 
 	work   chan struct{}  // capacity 1: "an entry may be due"
 	slots  chan struct{}  // capacity: entries in flight
@@ -290,9 +291,8 @@ func (b *Batcher) release(size int64) {
 	defer b.mu.Unlock()
 	b.bytes -= size
 	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
-	if b.bytes == 0 && b.idle != nil {
-		close(b.idle)
-		b.idle = nil
+	if b.bytes == 0 {
+		b.idle.Fire()
 	}
 }
 
@@ -303,10 +303,7 @@ func (b *Batcher) Drained(ctx context.Context) error {
 		b.mu.Unlock()
 		return nil
 	}
-	if b.idle == nil {
-		b.idle = make(chan struct{})
-	}
-	idle := b.idle
+	idle := b.idle.Next()
 	b.mu.Unlock()
 	select {
 	case <-idle:

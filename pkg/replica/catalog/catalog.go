@@ -21,6 +21,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -75,11 +76,11 @@ type Catalog struct {
 	holder       *slot                             // see Holder; nil: no topic has records
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
-	written           []*slot // by the staged batches
-	changes           uint64  // summary.Changes, as of the last ShowConsumers
-	changed           signal  // by a Load, and with changes
-	isApplying        bool    // from Stage to ShowConsumers, the consumers may be older than the topics
-	shown             signal  // when isApplying ends
+	written           []*slot     // by the staged batches
+	changes           uint64      // summary.Changes, as of the last ShowConsumers
+	changed           wait.Signal // by a Load, and with changes
+	isApplying        bool        // from Stage to ShowConsumers, the consumers may be older than the topics
+	shown             wait.Signal // when isApplying ends
 	closed            bool
 }
 
@@ -87,24 +88,7 @@ type Catalog struct {
 type slot struct {
 	staged    machine.Topic
 	published machine.Topic // counts until the log shows staged.End; zero: the topic is new
-	grew      signal
-}
-
-// signal wakes the goroutines that wait for the next event. It has a channel only while some do.
-type signal struct{ c chan struct{} }
-
-func (s *signal) next() <-chan struct{} {
-	if s.c == nil {
-		s.c = make(chan struct{})
-	}
-	return s.c
-}
-
-func (s *signal) fire() {
-	if s.c != nil {
-		close(s.c)
-		s.c = nil
-	}
+	grew      wait.Signal
 }
 
 // New returns the catalog of a log. Until Load it knows only a log without topics.
@@ -240,9 +224,9 @@ func (c *Catalog) look(t *Topic, offset record.Offset) (now Topic, event <-chan 
 	case now.ID == t.ID && (offset < now.Next || s == nil):
 		return now, nil, nil
 	case s != nil && s.staged.ID == t.ID:
-		return now, s.grew.next(), nil
+		return now, s.grew.Next(), nil
 	case errors.Is(err, ErrRestoring), t.ID >= c.summary.NextID: // the node replays its log, and comes to t again
-		return now, c.changed.next(), nil
+		return now, c.changed.Next(), nil
 	}
 	return now, nil, ErrNotFound
 }
@@ -267,7 +251,7 @@ func (c *Catalog) Changes() uint64 {
 func (c *Catalog) Changed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.changed.next()
+	return c.changed.Next()
 }
 
 // WaitChanges blocks until Changes is at least n, or ctx ends.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -12,8 +13,8 @@ import (
 // consumerSlot is a cursor or a queue in the catalog.
 type consumerSlot struct {
 	state   *machine.Consumer // immutable
-	changed signal
-	moved   signal // with a new epoch
+	changed wait.Signal
+	moved   wait.Signal // with a new epoch
 }
 
 // ShowConsumers copies the consumers with those names from m. The caller does so after every Wake, so that no
@@ -27,7 +28,7 @@ func (c *Catalog) ShowConsumers(m *machine.Machine, names map[record.Consumer]st
 	c.showChanges()
 	c.version.Store(m.Applied)
 	c.isApplying = false
-	c.shown.fire()
+	c.shown.Fire()
 }
 
 // loadConsumers replaces all consumers with those of m; mu is held.
@@ -44,9 +45,9 @@ func (c *Catalog) loadConsumers(m *machine.Machine) {
 func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
 	s := c.consumers[name]
 	if s != nil {
-		s.changed.fire()
+		s.changed.Fire()
 		if state == nil || state.Epoch != s.state.Epoch {
-			s.moved.fire()
+			s.moved.Fire()
 		}
 	}
 	switch {
@@ -93,7 +94,7 @@ func (c *Catalog) Consumer(name record.Consumer) (Reading, error) {
 	if err != nil || s == nil {
 		return Reading{Topic: t}, err
 	}
-	return Reading{t, s.state, s.changed.next(), s.moved.next(), c.slots[name.Topic].grew.next()}, nil
+	return Reading{t, s.state, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
 }
 
 // Consumers returns all cursors and queues of one moment, sorted. They are immutable.
@@ -123,7 +124,7 @@ func sorted(list []*machine.Consumer) []*machine.Consumer {
 func (c *Catalog) Moment(ctx context.Context) ([]Topic, []*machine.Consumer, error) {
 	c.mu.Lock()
 	for c.isApplying {
-		shown := c.shown.next()
+		shown := c.shown.Next()
 		c.mu.Unlock()
 		if err := await(ctx, shown); err != nil {
 			return nil, nil, err

@@ -79,7 +79,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 			if s.staged.ID != t.ID {
 				delete(c.slots, name)
 				c.dropConsumers(name)
-				s.grew.fire()
+				s.grew.Fire()
 			}
 		}
 		if exists {
@@ -144,7 +144,7 @@ func (c *Catalog) Wake() {
 func (c *Catalog) wake() {
 	c.published, c.nextID = c.staged, c.summary.NextID
 	for _, s := range c.written {
-		s.grew.fire()
+		s.grew.Fire()
 	}
 	c.written = c.written[:0]
 }
@@ -153,14 +153,14 @@ func (c *Catalog) wake() {
 func (c *Catalog) showChanges() {
 	if c.changes != c.summary.Changes {
 		c.changes = c.summary.Changes
-		c.changed.fire()
+		c.changed.Fire()
 	}
 }
 
 // wakeAll makes every waiting reader check again; mu is held.
 func (c *Catalog) wakeAll() {
 	for _, s := range c.slots {
-		s.grew.fire()
+		s.grew.Fire()
 	}
-	c.changed.fire()
+	c.changed.Fire()
 }

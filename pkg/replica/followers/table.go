@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
@@ -22,7 +23,7 @@ type Table struct {
 
 	mu       sync.Mutex
 	reports  map[string]report // by id; guarded by mu
-	answered chan struct{}     // closed by the next answer; nil: no goroutine waits; guarded by mu
+	answered wait.Signal       // fired by each answer; guarded by mu
 }
 
 // New returns the table of the node leader. heartbeat is Raft's heartbeat timeout.
@@ -73,10 +74,7 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 		}
 	}
 	t.reports[id] = now
-	if t.answered != nil {
-		close(t.answered)
-		t.answered = nil
-	}
+	t.answered.Fire()
 	if was.low == low {
 		return
 	}
@@ -132,10 +130,7 @@ func (t *Table) isCurrent(r report) bool { return time.Since(r.last) < t.silence
 func (t *Table) NextAnswer() <-chan struct{} {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.answered == nil {
-		t.answered = make(chan struct{})
-	}
-	return t.answered
+	return t.answered.Next()
 }
 
 // Transfers returns the transfers of leadership that followers ask for, each once.
