@@ -2,9 +2,10 @@ package certwatch
 
 import (
 	"crypto/x509"
-	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/internal/series"
 )
 
 type metrics struct {
@@ -34,13 +35,8 @@ func newMetrics(setting string, reg prometheus.Registerer) (*metrics, error) {
 		m.reloads.WithLabelValues(result)
 		m.last.WithLabelValues(result)
 	}
-	if reg == nil {
-		return m, nil
-	}
-	for _, c := range []prometheus.Collector{m.notAfter, m.reloads, m.last} {
-		if err := reg.Register(c); err != nil {
-			return nil, fmt.Errorf("register metrics: %w", err)
-		}
+	if err := series.Register(reg, m.notAfter, m.reloads, m.last); err != nil {
+		return nil, err
 	}
 	return m, nil
 }

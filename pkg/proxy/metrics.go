@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,6 +13,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/pkg/internal/series"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -105,10 +105,8 @@ func newMetrics(reg prometheus.Registerer, access *telemetry.AccessLog, principa
 	for _, l := range m.methods {
 		m.pastRate.WithLabelValues(l, none)
 	}
-	for _, c := range []prometheus.Collector{m.calls, m.seconds, m.open, m.pastRate, m.refusedCalls, m.refusedConns, m.handshakes, m.unreadEnded} {
-		if err := reg.Register(c); err != nil {
-			return nil, fmt.Errorf("register metrics: %w", err)
-		}
+	if err := series.Register(reg, m.calls, m.seconds, m.open, m.pastRate, m.refusedCalls, m.refusedConns, m.handshakes, m.unreadEnded); err != nil {
+		return nil, err
 	}
 	return m, nil
 }
@@ -128,8 +126,8 @@ func (m *metrics) watch(reg prometheus.Registerer, b *bounds) error {
 	} {
 		c := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "logproxy", Name: g.name, Help: g.help},
 			func() float64 { return float64(g.read()) })
-		if err := reg.Register(c); err != nil {
-			return fmt.Errorf("register metrics: %w", err)
+		if err := series.Register(reg, c); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -1,9 +1,9 @@
 package dial
 
 import (
-	"fmt"
-
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/internal/series"
 )
 
 type metrics struct{ failures, remembered prometheus.Counter }
@@ -16,13 +16,8 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		failures:   counter("lookup_failures_total", "Lookups of a host name that found no address."),
 		remembered: counter("remembered_total", "Times a slow or failed lookup fell back to a remembered address."),
 	}
-	if reg == nil {
-		return m, nil
-	}
-	for _, c := range []prometheus.Collector{m.failures, m.remembered} {
-		if err := reg.Register(c); err != nil {
-			return nil, fmt.Errorf("register metrics: %w", err)
-		}
+	if err := series.Register(reg, m.failures, m.remembered); err != nil {
+		return nil, err
 	}
 	return m, nil
 }

@@ -8,11 +8,12 @@ package reload
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/internal/series"
 )
 
 // Part is something that can be reloaded. Prepare does everything that can fail. use does the
@@ -46,10 +47,8 @@ func New(program string, logger hclog.Logger, reg prometheus.Registerer) (*Reloa
 			Help: "Unix time of the start or the last successful reload.",
 		}),
 	}
-	for _, g := range []prometheus.Gauge{r.ok, r.at} {
-		if err := reg.Register(g); err != nil {
-			return nil, fmt.Errorf("register metrics: %w", err)
-		}
+	if err := series.Register(reg, r.ok, r.at); err != nil {
+		return nil, err
 	}
 	r.succeeded()
 	return r, nil

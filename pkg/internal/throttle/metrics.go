@@ -1,10 +1,11 @@
 package throttle
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/internal/series"
 )
 
 // limit is the setting whose rate was exceeded.
@@ -55,15 +56,7 @@ func newMetrics(namespace string, known func() int) *metrics {
 }
 
 func (m *metrics) register(reg prometheus.Registerer) error {
-	if reg == nil {
-		return nil
-	}
-	for _, c := range []prometheus.Collector{m.throttled, m.seconds, m.known} {
-		if err := reg.Register(c); err != nil {
-			return fmt.Errorf("register metrics: %w", err)
-		}
-	}
-	return nil
+	return series.Register(reg, m.throttled, m.seconds, m.known)
 }
 
 func (m *metrics) met(what limit, how outcome, d time.Duration) {

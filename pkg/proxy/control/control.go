@@ -2,7 +2,6 @@ package control
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/balance"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/internal/events"
+	"github.com/logd-io/logd/pkg/internal/series"
 	"github.com/logd-io/logd/pkg/proxy/route"
 	"github.com/logd-io/logd/pkg/proxy/upstream"
 )
@@ -92,12 +92,8 @@ func New(cfg Config) (*Control, error) {
 	}
 	c.status.Store(&Status{})
 	c.pace.Store(newPace(cfg.StallAfter, false))
-	if cfg.Registerer != nil {
-		for _, m := range append(c.metrics.collectors(), newNodeGauges(c)) {
-			if err := cfg.Registerer.Register(m); err != nil {
-				return nil, fmt.Errorf("register metrics: %w", err)
-			}
-		}
+	if err := series.Register(cfg.Registerer, append(c.metrics.collectors(), newNodeGauges(c))...); err != nil {
+		return nil, err
 	}
 	return c, nil
 }

@@ -1,6 +1,9 @@
 package repair
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
 
 // metrics are the handles of a Repairer.
 type metrics struct {
@@ -10,18 +13,11 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help})
-		if reg != nil {
-			reg.MustRegister(c)
-		}
-		return c
+		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help})
 	}
-	repairing := prometheus.NewGauge(prometheus.GaugeOpts{
+	repairing := promauto.With(reg).NewGauge(prometheus.GaugeOpts{
 		Namespace: "logd", Subsystem: "replica", Name: "repairing", Help: "1 while this node has damage of any kind.",
 	})
-	if reg != nil {
-		reg.MustRegister(repairing)
-	}
 	return &metrics{
 		repairing:   repairing,
 		damages:     counter("damages_total", "Times an undamaged node found damage."),
