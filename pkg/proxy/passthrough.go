@@ -132,13 +132,15 @@ type downstream struct {
 	failed atomic.Pointer[error]
 }
 
-func (d *downstream) RecvMsg(m any) error {
-	err := d.ServerStream.RecvMsg(m)
+// noteFailure keeps the first error other than io.EOF in failed, and returns err.
+func (d *downstream) noteFailure(err error) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		d.failed.CompareAndSwap(nil, &err)
 	}
 	return err
 }
+
+func (d *downstream) RecvMsg(m any) error { return d.noteFailure(d.ServerStream.RecvMsg(m)) }
 
 // SendHeader does nothing. The library calls it with the first message, but nodeStream.RecvMsg has already sent
 // the header.
@@ -170,11 +172,7 @@ func (o *nodeStream) RecvMsg(m any) error {
 }
 
 func (o *nodeStream) SendMsg(m any) error {
-	err := o.ClientStream.SendMsg(m)
-	if err != nil && !errors.Is(err, io.EOF) { // at EOF, RecvMsg returns the status
-		o.down.failed.CompareAndSwap(nil, &err)
-	}
-	return err
+	return o.down.noteFailure(o.ClientStream.SendMsg(m)) // at EOF, RecvMsg returns the status
 }
 
 func (o *nodeStream) Trailer() metadata.MD { return back(o.ClientStream.Trailer()) }
