@@ -231,12 +231,8 @@ members -admin 127.0.0.1:8402`,
 
 // gossipMembers shows the members as the node with the admin server sees them.
 func gossipMembers(ctx context.Context, env cli.Env, admin cli.AdminConnect, format cli.Format) error {
-	a, err := admin.Open()
+	st, err := cli.ReadStatus[agent.Status](ctx, &admin)
 	if err != nil {
-		return err
-	}
-	var st agent.Status
-	if err := a.Status(ctx, &st); err != nil {
 		return err
 	}
 	if format == cli.JSON {

@@ -5,14 +5,20 @@ import (
 	"strings"
 )
 
-// ShowStatus asks the process behind admin for its status S. It prints the status as JSON, or calls show for people.
-func ShowStatus[S any](ctx context.Context, env Env, admin *AdminConnect, format Format, show func(Env, S) error) error {
+// ReadStatus returns the status S of the process behind admin.
+func ReadStatus[S any](ctx context.Context, admin *AdminConnect) (st S, err error) {
 	a, err := admin.Open()
 	if err != nil {
-		return err
+		return st, err
 	}
-	var st S
-	if err := a.Status(ctx, &st); err != nil {
+	err = a.Status(ctx, &st)
+	return st, err
+}
+
+// ShowStatus asks the process behind admin for its status S. It prints the status as JSON, or calls show for people.
+func ShowStatus[S any](ctx context.Context, env Env, admin *AdminConnect, format Format, show func(Env, S) error) error {
+	st, err := ReadStatus[S](ctx, admin)
+	if err != nil {
 		return err
 	}
 	if format == JSON {
