@@ -17,6 +17,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -75,13 +76,10 @@ func (r processStops) start(t *testing.T, command string) (admin string) {
 		p, err = agent.Open(conf, agent.Deps{})
 		require.NoError(t, err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1) // 1: Run's result
-	go func() { ended <- p.Run(ctx) }()
+	stop := testutil.Start(context.Background(), p.Run)
 	name := filepath.Base(filepath.Dir(filepath.Dir(words[3])))
 	r[name] = func() {
-		cancel()
-		require.NoError(t, <-ended)
+		require.NoError(t, stop())
 		require.NoError(t, p.Close())
 		delete(r, name)
 	}

@@ -52,13 +52,8 @@ func startAdmin(t *testing.T, o telemetry.AdminOptions) string {
 	o.Address = "127.0.0.1:0"
 	a, err := telemetry.OpenAdmin(o)
 	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1) // 1: Run's result
-	go func() { done <- a.Run(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		require.NoError(t, <-done)
-	})
+	stop := testutil.Start(t.Context(), a.Run)
+	t.Cleanup(func() { require.NoError(t, stop()) })
 	return a.Addr().String()
 }
 

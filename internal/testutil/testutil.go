@@ -2,6 +2,9 @@ package testutil
 
 import (
 	"context"
+	"os"
+	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -39,9 +42,7 @@ const pace = 5 * time.Millisecond
 // claim about speed, so make it generous.
 func Eventually(t testing.TB, bound time.Duration, check func() error) {
 	t.Helper()
-	if err := wait(t.Context(), bound, nil, check); err != nil {
-		t.Fatalf("not within %v: %v", bound, err)
-	}
+	EventuallyOn(t, bound, nil, check)
 }
 
 // EventuallyOn is Eventually for state that announces its changes. It calls changes before each
@@ -103,4 +104,31 @@ func Context(t testing.TB, bound time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), bound)
 	t.Cleanup(cancel)
 	return ctx
+}
+
+// Start calls run on a new goroutine. The returned function cancels run's context, waits for run
+// and returns its error. Later calls return the same error.
+func Start(ctx context.Context, run func(context.Context) error) (stop func() error) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan error, 1) // 1: run's result
+	go func() { done <- run(ctx) }()
+	return sync.OnceValue(func() error {
+		cancel()
+		return <-done
+	})
+}
+
+// Seed returns the number in an environment variable, or fallback if the variable is empty. It logs
+// the setting that repeats the run.
+func Seed(t testing.TB, variable string, fallback uint64) uint64 {
+	t.Helper()
+	seed := fallback
+	if text := os.Getenv(variable); text != "" {
+		var err error
+		if seed, err = strconv.ParseUint(text, 10, 64); err != nil {
+			t.Fatalf("%s: %v", variable, err)
+		}
+	}
+	t.Logf("%s=%d", variable, seed)
+	return seed
 }

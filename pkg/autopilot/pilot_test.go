@@ -154,13 +154,8 @@ func (g *group) fly() *autopilot.Pilot {
 		Update: 20 * time.Millisecond, Reconcile: 20 * time.Millisecond, Stabilization: stabilization,
 		Grace: g.grace, MinQuorum: 1,
 	})
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- p.Run(ctx) }()
-	g.t.Cleanup(func() {
-		cancel()
-		require.NoError(g.t, <-done)
-	})
+	stop := testutil.Start(context.Background(), p.Run)
+	g.t.Cleanup(func() { require.NoError(g.t, stop()) })
 	return p
 }
 

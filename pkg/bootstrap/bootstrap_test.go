@@ -294,35 +294,13 @@ func TestRunSaysWhatItWaitsFor(t *testing.T) {
 }
 
 // changingPeers is gossip that a test changes.
-type changingPeers struct {
-	mu      sync.Mutex
-	peers   []bootstrap.Peer
-	changed chan struct{}
-}
+type changingPeers struct{ *testutil.List[bootstrap.Peer] }
 
-func (p *changingPeers) Peers() []bootstrap.Peer {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.peers
-}
-
-func (p *changingPeers) Changes() <-chan struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.changed
-}
-
-func (p *changingPeers) set(peers ...bootstrap.Peer) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.peers = peers
-	close(p.changed)
-	p.changed = make(chan struct{})
-}
+func (p changingPeers) Peers() []bootstrap.Peer { return p.Items() }
 
 // Once the problem is solved, no node needs a restart.
 func TestRunGoesOnWhenItIsMended(t *testing.T) {
-	gossip := &changingPeers{changed: make(chan struct{})}
+	gossip := changingPeers{testutil.NewList[bootstrap.Peer]()}
 	cfg, r := begin(t, "a")
 	cfg.Peers = gossip
 	said := make(chan string, 64)
@@ -336,11 +314,11 @@ func TestRunGoesOnWhenItIsMended(t *testing.T) {
 	ctx := testutil.Context(t, time.Minute)
 	go func() { ended <- bootstrap.New(cfg).Run(ctx) }()
 	require.Contains(t, <-said, "1 without state")
-	gossip.set(candidate("b"), bootstrap.Peer{ID: "c", Expect: 5, Alive: true})
+	gossip.Set(candidate("b"), bootstrap.Peer{ID: "c", Expect: 5, Alive: true})
 	require.Contains(t, <-said, "bootstrap_expect is 5 on c")
-	gossip.set(candidate("b"), candidate("c"), candidate("d"))
+	gossip.Set(candidate("b"), candidate("c"), candidate("d"))
 	require.Contains(t, <-said, "4 nodes without state")
-	gossip.set(candidate("b"), candidate("c"))
+	gossip.Set(candidate("b"), candidate("c"))
 	require.Contains(t, <-said, "not yet")
 	require.NoError(t, <-ended)
 	require.Equal(t, []string{"a", "b", "c"}, r.servers)

@@ -1,7 +1,6 @@
 package certwatch_test
 
 import (
-	"context"
 	"crypto/x509"
 	"net/url"
 	"os"
@@ -62,10 +61,8 @@ func watch(t *testing.T, tweaks ...func(*certwatch.Watcher)) *watchedFiles {
 	for _, tweak := range tweaks {
 		tweak(w.Watcher)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1) // Run's result
-	go func() { done <- w.Run(ctx) }()
-	t.Cleanup(func() { cancel(); require.NoError(t, <-done) })
+	stop := testutil.Start(t.Context(), w.Run)
+	t.Cleanup(func() { require.NoError(t, stop()) })
 	return w
 }
 

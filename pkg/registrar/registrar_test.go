@@ -205,12 +205,9 @@ func run(t *testing.T, z *zoo) *keep {
 	})
 	require.NoError(t, err)
 	k.Registrar = r
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1)
-	go func() { done <- r.Run(ctx) }()
+	stop := testutil.Start(t.Context(), r.Run)
 	k.stop = sync.OnceFunc(func() {
-		cancel()
-		require.ErrorIs(t, <-done, context.Canceled)
+		require.ErrorIs(t, stop(), context.Canceled)
 		require.Empty(t, z.visits, "a session was not closed")
 	})
 	t.Cleanup(k.stop)

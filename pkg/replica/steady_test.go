@@ -4,27 +4,17 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
 // simSeed lets a failing run be repeated: LOGD_SIM_SEED=<n> go test -run <test>.
-func simSeed(t *testing.T) int64 {
-	seed := int64(1)
-	if s := os.Getenv("LOGD_SIM_SEED"); s != "" {
-		var err error
-		seed, err = strconv.ParseInt(s, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Logf("seed %d", seed)
-	return seed
-}
+func simSeed(t *testing.T) int64 { return int64(testutil.Seed(t, "LOGD_SIM_SEED", 1)) }
 
 // sim is a cluster in virtual time with producers that never give up, for tests
 // of one kind of trouble. All kinds together are in simulation_test.go.

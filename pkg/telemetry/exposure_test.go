@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
@@ -39,13 +40,10 @@ func exposed(t *testing.T, address string, o telemetry.AdminOptions) string {
 	o.Status = func() any { return "secret" }
 	a, err := telemetry.OpenAdmin(o)
 	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error, 1) // 1: Run's result, whenever it is fetched
-	go func() { done <- a.Run(ctx) }()
+	stop := testutil.Start(t.Context(), a.Run)
 	t.Cleanup(func() {
 		http.DefaultClient.CloseIdleConnections()
-		cancel()
-		require.NoError(t, <-done)
+		require.NoError(t, stop())
 	})
 	return a.Addr().String()
 }

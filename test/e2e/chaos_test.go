@@ -4,13 +4,13 @@ import (
 	"context"
 	"math/rand/v2"
 	"os"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -38,13 +38,7 @@ func prepareChaos(t *testing.T) (*world, func(*crowd)) {
 		length, err = time.ParseDuration(v)
 		require.NoError(t, err)
 	}
-	seed := uint64(time.Now().UnixNano())
-	if v := os.Getenv("LOGD_CHAOS_SEED"); v != "" {
-		var err error
-		seed, err = strconv.ParseUint(v, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Logf("LOGD_CHAOS_SEED=%d", seed)
+	seed := testutil.Seed(t, "LOGD_CHAOS_SEED", uint64(time.Now().UnixNano()))
 
 	w := prepareFor(t, nil, length+4*time.Minute, ofApp)
 	_, err := w.AddProxy("")

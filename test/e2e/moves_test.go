@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -46,13 +47,7 @@ func TestStreamsMove(t *testing.T) {
 		require.NoError(t, err)
 		length, moves, limit = 0, float64(n), time.Hour
 	}
-	seed := uint64(time.Now().UnixNano())
-	if v := os.Getenv("LOGD_MOVES_SEED"); v != "" {
-		var err error
-		seed, err = strconv.ParseUint(v, 10, 64)
-		require.NoError(t, err)
-	}
-	t.Logf("LOGD_MOVES_SEED=%d", seed)
+	seed := testutil.Seed(t, "LOGD_MOVES_SEED", uint64(time.Now().UnixNano()))
 	rng := rand.New(rand.NewPCG(seed, 1))
 
 	w := prepareFor(t, nil, limit)

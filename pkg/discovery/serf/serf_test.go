@@ -2,7 +2,6 @@ package serf_test
 
 import (
 	"context"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,34 +20,12 @@ var _ serf.Gossip = (*membership.Gossip)(nil)
 
 // gossip is a membership whose members the test sets.
 type gossip struct {
-	mu      sync.Mutex
-	members []membership.Member
-	changed chan struct{}
+	*testutil.List[membership.Member]
 }
 
-func newGossip(ms ...membership.Member) *gossip {
-	return &gossip{members: ms, changed: make(chan struct{})}
-}
+func newGossip(ms ...membership.Member) *gossip { return &gossip{testutil.NewList(ms...)} }
 
-func (g *gossip) Members() []membership.Member {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.members
-}
-
-func (g *gossip) Changes() <-chan struct{} {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.changed
-}
-
-func (g *gossip) set(ms ...membership.Member) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.members = ms
-	close(g.changed)
-	g.changed = make(chan struct{})
-}
+func (g *gossip) Members() []membership.Member { return g.Items() }
 
 func storage(id string, s membership.State) membership.Member {
 	return membership.Member{ID: id, Role: membership.RoleStorage, State: s, RPCAddr: id + ".example:8400"}
@@ -80,7 +57,7 @@ func TestWhoIsANode(t *testing.T) {
 		}
 	}
 
-	g.set(
+	g.Set(
 		storage("alive", membership.Alive),
 		storage("failed", membership.Failed),
 		storage("left", membership.Left),
@@ -92,9 +69,9 @@ func TestWhoIsANode(t *testing.T) {
 
 	// If gossip loses all members, the source sends nothing rather than an empty set. It does not repeat
 	// an unchanged set either.
-	g.set()
-	g.set(storage("alive", membership.Failed), storage("failed", membership.Alive))
-	g.set(storage("alive", membership.Alive))
+	g.Set()
+	g.Set(storage("alive", membership.Failed), storage("failed", membership.Alive))
+	g.Set(storage("alive", membership.Alive))
 	require.Equal(t, want[:1], next())
 	cancel()
 	require.ErrorIs(t, <-done, context.Canceled)

@@ -178,10 +178,7 @@ func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 	c, err := control.New(cfg)
 	require.NoError(t, err)
 	r.c = c
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- c.Run(ctx) }()
-	r.stop = sync.OnceValue(func() error { cancel(); return <-done })
+	r.stop = testutil.Start(context.Background(), c.Run)
 	t.Cleanup(func() {
 		require.ErrorIs(t, r.stop(), context.Canceled)
 		require.NoError(t, r.pool.Close())
