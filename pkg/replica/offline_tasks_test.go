@@ -30,13 +30,7 @@ func survivor(t testing.TB) (fs *memfs.FS, id string, want []string) {
 	})
 	var ids []string
 	for i := range 3 {
-		fs := memfs.New()
-		id, err := datadir.LoadNodeID(fs, "/", fmt.Sprintf("n%d", i+1))
-		require.NoError(t, err)
-		ids = append(ids, id)
-		n := c.add(id)
-		n.fs = fs
-		n.start()
+		ids = append(ids, c.startNamed(fmt.Sprintf("n%d", i+1)).id)
 	}
 	c.bootstrap(ids)
 	for i := range 40 {

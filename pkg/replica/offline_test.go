@@ -18,18 +18,25 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
+// startNamed starts a new node whose id is stored in its home, /, as offline commands expect.
+func (c *cluster) startNamed(name string) *node {
+	fs := memfs.New()
+	id, err := datadir.LoadNodeID(fs, "/", name)
+	require.NoError(c.t, err)
+	n := c.add(id)
+	n.fs = fs
+	n.start()
+	return n
+}
+
 // stopped returns the filesystem and id of a stopped node with every kind of data: several segments and
 // checkpoints, a start that has moved, producers and keys. Its directory is /data, and its home is /.
 func stopped(t testing.TB) (*memfs.FS, string) {
 	c := newCluster(t, func(cfg *replica.Config) {
 		cfg.SegmentBytes, cfg.CheckpointEntries, cfg.Dir = 4096, 16, "/data"
 	})
-	fs := memfs.New()
-	id, err := datadir.LoadNodeID(fs, "/", "n1")
-	require.NoError(t, err)
-	n := c.add(id)
-	n.fs = fs
-	n.start()
+	n := c.startNamed("n1")
+	fs, id := n.fs, n.id
 	require.NoError(t, n.r.Bootstrap(t.Context(), testCluster, []string{id}))
 	seq := uint64(0)
 	more := func(count int) {

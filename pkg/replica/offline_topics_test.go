@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/datadir"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -50,13 +49,8 @@ type stoppedTopics struct {
 // returned, and an empty topic. Topics without an age have given up their records below floor.
 func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 	c := newCluster(t, func(cfg *replica.Config) { cfg.SegmentBytes, cfg.CheckpointEntries, cfg.Dir = 4096, 8, "/data" })
-	var err error
-	s.fs = memfs.New()
-	s.id, err = datadir.LoadNodeID(s.fs, "/", "n1")
-	require.NoError(t, err)
-	n := c.add(s.id)
-	n.fs = s.fs
-	n.start()
+	n := c.startNamed("n1")
+	s.fs, s.id = n.fs, n.id
 	require.NoError(t, n.r.Bootstrap(t.Context(), testCluster, []string{s.id}))
 	c.leader()
 

@@ -49,13 +49,12 @@ func newSimNet(rng *rand.Rand) *simNet {
 
 var errSimRefused = errors.New("connection refused")
 
-// dial connects an incarnation to the node that listens under an id.
-func (n *simNet) dial(ctx context.Context, from *simNode, to string) (net.Conn, error) {
+// reach returns the node that listens under an id, after the network's latency. On a blocked link it waits for ctx.
+func (n *simNet) reach(ctx context.Context, from *simNode, to string) (*simNode, error) {
 	n.mu.Lock()
 	peer := n.accept[to]
 	blocked := n.isBlocked(from.id, to)
 	lat := n.latency()
-	n.counts.dials++
 	n.mu.Unlock()
 	if blocked { // an unanswered SYN
 		<-ctx.Done()
@@ -65,6 +64,18 @@ func (n *simNet) dial(ctx context.Context, from *simNode, to string) (net.Conn, 
 	if peer == nil || !peer.alive.Load() || !from.alive.Load() {
 		return nil, errSimRefused
 	}
+	return peer, nil
+}
+
+// dial connects an incarnation to the node that listens under an id.
+func (n *simNet) dial(ctx context.Context, from *simNode, to string) (net.Conn, error) {
+	n.mu.Lock()
+	n.counts.dials++
+	n.mu.Unlock()
+	peer, err := n.reach(ctx, from, to)
+	if err != nil {
+		return nil, err
+	}
 	near := n.connect(from, peer, from.id, to)
 	peer.r.Accept(near.peer, identity.NameOf(from.id))
 	return near, nil
@@ -72,18 +83,9 @@ func (n *simNet) dial(ctx context.Context, from *simNode, to string) (net.Conn, 
 
 // readIndex carries one ReadIndex call from an incarnation to the node that listens under an id.
 func (n *simNet) readIndex(ctx context.Context, from *simNode, to string) (record.Position, error) {
-	n.mu.Lock()
-	peer := n.accept[to]
-	blocked := n.isBlocked(from.id, to)
-	lat := n.latency()
-	n.mu.Unlock()
-	if blocked {
-		<-ctx.Done()
-		return 0, context.Cause(ctx)
-	}
-	time.Sleep(lat)
-	if peer == nil || !peer.alive.Load() || !from.alive.Load() {
-		return 0, errSimRefused
+	peer, err := n.reach(ctx, from, to)
+	if err != nil {
+		return 0, err
 	}
 	position, err := peer.r.ReadIndex(ctx)
 	if !peer.alive.Load() {
