@@ -83,6 +83,18 @@ func (s *session) append() error {
 	return s.call(fmt.Sprintf("append entries %d to %d", es[0].Index, es[len(es)-1].Index), s.now.with(es), func() error { return s.store1(es) })
 }
 
+// appendTwice appends two entries, each with its own write. Damage that another write follows never looks like a
+// torn tail, even if a power loss removes the durable end.
+func (s *session) appendTwice() error {
+	for range 2 {
+		es := s.fresh(1)
+		if err := s.call("append", s.now.with(es), func() error { return s.store1(es) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // store1 stores entries in one call.
 func (s *session) store1(es []commitlog.Entry) error {
 	if s.store == nil {

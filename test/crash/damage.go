@@ -18,11 +18,8 @@ func (e *enumeration) damage(s *session) *violation {
 		if err := w.open(exactly("damage", s.now)); err != nil {
 			return err
 		}
-		for range 2 {
-			es := w.fresh(1)
-			if err := w.call("append", w.now.with(es), func() error { return w.store1(es) }); err != nil {
-				return err
-			}
+		if err := w.appendTwice(); err != nil {
+			return err
 		}
 		return w.close()
 	})

@@ -11,13 +11,8 @@ import (
 // repair damages segments of a closed log, opens it, and restores the missing entries, as if from a peer that
 // has committed all of them.
 func (s *session) repair() error {
-	for range 2 {
-		// Another write follows the damage, so that the damage never looks like a torn tail, even if a power
-		// loss removes the durable end.
-		es := s.fresh(1)
-		if err := s.call("append", s.now.with(es), func() error { return s.store1(es) }); err != nil {
-			return err
-		}
+	if err := s.appendTwice(); err != nil {
+		return err
 	}
 	if err := s.close(); err != nil {
 		return fmt.Errorf("close: %w", err)
