@@ -70,12 +70,10 @@ func (s *setup) around(ctx context.Context, figures func(context.Context) error)
 	}
 	defer func() { err = errors.Join(err, s.closers.Close(), os.RemoveAll(dir)) }()
 	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: s.bin, Dir: dir, Heartbeat: heartbeat})
-	if c != nil {
-		s.closers = append(s.closers, c.Close)
-	}
 	if err != nil {
 		return err
 	}
+	s.closers = append(s.closers, c.Close)
 	s.dir, s.cluster, s.proxy, s.leader = dir, c, proxy, leader
 	if s.contenders, err = s.logd(proxy, leader); err != nil {
 		return err
@@ -118,11 +116,6 @@ func (s *setup) start(p *harness.Process) error {
 	if err := p.Start(); err != nil {
 		return fmt.Errorf("%w; make bench-cluster builds it", err)
 	}
-	s.closers = append(s.closers, func() error {
-		if !p.Running() {
-			return fmt.Errorf("%s has ended by itself; the end of its log:\n%s", p.Name, p.Tail(20))
-		}
-		return p.Kill()
-	})
+	s.closers = append(s.closers, p.Close)
 	return nil
 }

@@ -74,7 +74,7 @@ type cluster struct {
 func (b *bench) start(ctx context.Context, bin, dir string) (*cluster, error) {
 	c, _, leader, err := harness.Up(ctx, harness.Options{Bin: bin, Dir: dir, Heartbeat: time.Second})
 	if err != nil {
-		return nil, errors.Join(err, closeIf(c))
+		return nil, err
 	}
 	up := &cluster{Cluster: c}
 	for range 8 {
@@ -85,13 +85,6 @@ func (b *bench) start(ctx context.Context, bin, dir string) (*cluster, error) {
 		up.clients = append(up.clients, logv1.NewLogClient(conn))
 	}
 	return up, nil
-}
-
-func closeIf(c *harness.Cluster) error {
-	if c == nil {
-		return nil
-	}
-	return c.Close()
 }
 
 func (c *cluster) cpu() (total []time.Duration, err error) {

@@ -74,12 +74,10 @@ func (b *bench) with(f func(context.Context, *world) error) func(context.Context
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 		c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin, Dir: dir, Heartbeat: heartbeat})
-		if c != nil {
-			defer func() { err = errors.Join(err, c.Close()) }()
-		}
 		if err != nil {
 			return err
 		}
+		defer func() { err = errors.Join(err, c.Close()) }()
 		w := &world{Cluster: c, proxy: proxy, leader: leader, dir: dir}
 		for _, n := range c.Nodes {
 			if n != leader {

@@ -76,11 +76,6 @@ func (b *bench) startPeer(w *world, name string, node *harness.Node) (*harness.P
 	if err := p.Start(); err != nil {
 		return nil, "", fmt.Errorf("%w; make bench-proxy gets it", err)
 	}
-	w.closers = append(w.closers, func() error {
-		if !p.Running() {
-			return fmt.Errorf("%s has ended by itself; the end of its log:\n%s", name, p.Tail(20))
-		}
-		return p.Kill()
-	})
+	w.closers = append(w.closers, p.Close)
 	return p, addr, nil
 }

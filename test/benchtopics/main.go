@@ -67,12 +67,10 @@ func (b *bench) around(ctx context.Context, figures func(context.Context) error)
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	for name, bin := range map[string]string{old: b.old, unnamed: b.bin, named: b.bin} {
 		up, proxy, _, failed := harness.Up(ctx, harness.Options{Bin: bin, Dir: filepath.Join(dir, name), Heartbeat: time.Second})
-		if up != nil {
-			defer func() { err = errors.Join(err, up.Close()) }()
-		}
 		if failed != nil {
 			return failed
 		}
+		defer func() { err = errors.Join(err, up.Close()) }()
 		c := &cluster{Cluster: up, proxy: proxy}
 		for range 8 {
 			conn, err := harness.Naive(proxy.Addr)

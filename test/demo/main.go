@@ -64,30 +64,20 @@ type demo struct {
 	shown time.Time // when progress was last shown
 }
 
-func (d *demo) run(ctx context.Context) (err error) {
+func (d *demo) run(ctx context.Context) error {
 	d.start = time.Now()
 	d.tty = term.IsTerminal(int(os.Stdout.Fd()))
-	if d.dir == "" {
-		if d.dir, err = os.MkdirTemp("", "logd-demo-"); err != nil {
-			return err
-		}
-		defer func() {
-			if err != nil {
-				d.say("data and logs are kept in %s", d.dir)
-				return
-			}
-			err = os.RemoveAll(d.dir)
-		}()
-	}
+	return harness.InDir(d.dir, "logd-demo-", d.say, func(dir string) error { return d.runIn(ctx, dir) })
+}
 
+// runIn runs the demo with its data and logs in dir.
+func (d *demo) runIn(ctx context.Context, dir string) (err error) {
 	d.say("starting three nodes and a proxy")
-	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: d.bin, Dir: d.dir})
-	if c != nil {
-		defer func() { err = errors.Join(err, c.Close()) }()
-	}
+	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: d.bin, Dir: dir})
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, c.Close()) }()
 	d.say("%s leads; %d naive producers and three tails use default, orders and audit at the proxy %s", leader.Name, d.producers, proxy.Addr)
 
 	conns := make([]grpc.ClientConnInterface, d.producers)

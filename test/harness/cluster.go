@@ -270,24 +270,26 @@ func (c *Cluster) Start() error {
 const readyIn = 30 * time.Second
 
 // Up makes and starts a cluster with one proxy, and waits until everything can serve and a node
-// leads. The caller has to close the returned cluster, also after an error.
+// leads. The caller has to close the returned cluster. After an error, Up closes it and returns nil.
 func Up(ctx context.Context, opt Options) (c *Cluster, proxy *Proxy, leader *Node, err error) {
 	if c, err = New(opt); err != nil {
 		return nil, nil, nil, err
 	}
 	if proxy, err = c.AddProxy(""); err != nil {
-		return c, nil, nil, err
+		return nil, nil, nil, errors.Join(err, c.Close())
 	}
 	if err = c.Start(); err != nil {
-		return c, nil, nil, err
+		return nil, nil, nil, errors.Join(err, c.Close())
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, readyIn, fmt.Errorf("%s have passed", readyIn))
 	defer cancel()
 	if err = c.Ready(ctx); err != nil {
-		return c, nil, nil, err
+		return nil, nil, nil, errors.Join(err, c.Close())
 	}
-	leader, err = c.Leader(ctx)
-	return c, proxy, leader, err
+	if leader, err = c.Leader(ctx); err != nil {
+		return nil, nil, nil, errors.Join(err, c.Close())
+	}
+	return c, proxy, leader, nil
 }
 
 // Close kills the processes that still run and waits for their end.

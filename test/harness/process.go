@@ -88,6 +88,14 @@ func (p *Process) Kill() error {
 	return err
 }
 
+// Close kills a process that should still run. If it has ended, the error shows the end of its log.
+func (p *Process) Close() error {
+	if !p.Running() {
+		return fmt.Errorf("%s has ended by itself; the end of its log:\n%s", p.Name, p.Tail(20))
+	}
+	return p.Kill()
+}
+
 // Stop sends SIGTERM and waits for the end of the process. If ctx ends first, Stop kills the
 // process and returns an error.
 func (p *Process) Stop(ctx context.Context) error {

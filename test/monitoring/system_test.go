@@ -99,8 +99,8 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	c, proxy, leader, err := harness.Up(ctx, harness.Options{
 		Bin: bin, Dir: t.TempDir(), Heartbeat: time.Second, NodeConfig: fmt.Sprintf("acl {\n  policy = %q\n}\ntopics { metrics = [\"default\"] }\ntopic \"orders\" {}\n", policy),
 	})
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	work(ctx, t, proxy)
 
 	p := &server{t: t, ctx: ctx, base: "http://" + net.JoinHostPort(c.Host(201), "9090")}

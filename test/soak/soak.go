@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"time"
 
@@ -51,31 +50,22 @@ func (s *soak) say(format string, args ...any) {
 	fmt.Fprintf(s.out, "%6.1fs  %s\n", time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-func (s *soak) run(ctx context.Context) (err error) {
+func (s *soak) run(ctx context.Context) error {
 	s.began = time.Now()
-	if s.dir == "" {
-		if s.dir, err = os.MkdirTemp("", "logd-soak-"); err != nil {
-			return err
-		}
-		defer func() {
-			if err != nil {
-				s.say("data and logs are kept in %s", s.dir)
-				return
-			}
-			err = os.RemoveAll(s.dir)
-		}()
-	}
+	return harness.InDir(s.dir, "logd-soak-", s.say, func(dir string) error { return s.runIn(ctx, dir) })
+}
+
+// runIn runs the soak with its data and logs in dir.
+func (s *soak) runIn(ctx context.Context, dir string) (err error) {
 	var leader *harness.Node
 	s.c, s.proxy, leader, err = harness.Up(ctx, harness.Options{
-		Bin: s.bin, Dir: s.dir, Heartbeat: s.heartbeat,
+		Bin: s.bin, Dir: dir, Heartbeat: s.heartbeat,
 		ProxyConfig: fmt.Sprintf("produce { hold_timeout = %q }\n", s.hold.String()),
 	})
-	if s.c != nil {
-		defer func() { err = errors.Join(err, s.c.Close()) }()
-	}
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, s.c.Close()) }()
 	s.say("three nodes and a proxy, %s leads; seed %d", leader.Name, s.seed)
 
 	// Warm up, so that things that are created once and stay, such as connections and pools, do not count.
