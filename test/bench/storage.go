@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/test/benchkit"
 	"github.com/logd-io/logd/test/harness"
@@ -57,24 +58,11 @@ func (b *bench) catchup(ctx context.Context, w *world) error {
 		if err := follower.Start(); err != nil {
 			return err
 		}
-		var begun time.Time // when it first answered, so that its start does not count
-		err = harness.Until(ctx, func() error {
-			s, err := w.Stats(ctx, follower)
-			if err != nil {
-				return err
-			}
-			if begun.IsZero() {
-				begun = time.Now()
-			}
-			if s.GetVisible() < leader.GetVisible() {
-				return errors.New("is behind")
-			}
-			return nil
-		})
+		took, err := w.timeToReach(ctx, follower, leader.GetVisible())
 		if err != nil {
 			return err
 		}
-		speed := behindBytes / time.Since(begun).Seconds()
+		speed := behindBytes / took.Seconds()
 		ratios = append(ratios, speed/disk)
 		fmt.Printf("  a follower %d MiB behind catches up at %.0f MB/s; the disk writes %.0f MB/s\n",
 			behindBytes>>20, speed/1e6, disk/1e6)
@@ -82,6 +70,28 @@ func (b *bench) catchup(ctx context.Context, w *world) error {
 	same := func(f float64) float64 { return f }
 	benchkit.Goal.AtLeast("catchup/disk", benchkit.Median(ratios, same), catchupTarget, "")
 	return nil
+}
+
+// timeToReach returns how long a starting node takes from its first answer until it shows position. It then asks on one
+// connection, because a handshake for each question would take a fifth of the CPU time from the nodes.
+func (w *world) timeToReach(ctx context.Context, n *harness.Node, position uint64) (time.Duration, error) {
+	if err := harness.Until(ctx, func() error { _, err := w.Stats(ctx, n); return err }); err != nil {
+		return 0, err
+	}
+	begun := time.Now()
+	conn, err := w.Dial("admin", n)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	err = harness.Until(ctx, func() error {
+		s, err := nodev1.NewNodeClient(conn).Stats(ctx, &nodev1.StatsRequest{})
+		if err == nil && s.GetVisible() < position {
+			return errors.New("is behind")
+		}
+		return err
+	})
+	return time.Since(begun), err
 }
 
 // fill writes n records on one stream.
