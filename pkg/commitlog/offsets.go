@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/internal/planted"
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // offsetIndex finds records by offset: it knows which batch has which offsets, and
@@ -58,7 +59,7 @@ type offsetIndex struct {
 	lowest  uint64         // lowest readable offset
 	expired []*offsetFile  // below the start, until takeExpired
 	damaged []OffsetDamage // rising; replaced, never changed in place
-	grew    chan struct{}  // closed when next or closed changes, or the disk fails; nil: no call waits
+	grew    wait.Signal    // fired when next or closed changes, or the disk fails
 
 	applied atomic.Uint64 // see lastApplied
 }
@@ -221,10 +222,7 @@ func (x *offsetIndex) wait(ctx context.Context, off uint64) error {
 			x.mu.Unlock()
 			return ErrClosed
 		}
-		if x.grew == nil {
-			x.grew = make(chan struct{})
-		}
-		grew := x.grew
+		grew := x.grew.Next()
 		x.mu.Unlock()
 		// A failure from here on closes grew. This check catches a failure from before the channel existed.
 		if err := x.disk.failure(); err != nil {
@@ -238,19 +236,11 @@ func (x *offsetIndex) wait(ctx context.Context, off uint64) error {
 	}
 }
 
-// wake wakes all callers of wait; mu is held.
-func (x *offsetIndex) wake() {
-	if x.grew != nil {
-		close(x.grew)
-		x.grew = nil
-	}
-}
-
 // diskFailed wakes all callers of wait, which then return the failure.
 func (x *offsetIndex) diskFailed() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.wake()
+	x.grew.Fire()
 }
 
 // nextOffset returns the offset that the next record gets.
@@ -316,7 +306,7 @@ func (x *offsetIndex) reset(start startRecord) []*offsetFile {
 	x.start, x.sealed, x.recent = start, nil, nil
 	x.next, x.lowest = start.Offset, start.Offset
 	x.setDamaged(nil)
-	x.wake()
+	x.grew.Fire()
 	return files
 }
 
@@ -359,7 +349,7 @@ func (x *offsetIndex) close() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.closed = true
-	x.wake()
+	x.grew.Fire()
 }
 
 // release closes the files. After a failure it does not wait for a write that

@@ -81,7 +81,7 @@ func (x *offsetIndex) add(recent []batch) error {
 	x.mu.Lock()
 	x.recent = recent
 	x.next = x.recent[len(x.recent)-1].next()
-	x.wake()
+	x.grew.Fire()
 	x.mu.Unlock()
 	x.unwritten += fresh
 	var full *NoSpaceError

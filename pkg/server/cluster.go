@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -91,7 +92,7 @@ type growth struct {
 	once sync.Once
 
 	mu     sync.Mutex
-	signal chan struct{} // closed the next time; guarded by mu
+	signal wait.Signal // guarded by mu
 }
 
 // next returns a channel that is closed when the log has grown.
@@ -102,10 +103,7 @@ func (g *growth) next(s *Server) <-chan struct{} {
 	})
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.signal == nil {
-		g.signal = make(chan struct{})
-	}
-	return g.signal
+	return g.signal.Next()
 }
 
 // follow runs until the server stops.
@@ -124,10 +122,7 @@ func (g *growth) follow(s *Server, told uint64) {
 	for s.log.Wait(ctx, told) == nil {
 		told = s.log.Visible()
 		g.mu.Lock()
-		if g.signal != nil {
-			close(g.signal)
-			g.signal = nil
-		}
+		g.signal.Fire()
 		g.mu.Unlock()
 		pause.Reset(s.cfg.OffsetsInterval)
 		select {

@@ -2,12 +2,12 @@ package server
 
 import (
 	"errors"
-	"fmt"
 	"math"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/pkg/internal/netlimit"
+	"github.com/logd-io/logd/pkg/internal/series"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -55,10 +55,8 @@ func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections,
 			}, func() float64 { return float64(gate.Most()) }))
 		}
 	}
-	for _, m := range all {
-		if err := reg.Register(m); err != nil {
-			return nil, fmt.Errorf("register metrics: %w", err)
-		}
+	if err := series.Register(reg, all...); err != nil {
+		return nil, err
 	}
 	return c, nil
 }

@@ -208,11 +208,7 @@ func (q *readCall) beyond(ctx context.Context, off record.Offset) error {
 	if !leads {
 		return q.behind()
 	}
-	lowest, err := q.topics.Lowest(q.topic)
-	if err != nil {
-		return err
-	}
-	return &commitlog.OutOfRangeError{Offset: uint64(off), Lowest: uint64(lowest), Next: uint64(q.topic.Next)}
+	return q.topics.OutOfRange(q.topic, off)
 }
 
 // find waits until a single read can read q.offset, at most for the bound. If patient is false, a leader

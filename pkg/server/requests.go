@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -115,11 +116,4 @@ func (s *Server) forgetSettled() {
 }
 
 // isDecided reports whether the outcome is known. By then the replica knows the key of an appended batch.
-func (q *request) isDecided() bool {
-	select {
-	case <-q.pending.Done():
-		return true
-	default:
-		return false
-	}
-}
+func (q *request) isDecided() bool { return wait.IsClosed(q.pending.Done()) }

@@ -48,7 +48,7 @@ type feed struct {
 	spans   map[trace.Span]struct{} // of the readers that have one
 	wanted  bool                    // a reader has the last chunk, or waits for another
 	parked  time.Time               // since when the fetch waits for a reader to want more; zero: it does not
-	changed chan struct{}           // closed when next moves or err is set; nil when no reader waits
+	changed wait.Signal             // fired when the readers at next should look again
 	err     error                   // why fetching ended; readers at next get it
 	carried record.Position         // the position of the request that ended with err
 }
@@ -113,22 +113,6 @@ func (g *feed) want() {
 	wait.Wake(g.wake)
 }
 
-// news returns a channel that is closed when readers at next should look again.
-func (g *feed) news() <-chan struct{} {
-	if g.changed == nil {
-		g.changed = make(chan struct{})
-	}
-	return g.changed
-}
-
-// wakeReaders makes the readers at next look again.
-func (g *feed) wakeReaders() {
-	if g.changed != nil {
-		close(g.changed)
-		g.changed = nil
-	}
-}
-
 // drop empties the ring. Readers that are not at next lose their place.
 func (g *feed) drop() {
 	g.hub.fan.bytes.Add(-g.bytes)
@@ -168,7 +152,7 @@ func (g *feed) publish(c *chunk) {
 		all = g.hub.fan.bytes.Add(-old.size)
 		old.release()
 	}
-	g.wakeReaders()
+	g.changed.Fire()
 }
 
 // demand waits until a reader wants another chunk.
@@ -205,5 +189,5 @@ func (g *feed) end(err error, carried record.Position) {
 		// Readers that are behind ask for themselves, and are refused.
 		g.drop()
 	}
-	g.wakeReaders()
+	g.changed.Fire()
 }

@@ -140,7 +140,7 @@ func (h *hub) look(t *tail) (c *chunk, news <-chan struct{}, err error) {
 				continue
 			}
 			g.want()
-			return nil, g.news(), nil
+			return nil, g.changed.Next(), nil
 		}
 	}
 }
@@ -178,7 +178,7 @@ func (h *hub) better(g *feed, t *tail) (best *feed) {
 		switch {
 		case o == g || !o.hasPlace(t):
 		case o.next == g.next && o.readers < g.readers:
-			o.wakeReaders() // they move to g
+			o.changed.Fire() // they move to g
 		case best == nil || o.isAheadOf(best):
 			best = o
 		}

@@ -3,6 +3,8 @@ package produce
 import (
 	"errors"
 	"sync"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // Why there is no room for a record.
@@ -34,9 +36,9 @@ type limiter struct {
 	most load
 
 	mu      sync.Mutex
-	all     load          // guarded by mu
-	streams load          // of all; guarded by mu
-	opened  chan struct{} // closed when records are released; nil when no stream waits; guarded by mu
+	all     load        // guarded by mu
+	streams load        // of all; guarded by mu
+	opened  wait.Signal // fired when records are released; guarded by mu
 }
 
 func newLimiter(most load) *limiter { return &limiter{most: most} }
@@ -82,22 +84,15 @@ func (l *limiter) release(all, streams load) {
 	l.mu.Lock()
 	l.all.sub(all)
 	l.streams.sub(streams)
-	opened := l.opened
-	l.opened = nil
+	l.opened.Fire()
 	l.mu.Unlock()
-	if opened != nil {
-		close(opened)
-	}
 }
 
 // released returns a channel that is closed at the next release.
 func (l *limiter) released() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.opened == nil {
-		l.opened = make(chan struct{})
-	}
-	return l.opened
+	return l.opened.Next()
 }
 
 func (l *limiter) held() load {

@@ -25,7 +25,7 @@ func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(in
 	unlinked := record.Position(offset) < t.split
 	switch {
 	case offset >= t.Next, unlinked && record.Position(offset) < t.Floor:
-		return nil, c.outOfRange(t, offset)
+		return nil, c.OutOfRange(t, offset)
 	case unlinked:
 		got, err = c.log.ReadInto(uint64(offset), maxBytes, room)
 	default:
@@ -36,7 +36,7 @@ func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(in
 	case record.Position(c.log.Visible()) < t.Position:
 		return nil, ErrRestoring
 	case errors.As(err, new(*commitlog.OutOfRangeError)):
-		return nil, c.outOfRange(t, offset)
+		return nil, c.OutOfRange(t, offset)
 	default:
 		return nil, err
 	}
@@ -57,7 +57,8 @@ func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(in
 	return batches, nil
 }
 
-func (c *Catalog) outOfRange(t Topic, offset record.Offset) error {
+// OutOfRange returns the error for an offset that t lacks, or that of [Catalog.Lowest].
+func (c *Catalog) OutOfRange(t Topic, offset record.Offset) error {
 	lowest, err := c.Lowest(t)
 	if err != nil {
 		return err
