@@ -77,10 +77,24 @@ func (g guardedRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
 			if err := g.calls.early(full); err != nil {
 				return nil, err
 			}
+			growStack(0)
 			return m.Handler(srv, ctx, dec, next)
 		}
 	}
 	g.ServiceRegistrar.RegisterService(&d, impl)
+}
+
+// growStack makes the caller's stack large enough for a unary call. A new goroutine would otherwise outgrow its stack
+// deep in the handler, where the runtime has many more frames to move. Pass 0: the other branch only keeps the frame large.
+//
+//go:noinline
+func growStack(i int) byte {
+	if i == 0 {
+		return 0
+	}
+	var frame [3500]byte
+	frame[i/2] = 1
+	return frame[i]
 }
 
 // enter counts a call in gate until leave.
