@@ -81,6 +81,7 @@ func (t *Transport) assign(conn *trackedConn, peer string) (oldest *trackedConn,
 		return nil, fmt.Errorf("more than %d peers", maxPeers)
 	}
 	t.admitted++
+	t.arrived.Fire()
 	conn.peer, conn.number = peer, t.admitted
 	if len(own) >= maxInbound && peer != "" {
 		oldest = slices.MinFunc(own, func(a, b *trackedConn) int { return cmp.Compare(a.number, b.number) })

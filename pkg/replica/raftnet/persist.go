@@ -19,7 +19,8 @@ const (
 
 // persist retries a call to an unreachable peer as long as this node has to replicate to it. If Raft saw
 // each failure, it would back off for up to ten seconds, and a returning peer would stay behind that long.
-// Heartbeats have their own short pause.
+// Heartbeats have their own short pause. A starting node asks the voters a question (Ask), so any new inbound
+// connection ends the pause.
 //
 // Raft waits for its replication goroutines when it shuts down, which also ends t.ctx. It does not wait for
 // them when it steps down.
@@ -29,9 +30,15 @@ func (t *Transport) persist(id raft.ServerID, term uint64, again func(error) boo
 		if err == nil || !again(err) || !t.opt.Rules.Persist || !t.opt.Replicates(string(id), term) {
 			return err
 		}
+		t.mu.Lock()
+		arrived := t.arrived.Next()
+		t.mu.Unlock()
 		timer := time.NewTimer(pause)
 		select {
 		case <-timer.C:
+		case <-arrived:
+			timer.Stop()
+			pause = firstRetry // the peer may not accept connections yet
 		case <-t.ctx.Done():
 			timer.Stop()
 			return err

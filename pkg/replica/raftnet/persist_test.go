@@ -135,3 +135,29 @@ func TestARemovedFollowerIsToldOfNoCommit(t *testing.T) {
 		require.EqualValues(t, 1, tries.Load())
 	})
 }
+
+func TestAPeerThatConnectsEndsThePause(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		a, b := link(t, AllRules)
+		back, dial := time.Now().Add(time.Minute), a.opt.Dial
+		a.opt.Replicates = func(string, uint64) bool { return true }
+		a.opt.Dial = func(ctx context.Context, id string) (net.Conn, error) {
+			if time.Now().Before(back) {
+				return nil, errors.New("refused")
+			}
+			return dial(ctx, id)
+		}
+		sent := make(chan error, 1)
+		go func() {
+			sent <- a.call(followerID, &raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{{Index: 1, Term: 3}}})
+		}()
+		time.Sleep(time.Until(back))
+		conn, err := (&outbound{t: b}).Dial(leaderID, rpcTimeout)
+		require.NoError(t, err)
+		defer conn.Close()
+		rpc := <-b.Consumer()
+		rpc.Respond(&raft.AppendEntriesResponse{Term: 3, Success: true}, nil)
+		require.NoError(t, <-sent)
+		require.Zero(t, time.Since(back))
+	})
+}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
@@ -63,7 +64,8 @@ type Transport struct {
 	conns  map[*trackedConn]bool // open ones, both directions; guarded by mu
 	closed bool                  // guarded by mu; once true nothing is added
 
-	admitted uint64 // counts the inbound connections; guarded by mu
+	admitted uint64      // counts the inbound connections; guarded by mu
+	arrived  wait.Signal // fired for each of them; guarded by mu
 }
 
 var (
