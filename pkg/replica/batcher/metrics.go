@@ -66,13 +66,27 @@ func (m *Metrics) count(pr *proposal) {
 		}
 		m.batchSize.Observe(float64(p.batch.Count))
 		m.seconds.Observe(now.Sub(p.born).Seconds())
-		switch {
-		case p.err != nil:
-			m.refused.Inc()
-		case p.res.Duplicate:
-			m.duplicate.Inc()
-		default:
-			m.accepted.Inc()
+		m.counterOf(p).Inc()
+	}
+}
+
+// counterOf returns the counter for the verdict on p. A new batch with parts counts as its most successful part.
+func (m *Metrics) counterOf(p *Pending) prometheus.Counter {
+	switch {
+	case p.err != nil:
+		return m.refused
+	case p.res.Duplicate:
+		return m.duplicate
+	case p.res.Parts == nil:
+		return m.accepted
+	}
+	counter := m.refused
+	for _, part := range p.res.Parts {
+		if part.Duplicate {
+			counter = m.duplicate
+		} else if part.Err == nil {
+			return m.accepted
 		}
 	}
+	return counter
 }
