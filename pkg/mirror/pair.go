@@ -114,7 +114,7 @@ func (c *comparison) judgePromoted(p *pair) {
 		if p.source == nil && c.source != nil {
 			p.state = Deleted
 		}
-		if p.source != nil && hasStop(p.target, p.next) {
+		if p.source != nil && hasStop(p.target, p.next) && (p.target.GetNext() > p.next || p.isStoppedBy(p.target)) {
 			p.stop(Promoted, "the source had lost records of the copy, so the two may differ below offset %d", p.next)
 		}
 	case p.source != nil:
@@ -130,7 +130,7 @@ func (c *comparison) judgeNew(p *pair) {
 	isBack := back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == dst.GetId()
 	switch {
 	case c.source == nil:
-	case isBack && dst.GetNext() == back.GetCopied() && (p.endsDiffer() || dst.GetWritten() && p.isStoppedBy(src)):
+	case isBack && dst.GetNext() == back.GetCopied() && (p.endsDiffer() || p.isStoppedBy(src)):
 		p.stopForeign(dst.GetNext() - 1)
 	case isBack && dst.GetNext() == back.GetCopied():
 		p.state, p.next = New, dst.GetNext()
@@ -188,11 +188,11 @@ func (c *comparison) isTopicLost(p *pair) bool {
 }
 
 // isStoppedBy reports whether t has a stored stop at the target's next offset. The stop is void if the source
-// proves that it has the target's last record.
+// proves that it has the target's last record, or if the target never had a record.
 func (p *pair) isStoppedBy(t *nodev1.MirrorTopic) bool {
 	appended := p.source.GetAppendedUnixNano()
 	isProved := appended != 0 && appended == p.target.GetAppendedUnixNano()
-	return !isProved && hasStop(t, p.target.GetNext())
+	return p.target.GetWritten() && !isProved && hasStop(t, p.target.GetNext())
 }
 
 // endsDiffer reports whether the source has another record than the target at the target's last offset. A copy keeps the

@@ -1,9 +1,14 @@
 package mirror
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // goBack leaves three records of the topic in the target, and the first of them in the restored source.
@@ -172,4 +177,102 @@ func TestTheWayBackHeedsAStopAndDoesNotCopyIt(t *testing.T) {
 	require.Empty(t, once(b, a).Problems)
 	require.NoError(t, differ(a, b, "orders"))
 	require.Empty(t, a.cursorNames("orders"))
+}
+
+func TestAStopFromBeforeAPromotionDoesNotStopTheNextCopy(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	goBack(a, b, "orders")
+	once(a, b)
+	force(a, b)
+	a.deleteTopic("orders")
+	once(b, a)
+	_, err := between(b, a).Promote(ctx, "", false)
+	require.NoError(t, err)
+	a.expire("orders")
+	a.produce("orders", 1)
+
+	s := &session{Mirror: between(a, b), task: &task{}}
+	require.ErrorIs(t, s.survey(ctx), errReplan)
+	require.NoError(t, s.survey(ctx)) // with a backlog, the next survey comes before the topic's first record
+	require.Empty(t, once(a, b).Problems)
+	require.Empty(t, b.cursorNames("orders"))
+}
+
+func TestASlowMirrorDoesNotStopTheEmptyCopyThatReplacedAForeignOne(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	goBack(a, b, "orders")
+	slow := &session{Mirror: between(a, b)}
+	outdated, err := slow.look(ctx, "")
+	require.NoError(t, err)
+	a.produce("orders", 2)
+	a.expire("orders")
+	b.deleteTopic("orders")
+	require.Empty(t, once(a, b).Problems)
+
+	_, err = slow.storeStops(ctx, outdated)
+	require.NoError(t, err)
+	require.Empty(t, once(a, b).Problems)
+	require.Empty(t, b.cursorNames("orders"))
+}
+
+func TestAPromotedCopyIsCompleteIfTheSourceReturnsWithItsNewestDisks(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("orders", 1)
+	older := a.snapshot()
+	a.produce("orders", 2)
+	newest := a.snapshot()
+	once(a, b)
+	older()
+	once(a, b)
+	force(a, b)
+	newest()
+	s, err := between(a, b).Seal(ctx)
+	require.NoError(t, err)
+	require.True(t, s.IsComplete(), s.Problems)
+}
+
+// fillState gives a new topic queues and cursors until the cluster's state has no room for another.
+func (s *site) fillState(topic string) {
+	s.t.Helper()
+	ctx, n := s.t.Context(), 0
+	s.produce(topic, 1)
+	fill := func(create func(name string) error) {
+		var err error
+		for ; err == nil; n++ {
+			err = create(fmt.Sprint("c", n))
+		}
+		info, _ := apierr.From(err)
+		require.Equal(s.t, apierr.ReasonConsumerLimit, info.Reason, err)
+	}
+	for open := uint32(entry.MaxOpen); open > 0; open /= 4 {
+		fill(func(name string) error {
+			_, err := s.Topic(topic).Queue(name).Ensure(ctx, &logv1.QueueSettings{MaxInFlight: &open})
+			return err
+		})
+	}
+	fill(func(name string) error {
+		_, err := s.Topic(topic).Cursor(name).Rewind(ctx, 0)
+		return err
+	})
+}
+
+func TestAFullTargetReportsTheStopThatItRefusesAndStoresItOnceItHasRoom(t *testing.T) {
+	_, a, b := twoSites(t)
+	a.produce("other", 1)
+	once(a, b, "orders", "other")
+	goBack(a, b, "orders")
+	b.fillState("own")
+
+	m := between(a, b)
+	background(t, m.Follow)
+	awaitState(t, m, "orders", Foreign)
+	require.Contains(t, fmt.Sprint(m.Last().Problems), "the target refuses the cursor that keeps a foreign topic stopped")
+	require.Empty(t, b.cursorNames("orders"))
+	a.produce("other", 1)
+	awaitEqual(a, b, "other")
+
+	b.deleteTopic("own")
+	require.Eventually(t, func() bool { return len(m.Last().Problems) == 1 }, bound, m.period)
+	require.Equal(t, []string{stopCursor}, b.cursorNames("orders"))
+	require.Equal(t, Foreign, topicOf(m.Last(), "orders").State)
 }

@@ -114,22 +114,41 @@ func (s *session) attach(ctx context.Context, source, target *nodev1.Description
 	return nil, errReplan
 }
 
+// bindings returns the changes that bind commits. A topic may have a stop from before a promotion, which says nothing
+// about its next origin. The change that makes the topic a copy removes that stop, so that no survey sees both.
+func (c *comparison) bindings() (changes []entry.MirrorChange) {
+	var last *entry.MirrorChange
+	for _, p := range c.pairs {
+		if !p.isBindingNeeded() {
+			continue
+		}
+		if last == nil || len(last.Bindings)+len(last.Consumers) >= changeItems {
+			peer := c.link.GetPeer()
+			changes = append(changes, entry.MirrorChange{Op: entry.Bind, Peer: peer, Version: linkTo(c.target, peer).GetVersion()})
+			last = &changes[len(changes)-1]
+		}
+		last.Bindings = append(last.Bindings, p.binding())
+		if p.state == New && hasStop(p.target, p.next) {
+			last.Consumers = append(last.Consumers, entry.CopiedConsumer{
+				SourceID: p.source.GetId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(p.target)},
+			})
+		}
+	}
+	return changes
+}
+
 // bind turns the new topics of c into copies, and tells the target how far the source has come.
 // Afterwards no pair is New.
 func (s *session) bind(ctx context.Context, c *comparison) error {
-	var bindings []entry.Binding
 	fresh := map[string]*pair{}
 	for _, p := range c.pairs {
-		if p.isBindingNeeded() {
-			bindings = append(bindings, p.binding())
-		}
 		if p.state == New {
 			fresh[p.name] = p
 		}
 	}
 	var refusal string
-	for some := range slices.Chunk(bindings, changeItems) {
-		why, err := s.target.change(ctx, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id, Bindings: some})
+	for _, change := range c.bindings() {
+		why, err := s.target.change(ctx, change)
 		if err != nil {
 			return err
 		}
