@@ -99,11 +99,12 @@ check: ## build, vet, and the tests of all packages that are quick, in under two
 	$(GO) test -short -vet off $$($(GO) list ./... | grep -Ev '$(SLOW)')
 
 # Vet is lint's.
+# -count 1: the cache of go test does not see changes to the programs that tests build and start.
 test: ## the tests that need only Go, but the slowest, in a few minutes (PKG, TEST_FLAGS)
-	$(GO) test -short -vet off -timeout $(TEST_TIMEOUT) -p $(or $(TEST_P),4) $(TEST_FLAGS) $(TESTED)
+	$(GO) test -short -vet off -count 1 -timeout $(TEST_TIMEOUT) -p $(or $(TEST_P),4) $(TEST_FLAGS) $(TESTED)
 
 test-race: ## all tests that need only Go and gcc, the slowest too, with the race detector (PKG, TEST_FLAGS)
-	CGO_ENABLED=1 $(GO) test -race -timeout $(TEST_TIMEOUT) -p $(or $(TEST_P),3) $(TEST_FLAGS) $(TESTED)
+	CGO_ENABLED=1 $(GO) test -race -count 1 -timeout $(TEST_TIMEOUT) -p $(or $(TEST_P),3) $(TEST_FLAGS) $(TESTED)
 
 # -v, so that a test that was skipped says so. ZooKeeper's jars are looked for where Debian
 # has them, or in LOGD_TEST_ZOOKEEPER, with which they have to be there, and java.
