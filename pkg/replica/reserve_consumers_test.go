@@ -49,7 +49,7 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 			got, _, err := consumers.Receive(ctx, dispatch.Caller{}, queue, dispatch.Ask{Wait: time.Minute})
 			require.NoError(t, err)
 			require.Len(t, got, 1)
-			verdicts, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: []string{got[0].Receipt.Token()}, Action: action})
+			verdicts, _, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: []string{got[0].Receipt.Token()}, Action: action})
 			if err == nil {
 				require.Equal(t, []machine.Verdict{machine.Accepted}, verdicts)
 			}
@@ -70,7 +70,7 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 		same := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 500)
 		for {
 			synctest.Wait() // let the node check its disk: this small reserve lasts only a few calls
-			_, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: same})
+			_, _, err := consumers.Ack(ctx, queue, dispatch.Ack{Receipts: same})
 			if !errors.As(err, new(*dispatch.RefusedError)) {
 				require.ErrorAs(t, err, new(*replica.DiskLowError))
 				break
@@ -107,7 +107,7 @@ func TestConsumersLeaveTheFollowersRoomForADeletion(t *testing.T) {
 		same := slices.Repeat([]string{(&record.Mark{Consumer: queue}).Token()}, 100)
 		for {
 			d.settle()
-			_, err := l.r.Consumers().Ack(ctx, queue, dispatch.Ack{Receipts: same})
+			_, _, err := l.r.Consumers().Ack(ctx, queue, dispatch.Ack{Receipts: same})
 			if !errors.As(err, new(*dispatch.RefusedError)) {
 				require.ErrorAs(t, err, new(*replica.DiskLowError))
 				break

@@ -269,7 +269,7 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 			return
 		}
 	}
-	verdicts, err := n.r.Consumers().Ack(ctx, c.consumer, a)
+	verdicts, _, err := n.r.Consumers().Ack(ctx, c.consumer, a)
 	finishes := a.Action == dispatch.Done || a.Action == dispatch.GiveUp
 	if c.succeeded(n, err) && (verdicts[0] == machine.AlreadyDone || verdicts[0] == machine.Accepted && finishes) {
 		c.o.confirms(n, receipt)

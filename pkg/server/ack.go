@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -41,7 +40,7 @@ type ackCall struct {
 	dispatch.Finish
 	req    logv1.AckRequest
 	action dispatch.Action
-	lease  time.Duration // of the queue, after an extension
+	lease  time.Duration // that an extension gave
 }
 
 // ack answers Topics.Ack.
@@ -78,31 +77,15 @@ func (s *Server) answerAck(ctx context.Context, in *frame) (_ *frame, position r
 	if err := s.openAck(ctx, in, c); err != nil {
 		return nil, 0, err
 	}
-	if c.action == dispatch.Extend {
-		c.lease = s.leaseOf(c.Queue)
-	}
 	if c.action == dispatch.Done {
 		position = s.replica.Consumers().Finish(ctx, by.principal, &c.Finish)
 	} else {
-		c.Verdicts, c.Err = s.replica.Consumers().Ack(ctx, c.Queue, dispatch.Ack{
+		c.Verdicts, c.lease, c.Err = s.replica.Consumers().Ack(ctx, c.Queue, dispatch.Ack{
 			Receipts: c.Receipts, Action: c.action, Delay: millis(c.req.GetDelayMs()), Reason: c.req.GetReason(),
 		})
 	}
-	if c.action == dispatch.Extend {
-		// If the lease has changed meanwhile, the records may have got either one.
-		after := s.leaseOf(c.Queue)
-		c.lease = min(cmp.Or(c.lease, after), after)
-	}
 	response, err := c.response(by)
 	return &frame{out: [][]byte{response}}, position, err
-}
-
-// leaseOf returns the lease of a queue, or 0 if this node knows no such queue.
-func (s *Server) leaseOf(queue record.Consumer) time.Duration {
-	if r, _ := s.topics.Consumer(queue); r.Consumer != nil {
-		return r.Consumer.Lease
-	}
-	return 0
 }
 
 // Finish answers the calls of Topics.Ack that a proxy has gathered for one principal.

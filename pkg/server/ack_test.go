@@ -79,17 +79,16 @@ func (d directed) Consumers() *dispatch.Dispatcher {
 	return d.Replica.Consumers()
 }
 
-// The extension may have got either lease, and a worker that counts on the longer one could lose its record.
-func TestAnExtensionReportsTheShorterLeaseIfItChangesMeanwhile(t *testing.T) {
+// The lease changes after the call has begun, and before the record is extended.
+func TestAnExtensionReportsTheLeaseThatItGave(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	r.fill("orders", "a")
 	receipt := call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt
-	for _, c := range []struct{ to, want uint32 }{{60_000, 30_000}, {20_000, 20_000}} {
+	for _, lease := range []uint32{60_000, 20_000} {
 		changed := make(chan error, 1)
-		r.onConsumers.Store(new(func() { changed <- r.setMail(&logv1.QueueSettings{LeaseMs: &c.to}).err }))
-		require.Equal(t, c.want, r.ack(logv1.AckAction_ACK_ACTION_EXTEND, receipt).ok(t).LeaseMs)
+		r.onConsumers.Store(new(func() { changed <- r.setMail(&logv1.QueueSettings{LeaseMs: &lease}).err }))
+		require.Equal(t, lease, r.ack(logv1.AckAction_ACK_ACTION_EXTEND, receipt).ok(t).LeaseMs)
 		require.NoError(t, <-changed)
-		require.Equal(t, c.to, r.ack(logv1.AckAction_ACK_ACTION_EXTEND, receipt).ok(t).LeaseMs)
 	}
 }
 

@@ -43,22 +43,24 @@ const (
 // that many.
 const maxReason = 1024
 
-// Ack carries out a, and returns for each receipt machine.Accepted, AlreadyDone or Stale. After an error some
-// receipts may have counted; repeating the call does no harm.
-func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verdicts []machine.Verdict, err error) {
+// Ack carries out a, and returns for each receipt machine.Accepted, AlreadyDone or Stale. For Extend it also returns
+// the lease that it gave; a record that had more time left keeps it. After an error some receipts may have counted;
+// repeating the call does no harm.
+func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verdicts []machine.Verdict, lease time.Duration, err error) {
 	if err := checkTime("delay_ms", a.Delay, entry.MaxLease); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if a.Action == Done {
 		f := Finish{Queue: name, Receipts: a.Receipts}
 		d.Finish(ctx, "", &f)
-		return f.Verdicts, f.Err
+		return f.Verdicts, 0, f.Err
 	}
 	marks, err := d.parse(ctx, name, "receipts", a.Receipts...)
 	if err == nil {
-		verdicts, err = d.ackAttempts(ctx, marks, &a)
+		verdicts, lease, err = d.ackAttempts(ctx, marks, &a)
 	}
-	return results(name, verdicts, err)
+	verdicts, err = results(name, verdicts, err)
+	return verdicts, lease, err
 }
 
 // results returns verdicts and err, or the refusal among the verdicts.
@@ -75,14 +77,17 @@ func results(name record.Consumer, verdicts []machine.Verdict, err error) ([]mac
 }
 
 // ackAttempts carries out the actions that count only for the current attempt.
-func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) ([]machine.Verdict, error) {
+func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) (_ []machine.Verdict, lease time.Duration, _ error) {
 	t, err := d.confirm(ctx, marks[0].Consumer)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	r, verdicts, err := t.claim(marks, a)
-	if err != nil || a.Action == Extend {
-		return verdicts, err
+	if err != nil {
+		return nil, 0, err
+	}
+	if a.Action == Extend {
+		return verdicts, r.Consumer.Lease, nil
 	}
 	var current []record.Mark
 	for i, v := range verdicts {
@@ -100,11 +105,11 @@ func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ac
 			verdicts[i], ended = ended[0], ended[1:]
 		}
 	}
-	return verdicts, err
+	return verdicts, 0, err
 }
 
-// claim gives the marks the action of a, and judges them. It renews the lease of each current attempt. A receipt
-// of an earlier leader is current until this one delivers the record.
+// claim gives the marks the action of a, and judges them. It renews each current attempt with the lease in the
+// returned Reading. A receipt of an earlier leader is current until this one delivers the record.
 func (t *term) claim(marks []record.Mark, a *Ack) (catalog.Reading, []machine.Verdict, error) {
 	q, now := t.queue(marks[0].Consumer), time.Now()
 	q.mu.Lock()

@@ -46,7 +46,7 @@ func (l *leader) receiveAfter(d time.Duration, want string) string {
 
 func (l *leader) ack(action dispatch.Action, receipt string, want machine.Verdict) {
 	l.t.Helper()
-	got, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{receipt}, Reason: "no stamp"})
+	got, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{receipt}, Reason: "no stamp"})
 	require.NoError(l.t, err)
 	require.Equal(l.t, want.String(), got[0].String())
 }
@@ -117,7 +117,7 @@ func TestOnlyDoneCountsWithAnOldReceipt(t *testing.T) {
 func TestARetryCountsOnceAndKeepsItsDelay(t *testing.T) {
 	lead(t, func(t *testing.T, l *leader) {
 		retry := func(receipt string) {
-			got, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: []string{receipt, receipt}, Delay: 1200 * time.Millisecond})
+			got, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: []string{receipt, receipt}, Delay: 1200 * time.Millisecond})
 			require.NoError(t, err)
 			require.Equal(t, []machine.Verdict{machine.Accepted, machine.Stale}, got)
 		}
@@ -147,7 +147,7 @@ func TestDeadLettersSayWhy(t *testing.T) {
 		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Remove}))
 		require.Equal(t, machine.Accepted, l.topic(entry.Delete, "orders.dead"))
 		l.receive(all, "0/1 1/1 2/1")
-		_, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Receipts: r})
+		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Receipts: r})
 		l.refused(machine.Moved, err)
 	})
 }
@@ -157,7 +157,7 @@ func TestADeadLetterWaitsForRoomAndStopsNoOtherRecord(t *testing.T) {
 		l.set(entry.SetsMaxAttempts, entry.Settings{MaxAttempts: 1})
 		l.fill(2)
 		l.fail(nil, errFull)
-		_, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(patient, "0/1")})
+		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(patient, "0/1")})
 		require.ErrorIs(t, err, errFull)
 		pass(lease)
 		l.ack(dispatch.Done, l.receive(all, "1/1")[0], machine.Accepted)
@@ -227,7 +227,7 @@ func TestASlowRecordTakesOnePlace(t *testing.T) {
 
 		forged := record.Mark{Consumer: mail, Epoch: l.state(mail).Epoch, Offset: 10, Attempt: 1, Term: 1}
 		for action := range dispatch.Extend + 1 {
-			_, err = l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{forged.Token()}})
+			_, _, err = l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{forged.Token()}})
 			l.refused(machine.NotDelivered, err)
 		}
 		l.refused(machine.Shrinks, l.change(mail, dispatch.Change{Op: entry.Configure, Sets: entry.SetsMaxOpen, Settings: entry.Settings{MaxOpen: 1}}))
@@ -297,7 +297,7 @@ func TestADelayedRecordThatRetentionTookHoldsUpNoOther(t *testing.T) {
 			l.set(sets, settings)
 			l.write(keyed("k"))
 			l.write(keyed("k"))
-			_, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: l.receive(all, "0/1"), Delay: time.Hour})
+			_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: l.receive(all, "0/1"), Delay: time.Hour})
 			require.NoError(t, err)
 			l.apply(entry.SetLowest(1))
 			l.receiveAfter(0, "1/1")
@@ -310,7 +310,7 @@ func TestAWorkerMayFinishARecordThatRetentionTookBehindADelayedOne(t *testing.T)
 	lead(t, func(t *testing.T, l *leader) {
 		l.fill(2)
 		r := l.receive(all, "0/1 1/1")
-		_, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: r[:1], Delay: time.Hour})
+		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.Retry, Receipts: r[:1], Delay: time.Hour})
 		require.NoError(t, err)
 		l.apply(entry.SetLowest(2))
 		l.receive(all, "")
