@@ -116,7 +116,7 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 		}
 		r := x.r.WithContext(context.WithValue(ctx, exchangeKey{}, x))
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		h.ServeHTTP(x.w, r)
+		h.ServeHTTP(burstWriter{x.w, x}, r)
 		return nil
 	}
 }
@@ -134,6 +134,20 @@ func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[wireMessage]) 
 	return resp, nil
 }
 
+// burstWriter drops the flush that connect-go makes after each message of a server stream. It passes on those of
+// the header and the trailer.
+type burstWriter struct {
+	http.ResponseWriter
+	x *exchange
+}
+
+func (w burstWriter) Flush() {
+	if !w.x.isInBurst {
+		_ = http.NewResponseController(w.ResponseWriter).Flush() // the next write fails too
+	}
+}
+
+// streamRPC serves a server stream, and flushes once for each burst.
 func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *connect.ServerStream[wireMessage]) error {
 	x := ctx.Value(exchangeKey{}).(*exchange)
 	ctx, cancel := x.lasting(ctx)
@@ -143,7 +157,12 @@ func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *conn
 			addMetadata(out.ResponseHeader(), md)
 			return out.Send(nil)
 		},
-		Message: func(message []byte) error { return out.Send(new(wireMessage(message))) },
+		Message: func(message []byte) error {
+			x.isInBurst = true
+			defer func() { x.isInBurst = false }()
+			return out.Send(new(wireMessage(message)))
+		},
+		Flush: http.NewResponseController(x.w).Flush,
 	})
 	addMetadata(out.ResponseTrailer(), trailer)
 	if err != nil {

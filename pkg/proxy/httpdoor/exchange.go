@@ -29,6 +29,8 @@ type exchange struct {
 	caller string
 	held   int // bytes of door.bodies
 
+	isInBurst bool // streamRPC is writing a message, and will flush by itself
+
 	// Of a plain route:
 	topic    string
 	params   params

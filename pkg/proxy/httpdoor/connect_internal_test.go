@@ -1,0 +1,53 @@
+package httpdoor
+
+import (
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/internal/burst"
+	"github.com/logd-io/logd/pkg/proxy/inproc"
+	"github.com/logd-io/logd/pkg/proxy/relay"
+)
+
+// flushMarker writes a bar into the body for each flush.
+type flushMarker struct{ *httptest.ResponseRecorder }
+
+func (w flushMarker) Flush() { w.Body.WriteByte('|') }
+
+func TestAServerStreamFlushesOnceForABurst(t *testing.T) {
+	framing := regexp.MustCompile("[\x00\x01]")
+	method := logv1.File_log_v1_topics_proto.Services().ByName("Topics").Methods().ByName("ConsumeStream")
+	for _, protocol := range []string{"connect+proto", "grpc-web", "grpc"} {
+		w := flushMarker{httptest.NewRecorder()}
+		var sent []string // the body after each burst
+		handler := func(_ any, ss grpc.ServerStream) error {
+			for _, letters := range []string{"abc", "d"} {
+				var b burst.Builder
+				for _, letter := range []byte(letters) {
+					b.Add(1, func(to []byte) []byte { return append(to, letter) })
+				}
+				require.NoError(t, b.Flush(ss.Context(), ss.SendMsg))
+				sent = append(sent, framing.ReplaceAllString(w.Body.String(), ""))
+			}
+			return nil
+		}
+		services := inproc.New(inproc.Config{Codec: relay.Codec()})
+		services.RegisterService(&grpc.ServiceDesc{ServiceName: "test", Streams: []grpc.StreamDesc{{StreamName: "Letters", Handler: handler}}}, nil)
+		d, err := New(Config{Services: services, Admit: func(string) error { return nil }, Logger: hclog.NewNullLogger(), Registerer: prometheus.NewRegistry()})
+		require.NoError(t, err)
+		t.Cleanup(d.Close)
+
+		r := httptest.NewRequest("POST", "/test/Letters", strings.NewReader("\x00\x00\x00\x00\x00"))
+		r.Header.Set("Content-Type", "application/"+protocol)
+		require.NoError(t, d.rpc(r.URL.Path, method)(&exchange{door: d, w: w, r: r, conn: new(Conn)}, t.Context()))
+		require.Equal(t, []string{"|abc|", "|abc|d|"}, sent, protocol)
+	}
+}
