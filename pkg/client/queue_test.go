@@ -1,0 +1,64 @@
+package client_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+func TestAckAndReceiveRepeatsUnderOneName(t *testing.T) {
+	play(t, func(s *scene) {
+		go func() {
+			_, err := s.client.Topic("t").Queue("q").AckAndReceive(s.ctx, client.ReceiveOptions{Max: 7}, "r")
+			s.ended <- err
+		}()
+		name := s.answer(errAway).(*logv1.AckRequest).GetWorker()
+		require.NotEmpty(s, name)
+		req := s.ack(ackDone, ackOK)
+		require.Equal(s, []any{name, uint32(7)}, []any{req.GetWorker(), req.GetNextRecords()})
+		require.NoError(s, <-s.ended)
+	})
+}
+
+func TestAcknowledgementsCarryTheirActions(t *testing.T) {
+	play(t, func(s *scene) {
+		q := s.client.Topic("t").Queue("q")
+		go func() {
+			_, _ = q.Ack(s.ctx) // no receipts, no call
+			_, _ = q.Retry(s.ctx, time.Second, "", "r")
+			_, _ = q.GiveUp(s.ctx, strings.Repeat("x", 5000), "r")
+			_, err := q.Ack(s.ctx, "r", "s")
+			s.ended <- err
+		}()
+		require.EqualValues(s, 1000, s.ack(ackRetry, ackOK).GetDelayMs())
+		require.Len(s, s.ack(logv1.AckAction_ACK_ACTION_GIVE_UP, ackOK).GetReason(), 1024)
+		s.ack(ackDone, ackOK)
+		require.ErrorContains(s, <-s.ended, "1 results for 2 receipts")
+	})
+}
+
+func TestRedriveSkipsLettersThatAnotherCallSentAndLaterOnes(t *testing.T) {
+	play(t, func(s *scene) {
+		name := strings.Repeat("q", 128)
+		letter := func(offset uint64) *logv1.ConsumeResponse {
+			return &logv1.ConsumeResponse{Done: "d", Record: &logv1.Record{Offset: offset, Headers: []*logv1.Header{{Key: "logd-dead-queue", Value: []byte(name)}}}}
+		}
+		go func() {
+			for _, with := range []any{
+				&logv1.ListQueuesResponse{Queues: []*logv1.Queue{{}}}, &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: "t.dead", Next: 2}}},
+				letter(0), errAway, apierr.AlreadyDone{}, errAway, letter(1), &logv1.ProduceBatchResponse{Offsets: []uint64{9}}, letter(2),
+			} {
+				s.answer(with)
+			}
+		}()
+		sent, err := s.client.Topic("t").Queue(name).Redrive(s.ctx, 0)
+		require.NoError(s, err)
+		require.EqualValues(s, 1, sent)
+	})
+}

@@ -1,0 +1,113 @@
+package client_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+var errAway = status.Error(codes.Unavailable, "connection refused")
+
+// scene lets a test play the server of a client, in virtual time and without a connection.
+type scene struct {
+	*testing.T
+	client *client.Client
+	ctx    context.Context
+	stop   context.CancelFunc
+	calls  chan call
+	ended  chan error
+}
+
+// call is a request that waits for its answer: a message or an error.
+type call struct {
+	req    any
+	answer chan any
+}
+
+func play(t *testing.T, test func(*scene)) {
+	testutil.Bubble(t, func(t *testing.T) {
+		s := &scene{T: t, calls: make(chan call), ended: make(chan error, 1)}
+		s.ctx, s.stop = context.WithCancel(t.Context())
+		var err error
+		s.client, err = client.Dial("/never/opened", nil,
+			grpc.WithUnaryInterceptor(func(ctx context.Context, _ string, req, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+				return (&playedCall{ctx: ctx, calls: s.calls, req: req}).RecvMsg(reply)
+			}),
+			grpc.WithStreamInterceptor(func(ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn, _ string, _ grpc.Streamer, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+				return &playedCall{ctx: ctx, calls: s.calls}, nil
+			}))
+		require.NoError(t, err)
+		defer s.client.Close()
+		test(s)
+	})
+}
+
+// playedCall asks the test for each of its answers.
+type playedCall struct {
+	grpc.ClientStream
+	ctx   context.Context
+	calls chan call
+	req   any
+}
+
+func (p *playedCall) SendMsg(req any) error { p.req = req; return nil }
+func (p *playedCall) CloseSend() error      { return nil }
+
+func (p *playedCall) RecvMsg(reply any) error {
+	for c, calls := (call{p.req, make(chan any, 1)}), p.calls; p.ctx.Err() == nil; calls = nil {
+		select {
+		case calls <- c:
+		case <-p.ctx.Done():
+		case answer := <-c.answer:
+			if err, ok := answer.(error); ok {
+				return err
+			}
+			proto.Merge(reply.(proto.Message), answer.(proto.Message))
+			return nil
+		}
+	}
+	return status.FromContextError(p.ctx.Err()).Err()
+}
+
+// answer answers the next call, unless with is nil, and returns its request.
+func (s *scene) answer(with any) any {
+	c := <-s.calls
+	if with != nil {
+		c.answer <- with
+	}
+	return c.req
+}
+
+func (s *scene) wantDone(done string, with any) {
+	s.Helper()
+	require.Equal(s, done, s.answer(with).(interface{ GetDone() string }).GetDone())
+}
+
+func (s *scene) ack(action logv1.AckAction, result logv1.AckResult) *logv1.AckRequest {
+	s.Helper()
+	req := s.answer(&logv1.AckResponse{Results: []logv1.AckResult{result}}).(*logv1.AckRequest)
+	require.Equal(s, action, req.GetAction())
+	return req
+}
+
+const (
+	ackDone, ackRetry, ackExtend = logv1.AckAction_ACK_ACTION_DONE, logv1.AckAction_ACK_ACTION_RETRY, logv1.AckAction_ACK_ACTION_EXTEND
+	ackOK, ackStale              = logv1.AckResult_ACK_RESULT_OK, logv1.AckResult_ACK_RESULT_STALE
+)
+
+func withDone(done string) *logv1.ConsumeResponse {
+	return &logv1.ConsumeResponse{Record: &logv1.Record{}, Done: done}
+}
+
+func delivery(receipt string, attempt uint32) *logv1.ReceiveResponse {
+	return &logv1.ReceiveResponse{Deliveries: []*logv1.Delivery{{Record: &logv1.Record{}, Receipt: receipt, Attempt: attempt, LeaseMs: 3000}}}
+}

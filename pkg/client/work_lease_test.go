@@ -1,0 +1,112 @@
+package client_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
+	play(t, func(s *scene) {
+		reported := make(chan error, 2) // 2: those below
+		s.work(client.WorkOptions{OnError: func(err error) { reported <- err }}, untilCancelled)
+		s.answer(delivery("r", 1))
+		began := time.Now()
+		s.ack(ackExtend, ackOK)
+		require.Equal(s, time.Second, time.Since(began))
+		s.answer(errAway)
+		s.ack(ackExtend, ackStale)
+		require.Equal(s, client.ErrLeaseLost.Error(), s.ack(ackRetry, ackStale).GetReason())
+		require.Equal(s, errAway, <-reported)
+		require.ErrorIs(s, <-reported, client.ErrLeaseLost)
+		s.stop()
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
+func TestWorkTakesNoRecordWhileAnExtensionIsRefused(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{Workers: 2}, untilCancelled)
+		s.answer(delivery("r", 1))
+		receive := <-s.calls
+		require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{Limit: "request_rate"}))
+		synctest.Wait()
+		receive.answer <- &logv1.ReceiveResponse{}
+		for range 3 {
+			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{Limit: "request_rate"}))
+		}
+		s.ack(ackExtend, ackOK)
+		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		s.stop()
+		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
+	})
+}
+
+func TestWorkExtendsSoonerOnceTheLeaseIsShortened(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, untilCancelled)
+		s.answer(delivery("r", 1))
+		s.answer(&logv1.AckResponse{Results: []logv1.AckResult{ackOK}, LeaseMs: 300})
+		began := time.Now()
+		s.ack(ackExtend, ackStale)
+		require.Equal(s, 100*time.Millisecond, time.Since(began))
+		s.ack(ackRetry, ackStale)
+		s.stop()
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
+func TestWorkDoesNotRunARecordAgainForANewLeader(t *testing.T) {
+	play(t, func(s *scene) {
+		finish, runs := make(chan error), 0
+		s.work(client.WorkOptions{Workers: 2}, func(context.Context) error { runs++; return <-finish })
+		s.answer(delivery("t~q~1~0~1~1~q", 1))
+		synctest.Wait()
+		s.answer(delivery("t~q~1~0~1~2~q", 1))
+		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		require.Equal(s, []string{"t~q~1~0~1~2~q"}, s.ack(ackExtend, ackOK).GetReceipts())
+		s.stop()
+		close(finish)
+		s.answer(apierr.OutcomeUnknown{})
+		s.ack(ackDone, ackOK)
+		require.Equal(s, context.Canceled, <-s.ended)
+		require.Equal(s, 1, runs)
+	})
+}
+
+func TestWorkExtendsWithinTheShorterLeaseOfANewLeader(t *testing.T) {
+	for name, before := range map[string]func(*scene){
+		"between extensions":      func(*scene) {},
+		"the old leader is quiet": func(s *scene) { s.answer(nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(s *scene) {
+				finish := make(chan error)
+				s.work(client.WorkOptions{Workers: 2, OnError: func(err error) { s.Error(err) }}, func(context.Context) error { return <-finish })
+				first, second := <-s.calls, <-s.calls
+				first.answer <- delivery("t~q~1~0~1~1~q", 1)
+				synctest.Wait()
+				before(s)
+				again, began := delivery("t~q~1~0~1~2~q", 1), time.Now()
+				again.Deliveries[0].LeaseMs = 300
+				second.answer <- again
+				require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+				s.stop()
+				s.ack(ackExtend, ackOK)
+				receipts, took := s.ack(ackExtend, ackOK).GetReceipts(), time.Since(began)
+				close(finish)
+				s.ack(ackDone, ackOK)
+				require.Equal(s, context.Canceled, <-s.ended)
+				require.Equal(s, 200*time.Millisecond, took)
+				require.Equal(s, []string{"t~q~1~0~1~2~q"}, receipts)
+			})
+		})
+	}
+}

@@ -1,0 +1,150 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+func (s *scene) work(opt client.WorkOptions, fn func(context.Context) error) {
+	go func() {
+		s.ended <- s.client.Topic("t").Queue("q").Work(s.ctx, opt, func(ctx context.Context, _ *logv1.Delivery) error { return fn(ctx) })
+	}()
+}
+
+func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
+	play(t, func(s *scene) {
+		reported := 0
+		s.work(client.WorkOptions{OnError: func(error) { reported++ }}, func(context.Context) error { return errors.New("bad \xff") })
+		name := s.answer(errAway).(*logv1.ReceiveRequest).GetWorker()
+		require.NotEmpty(s, name)
+		for _, with := range []any{nil, apierr.TopicNotFound{}, apierr.ConsumerLimit{Limit: "creations_per_minute"}, &logv1.ReceiveResponse{}} {
+			require.Equal(s, name, s.answer(with).(*logv1.ReceiveRequest).GetWorker())
+		}
+		for attempt, ms := range map[uint32]uint32{1: 1000, 3: 4000, 255: 600000} {
+			s.answer(delivery("r", attempt))
+			req := s.ack(ackRetry, ackOK)
+			require.Equal(s, ms, req.GetDelayMs())
+			require.Equal(s, "bad ?", req.GetReason())
+		}
+		s.answer(apierr.QueueNotFound{})
+		require.ErrorAs(s, <-s.ended, new(apierr.QueueNotFound))
+		require.Equal(s, 4, reported)
+	})
+}
+
+// Workers that went on would create the queue again in the next topic of that name, without its settings.
+func TestWorkEndsWithItsTopic(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, untilCancelled)
+		s.answer(apierr.TopicNotFound{})
+		require.Zero(s, s.answer(&logv1.ReceiveResponse{}).(*logv1.ReceiveRequest).GetWaitMs())
+		require.NotZero(s, s.answer(apierr.TopicNotFound{}).(*logv1.ReceiveRequest).GetWaitMs())
+		require.ErrorAs(s, <-s.ended, new(apierr.TopicNotFound))
+	})
+}
+
+func TestWorkGetsItsNextRecordWithTheAcknowledgement(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, func(context.Context) error { return nil })
+		with := func(receipt string) *logv1.AckResponse {
+			return &logv1.AckResponse{Results: []logv1.AckResult{ackOK}, Deliveries: delivery(receipt, 1).GetDeliveries()}
+		}
+		s.answer(delivery("a", 1))
+		require.EqualValues(s, 1, s.answer(with("b")).(*logv1.AckRequest).GetNextRecords())
+		name := s.answer(errAway).(*logv1.AckRequest).GetWorker()
+		require.Equal(s, []string{"b"}, s.ack(ackDone, ackOK).GetReceipts())
+		require.Equal(s, name, s.answer(delivery("c", 1)).(*logv1.ReceiveRequest).GetWorker(), "it gets the record of the lost answer")
+
+		late := <-s.calls
+		s.stop()
+		late.answer <- with("d")
+		last := s.ack(ackDone, ackOK)
+		require.Equal(s, []string{"d"}, last.GetReceipts())
+		require.Zero(s, last.GetNextRecords())
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
+func TestWorkTakesNoRecordLongAfterItsEnd(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, func(context.Context) error { return nil })
+		s.answer(delivery("a", 1))
+		s.answer(nil) // a proxy holds the acknowledgement
+		s.stop()
+		stopped := time.Now()
+		require.Zero(s, s.ack(ackDone, ackOK).GetNextRecords())
+		require.Less(s, time.Since(stopped), time.Second)
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
+func untilCancelled(ctx context.Context) error {
+	<-ctx.Done()
+	return context.Cause(ctx)
+}
+
+// A low disk refuses dead letters, but not the other records' acknowledgements.
+func TestWorkGoesOnBesideARefusedDeadLetter(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{Workers: 2}, func(context.Context) error { return client.ErrGiveUp })
+		first, second := <-s.calls, <-s.calls
+		first.answer <- delivery("r", 1)
+		require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{RetryAfter: time.Minute}))
+		synctest.Wait()
+		second.answer <- &logv1.ReceiveResponse{}
+		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		s.stop()
+		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
+	})
+}
+
+func TestAWorkerGoesOnIfThereIsNoRoomForItsDeadLetter(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{}, func(context.Context) error { return client.ErrGiveUp })
+		s.answer(delivery("r", 1))
+		for i := range 15 { // only the last five count
+			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{RetryAfter: time.Second, IsDiskLow: i >= 10}))
+		}
+		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))
+		s.stop()
+		require.Equal(s, context.Canceled, <-s.ended)
+	})
+}
+
+func TestWorkFinishesALateAnswerAndEndsWithoutAServer(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{Grace: time.Minute}, untilCancelled)
+		receive, began := <-s.calls, time.Now()
+		s.stop()
+		synctest.Wait()
+		receive.answer <- delivery("r", 1)
+		s.ack(ackExtend, ackOK)
+		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
+		require.Equal(s, 75*time.Second, time.Since(began))
+	})
+}
+
+func TestIdleWorkersLeaveRoomForOtherCalls(t *testing.T) {
+	play(t, func(s *scene) {
+		s.work(client.WorkOptions{Workers: 2000}, untilCancelled)
+		for range 63 {
+			s.answer(nil)
+		}
+		s.answer(apierr.QueueNotFound{})
+		select {
+		case <-s.calls:
+			s.Error("more than 64 workers called")
+		case err := <-s.ended:
+			require.ErrorAs(s, err, new(apierr.QueueNotFound))
+		}
+	})
+}
