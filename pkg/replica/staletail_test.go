@@ -2,9 +2,6 @@ package replica_test
 
 import (
 	"fmt"
-	"path"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -60,22 +57,10 @@ func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node)
 	require.NoError(t, store.Install(in))
 	require.NoError(t, store.Close())
 	for op := 0; ; op++ {
-		if n.fs = fs.KillAt(op); len(withSuffix(t, n.fs, "data/checkpoints", ".ckp")) > 0 {
+		if n.fs = fs.KillAt(op); len(files(t, n.fs, "checkpoint")) > 0 {
 			return c, nodes
 		}
 	}
-}
-
-func withSuffix(t *testing.T, fs *memfs.FS, dir, suffix string) (paths []string) {
-	names, err := fs.List(dir)
-	require.NoError(t, err)
-	for _, name := range names {
-		if strings.HasSuffix(name, suffix) {
-			paths = append(paths, path.Join(dir, name))
-		}
-	}
-	slices.Sort(paths)
-	return paths
 }
 
 // Without the segments up to the checkpoint, a node takes a deposed leader's entries for ones that followed the install.
@@ -92,7 +77,7 @@ func TestAStaleTailThatOutlivesAnInstallIsNeverCommitted(t *testing.T) {
 						c, nodes := interruptedInstall(t, split, lastOf3)
 						defer c.close()
 						n := nodes[0]
-						segments := withSuffix(t, n.fs, "data/log", ".seg")
+						segments := files(t, n.fs, ".seg")
 						require.Len(t, segments, 2)
 						require.NoError(t, n.fs.Remove(segments[0]))
 						require.NoError(t, harm(n.fs, segments[1]))
