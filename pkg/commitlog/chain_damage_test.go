@@ -182,14 +182,20 @@ func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
 	require.NotZero(t, lowered)
 }
 
+// withDamagedOffsets returns a log of 12 entries whose start is at index, and whose first offset file is damaged.
+func withDamagedOffsets(t *testing.T, index uint64) *topicLog {
+	mem := memfs.New()
+	l := switched(t, small(mem), 12)
+	require.NoError(t, l.SetStart(l.startAt(index)))
+	l.reopen()
+	require.NoError(t, mem.Corrupt(l.files(".off")[0], 120, 1))
+	return l
+}
+
 // A rewind reopens a file whose damage lies below the start. The caller can replay only from the start on.
 func TestARewindNeverEndsTheIndexBelowTheStart(t *testing.T) {
 	for index := uint64(1); index < 12; index++ {
-		mem := memfs.New()
-		l := switched(t, small(mem), 12)
-		require.NoError(t, l.SetStart(l.startAt(index)))
-		l.reopen()
-		require.NoError(t, mem.Corrupt(l.files(".off")[0], 120, 1))
+		l := withDamagedOffsets(t, index)
 		require.NoError(t, l.Rewind(l.Start().Offset), index)
 		require.NoError(t, l.Publish(l.batches))
 		l.requireWhole()
@@ -275,11 +281,7 @@ func TestPublishGoesOnBehindDamagedRecords(t *testing.T) {
 // The entries below the start are gone, so the repair has only the batches from there on.
 func TestRepairOfAnOffsetFileThatBeginsBelowTheStart(t *testing.T) {
 	for index := uint64(1); index < 12; index++ {
-		mem := memfs.New()
-		l := switched(t, small(mem), 12)
-		require.NoError(t, l.SetStart(l.startAt(index)))
-		l.reopen()
-		require.NoError(t, mem.Corrupt(l.files(".off")[0], 120, 1))
+		l := withDamagedOffsets(t, index)
 		l.scrub()
 		d := l.DamagedOffsets()[0]
 		require.Equal(t, l.Start().Offset, d.First)
