@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
@@ -11,14 +12,39 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
+// copyThree leaves three records of the topic in both sites. restore takes the source back to the first of them.
+func copyThree(a, b *site, topic string) (restore func()) {
+	a.t.Helper()
+	a.produce(topic, 1)
+	restore = a.snapshot()
+	a.produce(topic, 2)
+	once(a, b)
+	return restore
+}
+
 // goBack leaves three records of the topic in the target, and the first of them in the restored source.
 func goBack(a, b *site, topic string) {
 	a.t.Helper()
-	a.produce(topic, 1)
-	restore := a.snapshot()
-	a.produce(topic, 2)
-	once(a, b)
-	restore()
+	copyThree(a, b, topic)()
+}
+
+// stoppedSites returns two sites after goBack, with the stop stored.
+func stoppedSites(t *testing.T, topic string) (context.Context, *site, *site) {
+	t.Helper()
+	ctx, a, b := twoSites(t)
+	goBack(a, b, topic)
+	require.Equal(t, Foreign, topicOf(once(a, b), topic).State)
+	return ctx, a, b
+}
+
+// stopReversibly stops the copy of "orders". newest gives the source its lost records back.
+func stopReversibly(a, b *site) (newest func()) {
+	a.t.Helper()
+	older := copyThree(a, b, "orders")
+	newest = a.snapshot()
+	older()
+	require.Equal(a.t, 1, once(a, b).Stopped)
+	return newest
 }
 
 func (s *site) cursorNames(topic string) (names []string) {
@@ -47,9 +73,7 @@ func TestAStopOutlastsTheRecordThatDiffers(t *testing.T) {
 		"the default topic":                {"default", 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, a, b := twoSites(t)
-			goBack(a, b, tc.topic)
-			require.Equal(t, Foreign, topicOf(once(a, b), tc.topic).State)
+			ctx, a, b := stoppedSites(t, tc.topic)
 			a.produce(tc.topic, tc.grows)
 			a.expire(tc.topic)
 			a.produce(tc.topic, 1)
@@ -68,9 +92,7 @@ func TestAStopOutlastsTheRecordThatDiffers(t *testing.T) {
 }
 
 func TestAStopOutlastsTheSourcesTopicAndEndsWithTheCopy(t *testing.T) {
-	ctx, a, b := twoSites(t)
-	goBack(a, b, "orders")
-	once(a, b)
+	ctx, a, b := stoppedSites(t, "orders")
 	a.deleteTopic("orders")
 	require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
 	b.deleteTopic("orders")
@@ -79,9 +101,7 @@ func TestAStopOutlastsTheSourcesTopicAndEndsWithTheCopy(t *testing.T) {
 }
 
 func TestAStopIsWrittenOnceAndShowsWithoutTheSource(t *testing.T) {
-	ctx, a, b := twoSites(t)
-	goBack(a, b, "orders")
-	once(a, b)
+	ctx, a, b := stoppedSites(t, "orders")
 	m := between(a, b)
 	c, err := m.look(ctx, "")
 	require.NoError(t, err)
@@ -138,13 +158,7 @@ func TestASourceWithAnEarlierTopicOfTheNameHasLostTheCopysTopic(t *testing.T) {
 
 func TestAStopEndsWhenTheSourceGetsItsNewestDisksBack(t *testing.T) {
 	_, a, b := twoSites(t)
-	a.produce("orders", 1)
-	older := a.snapshot()
-	a.produce("orders", 2)
-	newest := a.snapshot()
-	once(a, b)
-	older()
-	require.Equal(t, 1, once(a, b).Stopped)
+	newest := stopReversibly(a, b)
 	require.Equal(t, []string{"logd-mirror.foreign"}, b.cursorNames("orders"))
 	newest()
 	require.Empty(t, once(a, b).Problems)
@@ -180,9 +194,7 @@ func TestTheWayBackHeedsAStopAndDoesNotCopyIt(t *testing.T) {
 }
 
 func TestAStopFromBeforeAPromotionDoesNotStopTheNextCopy(t *testing.T) {
-	ctx, a, b := twoSites(t)
-	goBack(a, b, "orders")
-	once(a, b)
+	ctx, a, b := stoppedSites(t, "orders")
 	force(a, b)
 	a.deleteTopic("orders")
 	once(b, a)
@@ -217,13 +229,7 @@ func TestASlowMirrorDoesNotStopTheEmptyCopyThatReplacedAForeignOne(t *testing.T)
 
 func TestAPromotedCopyIsCompleteIfTheSourceReturnsWithItsNewestDisks(t *testing.T) {
 	ctx, a, b := twoSites(t)
-	a.produce("orders", 1)
-	older := a.snapshot()
-	a.produce("orders", 2)
-	newest := a.snapshot()
-	once(a, b)
-	older()
-	once(a, b)
+	newest := stopReversibly(a, b)
 	force(a, b)
 	newest()
 	s, err := between(a, b).Seal(ctx)
