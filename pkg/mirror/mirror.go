@@ -94,12 +94,22 @@ func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*compari
 		return compare(nil, target, link), nil
 	}
 	req := &nodev1.DescribeRequest{Patterns: link.GetPatterns(), Copied: map[uint64]uint64{}, Dated: map[string]uint64{}}
+	isPromoted := stateOf(link) == entry.Promote
 	for _, t := range target.GetTopics() {
-		if o := t.GetOrigin(); o.GetClusterId() == link.GetPeer() {
+		o := t.GetOrigin()
+		if o.GetClusterId() == link.GetPeer() {
 			req.Copied[o.GetTopicId()] = o.GetCopied()
 		}
-		if t.GetAppendedUnixNano() != 0 {
+		switch {
+		case isPromoted && o.GetCopied() > 0:
+			req.Dated[t.GetName()] = o.GetCopied() - 1
+		case t.GetAppendedUnixNano() != 0:
 			req.Dated[t.GetName()] = t.GetNext() - 1
+		}
+	}
+	if isPromoted { // the target's last records may be its own, so ask for the times of the last copied ones
+		if target, err = m.target.describe(ctx, &nodev1.DescribeRequest{Patterns: link.GetPatterns(), Dated: req.GetDated()}); err != nil {
+			return nil, err
 		}
 	}
 	source, err := m.source.describe(ctx, req)

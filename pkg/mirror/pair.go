@@ -114,7 +114,7 @@ func (c *comparison) judgePromoted(p *pair) {
 		if p.source == nil && c.source != nil {
 			p.state = Deleted
 		}
-		if p.source != nil && hasStop(p.target, p.next) && (p.target.GetNext() > p.next || p.isStoppedBy(p.target)) {
+		if p.source != nil && p.next > 0 && (p.next > p.source.GetNext() || p.endsDiffer() || p.isStoppedAt(p.target, p.next)) {
 			p.stop(Promoted, "the source had lost records of the copy, so the two may differ below offset %d", p.next)
 		}
 	case p.source != nil:
@@ -187,15 +187,18 @@ func (c *comparison) isTopicLost(p *pair) bool {
 	return id >= c.source.GetNextTopicId() || c.sourceIDs[id] || p.source != nil && p.source.GetId() < id
 }
 
-// isStoppedBy reports whether t has a stored stop at the target's next offset. The stop is void if the source
-// proves that it has the target's last record, or if the target never had a record.
-func (p *pair) isStoppedBy(t *nodev1.MirrorTopic) bool {
+// isStoppedBy reports whether t has a stored stop at the target's next offset.
+func (p *pair) isStoppedBy(t *nodev1.MirrorTopic) bool { return p.isStoppedAt(t, p.target.GetNext()) }
+
+// isStoppedAt reports whether t has a stored stop for a copy that ends before next. The stop is void if the source
+// proves that it has the copy's last record, or if the target never had a record.
+func (p *pair) isStoppedAt(t *nodev1.MirrorTopic, next uint64) bool {
 	appended := p.source.GetAppendedUnixNano()
 	isProved := appended != 0 && appended == p.target.GetAppendedUnixNano()
-	return p.target.GetWritten() && !isProved && hasStop(t, p.target.GetNext())
+	return p.target.GetWritten() && !isProved && hasStop(t, next)
 }
 
-// endsDiffer reports whether the source has another record than the target at the target's last offset. A copy keeps the
+// endsDiffer reports whether the source has another record than the target at the copy's last offset. A copy keeps the
 // time at which its original was appended, so the times tell, unless the source has later records and has dropped that one.
 func (p *pair) endsDiffer() bool {
 	src, dst := p.source.GetAppendedUnixNano(), p.target.GetAppendedUnixNano()

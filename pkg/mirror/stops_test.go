@@ -227,12 +227,36 @@ func TestASlowMirrorDoesNotStopTheEmptyCopyThatReplacedAForeignOne(t *testing.T)
 	require.Empty(t, b.cursorNames("orders"))
 }
 
+func TestAPromotedCopyIsIncompleteIfTheSourceReturnsWithOlderDisks(t *testing.T) {
+	for name, tc := range map[string]struct{ source, target int }{ // the records after the promotion
+		"the source stays shorter": {source: 1},
+		"the source grows as long": {source: 2},
+		"the target grows too":     {source: 2, target: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, a, b := twoSites(t)
+			restore := copyThree(a, b, "orders")
+			force(a, b)
+			restore()
+			a.produce("orders", tc.source)
+			b.produce("orders", tc.target)
+			s, err := between(a, b).Seal(ctx)
+			require.NoError(t, err)
+			require.False(t, s.IsComplete())
+		})
+	}
+}
+
 func TestAPromotedCopyIsCompleteIfTheSourceReturnsWithItsNewestDisks(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	newest := stopReversibly(a, b)
 	force(a, b)
 	newest()
 	s, err := between(a, b).Seal(ctx)
+	require.NoError(t, err)
+	require.True(t, s.IsComplete(), s.Problems)
+	b.produce("orders", 1)
+	s, err = between(a, b).Status(ctx, "")
 	require.NoError(t, err)
 	require.True(t, s.IsComplete(), s.Problems)
 }
