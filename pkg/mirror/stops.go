@@ -40,5 +40,28 @@ func (s *session) storeStops(ctx context.Context, c *comparison) (refusal string
 		}
 	}
 	// A higher version would make the target ignore the awaited consumers.
-	return s.setConsumers(ctx, linkTo(c.target, s.source.id).GetVersion(), stops)
+	refusal, err := s.setConsumers(ctx, linkTo(c.target, s.source.id).GetVersion(), stops)
+	if err != nil || stops == nil {
+		return "", err
+	}
+	return refusal, s.withdrawStops(ctx, c)
+}
+
+// withdrawStops removes the stops of c from copies that have replaced those of c. A change of consumers names only
+// the origin, so the target cannot tell the two copies apart.
+func (s *session) withdrawStops(ctx context.Context, c *comparison) error {
+	target, err := s.target.describe(ctx, &nodev1.DescribeRequest{Patterns: c.link.GetPatterns()})
+	if err != nil {
+		return err
+	}
+	var stray []entry.CopiedConsumer
+	for _, t := range target.GetTopics() {
+		if p := c.find(t.GetName()); p != nil && p.isLost && p.target.GetId() != t.GetId() && hasStop(t, p.target.GetNext()) {
+			stray = append(stray, entry.CopiedConsumer{
+				SourceID: p.target.GetOrigin().GetTopicId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(t)},
+			})
+		}
+	}
+	_, err = s.setConsumers(ctx, linkTo(target, s.source.id).GetVersion(), stray) // a refusal means that this copy has ended too
+	return err
 }

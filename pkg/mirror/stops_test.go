@@ -210,21 +210,31 @@ func TestAStopFromBeforeAPromotionDoesNotStopTheNextCopy(t *testing.T) {
 	require.Empty(t, b.cursorNames("orders"))
 }
 
-func TestASlowMirrorDoesNotStopTheEmptyCopyThatReplacedAForeignOne(t *testing.T) {
-	ctx, a, b := twoSites(t)
-	goBack(a, b, "orders")
-	slow := &session{Mirror: between(a, b)}
-	outdated, err := slow.look(ctx, "")
-	require.NoError(t, err)
-	a.produce("orders", 2)
-	a.expire("orders")
-	b.deleteTopic("orders")
-	require.Empty(t, once(a, b).Problems)
+func TestASlowMirrorDoesNotStopTheCopyThatReplacedAForeignOne(t *testing.T) {
+	for name, isEmpty := range map[string]bool{"empty": true, "with records that the source has dropped since": false} {
+		t.Run(name, func(t *testing.T) {
+			ctx, a, b := twoSites(t)
+			goBack(a, b, "orders")
+			slow := &session{Mirror: between(a, b)}
+			outdated, err := slow.look(ctx, "")
+			require.NoError(t, err)
+			a.produce("orders", 2)
+			if isEmpty {
+				a.expire("orders")
+			}
+			b.deleteTopic("orders")
+			require.Empty(t, once(a, b).Problems)
+			if !isEmpty {
+				a.expire("orders")
+				a.produce("orders", 1)
+			}
 
-	_, err = slow.storeStops(ctx, outdated)
-	require.NoError(t, err)
-	require.Empty(t, once(a, b).Problems)
-	require.Empty(t, b.cursorNames("orders"))
+			_, err = slow.storeStops(ctx, outdated)
+			require.NoError(t, err)
+			require.Empty(t, once(a, b).Problems)
+			require.Empty(t, b.cursorNames("orders"))
+		})
+	}
 }
 
 func TestAPromotedCopyIsIncompleteIfTheSourceReturnsWithOlderDisks(t *testing.T) {
