@@ -217,3 +217,28 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 	require.False(t, res.Duplicate)
 	c.equal()
 }
+
+// The batches that make the machine forget the producer are still in flight when its first batch comes again.
+func TestAResendCountsTheProducersAheadOfIt(t *testing.T) {
+	t.Parallel()
+	l := boot(t, 3, nil).leader()
+	for round, others := range []int{4095, 4096} {
+		first, before := sequenced(byte(1+round), 0, 0, "first"), record.Position(l.r.Log().Visible())
+		want, err := l.decided(first)
+		require.NoError(t, err)
+		for i := range others {
+			b := sequenced(0, 0, 0, "other")
+			copy(b.Producer[:], fmt.Sprint(round, i))
+			_, err := l.r.Submit(b)
+			require.NoError(t, err)
+		}
+		first.SentAt = &before
+		got, err := l.decided(first)
+		if others == 4096 {
+			require.ErrorAs(t, err, new(*replica.UnknownProducerError))
+			continue
+		}
+		require.NoError(t, err)
+		require.Equal(t, want.FirstOffset, got.FirstOffset)
+	}
+}

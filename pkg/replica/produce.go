@@ -16,8 +16,8 @@ import (
 )
 
 // Submit queues a batch and never waits. Batches of one caller are appended in the order of its calls.
-// After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError or
-// *record.InvalidError) the batch is certainly not appended. The Pending reports every later outcome.
+// After an error (*NotLeaderError, ErrDraining, ErrTopicsDisabled, *OverloadedError, *DiskLowError, *UnknownProducerError
+// or *record.InvalidError) the call has certainly appended nothing. The Pending reports every later outcome.
 func (r *Replica) Submit(b Batch) (*Pending, error) {
 	if err := b.Check(); err != nil {
 		return nil, err
@@ -50,7 +50,26 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	}
 	b.Timestamp = r.stamps.Correct(b.Timestamp)
 	r.reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
+	if b.SentAt != nil {
+		return e.submitAgain(b)
+	}
 	return e.batch.Submit(b)
+}
+
+// submitAgain queues a batch with SentAt, unless the machine may have forgotten an earlier attempt by the time it
+// applies this one. The machine cannot refuse it: at sequence 0, a forgotten producer looks new.
+func (e *engine) submitAgain(b Batch) (*Pending, error) {
+	e.fsm.mu.Lock() // so that each earlier batch of this term is applied or ahead
+	defer e.fsm.mu.Unlock()
+	return e.batch.SubmitIf(b, func(ahead map[[16]byte]int) error {
+		switch m := e.fsm.m; {
+		case m.Term() != e.raft.CurrentTerm():
+			return ErrDraining // a new leader has yet to apply its log
+		case !m.CanRecognize(b.Producer, *b.SentAt, ahead):
+			return &UnknownProducerError{}
+		}
+		return nil
+	})
 }
 
 // OffsetOf returns the offset of the record with a request key, as far as this node has applied the log.

@@ -34,7 +34,7 @@ const (
 // appendStream answers Node.Append. The owner of its producer ids is fixed when the stream opens.
 func (s *Server) appendStream(stream grpc.ServerStream) error {
 	by := callerOf(stream.Context())
-	owner := by.owner()
+	owner, sentAt := by.owner(), sentAtOf(stream.Context())
 	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.cfg.MaxRecordBytes))); err != nil {
 		return err
 	}
@@ -42,11 +42,28 @@ func (s *Server) appendStream(stream grpc.ServerStream) error {
 		prepare: func(ctx context.Context, in []byte) (write, error) {
 			w, err := s.parseAppend(ctx, by, in)
 			w.batch.Owner = owner
+			w.batch.SentAt, sentAt = sentAt, nil
+			if err == nil && w.batch.SentAt != nil && !s.replica.View().IsLeader {
+				err = s.leads(ctx) // a new leader would refuse it until it has applied its log
+			}
 			return w, err
 		},
 		submit: s.submitAppend,
 		ack:    s.appendResponse,
 	}).run(s, stream)
+}
+
+// sentAtOf returns the position in a stream's record.MetadataSentAt, or nil. A malformed one is 0, which is always safe.
+func sentAtOf(ctx context.Context) *record.Position {
+	v := metadata.ValueFromIncomingContext(ctx, record.MetadataSentAt)
+	if len(v) == 0 {
+		return nil
+	}
+	at, err := strconv.ParseUint(v[0], 10, 64)
+	if err != nil {
+		at = 0
+	}
+	return new(record.Position(at))
 }
 
 // parseAppend returns the write of an AppendRequest. The proxy has checked the records, too. The node

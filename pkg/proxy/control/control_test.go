@@ -25,6 +25,7 @@ func TestOneAddressIsEnoughToFindTheCluster(t *testing.T) {
 	require.Equal(t, uuid, tab.ClusterID)
 	require.EqualValues(t, 1, tab.Term)
 	require.Len(t, tab.Nodes, 3)
+	require.EqualValues(t, 1000, r.holder.Position())
 	require.Equal(t, r.nodes[0].addr, tab.Leader.Addr())
 }
 

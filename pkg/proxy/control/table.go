@@ -26,6 +26,9 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	if !slices.ContainsFunc(ms, func(m *member) bool { return m.met }) {
 		spec.OtherID = l.otherCluster(ms)
 	}
+	if position := newest(ms); position > 0 { // without views, the last one stays
+		l.c.cfg.Holder.SetPosition(uint64(position))
+	}
 	old := l.c.cfg.Holder.Load()
 	if spec.Leader != nil || old.Leader != nil {
 		l.ledAt = now

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strconv"
 	"sync"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 var appendDesc = grpc.StreamDesc{StreamName: "Append", ClientStreams: true, ServerStreams: true}
@@ -47,6 +50,10 @@ func (a *appender) open(up route.Upstream) *appendStream {
 	if len(a.inflight) == 0 && a.seq != 0 {
 		// No batch depends on the old numbers, and the log may have forgotten them.
 		a.renumber()
+	}
+	if len(a.inflight) > 0 && a.inflight[0].tainted && a.inflight[0].first == 0 && a.kind != keyed {
+		// If the log has forgotten the producer, it would take this batch for a new one.
+		s.ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataSentAt, strconv.FormatUint(a.inflight[0].since, 10))
 	}
 	a.mu.Unlock()
 	go s.send()
@@ -141,7 +148,7 @@ func (s *appendStream) next() *relay.Encoded {
 		b.build(producer, epoch)
 		a.svc.metrics.batchRecords.Observe(float64(b.count))
 		a.mu.Lock()
-		b.built = true
+		b.built, b.since = true, a.svc.relay.Tables.Position()
 	}
 	b.sent, b.sentAt = true, a.svc.now()
 	b.noteSent(s.up.ID())

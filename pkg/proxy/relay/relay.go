@@ -19,6 +19,8 @@ import (
 // Tables has the newest routing table. A *route.Holder is one.
 type Tables interface {
 	Load() *route.Table
+	// Position returns a position that the log has reached.
+	Position() uint64
 }
 
 // Hints receives what the data path learns about the cluster. Its methods never block.

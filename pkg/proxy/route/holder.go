@@ -11,7 +11,15 @@ import (
 type Holder struct {
 	mu sync.Mutex // held by Publish
 	p  atomic.Pointer[Table]
+
+	position atomic.Uint64 // it changes too often to be part of a table
 }
+
+// Position returns a position that the log has reached. It may be some seconds old.
+func (h *Holder) Position() uint64 { return h.position.Load() }
+
+// SetPosition sets the result of Position. The control loop alone calls it.
+func (h *Holder) SetPosition(position uint64) { h.position.Store(position) }
 
 // Load returns the newest table, never nil.
 //

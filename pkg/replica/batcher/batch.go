@@ -21,6 +21,8 @@ type Batch struct {
 	Epoch    uint32
 	FirstSeq uint64
 	Count    uint32
+	// SentAt is set if the batch begins an epoch and may be in the log already, from that position on.
+	SentAt *record.Position
 	// Key is the request key, all zero for none. A keyed batch has one record.
 	Key [16]byte
 	// Records holds Count times {uvarint length, message}. The replica keeps a

@@ -66,6 +66,8 @@ type Batcher struct {
 	closed bool        // guarded by mu; once true nothing is queued
 	idle   wait.Signal // fired when bytes is 0; guarded by mu
 
+	ahead map[[16]byte]int // the number of batches waiting or in flight, by producer; guarded by mu
+
 	work   chan struct{}  // capacity 1: "an entry may be due"
 	slots  chan struct{}  // capacity: entries in flight
 	flight chan *proposal // capacity: entries in flight, so sending never blocks
@@ -74,7 +76,7 @@ type Batcher struct {
 // New returns a Batcher, which proposes nothing before Run.
 func New(cfg Config) *Batcher {
 	return &Batcher{
-		cfg: cfg, work: make(chan struct{}, 1),
+		cfg: cfg, work: make(chan struct{}, 1), ahead: make(map[[16]byte]int),
 		slots: make(chan struct{}, MaxEntriesInFlight), flight: make(chan *proposal, MaxEntriesInFlight),
 	}
 }
@@ -86,7 +88,11 @@ func (b *Batcher) Run() {
 }
 
 // Submit queues a batch. It never waits.
-func (b *Batcher) Submit(batch Batch) (*Pending, error) {
+func (b *Batcher) Submit(batch Batch) (*Pending, error) { return b.SubmitIf(batch, nil) }
+
+// SubmitIf is like Submit, but returns the error of check, if there is one. check may be nil. It runs under the
+// batcher's lock, and may read how many batches of each producer are ahead of this one.
+func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error) (*Pending, error) {
 	p := &Pending{
 		batch: batch,
 		born:  time.Now(),
@@ -104,6 +110,14 @@ func (b *Batcher) Submit(batch Batch) (*Pending, error) {
 	if b.bytes > 0 && b.bytes+p.size > b.cfg.MaxBytes {
 		b.cfg.Metrics.overloaded.Inc()
 		return nil, &OverloadedError{RetryAfter: retryAfter}
+	}
+	if check != nil {
+		if err := check(b.ahead); err != nil {
+			return nil, err
+		}
+	}
+	if batch.Producer != [16]byte{} {
+		b.ahead[batch.Producer]++
 	}
 	b.bytes += p.size
 	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
@@ -236,12 +250,8 @@ func (b *Batcher) collect() {
 	for pr := range b.flight {
 		err := pr.future.Error()
 		<-b.slots
-		var size int64
-		for _, p := range pr.waiting {
-			size += p.size
-		}
 		// Release the bytes before answering, so that the producers' next batches fit.
-		b.release(size)
+		b.release(pr.waiting...)
 		b.landed(len(pr.waiting))
 		if pr.acked {
 			continue
@@ -281,15 +291,22 @@ func (b *Batcher) close() {
 	b.queue, b.queued = nil, 0
 	b.mu.Unlock()
 	for _, p := range queue {
-		b.release(p.size)
+		b.release(p)
 		p.fail(b.cfg.NotLeader())
 	}
 }
 
-func (b *Batcher) release(size int64) {
+func (b *Batcher) release(batches ...*Pending) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.bytes -= size
+	for _, p := range batches {
+		b.bytes -= p.size
+		if id := p.batch.Producer; b.ahead[id] > 1 {
+			b.ahead[id]--
+		} else {
+			delete(b.ahead, id)
+		}
+	}
 	b.cfg.Metrics.inFlight.Set(float64(b.bytes))
 	if b.bytes == 0 {
 		b.idle.Fire()

@@ -20,7 +20,7 @@ func TestFingerprint(t *testing.T) {
 			h := &entry.Batch{Producer: [16]byte{i + 1}, Owner: uint64(i), Count: 2}
 			for k := range uint64(7) {
 				h.FirstSeq = 2 * k
-				m.producers.append(h, rememberedBatch{at: 10*uint64(i) + k})
+				m.producers.append(h, rememberedBatch{at: 10*uint64(i) + k}, 0)
 			}
 		}
 		for i := range 200 {

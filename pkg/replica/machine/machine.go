@@ -180,10 +180,10 @@ func (m *Machine) decide(b *entry.Batch) Outcome {
 			m.keys.add(b.Key, next)
 		}
 	}
-	m.producers.append(b, rememberedBatch{at: uint64(o.Offset)})
 	if o.Verdict == Accepted {
 		m.Next += record.Position(b.Count)
 	}
+	m.producers.append(b, rememberedBatch{at: uint64(o.Offset)}, m.Next)
 	return o
 }
 
@@ -223,6 +223,9 @@ func (m *Machine) control(data []byte, made *Result) (Verdict, error) {
 
 // OffsetOf returns the offset of the record with a request key, if the machine remembers the key.
 func (m *Machine) OffsetOf(key [16]byte) (offset record.Offset, known bool) { return m.keys.find(key) }
+
+// Term returns the term of the last applied entry.
+func (m *Machine) Term() uint64 { return m.term }
 
 // Producers returns how many producers the machine remembers.
 func (m *Machine) Producers() int { return len(m.producers.byID) }

@@ -225,3 +225,15 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestACheckpointDoesNotHideThatAProducerWasForgotten(t *testing.T) {
+	m := New()
+	for i := range maxProducers + 1 {
+		m.decide(&entry.Batch{Producer: [16]byte{1, byte(i), byte(i >> 8)}, Count: 1})
+	}
+	m, err := Decode(m.Encode())
+	require.NoError(t, err)
+	require.False(t, m.CanRecognize([16]byte{1}, 0, nil))
+	require.True(t, m.CanRecognize([16]byte{1, 1}, 0, nil))
+	require.True(t, m.CanRecognize([16]byte{2}, m.Next, nil))
+}

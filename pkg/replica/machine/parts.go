@@ -56,7 +56,7 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, made *Result) Outcom
 		}
 	}
 	if r.skipped == 0 || !m.planted.RefusalEndsBatch {
-		m.producers.append(b, r)
+		m.producers.append(b, r, m.Next)
 	}
 	return o
 }

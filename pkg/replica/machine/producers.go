@@ -47,6 +47,9 @@ type producer struct {
 	window  [Window]rememberedBatch // oldest first
 	kept    int                     // how many of window are used
 	place   *list.Element           // in producers.order
+	// end is the position after its last batch, or after the checkpoint that it was decoded from. Nodes
+	// differ in it, so no verdict may depend on it.
+	end record.Position
 }
 
 // remember adds a batch to the window and moves the sequence on.
@@ -102,9 +105,9 @@ func (t *producers) check(h *entry.Batch) (_ Outcome, first rememberedBatch) {
 	return Outcome{Verdict: Gap, Want: p.nextSeq}, first
 }
 
-// append records that h, which check accepted, is in the log as r describes. It ignores a batch without a
-// producer.
-func (t *producers) append(h *entry.Batch, r rememberedBatch) {
+// append records that h, which check accepted, is in the log as r describes, and ends at position end. It
+// ignores a batch without a producer.
+func (t *producers) append(h *entry.Batch, r rememberedBatch, end record.Position) {
 	if h.Producer == [16]byte{} {
 		return
 	}
@@ -118,6 +121,7 @@ func (t *producers) append(h *entry.Batch, r rememberedBatch) {
 	}
 	r.firstSeq, r.count = h.FirstSeq, h.Count
 	p.remember(r)
+	p.end = end
 	t.order.MoveToBack(p.place)
 }
 
@@ -129,4 +133,24 @@ func (t *producers) insert(p *producer) {
 		oldest := t.order.Remove(t.order.Front()).(*producer)
 		delete(t.byID, oldest.id)
 	}
+}
+
+// CanRecognize reports whether the machine would still know a producer that has appended a record from position
+// since on, once it has also applied batches of the producers that are the keys of ahead.
+func (m *Machine) CanRecognize(id [16]byte, since record.Position, ahead map[[16]byte]int) bool {
+	t := m.producers
+	if len(t.byID)+len(ahead) < t.max {
+		return true
+	}
+	newer := len(ahead) // producers that may write after it
+	for e := t.order.Back(); e != nil; e = e.Prev() {
+		p := e.Value.(*producer)
+		if p.id == id || p.end <= since {
+			break
+		}
+		if _, isCounted := ahead[p.id]; !isCounted {
+			newer++
+		}
+	}
+	return newer < t.max
 }

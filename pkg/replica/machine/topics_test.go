@@ -136,7 +136,7 @@ func TestTheLargestStateFitsACheckpoint(t *testing.T) {
 	}
 	for i := range maxKeys {
 		d.keys.add(record.Key{1, byte(i), byte(i >> 8)}, 0)
-		d.producers.append(&entry.Batch{Producer: [16]byte{1, byte(i >> 3), byte(i >> 11)}}, rememberedBatch{parts: 1})
+		d.producers.append(&entry.Batch{Producer: [16]byte{1, byte(i >> 3), byte(i >> 11)}}, rememberedBatch{parts: 1}, 0)
 	}
 	require.InDelta(t, 4<<20-4096, len(d.Encode()), 4096)
 	d.restart()
