@@ -56,6 +56,7 @@ type appender struct {
 	lastAck    int64              // guarded by mu
 	acks       int                // batches acknowledged on the open stream; guarded by mu
 
+	linger   linger    // guarded by mu
 	crowd    peak      // records waiting and in flight; guarded by mu
 	heaviest peak      // bytes held by the client that held most; guarded by mu
 	lights   []*client // light clients, those with a waiting record among them; guarded by mu
@@ -129,6 +130,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	c.held.add(load{1, int64(o.size)})
 	a.weigh(c, o.queued)
 	a.queue.pushBack(o)
+	a.linger.arrival = o.queued
 	a.crowd.see(int64(a.queue.n+a.recordsInFlight()), o.queued)
 	if a.stalled != 0 {
 		a.svc.metrics.held.Inc()

@@ -14,7 +14,7 @@ import (
 )
 
 // Two batches in flight keep a leader busy. The records behind them are sent together when one
-// has its outcome. They are sent sooner if they make a batch that is worth it and the window
+// has its outcome. They are sent sooner if they make a full batch and the window
 // has room. A record with a request id travels alone, beside them. (../DESIGN.md X16)
 func TestSmallBatchesAreTwoAtATime(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
@@ -50,15 +50,16 @@ func TestSmallBatchesAreTwoAtATime(t *testing.T) {
 
 	produce(1, 10) // waits: two are in flight
 	require.Equal(t, 3, batches(p))
-	produce(1, 64<<10) // worth a third, the small one with it
+	const full = 256 << 10
+	produce(1, full/2)
+	require.Equal(t, 3, batches(p))
+	produce(1, full/2) // the third is full without it
 	made(4)
 	produce(1, 10, "logd-request-id", "x")
 	made(5)
-	produce(1, 64<<10) // the fourth
-	made(6)
-	produce(1, 64<<10) // the fifth
+	produce(1, full) // the fourth and the fifth
 	made(7)
-	produce(1, 64<<10) // and there is no sixth
+	produce(1, full) // and there is no sixth
 	require.Equal(t, 7, batches(p))
 	close(step)
 	made(8)

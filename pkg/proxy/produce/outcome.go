@@ -34,6 +34,7 @@ func (a *appender) acknowledge(r *nodev1.AppendResponse, by string) error {
 		b.accept(r, &res)
 	}
 	res.end(b)
+	a.noteAnswered(b, len(res.unary))
 	a.noteProgress()
 	if a.queue.n > 0 {
 		a.wake()

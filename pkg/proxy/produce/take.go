@@ -2,13 +2,11 @@ package produce
 
 import "github.com/logd-io/logd/pkg/record"
 
-// The first two batches in flight (ahead) are sent whatever their size. But if the recent peak of records is at
-// least crowded, the second one waits for more records (isGathering). Each further batch needs worthwhile bytes
-// waiting.
+// The first two batches in flight (ahead) may have any size, and each further one must be full. If the recent
+// peak of records is at least crowded, the second one waits for more records (isGathering).
 const (
-	ahead      = 2
-	crowded    = 8
-	worthwhile = 64 << 10
+	ahead   = 2
+	crowded = 8
 )
 
 // maxBatchRecords bounds the records of a batch, however small they are: a node adds a
@@ -26,7 +24,7 @@ const (
 
 // admits returns whose records may go into a new batch now. Two batches in flight keep the leader busy: it
 // writes one while the other is on its way. More batches would each be smaller, and cost both sides just as
-// much. So a third batch must be large enough, or have a record that travels alone. Beside heavy clients it is
+// much. So a third batch must be full, or have a record that travels alone. Beside heavy clients it is
 // reserved for light ones, so that these do not wait for the records of others. mu is held.
 func (a *appender) admits() admission {
 	switch n := len(a.inflight); {
@@ -45,7 +43,7 @@ func (a *appender) admits() admission {
 		}
 		return admitNone
 	}
-	if solo || a.hasPartsWaiting() || a.queue.bytes >= min(worthwhile, a.svc.cfg.BatchBytes) {
+	if solo || a.hasPartsWaiting() || a.queue.bytes >= a.svc.cfg.BatchBytes {
 		return admitAll
 	}
 	return admitNone
@@ -60,11 +58,11 @@ func (a *appender) hasPartsWaiting() bool { return a.cramped && a.queue.n >= rec
 
 // isGathering returns whether the next batch should wait for more records. Many clients that each wait for an
 // answer come back at about the same time. A batch for the first of them alone would cost both sides as much as
-// a batch for half of them. So the next batch waits for half of them, but only while batches are in flight. mu
-// is held.
+// a batch for half of them. So the next batch waits for half of them while batches are in flight, and
+// otherwise it may linger. mu is held.
 func (a *appender) isGathering() bool {
 	if len(a.inflight) == 0 {
-		return false
+		return a.queue.n < a.linger.want
 	}
 	crowd := a.crowd.lately(a.svc.now())
 	return crowd >= crowded && int64(a.queue.n)*2 < crowd
@@ -108,6 +106,7 @@ func (a *appender) take(admitted admission, res *results) *batch {
 	if len(b.ops) == 0 {
 		return nil
 	}
+	a.linger.end()
 	a.seq += uint64(b.count)
 	a.inflight = append(a.inflight, b)
 	return b

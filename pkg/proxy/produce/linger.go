@@ -1,0 +1,87 @@
+package produce
+
+import "time"
+
+// A batch lingers for at most lingerTrips round trips of the batch before it. It lingers only if fewer
+// records came during that round trip than one for every lingerShare answered calls. lingerShare is above
+// lingerTrips+1, so records that come at a steady rate cannot make one batch after another linger.
+const (
+	lingerTrips   = 2
+	lingerShare   = 4
+	longestLinger = 5 * time.Millisecond
+)
+
+// A wait in vain loses lingerTrips round trips, and any other wait wins one. Whenever the loss reaches maxLingerLoss,
+// the appender skips lingerRest chances to linger.
+const (
+	maxLingerLoss = 8
+	lingerRest    = 32
+)
+
+// linger holds the next batch back until the callers that just got their answers have called again. Without it, the
+// first of them gets a commit of its own, and the others wait for that commit and then for theirs.
+// The appender's mu guards it.
+type linger struct {
+	answered int         // unary calls, since the newest batch was made
+	want     int         // the next batch waits for this many records; 0: it does not wait
+	from, to int64       // the start of that wait, and its latest end
+	arrival  int64       // when the newest record was queued
+	loss     int         // in round trips
+	rest     int         // chances left to skip
+	timer    *time.Timer // ends the wait; nil before the first
+}
+
+// end ends the wait, if there is one, and counts it as a win.
+func (l *linger) end() {
+	if l.want > 0 {
+		l.timer.Stop()
+		l.loss = max(l.loss-1, 0)
+	}
+	l.answered, l.want = 0, 0
+}
+
+// noteAnswered counts the unary calls that the acknowledgement of b has answered. If no batch is left in flight,
+// it decides whether the next one lingers. mu is held.
+func (a *appender) noteAnswered(b *batch, calls int) {
+	l := &a.linger
+	l.answered += calls
+	if len(a.inflight) > 0 || l.answered/lingerShare <= a.queue.n {
+		return
+	}
+	if l.rest > 0 {
+		l.rest--
+		return
+	}
+	now := a.svc.now()
+	wait := min(lingerTrips*time.Duration(now-b.sentAt), longestLinger)
+	l.want, l.from, l.to = a.queue.n+l.answered, now, now+int64(wait)
+	if l.timer == nil {
+		l.timer = time.AfterFunc(wait, a.expireLinger)
+	} else {
+		l.timer.Reset(wait)
+	}
+}
+
+// expireLinger lets the next batch go without the callers that have not come back. The wait was in vain if
+// its second half delayed records and brought none.
+func (a *appender) expireLinger() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	l := &a.linger
+	if l.want == 0 || a.svc.now() < l.to {
+		return // the timer belongs to an earlier wait
+	}
+	switch {
+	case a.queue.n == 0:
+		l.want = 0
+		return
+	case a.queue.n < l.want && l.arrival-l.from < (l.to-l.from)/2:
+		l.want, l.loss = 0, min(l.loss+lingerTrips, maxLingerLoss)
+		if l.loss == maxLingerLoss {
+			l.rest = lingerRest
+		}
+	default:
+		l.end()
+	}
+	a.wake()
+}

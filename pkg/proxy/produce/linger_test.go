@@ -1,0 +1,103 @@
+package produce_test
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
+)
+
+// slowLog is a proxy whose leader commits one batch at a time.
+type slowLog struct {
+	t     *testing.T
+	proxy *forwardtest.Proxy
+}
+
+func newSlowLog(t *testing.T, commit time.Duration) slowLog {
+	c := forwardtest.NewCluster(t, "a")
+	c.Lead("a")
+	c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { time.Sleep(commit); return nil }
+	return slowLog{t, forwardtest.NewProxy(t, c, nil)}
+}
+
+// call produces a record, and returns how long that took.
+func (l slowLog) call(value string) time.Duration {
+	begun := time.Now()
+	_, err := l.proxy.Produce(l.t.Context(), forwardtest.Request(value))
+	assert.NoError(l.t, err)
+	return time.Since(begun)
+}
+
+// calls starts n calls, one every gap, and returns how long each took.
+func (l slowLog) calls(n int, gap time.Duration) []time.Duration {
+	took := make([]time.Duration, n)
+	var callers sync.WaitGroup
+	for i := range n {
+		time.Sleep(gap)
+		callers.Go(func() { took[i] = l.call("r") })
+	}
+	callers.Wait()
+	return took
+}
+
+// ../DESIGN.md X16
+func TestLinger(t *testing.T) {
+	const commit = time.Millisecond
+	forwardtest.Run(t, "callers that wait for their answers share one commit", func(t *testing.T) {
+		l := newSlowLog(t, commit)
+		var callers sync.WaitGroup
+		for i := range 16 {
+			callers.Go(func() {
+				for round := range 50 {
+					time.Sleep(time.Duration(i+1) * time.Microsecond)
+					if took := l.call("r"); round == 25 {
+						assert.Less(t, took, commit*11/10)
+					}
+				}
+			})
+		}
+		callers.Wait()
+	})
+	for commit, wait := range map[time.Duration]time.Duration{commit: 4 * commit, 100 * commit: 5 * time.Millisecond} {
+		forwardtest.Run(t, "the wait is bounded at "+commit.String(), func(t *testing.T) {
+			l := newSlowLog(t, commit)
+			l.calls(16, time.Microsecond) // their last batch waits for another, so its round trip has two commits
+			require.Equal(t, wait+commit, l.call("r"))
+			require.Equal(t, commit, l.call("r"))
+		})
+	}
+	forwardtest.Run(t, "a call after the wait goes at once", func(t *testing.T) {
+		l := newSlowLog(t, commit)
+		l.calls(16, time.Microsecond)
+		time.Sleep(5 * time.Millisecond)
+		require.Equal(t, commit, l.call("r"))
+	})
+	forwardtest.Run(t, "a full batch goes at once", func(t *testing.T) {
+		l := newSlowLog(t, commit)
+		l.calls(16, time.Microsecond)
+		require.Equal(t, commit, l.call(string(make([]byte, 256<<10))))
+	})
+	forwardtest.Run(t, "waits in vain become rare", func(t *testing.T) {
+		l := newSlowLog(t, commit)
+		delayed := 0
+		for range 200 {
+			l.calls(16, time.Microsecond)
+			if l.call("r") > commit {
+				delayed++
+			}
+		}
+		require.LessOrEqual(t, delayed, 10)
+	})
+	forwardtest.Run(t, "a steady rate waits only for commits", func(t *testing.T) {
+		l := newSlowLog(t, commit)
+		l.calls(500, time.Microsecond)
+		for _, took := range l.calls(1000, commit/10)[100:990] { // without its start and its end
+			require.LessOrEqual(t, took, 2*commit)
+		}
+	})
+}
