@@ -10,8 +10,9 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// TuneRuntime adapts Go's runtime to a server. It slows the monitor thread, and paces the garbage collection
-// unless GOGC is set. Call it before the server opens its data. stop ends the adjustments, and undoes none.
+// TuneRuntime adapts Go's runtime to a server. It slows the monitor thread. Unless GOGC is set, it also paces the
+// garbage collection and releases free memory.
+// Call it before the server opens its data. stop ends the adjustments, and undoes none.
 func TuneRuntime() (stop func()) {
 	sysmon.Slow()
 	isPaced := os.Getenv("GOGC") == ""
@@ -19,11 +20,19 @@ func TuneRuntime() (stop func()) {
 	var tuning sync.WaitGroup
 	tuning.Go(func() {
 		var pace gcPace
-		for set := gcDefault; wait.Sleep(ctx, gcEvery) == nil; {
+		var release releasePace
+		for set, age := gcDefault, gcEvery; wait.Sleep(ctx, gcEvery) == nil; age += gcEvery {
 			sysmon.RestoreThread()
-			if percent := pace.percent(heap()); isPaced && percent != set {
+			if !isPaced {
+				continue
+			}
+			allocated, live := heap()
+			if percent := pace.percent(allocated, live); percent != set {
 				set = percent
 				debug.SetGCPercent(percent)
+			}
+			if age%releaseEvery == 0 && release.isDue(allocated, live) {
+				debug.FreeOSMemory()
 			}
 		}
 	})

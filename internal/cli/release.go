@@ -1,0 +1,41 @@
+package cli
+
+import "time"
+
+// Go keeps room for garbage even if a server makes almost none, and takes minutes to give back the memory of a
+// past load. So a quiet server collects by itself, and releases all free memory to the system.
+const (
+	releaseEvery = 10 * time.Second // at most
+	releaseQuiet = 4 << 20          // a server is quiet if it allocates fewer bytes in that time
+
+	// A release needs this many bytes of garbage. It also needs this part of the live memory, since a collection
+	// visits all of that.
+	releaseBytes = 256 << 10
+	releasePart  = 16
+
+	// releaseRepeats is how many releases follow a load in any case. Pools and stacks shrink step by step.
+	releaseRepeats = 3
+)
+
+// releasePace is the state that TuneRuntime keeps between two releases.
+type releasePace struct {
+	sampled, released uint64 // the allocated bytes at the last sample, and at the last release
+	repeats           int    // releases left since the last load
+}
+
+// isDue takes the results of heap once in releaseEvery, and returns whether the server should release memory.
+func (p *releasePace) isDue(allocated, live uint64) bool {
+	isQuiet := p.sampled == 0 || allocated-p.sampled < releaseQuiet // the program's start is no load
+	p.sampled = allocated
+	switch {
+	case !isQuiet:
+		p.repeats = releaseRepeats
+		return false
+	case p.repeats > 0:
+		p.repeats--
+	case allocated-p.released < max(releaseBytes, live/releasePart):
+		return false
+	}
+	p.released = allocated
+	return true
+}
