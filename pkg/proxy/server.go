@@ -39,7 +39,7 @@ const (
 	readBufferBytes   = 8 << 10 // per connection, even an idle one
 	// streamWorkers goroutines take one call after another, so their stacks need not grow each time.
 	// Further calls get goroutines of their own.
-	streamWorkers = 64
+	streamWorkers = 288
 
 	lookEvery = 500 * time.Millisecond // a stream whose send blocks for this long counts as unread
 )
