@@ -108,7 +108,7 @@ type Raft struct {
 type Log struct {
 	// The size of a file of the log.
 	SegmentSize Size `hcl:"segment_size,optional"`
-	// How much of the log's end stays in memory for readers.
+	// How much of the log's end stays in the node's own memory. Readers get older records through the page cache.
 	CacheSize Size `hcl:"cache_size,optional"`
 	// The largest record, with key and headers.
 	MaxRecordSize Size `hcl:"max_record_size,optional"`
@@ -201,7 +201,7 @@ func DefaultNode() Node {
 		Raft:     Raft{HeartbeatTimeout: 300 * time.Millisecond, AnnounceInterval: 5 * time.Second},
 		Log: Log{
 			SegmentSize:   64 * MiB,
-			CacheSize:     64 * MiB,
+			CacheSize:     8 * MiB,
 			MaxRecordSize: MaxRecordSize,
 			MaxInFlight:   32 * MiB,
 			ScrubRate:     4 * MiB,
