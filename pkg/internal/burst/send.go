@@ -63,7 +63,7 @@ func Intercept(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler 
 	if !ok || transport.SendCompress() != "" {
 		return handler(srv, ss)
 	}
-	return handler(srv, &stream{ss, context.WithValue(ss.Context(), preparedKey{}, true)})
+	return handler(srv, &stream{ServerStream: ss, ctx: context.WithValue(ss.Context(), preparedKey{}, true)})
 }
 
 type preparedKey struct{}
@@ -71,7 +71,8 @@ type preparedKey struct{}
 // stream is a stream whose SendMsg also takes Messages.
 type stream struct {
 	grpc.ServerStream
-	ctx context.Context //nolint:containedctx // what Context answers
+	ctx   context.Context       //nolint:containedctx // what Context answers
+	write func(mem.Buffer) bool // nil before the first burst
 }
 
 func (s *stream) Context() context.Context { return s.ctx }
@@ -81,23 +82,27 @@ func (s *stream) SendMsg(v any) error {
 	if !ok {
 		return s.ServerStream.SendMsg(v)
 	}
-	if write(grpc.ServerTransportStreamFromContext(s.ctx), m.data) {
+	if s.write == nil {
+		s.write = writerOf(grpc.ServerTransportStreamFromContext(s.ctx))
+	}
+	if s.write(m.data) {
 		return nil
 	}
 	return sendEach(m, s.ServerStream.SendMsg) // if the stream has ended, this reports why
 }
 
-// write queues all of data on a stream of gRPC's transport, or nothing, and returns whether it did. It waits
-// for flow control like SendMsg, which calls the same method. The type of that method's options is internal
-// to gRPC, so only reflection can call it. If a version of gRPC has no such method, write returns false.
-func write(transport any, data mem.Buffer) bool {
+// writerOf returns a function that queues all of data on a stream of gRPC's transport, or nothing, and reports whether
+// it did. It waits for flow control like SendMsg, which calls the same method. The type of that method's options is
+// internal to gRPC, so only reflection can call it. If a version of gRPC has no such method, the function queues nothing.
+func writerOf(transport any) func(data mem.Buffer) bool {
 	method := reflect.ValueOf(transport).MethodByName("Write")
 	if !method.IsValid() || !isWrite(method.Type()) {
-		return false
+		return func(mem.Buffer) bool { return false }
 	}
-	return method.Call([]reflect.Value{
-		reflect.ValueOf([]byte(nil)), reflect.ValueOf(mem.BufferSlice{data}), reflect.New(method.Type().In(2).Elem()),
-	})[0].IsNil()
+	prefix, options := reflect.ValueOf([]byte(nil)), reflect.New(method.Type().In(2).Elem())
+	return func(data mem.Buffer) bool {
+		return method.Call([]reflect.Value{prefix, reflect.ValueOf(mem.BufferSlice{data}), options})[0].IsNil()
+	}
 }
 
 // isWrite returns whether t is func(prefix []byte, data mem.BufferSlice, options *T) error.
