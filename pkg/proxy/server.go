@@ -36,7 +36,8 @@ const (
 	// does not grow with the measured bandwidth.
 	streamWindowBytes = 256 << 10
 	connWindowBytes   = 1 << 20
-	readBufferBytes   = 8 << 10 // per connection, even an idle one
+	readBufferBytes   = 8 << 10  // per connection, even an idle one
+	writeBufferBytes  = 64 << 10 // per connection, only while it writes
 	// streamWorkers goroutines take one call after another, so their stacks need not grow each time.
 	// Further calls get goroutines of their own.
 	streamWorkers = 288
@@ -127,6 +128,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *g
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ReadBufferSize(readBufferBytes),
+		grpc.WriteBufferSize(writeBufferBytes),
 		grpc.StaticStreamWindowSize(streamWindowBytes),
 		grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.ConnectionTimeout(limits.HandshakeTimeout),

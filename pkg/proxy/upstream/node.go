@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/internal/bulktls"
 )
 
 // These settings determine how soon the proxy notices a lost connection and reconnects. A failover ends
@@ -69,7 +70,7 @@ func open(id, addr string, cfg Config) (*Node, error) {
 		n.failures.report = func(err error) { cfg.Failed(id, addr, err) }
 	}
 	opts := append([]grpc.DialOption{
-		grpc.WithTransportCredentials(notingCreds{countingCreds{cfg.Credentials(Name(id)), &n.received}, &n.failures}),
+		grpc.WithTransportCredentials(notingCreds{countingCreds{bulkCreds{cfg.Credentials(Name(id))}, &n.received}, &n.failures}),
 		grpc.WithContextDialer(n.failures.dialer(cfg.Dial)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{
@@ -86,6 +87,7 @@ func open(id, addr string, cfg Config) (*Node, error) {
 		),
 		grpc.WithMaxHeaderListSize(maxHeaderBytes),
 		grpc.WithReadBufferSize(0), // TLS buffers each record already
+		grpc.WithWriteBufferSize(bulktls.WriteBufferBytes),
 		grpc.WithInitialWindowSize(streamWindowBytes),
 		grpc.WithInitialConnWindowSize(connWindowBytes),
 		grpc.WithIdleTimeout(0),         // a node without calls is still watched for its state
