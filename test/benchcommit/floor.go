@@ -30,7 +30,7 @@ func floorParts(c *cluster, dir string, d disk) []benchkit.Contender {
 		}},
 		{Name: emptyCall, CPU: c.cpu, Measure: func(ctx context.Context, span time.Duration) (benchkit.Load, error) {
 			return benchkit.Run(ctx, 1, span, func(ctx context.Context, _ int) error {
-				_, err := c.clients[0].GetOffsets(ctx, &logv1.GetOffsetsRequest{})
+				_, err := c.clients[toLeader][0].GetOffsets(ctx, &logv1.GetOffsetsRequest{})
 				return err
 			})
 		}},

@@ -54,7 +54,7 @@ func main() {
 	flag.IntVar(&b.size, "size", 100, "bytes of a record")
 	c := benchkit.Command{
 		Name:     "benchcommit",
-		About:    "Measures produces at the leader of three durable nodes, all on this machine.",
+		About:    "Measures produces at the leader of three durable nodes and through a proxy, all on this machine.",
 		Settings: &b.Settings,
 	}
 	for _, d := range disks {
@@ -65,14 +65,20 @@ func main() {
 
 func (d disk) name() string { return "sync+" + d.slower.String() }
 
-// cluster is a running cluster with clients of its leader.
+// The ways to a cluster.
+const (
+	toLeader = iota
+	viaProxy
+)
+
+// cluster is a running cluster with its clients.
 type cluster struct {
 	*harness.Cluster
-	clients []logv1.LogClient
+	clients [2][]logv1.LogClient // by way
 }
 
 func (b *bench) start(ctx context.Context, bin, dir string) (*cluster, error) {
-	c, _, leader, err := harness.Up(ctx, harness.Options{Bin: bin, Dir: dir, Heartbeat: time.Second})
+	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: bin, Dir: dir, Heartbeat: time.Second})
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +88,11 @@ func (b *bench) start(ctx context.Context, bin, dir string) (*cluster, error) {
 		if err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
-		up.clients = append(up.clients, logv1.NewLogClient(conn))
+		up.clients[toLeader] = append(up.clients[toLeader], logv1.NewLogClient(conn))
+		if conn, err = harness.Naive(proxy.Addr); err != nil {
+			return nil, errors.Join(err, c.Close())
+		}
+		up.clients[viaProxy] = append(up.clients[viaProxy], logv1.NewLogClient(conn))
 	}
 	return up, nil
 }
@@ -123,22 +133,12 @@ func (b *bench) measure(ctx context.Context, d disk) (err error) {
 		clusters[name] = c
 	}
 	for _, calls := range []int{1, 8, 64} {
-		var contenders []benchkit.Contender
-		for _, name := range []string{current, old} {
-			c := clusters[name]
-			contenders = append(contenders, benchkit.Contender{Name: name, CPU: c.cpu, Measure: func(ctx context.Context, d time.Duration) (benchkit.Load, error) {
-				return benchkit.Run(ctx, calls, d, func(ctx context.Context, worker int) error {
-					value := benchkit.NewRecord(worker, b.size)
-					_, err := c.clients[worker%len(c.clients)].Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: value}}, grpc.WaitForReady(true))
-					return err
-				})
-			}})
-		}
+		contenders := b.contenders(clusters, toLeader, closedLoop(calls))
 		hasFloor := calls == 1 && d.alone > 0
 		if hasFloor {
 			contenders = append(contenders, floorParts(clusters[current], dir, d)...)
 		}
-		results, err := b.Compare(ctx, fmt.Sprintf("%s, %d in flight", d.name(), calls), []string{"cpu µs"}, contenders)
+		results, err := b.Compare(ctx, fmt.Sprintf("%s, %d in flight", d.name(), calls), columns, contenders)
 		if err != nil {
 			return err
 		}
@@ -150,5 +150,34 @@ func (b *bench) measure(ctx context.Context, d disk) (err error) {
 			results.Hold(benchkit.Bound{Kind: benchkit.Goal, Name: name, Of: benchkit.P50, Us: current, Them: old, AtMost: d.many})
 		}
 	}
-	return nil
+	return b.throughProxy(ctx, d, clusters)
+}
+
+// columns names the CPU time of all nodes.
+var columns = []string{"cpu µs"}
+
+// loop makes calls for d.
+type loop func(ctx context.Context, d time.Duration, call func(context.Context, int) error) (benchkit.Load, error)
+
+// closedLoop returns the loop of callers that each wait for their answer.
+func closedLoop(callers int) loop {
+	return func(ctx context.Context, d time.Duration, call func(context.Context, int) error) (benchkit.Load, error) {
+		return benchkit.Run(ctx, callers, d, call)
+	}
+}
+
+// contenders returns both versions, under the produces that run makes on that way.
+func (b *bench) contenders(clusters map[string]*cluster, way int, run loop) (both []benchkit.Contender) {
+	for _, name := range []string{current, old} {
+		clients := clusters[name].clients[way]
+		produce := func(ctx context.Context, caller int) error {
+			req := &logv1.ProduceRequest{Record: &logv1.Record{Value: benchkit.NewRecord(caller, b.size)}}
+			_, err := clients[caller%len(clients)].Produce(ctx, req, grpc.WaitForReady(true))
+			return err
+		}
+		both = append(both, benchkit.Contender{Name: name, CPU: clusters[name].cpu, Measure: func(ctx context.Context, d time.Duration) (benchkit.Load, error) {
+			return run(ctx, d, produce)
+		}})
+	}
+	return both
 }
