@@ -2,11 +2,14 @@ package replica_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -241,4 +244,36 @@ func TestAResendCountsTheProducersAheadOfIt(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want.FirstOffset, got.FirstOffset)
 	}
+}
+
+// A leader that is still storing its first entry cannot count the producers in its predecessor's last entries.
+func TestOnlyALeaderThatAppliedItsTermTakesAResend(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		resend := sequenced(1, 0, 0, "first")
+		resend.SentAt = new(record.Position)
+		var watching atomic.Bool
+		early := make(chan error, 1)
+		c := newCluster(t, nil)
+		c.made = func(_ string, r *replica.Replica) {
+			r.BeforeStoring(func() {
+				if !watching.Load() {
+					return
+				}
+				if _, err := r.Submit(resend); !errors.As(err, new(*replica.NotLeaderError)) && watching.Swap(false) {
+					early <- err
+				}
+			})
+		}
+		c.boot(3)
+		old := c.leader()
+		_, err := old.decided(sequenced(1, 0, 0, "first"))
+		require.NoError(t, err)
+		require.NoError(t, old.stop())
+		watching.Store(true)
+		require.ErrorIs(t, <-early, replica.ErrDraining)
+
+		got, err := c.leader().decided(resend)
+		require.NoError(t, err)
+		require.True(t, got.Duplicate)
+	})
 }
