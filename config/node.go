@@ -201,7 +201,7 @@ func DefaultNode() Node {
 		Raft:     Raft{HeartbeatTimeout: 300 * time.Millisecond, AnnounceInterval: 5 * time.Second},
 		Log: Log{
 			SegmentSize:   64 * MiB,
-			CacheSize:     8 * MiB,
+			CacheSize:     16 * MiB,
 			MaxRecordSize: MaxRecordSize,
 			MaxInFlight:   32 * MiB,
 			ScrubRate:     4 * MiB,
