@@ -329,6 +329,7 @@ func (g *Gossip) tryJoin(addrs []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	defer g.hedge(addrs)()
 	return g.serf.Join(addrs, true)
 }
 
