@@ -91,7 +91,7 @@ func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*compari
 		link = now
 	}
 	if m.source.id != link.GetPeer() {
-		return compare(nil, target, link), nil
+		return compare(nil, target, link, nil), nil
 	}
 	req := &nodev1.DescribeRequest{Patterns: link.GetPatterns(), Copied: map[uint64]uint64{}, Dated: map[string]uint64{}}
 	isPromoted := stateOf(link) == entry.Promote
@@ -113,5 +113,8 @@ func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*compari
 		}
 	}
 	source, err := m.source.describe(ctx, req)
-	return compare(source, target, link), err
+	if err != nil {
+		return compare(nil, target, link, nil), err
+	}
+	return m.judgeOvertakenStops(ctx, compare(source, target, link, nil))
 }

@@ -35,6 +35,7 @@ type pair struct {
 	problem        string // why the topic is stopped
 	next           uint64 // the first offset of the source that the target lacks
 	isLost         bool   // the source has lost the topic, or records that the copy got from it
+	matchedStop    uint64 // an overtaken stop before which both clusters have the same record; 0: none
 }
 
 // comparison describes both clusters at about one moment. The target is described first, so that the
@@ -46,10 +47,11 @@ type comparison struct {
 	sourceIDs      map[uint64]bool     // of the described topics
 }
 
-func compare(source, target *nodev1.Description, link *nodev1.MirrorLink) *comparison {
+// compare judges each topic of two descriptions. matchedStops has the matchedStop of the pairs, by name.
+func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matchedStops map[string]uint64) *comparison {
 	c, byName := &comparison{source: source, target: target, link: link}, map[string]*pair{}
 	for _, t := range target.GetTopics() {
-		byName[t.GetName()] = &pair{name: t.GetName(), target: t}
+		byName[t.GetName()] = &pair{name: t.GetName(), target: t, matchedStop: matchedStops[t.GetName()]}
 	}
 	c.sourceIDs = make(map[uint64]bool, len(source.GetTopics()))
 	for _, t := range source.GetTopics() {
@@ -122,15 +124,23 @@ func (c *comparison) judgePromoted(p *pair) {
 	}
 }
 
+// isBack reports whether the source's topic is a promoted copy of the target's, which is not a copy in turn.
+func (c *comparison) isBack(p *pair) bool {
+	back, own := p.source.GetOrigin(), p.target.GetOrigin()
+	return stateOf(c.link) != entry.Promote && (own == nil || own.GetPromoted()) &&
+		back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == p.target.GetId()
+}
+
 // judgeNew sets the state of a topic that is not a copy, and the offset at which its copy would begin.
 func (c *comparison) judgeNew(p *pair) {
 	src, dst := p.source, p.target
 	// When mirroring back, the source knows how much of this same topic it once copied.
-	back := src.GetOrigin()
-	isBack := back.GetPromoted() && back.GetClusterId() == c.target.GetClusterId() && back.GetTopicId() == dst.GetId()
+	back, isBack := src.GetOrigin(), c.isBack(p)
 	switch {
 	case c.source == nil:
-	case isBack && dst.GetNext() == back.GetCopied() && (p.endsDiffer() || p.isStoppedBy(src)):
+	case isBack && dst.GetNext() == back.GetCopied() && p.isStoppedBy(src):
+		p.stopForeign(storedStop(src) - 1)
+	case isBack && dst.GetNext() == back.GetCopied() && p.endsDiffer():
 		p.stopForeign(dst.GetNext() - 1)
 	case isBack && dst.GetNext() == back.GetCopied():
 		p.state, p.next = New, dst.GetNext()
@@ -159,7 +169,7 @@ func (c *comparison) judgeCopy(p *pair) {
 	case c.isTopicLost(p):
 		p.stopLost(p.target.GetLowest())
 	case src == nil && p.isStoppedBy(p.target):
-		p.stopLost(p.next - 1)
+		p.stopLost(storedStop(p.target) - 1)
 	case c.source == nil:
 	case src == nil:
 		p.state = Deleted
@@ -170,7 +180,9 @@ func (c *comparison) judgeCopy(p *pair) {
 			origin.GetTopicId(), src.GetId())
 	case p.next > src.GetNext():
 		p.stopLost(src.GetNext())
-	case p.endsDiffer(), p.isStoppedBy(p.target):
+	case p.isStoppedBy(p.target):
+		p.stopLost(storedStop(p.target) - 1)
+	case p.endsDiffer():
 		p.stopLost(p.next - 1)
 	default:
 		p.checkGap()
@@ -187,15 +199,21 @@ func (c *comparison) isTopicLost(p *pair) bool {
 	return id >= c.source.GetNextTopicId() || c.sourceIDs[id] || p.source != nil && p.source.GetId() < id
 }
 
-// isStoppedBy reports whether t has a stored stop at the target's next offset.
+// isStoppedBy reports whether t has a stored stop at or below the target's next offset.
 func (p *pair) isStoppedBy(t *nodev1.MirrorTopic) bool { return p.isStoppedAt(t, p.target.GetNext()) }
 
 // isStoppedAt reports whether t has a stored stop for a copy that ends before next. The stop is void if the source
-// proves that it has the copy's last record, or if the target never had a record.
+// proves that it has both the copy's last record and the one before the stop, or if the target never had a record.
 func (p *pair) isStoppedAt(t *nodev1.MirrorTopic, next uint64) bool {
+	stop := storedStop(t)
+	isProved := p.endsMatch() && (stop == next || stop == p.matchedStop)
+	return p.target.GetWritten() && !isProved && stop > 0 && stop <= next
+}
+
+// endsMatch reports whether both clusters have given the same time for the record that they were asked about.
+func (p *pair) endsMatch() bool {
 	appended := p.source.GetAppendedUnixNano()
-	isProved := appended != 0 && appended == p.target.GetAppendedUnixNano()
-	return p.target.GetWritten() && !isProved && hasStop(t, next)
+	return appended != 0 && appended == p.target.GetAppendedUnixNano()
 }
 
 // endsDiffer reports whether the source has another record than the target at the copy's last offset. A copy keeps the

@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"slices"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
@@ -12,28 +11,83 @@ import (
 // stopCursor names the cursor by which the target remembers that the source has lost the record before it. The source
 // shows such a loss only until it drops its own record at that offset, or reuses the topic's id.
 //
-// To the nodes it is an ordinary cursor. The mirror never copies it, and copyConsumers removes it from a copy that flows.
+// To the nodes it is an ordinary cursor, so the records that a second mirror has already read can overtake it.
+// The mirror never copies it.
 const stopCursor = "logd-mirror.foreign"
 
 func stopOf(t *nodev1.MirrorTopic) record.Consumer {
 	return record.Consumer{Topic: t.GetName(), Name: stopCursor}
 }
 
-// hasStop reports whether t has a stored stop for a copy that ends before next.
-func hasStop(t *nodev1.MirrorTopic, next uint64) bool {
-	if len(t.GetConsumers()) == 0 {
-		return false
+// storedStop returns the offset of the stopCursor of t, or 0 if t has none.
+func storedStop(t *nodev1.MirrorTopic) uint64 {
+	for _, encoded := range t.GetConsumers() {
+		f := entry.Fields{Rest: encoded}
+		if p := f.Progress(); f.IsDone() && p.Consumer == stopOf(t) {
+			return uint64(p.Next)
+		}
 	}
-	stop := (&entry.Progress{Consumer: stopOf(t), Next: record.Offset(next)}).Append(nil)
-	return slices.ContainsFunc(t.GetConsumers(), func(c []byte) bool { return slices.Equal(c, stop) })
+	return 0
+}
+
+// stopRemoval returns the change that removes the stopCursor of the copy t.
+func stopRemoval(t *nodev1.MirrorTopic) entry.CopiedConsumer {
+	return entry.CopiedConsumer{SourceID: t.GetOrigin().GetTopicId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(t)}}
+}
+
+// judgeOvertakenStops returns c without the overtaken stops before which both clusters have the same record.
+// If only the source fails, it returns the target's half with the error.
+func (m *Mirror) judgeOvertakenStops(ctx context.Context, c *comparison) (*comparison, error) {
+	req := &nodev1.DescribeRequest{Patterns: c.link.GetPatterns(), Dated: map[string]uint64{}}
+	for _, p := range c.pairs {
+		stop := storedStop(p.target)
+		if c.isBack(p) {
+			stop = storedStop(p.source)
+		}
+		if stop > 0 && stop < p.target.GetNext() && p.problem != "" && p.endsMatch() {
+			req.Dated[p.name] = stop - 1
+		}
+	}
+	if len(req.GetDated()) == 0 {
+		return c, nil
+	}
+	target, err := m.target.describe(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	source, err := m.source.describe(ctx, req)
+	if err != nil {
+		return compare(nil, c.target, c.link, nil), err
+	}
+	matched := map[string]uint64{}
+	for _, p := range compare(source, target, c.link, nil).pairs {
+		if offset, ok := req.GetDated()[p.name]; ok && p.endsMatch() {
+			matched[p.name] = offset + 1
+		}
+	}
+	return compare(c.source, c.target, c.link, matched), nil
+}
+
+// removeVoidStops removes the stopCursor of each copy that goes on. This cannot wait for copyConsumers, since
+// retention may take the proof while the copy catches up.
+func (s *session) removeVoidStops(ctx context.Context, c *comparison) error {
+	var void []entry.CopiedConsumer
+	for _, p := range c.pairs {
+		if p.isFlowing() && storedStop(p.target) > 0 {
+			void = append(void, stopRemoval(p.target))
+		}
+	}
+	_, err := s.setConsumers(ctx, linkTo(c.target, s.source.id).GetVersion(), void) // a refusal means that the copy has ended
+	return err
 }
 
 // storeStops sets the stopCursor of each copy whose records the source has lost. It returns why the target has refused one.
+// An overtaken stop stays where it is, since the records after it may be the source's.
 // The target ignores the change if another mirror has copied consumers meanwhile. The next survey then repeats it.
 func (s *session) storeStops(ctx context.Context, c *comparison) (refusal string, _ error) {
 	var stops []entry.CopiedConsumer
 	for _, p := range c.pairs {
-		if t := p.target; p.isLost && t.GetWritten() && !hasStop(t, t.GetNext()) {
+		if t := p.target; p.isLost && t.GetWritten() && storedStop(t) == 0 {
 			stops = append(stops, entry.CopiedConsumer{
 				SourceID: t.GetOrigin().GetTopicId(), Progress: entry.Progress{Consumer: stopOf(t), Next: record.Offset(t.GetNext())},
 			})
@@ -56,10 +110,8 @@ func (s *session) withdrawStops(ctx context.Context, c *comparison) error {
 	}
 	var stray []entry.CopiedConsumer
 	for _, t := range target.GetTopics() {
-		if p := c.find(t.GetName()); p != nil && p.isLost && p.target.GetId() != t.GetId() && hasStop(t, p.target.GetNext()) {
-			stray = append(stray, entry.CopiedConsumer{
-				SourceID: p.target.GetOrigin().GetTopicId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(t)},
-			})
+		if p := c.find(t.GetName()); p != nil && p.isLost && p.target.GetId() != t.GetId() && storedStop(t) > 0 && storedStop(t) == p.target.GetNext() {
+			stray = append(stray, stopRemoval(p.target))
 		}
 	}
 	_, err = s.setConsumers(ctx, linkTo(target, s.source.id).GetVersion(), stray) // a refusal means that this copy has ended too

@@ -55,6 +55,9 @@ func (s *session) survey(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := s.removeVoidStops(ctx, c); err != nil {
+		return err
+	}
 	if err := s.bind(ctx, c); err != nil {
 		return err
 	}
@@ -128,7 +131,7 @@ func (c *comparison) bindings() (changes []entry.MirrorChange) {
 			last = &changes[len(changes)-1]
 		}
 		last.Bindings = append(last.Bindings, p.binding())
-		if p.state == New && hasStop(p.target, p.next) {
+		if p.state == New && storedStop(p.target) > 0 {
 			last.Consumers = append(last.Consumers, entry.CopiedConsumer{
 				SourceID: p.source.GetId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(p.target)},
 			})

@@ -1,0 +1,101 @@
+package mirror
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+)
+
+// openSession returns a mirror that has surveyed the sites, and its stream.
+func openSession(ctx context.Context, a, b *site) (*session, nodev1.Mirror_ReadClient) {
+	a.t.Helper()
+	s := &session{Mirror: between(a, b), task: &task{}}
+	require.NoError(a.t, s.survey(ctx))
+	stream, err := s.openStream(ctx)
+	require.NoError(a.t, err)
+	return s, stream
+}
+
+// buffer produces n records of "orders", which a mirror reads. flush makes that mirror write them without another survey.
+func buffer(ctx context.Context, a, b *site, n int) (flush func()) {
+	a.t.Helper()
+	s, stream := openSession(ctx, a, b)
+	a.produce("orders", n)
+	all := new(nodev1.ReadResponse)
+	for len(all.GetBatches()) < n {
+		resp, err := stream.Recv()
+		require.NoError(a.t, err)
+		all.Batches = append(all.Batches, resp.GetBatches()...)
+	}
+	return func() { require.NoError(a.t, s.write(ctx, all, nil)) }
+}
+
+// overtakeStop leaves a copy of "orders" with a stop at 3 and five records. The source has lost all but the first,
+// and newest gives them back.
+func overtakeStop(ctx context.Context, a, b *site) (newest func()) {
+	a.t.Helper()
+	older := copyThree(a, b, "orders")
+	flush := buffer(ctx, a, b, 2)
+	newest = a.snapshot()
+	older()
+	require.Equal(a.t, 1, once(a, b).Stopped)
+	flush()
+	return newest
+}
+
+func TestAStopOutlastsTheBufferedRecordsOfASecondMirror(t *testing.T) {
+	for name, overtake := range map[string]func(context.Context, *site, *site){
+		"read before the restore": func(ctx context.Context, a, b *site) {
+			overtakeStop(ctx, a, b)
+			a.produce("orders", 4)
+			a.expire("orders")
+			a.produce("orders", 1)
+		},
+		"read after the restore": func(ctx context.Context, a, b *site) { // so the last records are equal
+			a.produce("orders", 1)
+			once(a, b)
+			restore := a.snapshot()
+			flushLost := buffer(ctx, a, b, 2)
+			restore()
+			flush := buffer(ctx, a, b, 4)
+			flushLost()
+			require.Equal(a.t, 1, once(a, b).Stopped)
+			flush()
+		},
+	} {
+		t.Run(name+"/following", func(t *testing.T) {
+			ctx, a, b := twoSites(t)
+			overtake(ctx, a, b)
+			require.Equal(t, Foreign, topicOf(once(a, b), "orders").State)
+			_, err := between(a, b).Promote(ctx, "", false)
+			require.ErrorIs(t, err, ErrIncomplete)
+		})
+		t.Run(name+"/promoted", func(t *testing.T) {
+			ctx, a, b := twoSites(t)
+			overtake(ctx, a, b)
+			force(a, b)
+			s, err := between(a, b).Seal(ctx)
+			require.NoError(t, err)
+			require.Equal(t, 1, s.Stopped)
+			require.ErrorContains(t, between(b, a).run(ctx, &task{isHurried: true}), "is not from the source")
+		})
+	}
+}
+
+func TestAnOvertakenStopEndsWhenTheSourceGetsItsNewestDisksBack(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	overtakeStop(ctx, a, b)()
+	require.Empty(t, once(a, b).Problems)
+	require.Empty(t, b.cursorNames("orders"))
+}
+
+func TestAVoidStopIsRemovedBeforeTheCopyGrows(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	stopReversibly(a, b)()
+	a.produce("orders", 1) // a backlog holds the consumers back
+	openSession(ctx, a, b)
+	require.Empty(t, b.cursorNames("orders"))
+}
