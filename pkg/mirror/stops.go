@@ -102,18 +102,23 @@ func (s *session) storeStops(ctx context.Context, c *comparison) (refusal string
 }
 
 // withdrawStops removes the stops of c from copies that have replaced those of c. A change of consumers names only
-// the origin, so the target cannot tell the two copies apart.
+// the origin, so the target cannot tell the two copies apart. It repeats until the stops are gone, since the target
+// ignores a removal if another mirror has copied consumers meanwhile.
 func (s *session) withdrawStops(ctx context.Context, c *comparison) error {
-	target, err := s.target.describe(ctx, &nodev1.DescribeRequest{Patterns: c.link.GetPatterns()})
-	if err != nil {
-		return err
-	}
-	var stray []entry.CopiedConsumer
-	for _, t := range target.GetTopics() {
-		if p := c.find(t.GetName()); p != nil && p.isLost && p.target.GetId() != t.GetId() && storedStop(t) > 0 && storedStop(t) == p.target.GetNext() {
-			stray = append(stray, stopRemoval(p.target))
+	for {
+		target, err := s.target.describe(ctx, &nodev1.DescribeRequest{Patterns: c.link.GetPatterns()})
+		if err != nil {
+			return err
+		}
+		var stray []entry.CopiedConsumer
+		for _, t := range target.GetTopics() {
+			if p := c.find(t.GetName()); p != nil && p.isLost && p.target.GetId() != t.GetId() && storedStop(t) > 0 && storedStop(t) == p.target.GetNext() {
+				stray = append(stray, stopRemoval(p.target))
+			}
+		}
+		refusal, err := s.setConsumers(ctx, linkTo(target, s.source.id).GetVersion(), stray)
+		if err != nil || stray == nil || refusal != "" { // a refusal means that this copy has ended too
+			return err
 		}
 	}
-	_, err = s.setConsumers(ctx, linkTo(target, s.source.id).GetVersion(), stray) // a refusal means that this copy has ended too
-	return err
 }

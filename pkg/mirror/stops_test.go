@@ -3,13 +3,18 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 // copyThree leaves three records of the topic in both sites. restore takes the source back to the first of them.
@@ -315,4 +320,38 @@ func TestAFullTargetReportsTheStopThatItRefusesAndStoresItOnceItHasRoom(t *testi
 	require.Eventually(t, func() bool { return len(m.Last().Problems) == 1 }, bound, m.period)
 	require.Equal(t, []string{stopCursor}, b.cursorNames("orders"))
 	require.Equal(t, Foreign, topicOf(m.Last(), "orders").State)
+}
+
+func TestASlowMirrorRepeatsAWithdrawalThatTheTargetIgnores(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("other", 1)
+	goBack(a, b, "orders")
+	slow := &session{Mirror: between(a, b)}
+	outdated, err := slow.look(ctx, "")
+	require.NoError(t, err)
+	a.produce("orders", 2)
+	b.deleteTopic("orders")
+	once(a, b)
+	a.expire("orders")
+	a.produce("orders", 1)
+
+	raiseVersion := sync.OnceFunc(func() {
+		_, err := a.Topic("other").Cursor("billing").Rewind(ctx, 1)
+		require.NoError(t, err)
+		once(a, b)
+	})
+	afterDescribe := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method == nodev1.Mirror_Describe_FullMethodName {
+			defer raiseVersion()
+		}
+		return call(ctx, method, req, reply, conn, opts...)
+	}
+	slow.target.close()
+	conf := slow.target.tls.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "")
+	slow.target.conn, err = client.Dial(slow.target.address, conf, grpc.WithUnaryInterceptor(afterDescribe))
+	require.NoError(t, err)
+
+	_, err = slow.storeStops(ctx, outdated)
+	require.NoError(t, err)
+	require.Empty(t, once(a, b).Problems)
 }
