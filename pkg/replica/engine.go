@@ -100,7 +100,7 @@ func (r *Replica) startEngine() (err error) {
 		return errors.Join(fmt.Errorf("start raft: %w", err), e.trans.Close())
 	}
 	e.batch = batcher.New(batcher.Config{
-		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Log: log,
+		Apply: func(b []byte) raft.ApplyFuture { return e.raft.Apply(b, 0) }, NotLeader: e.notLeader, Term: e.raft.CurrentTerm, Log: log,
 		MaxBytes: r.cfg.MaxInFlightBytes, Done: e.done, Stop: e.stop, Metrics: r.metrics.batches, Planted: r.probe.planted().batcher,
 	})
 	e.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {

@@ -206,3 +206,13 @@ func (r *Replica) HoldApply() (release func()) {
 
 // Restart starts Raft again within the process.
 func (r *Replica) Restart() { wait.Wake(r.again) }
+
+// TakeOver reports whether r leads. If not, it asks the leader's Raft for a transfer that waits for no batch.
+func (r *Replica) TakeOver(leader *Replica) bool {
+	e := r.engine.Load()
+	if e.raft.State() == raft.Leader {
+		return true
+	}
+	_ = leader.engine.Load().raft.LeadershipTransferToServer(raft.ServerID(r.cfg.ID), e.trans.LocalAddr()).Error()
+	return false
+}

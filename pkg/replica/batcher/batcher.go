@@ -29,6 +29,7 @@ const MaxEntriesInFlight = 4
 type Config struct {
 	Apply     func(payload []byte) raft.ApplyFuture // its response is an *Applied
 	NotLeader func() error                          // returns the error for a batch that was certainly not appended
+	Term      func() uint64                         // returns Raft's current term
 	Log       *commitlog.Log
 	MaxBytes  int64           // of the batches that wait or are in flight
 	Done      chan struct{}   // closed when Raft is gone; ends its unanswered futures
@@ -91,7 +92,8 @@ func (b *Batcher) Run() {
 func (b *Batcher) Submit(batch Batch) (*Pending, error) { return b.SubmitIf(batch, nil) }
 
 // SubmitIf is like Submit, but returns the error of check, if there is one. check may be nil. It runs under the
-// batcher's lock, and may read how many batches of each producer are ahead of this one.
+// batcher's lock, and may read how many batches of each producer are ahead of this one. A check holds for one
+// term: a batch that is still queued in a later one ends with ErrOutcomeUnknown.
 func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error) (*Pending, error) {
 	p := &Pending{
 		batch: batch,
@@ -112,6 +114,7 @@ func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error
 		return nil, &OverloadedError{RetryAfter: retryAfter}
 	}
 	if check != nil {
+		p.term = b.cfg.Term()
 		if err := check(b.ahead); err != nil {
 			return nil, err
 		}
@@ -299,6 +302,10 @@ func (b *Batcher) close() {
 func (b *Batcher) release(batches ...*Pending) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.releaseLocked(batches...)
+}
+
+func (b *Batcher) releaseLocked(batches ...*Pending) {
 	for _, p := range batches {
 		b.bytes -= p.size
 		if id := p.batch.Producer; b.ahead[id] > 1 {
@@ -352,17 +359,34 @@ func (b *Batcher) locate(outcomes []machine.Outcome) {
 	}
 }
 
+// isStale reports whether p was checked in an earlier term. Other leaders may have appended since.
+func (b *Batcher) isStale(p *Pending) bool { return p.term != 0 && p.term != b.cfg.Term() }
+
+// dropStale ends the stale batches at the head of the queue. Their outcome is unknown, since a producer would take
+// a refusal to cover its later batches, which stay queued. mu is held.
+func (b *Batcher) dropStale() {
+	for len(b.queue) > 0 && b.isStale(b.queue[0]) {
+		p := b.queue[0]
+		b.queue[0], b.queue = nil, b.queue[1:]
+		b.queued -= p.size
+		b.releaseLocked(p)
+		b.cfg.Metrics.unknown.Inc()
+		p.fail(ErrOutcomeUnknown)
+	}
+}
+
 // take removes the batches of the next entry from the queue: as many as fit,
 // at least one. It returns nil if none waits.
 func (b *Batcher) take() *proposal {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.dropStale()
 	if len(b.queue) == 0 {
 		return nil
 	}
 	var size int64
 	n := 0
-	for n < len(b.queue) && (n == 0 || size+b.queue[n].size <= entry.FullBytes) {
+	for n < len(b.queue) && (n == 0 || size+b.queue[n].size <= entry.FullBytes && !b.isStale(b.queue[n])) {
 		size += b.queue[n].size
 		n++
 	}

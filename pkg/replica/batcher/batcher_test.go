@@ -2,6 +2,7 @@ package batcher
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -95,6 +96,36 @@ func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
 		all.Wait()
 		require.Equal(t, 1, s.most)
 		require.Less(t, len(s.entries), 2*rounds, "%v", s.entries)
+	})
+}
+
+// A new term ends only the batches that were checked before it, wherever they are in the queue.
+func TestACheckHoldsForOneTerm(t *testing.T) {
+	batching(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
+		var term atomic.Uint64
+		b.cfg.Term = term.Load
+		want := make(map[*Pending]error)
+		submit := func(check func(map[[16]byte]int) error, outcome error) {
+			p, err := b.SubmitIf(Batch{Producer: [16]byte{1}, Count: 1, Records: records("x")}, check)
+			require.NoError(t, err)
+			want[p] = outcome
+			synctest.Wait()
+		}
+		passes := func(map[[16]byte]int) error { return nil }
+		term.Store(1)
+		submit(passes, nil) // in flight; the others wait
+		submit(nil, nil)
+		submit(passes, ErrOutcomeUnknown)
+		submit(passes, ErrOutcomeUnknown)
+		term.Store(3)
+		submit(passes, nil)
+		for p, outcome := range want {
+			_, err := p.Result()
+			require.Equal(t, outcome, err)
+		}
+		require.Equal(t, []int{1, 1, 1}, s.entries)
+		require.Zero(t, b.Load())
+		require.Empty(t, b.ahead)
 	})
 }
 

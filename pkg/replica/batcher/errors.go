@@ -15,7 +15,7 @@ var (
 	// down. The batch was certainly not appended.
 	ErrDraining = errors.New("draining")
 
-	// ErrOutcomeUnknown ends a batch that was proposed and whose outcome this node cannot learn any more:
+	// ErrOutcomeUnknown ends a batch whose outcome this node cannot learn any more:
 	// leadership was lost or Raft stopped. It may or may not be appended, so only a batch with a producer
 	// id and sequence, or a request key, may be sent again.
 	ErrOutcomeUnknown = errors.New("outcome unknown")

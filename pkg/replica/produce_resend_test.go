@@ -1,0 +1,73 @@
+package replica_test
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// I4: a resend waits behind an entry that the leader is slow to apply. Meanwhile another leader makes the log forget
+// the producer, and the first one leads again. Time is real, since a wait for the machine's lock stops virtual time.
+func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
+	t.Parallel()
+	var storing sync.RWMutex
+	c := newCluster(t, nil)
+	c.made = func(_ string, r *replica.Replica) {
+		r.BeforeStoring(func() {
+			storing.RLock()
+			defer storing.RUnlock()
+		})
+	}
+	c.boot(3)
+	l := c.leader()
+	submit := func(n *node, b replica.Batch) *replica.Pending {
+		p, err := n.r.Submit(b)
+		require.NoError(t, err)
+		return p
+	}
+	first := sequenced(1, 0, 0, "first")
+	_, err := l.decided(first)
+	require.NoError(t, err)
+
+	first.SentAt = new(record.Position)
+	var resend *replica.Pending
+	var release func()
+	func() {
+		storing.Lock()
+		defer storing.Unlock()
+		submit(l, one(string(make([]byte, entry.FullBytes)))) // fills an entry, so the resend stays queued
+		resend = submit(l, first)
+		release = sync.OnceFunc(l.r.HoldApply())
+	}()
+	defer release()
+	other := c.others(l)[0]
+	other.visible(2)
+
+	lead := func(from, to *node) {
+		c.eventually(func() bool { return to.r.TakeOver(from.r) }, "%s leads", to.id)
+	}
+	lead(l, other)
+	var last *replica.Pending
+	for i := range 4096 {
+		b := sequenced(0, 0, 0, "other")
+		copy(b.Producer[:], fmt.Sprint("p", i))
+		last = submit(other, b)
+	}
+	end, err := last.Result()
+	require.NoError(t, err)
+	lead(other, l)
+	release()
+
+	got, err := resend.Result()
+	require.ErrorIs(t, err, replica.ErrOutcomeUnknown, "%+v", got)
+	require.EqualValues(t, end.Position, c.produce([16]byte{2}, 0, "next").FirstOffset)
+	_, err = c.leader().decided(first)
+	require.ErrorAs(t, err, new(*replica.UnknownProducerError))
+	require.Zero(t, l.r.Stats().InFlight)
+}
