@@ -1,14 +1,17 @@
 package produce_test
 
 import (
+	"bytes"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
@@ -16,13 +19,14 @@ import (
 type slowLog struct {
 	t     *testing.T
 	proxy *forwardtest.Proxy
+	nodes *forwardtest.Cluster
 }
 
 func newSlowLog(t *testing.T, commit time.Duration) slowLog {
-	c := forwardtest.NewCluster(t, "a")
+	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
 	c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { time.Sleep(commit); return nil }
-	return slowLog{t, forwardtest.NewProxy(t, c, nil)}
+	return slowLog{t, forwardtest.NewProxy(t, c, nil), c}
 }
 
 // call produces a record, and returns how long that took.
@@ -99,5 +103,70 @@ func TestLinger(t *testing.T) {
 		for _, took := range l.calls(1000, commit/10)[100:990] { // without its start and its end
 			require.LessOrEqual(t, took, 2*commit)
 		}
+	})
+}
+
+// A record that lingers gets its outcome, and is appended at most once, whatever happens meanwhile.
+func TestLingerMeetsTrouble(t *testing.T) {
+	const commit, wait = time.Millisecond, 4 * time.Millisecond
+	// run gives test a stream whose record "x" lingers. want are the values that reach the log from then on.
+	run := func(name string, want []string, test func(t *testing.T, l slowLog, recv func() error)) {
+		forwardtest.Run(t, name, func(t *testing.T) {
+			l := newSlowLog(t, commit)
+			l.calls(16, time.Microsecond)
+			s, err := l.proxy.ProduceStream(forwardtest.Context(t, time.Second))
+			require.NoError(t, err)
+			require.NoError(t, s.Send(forwardtest.Request("x")))
+			synctest.Wait()
+			test(t, l, func() error { _, err := s.Recv(); return err })
+			require.Equal(t, want, l.nodes.Values()[16:])
+		})
+	}
+	succeedsAfter := func(t *testing.T, want time.Duration, recv func() error) {
+		t.Helper()
+		begun := time.Now()
+		require.NoError(t, recv())
+		require.Equal(t, want, time.Since(begun))
+	}
+	x, full := []string{"x"}, string(make([]byte, 256<<10))
+	run("a drain waits for it", x, func(t *testing.T, l slowLog, recv func() error) {
+		l.proxy.Forwarder.Drain()
+		succeedsAfter(t, wait+commit, recv)
+		forwardtest.RequireReason(t, apierr.ReasonDraining, recv())
+	})
+	run("closing refuses it", []string{}, func(t *testing.T, l slowLog, recv func() error) {
+		require.NoError(t, l.proxy.Forwarder.Close())
+		forwardtest.RequireReason(t, apierr.ReasonDraining, recv())
+	})
+	run("a new leader gets it when the wait ends", x, func(t *testing.T, l slowLog, recv func() error) {
+		l.nodes.Lead("b")
+		succeedsAfter(t, wait, recv)
+	})
+	run("the wait ends without a leader", x, func(t *testing.T, l slowLog, recv func() error) {
+		l.nodes.Lead("")
+		time.AfterFunc(2*wait, func() { l.nodes.Lead("a") })
+		succeedsAfter(t, 2*wait+commit, recv)
+	})
+	run("a refused batch does not linger again", []string{"x", full, "y"}, func(t *testing.T, l slowLog, recv func() error) {
+		a, b := l.nodes.Nodes["a"], l.nodes.Nodes["b"]
+		a.Set(func() { b.Set(func() { a.OnAppend, b.OnAppend = nil, a.OnAppend }) }) // a refuses at once, and b is slow
+		l.nodes.Elect("b")
+		require.Equal(t, 2*commit, l.call(full), "it ends the wait, and travels behind x")
+		require.Equal(t, commit, l.call("y"))
+		succeedsAfter(t, 0, recv)
+	})
+	run("an invalid neighbour fails alone", x, func(t *testing.T, l slowLog, recv func() error) {
+		a := l.nodes.Nodes["a"]
+		a.Set(func() {
+			a.OnAppend = func(r *nodev1.AppendRequest) error {
+				if bytes.Contains(r.GetRecords(), []byte("bad")) {
+					return apierr.Invalid{Field: "records"}
+				}
+				return nil
+			}
+		})
+		bad := forwardtest.ProduceAsync(t, l.proxy, "bad")
+		succeedsAfter(t, wait, recv)
+		forwardtest.RequireReason(t, apierr.ReasonInvalid, <-bad)
 	})
 }
