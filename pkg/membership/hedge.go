@@ -11,25 +11,33 @@ import (
 
 const (
 	hedgeAfter = time.Second // a join that takes this long may have met a silent address
-	maxHedges  = 8           // how many other addresses are contacted meanwhile
+	maxHedges  = 8           // how many configured addresses, and how many remembered ones, are contacted meanwhile
 )
 
-// hedge contacts the other configured addresses if the join of addrs is slow and this member is still alone. Serf joins
-// one address at a time, and waits ten seconds for a silent one. The caller holds joining until it has called stop,
-// which waits for those contacts.
+// hedge contacts the other remembered and configured addresses if the join of addrs is slow and this member is still
+// alone. Serf joins one address at a time, and waits ten seconds for a silent one. The caller holds joining until it has
+// called stop, which waits for those contacts.
 func (g *Gossip) hedge(addrs []string) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var contacts sync.WaitGroup
+	asked := slices.Clone(addrs[:min(len(addrs), 1)])
+	// contact ignores errors: keepJoined tries each address too, and reports them.
+	contact := func(others []string) {
+		limit := len(asked) + maxHedges
+		for _, addr := range others {
+			if len(asked) < limit && !slices.Contains(asked, addr) {
+				asked = append(asked, addr)
+				contacts.Go(func() { _, _ = g.serf.Memberlist().Join([]string{addr}) })
+			}
+		}
+	}
 	contacts.Go(func() {
 		if wait.Sleep(ctx, hedgeAfter) != nil || g.hasLiveOthers() {
 			return
 		}
-		// keepJoined tries each of these addresses too, and reports the errors.
-		others, _ := g.resolveAll(g.retryJoin)
-		others = slices.DeleteFunc(others, func(addr string) bool { return slices.Index(addrs, addr) == 0 })
-		for _, addr := range others[:min(len(others), maxHedges)] {
-			contacts.Go(func() { _, _ = g.serf.Memberlist().Join([]string{addr}) })
-		}
+		contact(g.remembered) // first, since they need no name server
+		configured, _ := g.resolveAll(g.retryJoin)
+		contact(configured)
 	})
 	return func() {
 		cancel()
