@@ -2,6 +2,7 @@ package batcher
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -41,6 +42,11 @@ type Batch struct {
 	// Commit, if set, receives the details of the batch's commit. The replica owns it until the batch is
 	// done.
 	Commit *Commit
+}
+
+// hasKeyedDone reports whether a part finishes an input and has a request key.
+func (b *Batch) hasKeyedDone() bool {
+	return slices.ContainsFunc(b.Parts, func(p record.Part) bool { return p.Done != nil && p.Key != record.Key{} })
 }
 
 // Commit has the times and the entry of a batch that was applied, for traces.

@@ -93,7 +93,8 @@ func (b *Batcher) Submit(batch Batch) (*Pending, error) { return b.SubmitIf(batc
 
 // SubmitIf is like Submit, but returns the error of check, if there is one. check may be nil. It runs under the
 // batcher's lock, and may read how many batches of each producer are ahead of this one. A check holds for one
-// term: a batch that is still queued in a later one ends with ErrOutcomeUnknown.
+// term: a batch that is still queued in a later one ends with ErrOutcomeUnknown. The same holds for a done with a
+// request id, which the caller has checked against the log (I32).
 func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error) (*Pending, error) {
 	p := &Pending{
 		batch: batch,
@@ -113,8 +114,10 @@ func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error
 		b.cfg.Metrics.overloaded.Inc()
 		return nil, &OverloadedError{RetryAfter: retryAfter}
 	}
-	if check != nil {
+	if check != nil || batch.hasKeyedDone() {
 		p.term = b.cfg.Term()
+	}
+	if check != nil {
 		if err := check(b.ahead); err != nil {
 			return nil, err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -126,6 +127,27 @@ func TestACheckHoldsForOneTerm(t *testing.T) {
 		require.Equal(t, []int{1, 1, 1}, s.entries)
 		require.Zero(t, b.Load())
 		require.Empty(t, b.ahead)
+	})
+}
+
+// I32: another leader may have given the request id to other records. The machine would then finish the input
+// without its output.
+func TestAKeyedDoneDoesNotOutliveItsTerm(t *testing.T) {
+	batching(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
+		var term atomic.Uint64
+		b.cfg.Term = term.Load
+		term.Store(1)
+		_, err := b.Submit(Batch{Count: 1, Records: records("in flight")})
+		require.NoError(t, err)
+		synctest.Wait()
+		queued, err := b.Submit(Batch{Count: 1, Parts: []record.Part{
+			{Topic: "out", Count: 1, Records: records("x"), Key: record.Key{1}, Done: new(record.Mark)},
+		}})
+		require.NoError(t, err)
+		term.Store(3)
+		_, err = queued.Result()
+		require.ErrorIs(t, err, ErrOutcomeUnknown)
+		require.Equal(t, []int{1}, s.entries)
 	})
 }
 

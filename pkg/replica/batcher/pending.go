@@ -14,7 +14,7 @@ type Pending struct {
 	batch Batch
 	born  time.Time     // when it was submitted
 	size  int64         // what it counts against the bytes in flight
-	term  uint64        // in which it passed the check of SubmitIf; 0: it had none
+	term  uint64        // in which it was checked against the log; 0: it needs no check
 	done  chan struct{} // closed once res and err are final
 	res   Result
 	err   error
