@@ -227,6 +227,7 @@ func (a *Agent) openReplica() (err error) {
 		Heartbeat:        a.cfg.Raft.HeartbeatTimeout,
 		MaxInFlightBytes: int64(a.cfg.Log.MaxInFlight),
 		SegmentBytes:     int64(a.cfg.Log.SegmentSize),
+		ZeroAheadBytes:   vfs.ZeroAheadBytes(a.cfg.DataDir),
 		CacheBytes:       int64(a.cfg.Log.CacheSize),
 		Reserve:          int64(a.cfg.Log.Reserve),
 		Announce:         announce(a.cfg.Raft.AnnounceInterval),

@@ -38,6 +38,7 @@ type Log struct {
 	durable  durableEndFile //
 	spares   spares         // preallocated segments
 	active   *segment       // gets the next frame; nil: the next write begins a new segment
+	zeros    zerosAhead     // in the active segment
 	buf      []byte         // encode buffer of Append, reused
 	placed   []int64        // places of the frames of one Append, reused
 	points   []point        // index and place of the frames that are not written yet

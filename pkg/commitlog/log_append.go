@@ -176,7 +176,8 @@ func (l *Log) write(prev tail, entries []Entry) (durableEnd, error) {
 
 // flush writes the encoded frames, which reach up to end, and syncs the segment.
 func (l *Log) flush(end int64) error {
-	if err := l.writeBuf(end); err != nil {
+	zeros := l.zeros.next(l.active, end, int64(len(l.buf)), l.options.ZeroAheadBytes)
+	if err := l.writeBuf(end, zeros); err != nil {
 		return err
 	}
 	if err := l.disk.syncEntries(l.active.handle.file, l.active.path); err != nil {
@@ -187,16 +188,18 @@ func (l *Log) flush(end int64) error {
 	return nil
 }
 
-// writeBuf writes the encoded frames, which reach up to end.
-func (l *Log) writeBuf(end int64) error {
-	if len(l.buf) == 0 {
+// writeBuf writes the encoded frames, which reach up to end, and that many zeros after them.
+func (l *Log) writeBuf(end, zeros int64) error {
+	frames := int64(len(l.buf))
+	if frames == 0 {
 		return nil
 	}
-	n, err := l.active.handle.file.WriteAt(l.buf, end-int64(len(l.buf)))
+	l.buf = append(l.buf, make([]byte, zeros)...)
+	n, err := l.active.handle.file.WriteAt(l.buf, end-frames)
 	if err != nil || n < len(l.buf) {
 		return l.disk.fail("write", l.active.path, shortWrite(err))
 	}
-	l.metrics.bytes.Add(float64(n))
+	l.metrics.bytes.Add(float64(frames))
 	return nil
 }
 
@@ -207,7 +210,7 @@ func (l *Log) seal(end int64) error {
 	if s == nil {
 		return nil
 	}
-	if err := l.writeBuf(end); err != nil {
+	if err := l.writeBuf(end, 0); err != nil {
 		return err
 	}
 	if end < s.size {

@@ -29,6 +29,10 @@ type Options struct {
 	SegmentBytes int64 // size of a preallocated segment; 0: DefaultSegmentBytes
 	CacheBytes   int64 // limit of the tail cache; 0: DefaultCacheBytes
 
+	// ZeroAheadBytes is the most zeros that a small Append writes after its entries, which makes later syncs
+	// cheaper. [vfs.ZeroAheadBytes] returns a value for a directory. 0: none.
+	ZeroAheadBytes int64
+
 	OffsetBatches int // batches in a full file of the offset index; 0: DefaultOffsetBatches
 
 	// VerifiedTo is the index of the newest valid checkpoint. Open neither reads

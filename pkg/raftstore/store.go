@@ -30,10 +30,11 @@ const (
 // Options says where a store is and how it reports faults. Zero sizes stand for the defaults of
 // commitlog.
 type Options struct {
-	FS           vfs.FS
-	Dir          string
-	SegmentBytes int64
-	CacheBytes   int64
+	FS             vfs.FS
+	Dir            string
+	SegmentBytes   int64
+	ZeroAheadBytes int64
+	CacheBytes     int64
 
 	// AllowDamage makes Open succeed if damage can be repaired; see Damage.
 	AllowDamage bool
@@ -165,7 +166,7 @@ func Open(o Options) (_ *Store, err error) {
 	s.checks.onLoss = o.OnDamage
 	lo := commitlog.Options{
 		FS: o.FS, Dir: path.Join(o.Dir, logDir),
-		SegmentBytes: o.SegmentBytes, CacheBytes: o.CacheBytes,
+		SegmentBytes: o.SegmentBytes, CacheBytes: o.CacheBytes, ZeroAheadBytes: o.ZeroAheadBytes,
 		AllowDamage: o.AllowDamage, OnFatal: s.failed, Logger: s.logger.Named("log"), Registerer: o.Registerer, Planted: s.switches.Planted,
 	}
 	if o.OnDamage != nil {

@@ -40,6 +40,7 @@ type Config struct {
 	Heartbeat        time.Duration
 	MaxInFlightBytes int64
 	SegmentBytes     int64
+	ZeroAheadBytes   int64 // see commitlog.Options
 	CacheBytes       int64
 
 	// Reserve is how many bytes of the disk stay free; see DiskLowError. 0: derived from the sizes of

@@ -125,7 +125,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	})
 	err = r.guard(func() (err error) {
 		r.store, err = raftstore.Open(raftstore.Options{
-			FS: cfg.FS, Dir: cfg.Dir, SegmentBytes: cfg.SegmentBytes, CacheBytes: cfg.CacheBytes,
+			FS: cfg.FS, Dir: cfg.Dir, SegmentBytes: cfg.SegmentBytes, CacheBytes: cfg.CacheBytes, ZeroAheadBytes: cfg.ZeroAheadBytes,
 			AllowDamage: cfg.Source != nil, OnDamage: r.damageFound,
 			IsLeader: r.isRaftLeader, OnRefused: func() { wait.Wake(r.again) }, OnCut: r.replaces,
 			OnFatal: r.fail, Logger: r.logger.Named("store"), Registerer: cfg.Registerer,

@@ -183,7 +183,7 @@ func (h *simHost) start() {
 		w.mu.Unlock()
 	}()
 	r, err := Open(Config{
-		ID: h.id, FS: n.disk.fs, Dir: "data", SegmentBytes: h.segment, CacheBytes: h.cache,
+		ID: h.id, FS: n.disk.fs, Dir: "data", SegmentBytes: h.segment, CacheBytes: h.cache, ZeroAheadBytes: h.segment / 2,
 		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.opt.log, Announce: 3 * time.Second,
 		TopicLimits: TopicLimits{Max: h.maxTopics},
 		Dial:        func(ctx context.Context, id string) (net.Conn, error) { return w.net.dial(ctx, n, id) },

@@ -134,6 +134,16 @@ func (OS) Free(dir string) (uint64, error) {
 	return st.Bavail * uint64(st.Bsize), nil
 }
 
+// ZeroAheadBytes returns how many zeros a log in dir should write ahead of its end, so that most of its syncs
+// change no metadata. It returns 0 unless dir is on ext4 or XFS. A filesystem that copies on write would gain nothing,
+// and spend its preallocated space on the zeros.
+func ZeroAheadBytes(dir string) int64 {
+	if !canOverwrite(dir) {
+		return 0
+	}
+	return 256 << 10
+}
+
 type osFile struct{ *os.File }
 
 func (f osFile) Size() (int64, error) {

@@ -48,3 +48,9 @@ func allocate(f *os.File, size int64) error {
 		return err
 	}
 }
+
+// canOverwrite reports whether the filesystem of dir is known to overwrite blocks in place.
+func canOverwrite(dir string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(dir, &st) == nil && (st.Type == unix.EXT4_SUPER_MAGIC || st.Type == unix.XFS_SUPER_MAGIC)
+}

@@ -13,3 +13,6 @@ func allocate(f *os.File, size int64) error { return extend(f, size) }
 
 // writeback does nothing: the system decides when to write.
 func writeback(*os.File, int64, int64) error { return nil }
+
+// canOverwrite returns false, since the filesystem is not known.
+func canOverwrite(string) bool { return false }

@@ -28,7 +28,7 @@ type solo struct {
 // openSolo opens the node in dir, which may be new or exist already.
 func openSolo(fsys vfs.FS, dir string) (*solo, error) {
 	r, err := replica.Open(replica.Config{
-		ID: soloID, FS: fsys, Dir: dir,
+		ID: soloID, FS: fsys, Dir: dir, ZeroAheadBytes: vfs.ZeroAheadBytes(dir),
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("there is no other node") },
 	})
 	if err != nil {

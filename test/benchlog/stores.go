@@ -100,7 +100,7 @@ type ours struct {
 }
 
 func openOurs(dir string) (store, error) {
-	l, err := commitlog.Open(commitlog.Options{FS: vfs.OS{}, Dir: dir})
+	l, err := commitlog.Open(commitlog.Options{FS: vfs.OS{}, Dir: dir, ZeroAheadBytes: vfs.ZeroAheadBytes(dir)})
 	return &ours{log: l, next: 1}, err
 }
 

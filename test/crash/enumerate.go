@@ -77,6 +77,7 @@ func (r *run) workload(w uint64) *violation {
 	rng := rand.New(rand.NewPCG(r.seed, w))
 	cfg := &config{store: w%2 == 1, segmentBytes: []int64{512, 1024, 1024, 2048, 6144}[rng.IntN(5)], favour: rng.IntN(60)}
 	cfg.topicsFrom = []uint64{2, 4, 0, 1, 3, 7, 5}[w%7]
+	cfg.zeroBytes = []int64{0, 1024, 4096}[w%3]
 	if r.cfg != nil {
 		r.cfg(cfg)
 	}

@@ -20,6 +20,7 @@ import (
 type config struct {
 	store        bool   // use a raftstore, not only a log
 	segmentBytes int64  // small, so that few entries cross segments
+	zeroBytes    int64  // the most zeros ahead of the log's end
 	favour       int    // the call that is made more often than others
 	topicsFrom   uint64 // the first entry whose batches have topics; 0: none
 	bugs         planted.Storage
@@ -91,7 +92,7 @@ func (s *session) start(damaged bool) (err error) {
 	if s.cfg.store {
 		s.fatal = nil
 		s.store, err = raftstore.Open(raftstore.Options{
-			FS: fsys, Dir: "/data", SegmentBytes: s.cfg.segmentBytes, CacheBytes: 600,
+			FS: fsys, Dir: "/data", SegmentBytes: s.cfg.segmentBytes, ZeroAheadBytes: s.cfg.zeroBytes, CacheBytes: 600,
 			OnFatal: func(err error) { s.fatal = err }, Switches: raftstore.Switches{Planted: s.cfg.bugs}, AllowDamage: damaged,
 		})
 		if err != nil {
@@ -101,7 +102,7 @@ func (s *session) start(damaged bool) (err error) {
 		return nil
 	}
 	s.log, err = commitlog.Open(commitlog.Options{
-		FS: fsys, Dir: "/data/log", SegmentBytes: s.cfg.segmentBytes, CacheBytes: 600, OffsetBatches: 4,
+		FS: fsys, Dir: "/data/log", SegmentBytes: s.cfg.segmentBytes, ZeroAheadBytes: s.cfg.zeroBytes, CacheBytes: 600, OffsetBatches: 4,
 		Planted: s.cfg.bugs, AllowDamage: damaged,
 	})
 	return err
