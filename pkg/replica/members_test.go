@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
@@ -160,14 +161,7 @@ func TestAFailedSyncEndsTheNode(t *testing.T) {
 	t.Parallel()
 	failing := make(chan struct{})
 	broken := errors.New("disk broken")
-	rule := faultfs.When(faultfs.All(faultfs.Is(faultfs.Sync), func(faultfs.Op) bool {
-		select {
-		case <-failing:
-			return true
-		default:
-			return false
-		}
-	}), faultfs.Fail(broken))
+	rule := faultfs.When(faultfs.All(faultfs.Is(faultfs.Sync), func(faultfs.Op) bool { return wait.IsClosed(failing) }), faultfs.Fail(broken))
 	c := boot(t, 3, func(cfg *replica.Config) {
 		if cfg.ID == nodeID(1) {
 			cfg.FS = faultfs.Wrap(cfg.FS, rule)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -111,14 +112,7 @@ func troubledReads(t *testing.T, seed uint64, rounds int, off ...replica.Switch)
 		var mu sync.Mutex
 		acked := uint64(1) // guarded by mu, as reads and stale are
 		stop := make(chan struct{})
-		stopped := func() bool {
-			select {
-			case <-stop:
-				return true
-			default:
-				return false
-			}
-		}
+		stopped := func() bool { return wait.IsClosed(stop) }
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			for seq := uint64(1); !stopped(); {

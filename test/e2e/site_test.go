@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -335,10 +336,7 @@ func (s *site) listen(place string) {
 				return
 			}
 			if slices.Contains(strings.Split(string(b[:n]), "\n"), "READY=1") {
-				select {
-				case ready <- struct{}{}:
-				default:
-				}
+				wait.Wake(ready)
 			}
 		}
 	}()

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/logd-io/logd/internal/wait"
 )
 
 const (
@@ -132,10 +134,7 @@ func (t *Topics) row(topic Topic, now time.Time, was *listing) Row {
 // no recent one, it waits for up to half a second.
 func (t *Topics) Tables() []Table {
 	l := t.last.Load()
-	select {
-	case t.wanted <- struct{}{}:
-	default:
-	}
+	wait.Wake(t.wanted)
 	if time.Since(l.at) >= topicsStale {
 		timer := time.NewTimer(topicsWait)
 		defer timer.Stop()

@@ -152,10 +152,7 @@ const (
 
 // wake makes propose check whether an entry is due.
 func (b *Batcher) wake() {
-	select {
-	case b.work <- struct{}{}:
-	default:
-	}
+	wait.Wake(b.work)
 }
 
 // due reports whether the next entry should be proposed now. If the entry only waits for time to pass,

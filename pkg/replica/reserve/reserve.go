@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/batcher"
@@ -197,10 +198,7 @@ func (d *Disk) Note(size int64) {
 		return
 	}
 	d.since.Store(0)
-	select {
-	case d.soon <- struct{}{}:
-	default:
-	}
+	wait.Wake(d.soon)
 }
 
 // IsLow reports whether this node is below its reserve.
