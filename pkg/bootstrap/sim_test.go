@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/bootstrap"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
@@ -77,12 +78,7 @@ func (w *world) pause(ctx context.Context, most time.Duration) {
 	w.mu.Lock()
 	d := time.Duration(w.rng.Int64N(int64(most)))
 	w.mu.Unlock()
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	wait.Until(d, ctx.Done())
 }
 
 // lose removes all data, or only the promise, of a node that is down. w.mu is held.

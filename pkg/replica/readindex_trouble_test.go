@@ -64,12 +64,7 @@ func (c *lateConn) Read(b []byte) (int, error) {
 	}
 	c.l.mu.Unlock()
 	if late > 0 {
-		timer := time.NewTimer(late)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-c.closed:
-		}
+		wait.Until(late, c.closed)
 	}
 	return n, err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/test/benchkit"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -34,7 +35,7 @@ func use(ctx context.Context, processes []*harness.Process, d time.Duration) ([]
 		}
 	}
 	begun := time.Now()
-	if err := wait(ctx, d); err != nil {
+	if err := wait.Sleep(ctx, d); err != nil {
 		return nil, err
 	}
 	var all []usage
@@ -52,15 +53,6 @@ func use(ctx context.Context, processes []*harness.Process, d time.Duration) ([]
 	return all, nil
 }
 
-func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
 func (w *world) nodes() (all []*harness.Process) {
 	for _, n := range w.Nodes {
 		all = append(all, n.Process)
@@ -70,7 +62,7 @@ func (w *world) nodes() (all []*harness.Process) {
 
 // idle measures what nodes and a proxy use without any calls.
 func (b *bench) idle(ctx context.Context, w *world) error {
-	if err := wait(ctx, settlesFor); err != nil {
+	if err := wait.Sleep(ctx, settlesFor); err != nil {
 		return err
 	}
 	all, err := use(ctx, append(w.nodes(), w.proxy.Process), quietFor)

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/wait"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/membership/membershiptest"
@@ -28,7 +29,7 @@ type crowd struct {
 
 // sidecars measures what a node spends on proxies that only watch it and take part in gossip.
 func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
-	if err := wait(ctx, settlesFor); err != nil {
+	if err := wait.Sleep(ctx, settlesFor); err != nil {
 		return err
 	}
 	before, err := use(ctx, w.nodes(), quietFor)
@@ -49,7 +50,7 @@ func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 		}
 	}
 	// During the handshakes, members would answer probes so late that the nodes take them for failed.
-	if err := wait(ctx, 2*settlesFor); err != nil {
+	if err := wait.Sleep(ctx, 2*settlesFor); err != nil {
 		return err
 	}
 	span, members := quietFor, min(b.members, b.proxies)
@@ -59,7 +60,7 @@ func (b *bench) sidecars(ctx context.Context, w *world) (err error) {
 				return err
 			}
 		}
-		if err := wait(ctx, 2*settlesFor); err != nil {
+		if err := wait.Sleep(ctx, 2*settlesFor); err != nil {
 			return err
 		}
 		span = membershiptest.ExchangeEvery(members) // the longest cycle of gossip

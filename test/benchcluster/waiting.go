@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/test/benchkit"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -72,10 +73,8 @@ func watch(ctx context.Context, servers []*harness.Process, d time.Duration) (us
 			return nil, err
 		}
 	}
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if err := wait.Sleep(ctx, d); err != nil {
+		return nil, err
 	}
 	for i, p := range servers {
 		cpu, errCPU := p.CPU()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
 )
 
 // probeEvery is the time between two checks in Until. The checked programs cannot announce
@@ -47,12 +48,7 @@ func Within(ctx context.Context, limit time.Duration, what string, ok func() err
 
 // Sleep waits for d or until ctx ends.
 func Sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
+	wait.Until(d, ctx.Done())
 }
 
 // Ended marks an error after which Until stops.

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -14,11 +15,7 @@ import (
 func (s *soak) trouble(ctx, load context.Context) error {
 	rng := rand.New(rand.NewPCG(s.seed, 1))
 	for round := 0; ; round++ {
-		pause := time.NewTimer(time.Duration(3+rng.IntN(8)) * time.Second)
-		select {
-		case <-pause.C:
-		case <-load.Done():
-			pause.Stop()
+		if !wait.Until(time.Duration(3+rng.IntN(8))*time.Second, load.Done()) {
 			return nil
 		}
 		leader, err := s.c.Leader(ctx)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/discoverytest"
 	"github.com/logd-io/logd/pkg/discovery/dns"
@@ -194,14 +195,10 @@ func TestWhatCannotBeLookedUpIsRefused(t *testing.T) {
 type slow struct{ names }
 
 func (s *slow) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
-	timer := time.NewTimer(12 * time.Second)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return s.names.LookupNetIP(ctx, network, host)
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	if err := wait.Sleep(ctx, 12*time.Second); err != nil {
+		return nil, err
 	}
+	return s.names.LookupNetIP(ctx, network, host)
 }
 
 func TestASlowResolverIsWaitedFor(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
@@ -51,11 +52,7 @@ func IsLow(resp *raft.AppendEntriesResponse) bool { return bytes.HasSuffix(resp.
 // first: an error would make Raft back off longer and longer, and a quick success would make it retry at
 // once. Raft reads the request that it passed, and so knows what was left out.
 func (t *Transport) withoutRecords(req *raft.AppendEntriesRequest, call func() error) error {
-	timer := time.NewTimer(refusedPause)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-t.ctx.Done():
+	if !wait.Until(refusedPause, t.ctx.Done()) {
 		return errTransportClosed
 	}
 	n := 0
