@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"reflect"
 	"strings"
@@ -37,9 +38,7 @@ func settings(v reflect.Value, path string, from origins) (all []Setting) {
 			if isSecret(name) && s.Value != `""` {
 				s.Value = "(secret)"
 			}
-			if s.From == "" {
-				s.From = "default"
-			}
+			s.From = cmp.Or(s.From, "default")
 			all = append(all, s)
 		}
 	}

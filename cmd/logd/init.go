@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -104,10 +105,7 @@ func initialize(o initOptions) (*initResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	files := clusterFiles{plan: &p, dir: dir, caKey: o.key}
-	if files.caKey == "" {
-		files.caKey = filepath.Join(dir, caDir, "ca-key.pem")
-	}
+	files := clusterFiles{plan: &p, dir: dir, caKey: cmp.Or(o.key, filepath.Join(dir, caDir, "ca-key.pem"))}
 	made := slices.Clone(p.Unmade)
 	if len(made) > 0 {
 		if err := files.check(); err != nil {
@@ -131,10 +129,7 @@ func (o initOptions) begin(dir string) (plan, error) {
 			return plan{}, fmt.Errorf("%s exists, and there is no %s beside it: choose another directory with -out", filepath.Join(dir, path), planFile)
 		}
 	}
-	p := plan{Cluster: o.cluster, DNSName: strings.TrimSuffix(o.dnsName, "."), InPlace: o.inPlace, Unmade: slices.Clone(common)}
-	if p.Cluster == "" {
-		p.Cluster = "logd"
-	}
+	p := plan{Cluster: cmp.Or(o.cluster, "logd"), DNSName: strings.TrimSuffix(o.dnsName, "."), InPlace: o.inPlace, Unmade: slices.Clone(common)}
 	if err := (tlsconf.Identity{Cluster: p.Cluster, Role: tlsconf.RoleAdmin, Name: adminName}).Validate(); err != nil {
 		return plan{}, &cli.UsageError{Err: err}
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -101,9 +102,7 @@ func (d *debugRun) run(ctx context.Context, format Format) error {
 	}
 	d.about.Began, d.about.Address, d.about.Missing = time.Now().UTC(), d.a.address, []missingFile{}
 	d.name = d.about.Program + "-debug-" + d.about.Began.Format("20060102T150405Z")
-	if d.file == "" {
-		d.file = d.name + ".tar.gz"
-	}
+	d.file = cmp.Or(d.file, d.name+".tar.gz")
 	if err := MakeFile(d.env, d.file, func(w io.Writer) error { return d.pack(ctx, w) }); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package autopilot
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -77,18 +78,11 @@ type Pilot struct {
 
 // New returns a Pilot. It does nothing before Run.
 func New(cfg Config) *Pilot {
-	or := func(d *time.Duration, def time.Duration) {
-		if *d == 0 {
-			*d = def
-		}
-	}
-	or(&cfg.Update, DefaultUpdate)
-	or(&cfg.Reconcile, DefaultReconcile)
-	or(&cfg.Stabilization, DefaultStabilization)
-	or(&cfg.Grace, DefaultGrace)
-	if cfg.MinQuorum == 0 {
-		cfg.MinQuorum = DefaultMinQuorum
-	}
+	cfg.Update = cmp.Or(cfg.Update, DefaultUpdate)
+	cfg.Reconcile = cmp.Or(cfg.Reconcile, DefaultReconcile)
+	cfg.Stabilization = cmp.Or(cfg.Stabilization, DefaultStabilization)
+	cfg.Grace = cmp.Or(cfg.Grace, DefaultGrace)
+	cfg.MinQuorum = cmp.Or(cfg.MinQuorum, DefaultMinQuorum)
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}

@@ -1,6 +1,7 @@
 package devcluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -64,9 +65,7 @@ const (
 
 // check sets the defaults and returns an error if the options are invalid.
 func (o *Options) check() error {
-	if o.Nodes == 0 {
-		o.Nodes = defaultNodes
-	}
+	o.Nodes = cmp.Or(o.Nodes, defaultNodes)
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
 	}

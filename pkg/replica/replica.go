@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -158,24 +159,12 @@ func Open(cfg Config) (_ *Replica, err error) {
 }
 
 func defaults(c *Config) {
-	if c.Heartbeat == 0 {
-		c.Heartbeat = DefaultHeartbeat
-	}
-	if c.MaxInFlightBytes == 0 {
-		c.MaxInFlightBytes = DefaultMaxInFlightBytes
-	}
-	if c.SegmentBytes == 0 {
-		c.SegmentBytes = commitlog.DefaultSegmentBytes
-	}
-	if c.CheckpointEntries == 0 {
-		c.CheckpointEntries = CheckpointEntries
-	}
-	if c.CheckpointBytes == 0 {
-		c.CheckpointBytes = CheckpointBytes
-	}
-	if c.Announce == 0 {
-		c.Announce = DefaultAnnounce
-	}
+	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
+	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, DefaultMaxInFlightBytes)
+	c.SegmentBytes = cmp.Or(c.SegmentBytes, commitlog.DefaultSegmentBytes)
+	c.CheckpointEntries = cmp.Or(c.CheckpointEntries, CheckpointEntries)
+	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, CheckpointBytes)
+	c.Announce = cmp.Or(c.Announce, DefaultAnnounce)
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}

@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"cmp"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -18,10 +19,7 @@ type Build struct {
 
 // ReadBuild returns the version together with what the toolchain has recorded in the binary.
 func ReadBuild(version string) Build {
-	b := Build{Version: version, Go: runtime.Version()}
-	if b.Version == "" {
-		b.Version = "dev"
-	}
+	b := Build{Version: cmp.Or(version, "dev"), Go: runtime.Version()}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return b

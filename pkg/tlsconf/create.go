@@ -1,6 +1,7 @@
 package tlsconf
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -91,9 +92,7 @@ func createCert(p CertParams) error {
 		return err
 	}
 	cluster := clusterOf(ca)
-	if p.Identity.Cluster == "" {
-		p.Identity.Cluster = cluster
-	}
+	p.Identity.Cluster = cmp.Or(p.Identity.Cluster, cluster)
 	if cluster != "" && p.Identity.Cluster != cluster {
 		return fmt.Errorf("%s is the CA of cluster %q, not of %q", p.CAFile, cluster, p.Identity.Cluster)
 	}
@@ -143,9 +142,7 @@ func template(validFor, otherwise time.Duration) (*x509.Certificate, error) {
 	if validFor < 0 {
 		return nil, fmt.Errorf("validity %v: negative", validFor)
 	}
-	if validFor == 0 {
-		validFor = otherwise
-	}
+	validFor = cmp.Or(validFor, otherwise)
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, err

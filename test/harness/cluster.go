@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/base64"
@@ -84,9 +85,7 @@ type Proxy struct {
 
 // New makes certificates and configurations for a cluster. It starts nothing.
 func New(opt Options) (*Cluster, error) {
-	if opt.Nodes == 0 {
-		opt.Nodes = 3
-	}
+	opt.Nodes = cmp.Or(opt.Nodes, 3)
 	c := &Cluster{opt: opt}
 	var raw [34]byte
 	if _, err := rand.Read(raw[:]); err != nil {

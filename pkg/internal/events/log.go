@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"sync"
@@ -68,9 +69,7 @@ func (l *Log) Add(e Event) {
 	}
 	e.Time = time.Now()
 	e.Kind, e.Node, e.Text = clip(e.Kind, nameMost), clip(e.Node, nameMost), clip(e.Text, textMost)
-	if e.Severity == "" {
-		e.Severity = Info
-	}
+	e.Severity = cmp.Or(e.Severity, Info)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	k := key{e.Kind, e.Node}

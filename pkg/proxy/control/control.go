@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -69,19 +70,10 @@ func New(cfg Config) (*Control, error) {
 	if cfg.Policy == nil {
 		cfg.Policy = balance.NewRoundRobin()
 	}
-	if cfg.WatchLimit == 0 {
-		cfg.WatchLimit = 5
-	}
-	cfg.WatchLimit = max(cfg.WatchLimit, 2)
-	if cfg.StallAfter == 0 {
-		cfg.StallAfter = time.Second
-	}
-	if cfg.QuietAfter == 0 {
-		cfg.QuietAfter = 10 * time.Second
-	}
-	if cfg.EjectBase == 0 {
-		cfg.EjectBase = 500 * time.Millisecond
-	}
+	cfg.WatchLimit = max(cmp.Or(cfg.WatchLimit, 5), 2)
+	cfg.StallAfter = cmp.Or(cfg.StallAfter, time.Second)
+	cfg.QuietAfter = cmp.Or(cfg.QuietAfter, 10*time.Second)
+	cfg.EjectBase = cmp.Or(cfg.EjectBase, 500*time.Millisecond)
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -75,9 +76,7 @@ func New(cfg Config) (*Relay, error) {
 	if cfg.Principal == nil {
 		cfg.Principal = func(context.Context) (string, error) { return "local", nil }
 	}
-	if cfg.Topic == "" {
-		cfg.Topic = record.DefaultTopic
-	}
+	cfg.Topic = cmp.Or(cfg.Topic, record.DefaultTopic)
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}
