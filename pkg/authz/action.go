@@ -2,6 +2,7 @@ package authz
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -46,14 +47,7 @@ func (a Action) String() string {
 	return fmt.Sprintf("action %d", uint8(a))
 }
 
-func isAction(s string) bool {
-	for _, name := range actionNames {
-		if s == name {
-			return true
-		}
-	}
-	return false
-}
+func isAction(s string) bool { return slices.Contains(actionNames[:], s) }
 
 func actionList() string { return strings.Join(actionNames[:], ", ") }
 

@@ -1,6 +1,7 @@
 package balance_test
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -89,14 +90,7 @@ func TestRoundRobinIsEvenOverThoseThatAreLeft(t *testing.T) {
 		{[]string{"n0", "n2", "n3"}, []int{0, 1200, 0, 0}},
 	} {
 		p := balance.NewRoundRobin().Build(balancetest.Candidates(4))
-		got := counts(t, p, 4, 1200, func(id string) bool {
-			for _, s := range c.skip {
-				if s == id {
-					return true
-				}
-			}
-			return false
-		})
+		got := counts(t, p, 4, 1200, func(id string) bool { return slices.Contains(c.skip, id) })
 		require.Equal(t, c.want, got, "%v are skipped", c.skip)
 	}
 }

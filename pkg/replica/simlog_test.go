@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/raft"
@@ -235,7 +236,7 @@ func (o *oracle) compare(id string, s *shadow, now []place) {
 		if was, ok := s.at(p.index); ok && was != p {
 			o.violated("durable", "%s opens with entry %d of term %d, it had stored term %d", id, p.index, p.term, was.term)
 			return
-		} else if !ok && !hasPlace(s.inflight, p) {
+		} else if !ok && !slices.Contains(s.inflight, p) {
 			o.violated("durable", "%s opens with entry %d of term %d, which it never stored", id, p.index, p.term)
 			return
 		}
@@ -243,15 +244,6 @@ func (o *oracle) compare(id string, s *shadow, now []place) {
 	if end := s.last().index; last.index < end && (s.cutting == 0 || last.index < s.cutting-1) {
 		o.violated("durable", "%s opens with entries up to %d, it had stored %d durably", id, last.index, end)
 	}
-}
-
-func hasPlace(list []place, p place) bool {
-	for _, x := range list {
-		if x == p {
-			return true
-		}
-	}
-	return false
 }
 
 // setting precedes a Set of the stable store, set follows it.

@@ -1,6 +1,7 @@
 package route_test
 
 import (
+	"slices"
 	"sync"
 	"testing"
 
@@ -25,14 +26,7 @@ func (n node) Received() int64                { return 0 }
 func (n node) Answered()                      {}
 
 func skipping(ids ...string) func(string) bool {
-	return func(id string) bool {
-		for _, s := range ids {
-			if s == id {
-				return true
-			}
-		}
-		return false
-	}
+	return func(id string) bool { return slices.Contains(ids, id) }
 }
 
 func TestPickReader(t *testing.T) {
