@@ -67,8 +67,7 @@ func (b *bench) catchup(ctx context.Context, w *world) error {
 		fmt.Printf("  a follower %d MiB behind catches up at %.0f MB/s; the disk writes %.0f MB/s\n",
 			behindBytes>>20, speed/1e6, disk/1e6)
 	}
-	same := func(f float64) float64 { return f }
-	benchkit.Goal.AtLeast("catchup/disk", benchkit.Median(ratios, same), catchupTarget, "")
+	benchkit.Goal.AtLeast("catchup/disk", benchkit.MedianValue(ratios), catchupTarget, "")
 	return nil
 }
 

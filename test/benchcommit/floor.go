@@ -44,7 +44,7 @@ func inFloors(results benchkit.Results) float64 {
 		floor := benchkit.P50(results[oneSync][round]) + 2*benchkit.P50(results[emptyCall][round])
 		ratios = append(ratios, benchkit.P50(produce)/floor)
 	}
-	return benchkit.Median(ratios, func(ratio float64) float64 { return ratio })
+	return benchkit.MedianValue(ratios)
 }
 
 // syncs measures small writes and their syncs in a preallocated file. Each sync blocks its thread for longer, as

@@ -52,5 +52,8 @@ func Ratio[T any](as, bs []T, of func(T) float64) float64 {
 	for i := range as {
 		v[i] = of(as[i]) / of(bs[i])
 	}
-	return Median(v, func(f float64) float64 { return f })
+	return MedianValue(v)
 }
+
+// MedianValue is Median for plain numbers.
+func MedianValue(v []float64) float64 { return Median(v, func(f float64) float64 { return f }) }

@@ -45,9 +45,9 @@ func (b *bench) append(ctx context.Context) error {
 			}
 		}
 		for i := range contenders {
-			fmt.Printf("  %-42s %11.0f %8.2f\n", contenders[i].name, median(rates[i]), median(ratios[i]))
+			fmt.Printf("  %-42s %11.0f %8.2f\n", contenders[i].name, benchkit.MedianValue(rates[i]), benchkit.MedianValue(ratios[i]))
 		}
-		benchkit.Goal.AtLeast(fmt.Sprintf("append-%dBx%d/raw", c.size, c.batch), median(ratios[theOurs]), c.target, "")
+		benchkit.Goal.AtLeast(fmt.Sprintf("append-%dBx%d/raw", c.size, c.batch), benchkit.MedianValue(ratios[theOurs]), c.target, "")
 	}
 	return nil
 }

@@ -61,7 +61,3 @@ func (b *bench) temp() (string, func(), error) {
 	dir, err := os.MkdirTemp(b.dir, "")
 	return dir, func() { _ = os.RemoveAll(dir) }, err // leftovers are removed with the parent folder
 }
-
-func median(v []float64) float64 {
-	return benchkit.Median(v, func(f float64) float64 { return f })
-}

@@ -38,9 +38,9 @@ func (b *bench) open(ctx context.Context) error {
 		}
 	}
 	fmt.Printf("\nopen, from a cold cache: %.0f MiB %.0f ms, %.1f GiB %.0f ms\n",
-		float64(smallLog)/(1<<20), median(small)*1e3, float64(big)/(1<<30), median(large)*1e3)
-	benchkit.Goal.AtMost("open-large/small", median(large)/median(small), openTarget, "")
-	benchkit.Goal.AtMost("open-large-seconds", median(large), openSeconds, " s")
+		float64(smallLog)/(1<<20), benchkit.MedianValue(small)*1e3, float64(big)/(1<<30), benchkit.MedianValue(large)*1e3)
+	benchkit.Goal.AtMost("open-large/small", benchkit.MedianValue(large)/benchkit.MedianValue(small), openTarget, "")
+	benchkit.Goal.AtMost("open-large-seconds", benchkit.MedianValue(large), openSeconds, " s")
 	return nil
 }
 

@@ -55,8 +55,8 @@ func (b *bench) read(ctx context.Context) error {
 		}
 		rates = append(rates, float64(n)/time.Since(began).Seconds())
 	}
-	fmt.Printf("  %-42s %11.0f\n", "commitlog, by offset, 1 MiB a fetch", median(rates))
-	benchkit.Goal.AtLeast("fetch-1KiB-Mrec/s", median(rates)/1e6, readTarget/1e6, "")
+	fmt.Printf("  %-42s %11.0f\n", "commitlog, by offset, 1 MiB a fetch", benchkit.MedianValue(rates))
+	benchkit.Goal.AtLeast("fetch-1KiB-Mrec/s", benchkit.MedianValue(rates)/1e6, readTarget/1e6, "")
 	return errors.Join(context.Cause(ctx), log.Close())
 }
 
@@ -81,7 +81,7 @@ func (b *bench) scanRate(ctx context.Context, dir string, i int) (rate float64, 
 		}
 		rates = append(rates, float64(n)/time.Since(began).Seconds())
 	}
-	return median(rates), context.Cause(ctx)
+	return benchkit.MedianValue(rates), context.Cause(ctx)
 }
 
 // filled makes a log of published entries with perEntry records of 1 KiB. Its tail cache holds almost none of them.
@@ -162,8 +162,8 @@ func (b *bench) cold(ctx context.Context) error {
 		fetch := float64(fetched*recordBytes) / time.Since(began).Seconds()
 		ratios, speeds = append(ratios, fetch/file), append(speeds, fetch)
 	}
-	fmt.Printf("\ncold fetches of 1 MiB: %.0f MB/s\n", median(speeds)/1e6)
-	benchkit.Goal.AtLeast("cold-fetch/file", median(ratios), coldTarget, "")
+	fmt.Printf("\ncold fetches of 1 MiB: %.0f MB/s\n", benchkit.MedianValue(speeds)/1e6)
+	benchkit.Goal.AtLeast("cold-fetch/file", benchkit.MedianValue(ratios), coldTarget, "")
 	return nil
 }
 

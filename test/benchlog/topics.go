@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
+	"github.com/logd-io/logd/test/benchkit"
 )
 
 // The logs of the topics figure. A batch has one record: that is the most work for the index.
@@ -86,7 +87,7 @@ func (t *topicLog) measure(rounds int) error {
 			}
 			values = append(values, v)
 		}
-		fmt.Printf(figure.format, median(values))
+		fmt.Printf(figure.format, benchkit.MedianValue(values))
 	}
 	return nil
 }
