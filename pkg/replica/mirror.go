@@ -33,6 +33,9 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 			return 0, err
 		}
 	}
+	if len(c.Bindings) > 0 { // they carry the ages of the source
+		return e.controlAges(ctx, entry.ChangeMirror(c), c.String())
+	}
 	return e.control(ctx, entry.ChangeMirror(c), c.String())
 }
 

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/retention"
 )
 
@@ -78,6 +80,10 @@ type retainSetting struct {
 	mu      sync.Mutex
 	is      Retain        // guarded by mu
 	changed chan struct{} // closed and replaced, under mu, whenever is changes
+
+	// turn holds one token, which a goroutine takes to change ages or to raise floors. The token is true if a
+	// change of an age may still be in flight. The first set makes the channel.
+	turn chan bool
 }
 
 func (k *retainSetting) set(to Retain) {
@@ -86,6 +92,9 @@ func (k *retainSetting) set(to Retain) {
 	k.is = to
 	if k.changed != nil {
 		close(k.changed)
+	} else {
+		k.turn = make(chan bool, 1)
+		k.turn <- false
 	}
 	k.changed = make(chan struct{})
 }
@@ -168,10 +177,10 @@ func (e *engine) retain() {
 		bounded, cancel := context.WithTimeout(ctx, retainTimeout)
 		e.enforceLimits(bounded)
 		if lowest, ok := r.nextFloor(p, floors[0], now, clock); ok && !slices.Contains(r.outdatedAges(), 0) {
-			e.raise(bounded, entry.SetLowest(lowest), "lowest", lowest, "was", floors[0])
+			e.raise(bounded, term, []entry.Floor{{Position: lowest}}, "lowest", lowest, "was", floors[0])
 		}
 		if raised := r.agedFloors(byAge, floors, now, clock); raised != nil {
-			e.raise(bounded, entry.SetFloors(raised), "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
+			e.raise(bounded, term, raised, "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
 		}
 		cancel()
 	}
@@ -216,12 +225,55 @@ func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors m
 
 // raise commits an entry that raises floors, and logs it with those fields. After a failure the next round,
 // or the next leader, decides anew.
-func (e *engine) raise(ctx context.Context, data []byte, fields ...any) {
+func (e *engine) raise(ctx context.Context, term uint64, floors []entry.Floor, fields ...any) {
 	logger := e.r.logger.With("node", e.r.cfg.ID)
-	if _, err := e.control(ctx, data, "raise floors"); err != nil {
+	if err := e.commitFloors(ctx, term, floors); err != nil {
 		logger.Debug("the leader could not move the lowest position", "err", err)
 		return
 	}
 	e.r.retained.moves.Inc()
 	logger.Info("lowest offset moved", fields...)
+}
+
+var errOutdatedFloors = errors.New("the term or the age of a topic has changed")
+
+// commitFloors commits floors that were decided in term: either that of age 0, or those of other ages. A floor
+// applies to every topic that has its age by then, so the last check for outdated ages runs while no change of an
+// age is in flight.
+func (e *engine) commitFloors(ctx context.Context, term uint64, floors []entry.Floor) error {
+	var isChanging bool
+	select {
+	case isChanging = <-e.r.keep.turn:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	defer func() { e.r.keep.turn <- isChanging }()
+	if isChanging { // this entry raises no floor, and is applied after the change
+		if _, err := e.control(ctx, entry.SetLowest(0), "await changes of ages"); err != nil {
+			return err
+		}
+		isChanging = false
+	}
+	outdated := e.r.outdatedAges()
+	if !e.isLeaderIn(term) || slices.ContainsFunc(floors, func(f entry.Floor) bool { return slices.Contains(outdated, f.Age) }) {
+		return errOutdatedFloors
+	}
+	data := entry.SetFloors(floors)
+	if floors[0].Age == 0 {
+		data = entry.SetLowest(floors[0].Position)
+	}
+	_, err := e.control(ctx, data, "raise floors")
+	return err
+}
+
+// controlAges is control for an entry that may change the age of a topic. It takes turns with commitFloors.
+func (e *engine) controlAges(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
+	select {
+	case <-e.r.keep.turn:
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
+	v, err := e.control(ctx, data, op)
+	e.r.keep.turn <- err != nil
+	return v, err
 }

@@ -171,7 +171,11 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 		}
 	}
 	c.Time = r.stamps.Correct(r.cfg.Clock().UnixNano()) // the machine compares it with the stamps of batches
-	v, err := e.control(ctx, entry.ChangeTopic(c), c.String())
+	commit := e.control
+	if c.Op == entry.SetAge {
+		commit = e.controlAges
+	}
+	v, err := commit(ctx, entry.ChangeTopic(c), c.String())
 	if err != nil {
 		return err
 	}

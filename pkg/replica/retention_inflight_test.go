@@ -1,0 +1,87 @@
+package replica_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// I18: a block keeps a topic for an hour. An entry that lowers its age is in flight when the leader raises the floor
+// of that lower age for another topic.
+func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
+	const source, short = "00000000-0000-4000-8000-000000000001", 5 * time.Second
+	bind := func(ctx context.Context, r *replica.Replica, age time.Duration) error {
+		_, err := r.ChangeMirror(ctx, entry.MirrorChange{Op: entry.Bind, Peer: source, Bindings: []entry.Binding{
+			{Name: "kept", SourceID: 7, TargetID: 2, First: 1, Age: age},
+		}})
+		return err
+	}
+	for name, lower := range map[string]func(context.Context, *replica.Replica, time.Duration) error{
+		"mirror": bind,
+		"administrator": func(ctx context.Context, r *replica.Replica, age time.Duration) error {
+			return r.SetTopicAge(ctx, "kept", age)
+		},
+		"impatient administrator": func(ctx context.Context, r *replica.Replica, age time.Duration) error {
+			ctx, cancel := context.WithTimeout(ctx, time.Millisecond)
+			defer cancel()
+			_ = r.SetTopicAge(ctx, "kept", age)
+			return nil
+		},
+	} {
+		for _, age := range []time.Duration{0, short} {
+			t.Run(fmt.Sprint(name, "/", age), func(t *testing.T) {
+				testutil.Bubble(t, func(t *testing.T) {
+					var r *replica.Replica
+					var delay atomic.Int64
+					c := newCluster(t, func(cfg *replica.Config) {
+						cfg.Retain.Age = short
+						cfg.OutdatedAges = func() []time.Duration {
+							if kept, err := r.Topics().Find("kept"); err == nil && kept.Age < time.Hour {
+								return []time.Duration{kept.Age}
+							}
+							return nil
+						}
+					})
+					c.made = func(_ string, made *replica.Replica) {
+						r = made
+						r.BeforeStoring(func() { time.Sleep(time.Duration(delay.Swap(0))) })
+					}
+					c.boot(1)
+					l, ctx := c.leader(), t.Context()
+					hasRecords := func(name string) bool {
+						topic, err := r.Topics().Find(name)
+						require.NoError(t, err)
+						return topic.HasRecords()
+					}
+					require.NoError(t, r.CreateTopic(ctx, "kept", time.Hour, 0))
+					require.NoError(t, r.CreateTopic(ctx, "other", age, 0))
+					for _, name := range []string{"kept", "other"} {
+						_, err := l.decided(forTopic(name, "x"))
+						require.NoError(t, err)
+					}
+					_, err := r.ChangeMirror(ctx, entry.MirrorChange{Op: entry.Follow, Peer: source, Patterns: []string{"kept"}})
+					require.NoError(t, err)
+
+					time.Sleep(short - time.Second/2)
+					delay.Store(int64(2 * time.Second))
+					require.NoError(t, lower(ctx, r, age))
+					time.Sleep(short)
+					require.True(t, hasRecords("kept"))
+
+					require.NoError(t, r.SetTopicAge(ctx, "kept", time.Hour))
+					time.Sleep(short)
+					require.True(t, hasRecords("kept"))
+					require.False(t, hasRecords("other"))
+				})
+			})
+		}
+	}
+}
