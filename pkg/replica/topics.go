@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -70,8 +71,11 @@ func (e *engine) enable(ctx context.Context, _ int) (none struct{}, err error) {
 	if _, err := r.ReadIndex(ctx); err != nil || r.topics.IsEnabled() {
 		return none, err
 	}
-	if err := r.checkFormats(ctx, e.peers()); err != nil {
-		return none, err
+	for asked := []Peer(nil); !slices.Equal(asked, e.peers()); { // a node may join while the others answer
+		asked = e.peers()
+		if err := r.checkFormats(ctx, asked); err != nil {
+			return none, err
+		}
 	}
 	if _, err := e.control(ctx, entry.SetLimits(r.TopicLimits()), "enable topics"); err != nil {
 		return none, err

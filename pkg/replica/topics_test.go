@@ -237,3 +237,25 @@ func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
 		require.Less(s.t, r.Log().Stats().OffsetBatches, uint64(len(names)))
 	})
 }
+
+// I29.
+func TestANodeThatJoinsWhileTheMembersSayTheirFormatsIsAskedToo(t *testing.T) {
+	const old = "old.0000000a"
+	conf := func(cfg *replica.Config) {
+		cfg.FormatOf = func(_ context.Context, id string) (uint32, error) {
+			if id == old {
+				return 1, nil
+			}
+			time.Sleep(time.Second)
+			return replica.Format, nil
+		}
+	}
+	retention(t, 1, replica.Retain{}, conf, nil, func(s *retaining) {
+		r, ctx := s.leader().r, s.t.Context()
+		enabled := make(chan error, 1)
+		go func() { enabled <- r.EnableTopics(ctx) }()
+		time.Sleep(time.Second / 2)
+		require.NoError(s.t, r.AddNonvoter(ctx, old))
+		require.Equal(s.t, &replica.FormatError{Old: []string{old}}, <-enabled)
+	})
+}
