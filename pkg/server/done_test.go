@@ -9,6 +9,8 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
 )
 
 func finishing(topic, value, done string) *logv1.TopicProduceRequest {
@@ -113,6 +115,23 @@ func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
 		require.EqualValues(t, 1, r.queue().Lag)
 	}
 	require.Equal(t, []any{codes.InvalidArgument, 1}, outcomes(t, sendParts(t, stream, 4, parts[2], partOf("out", "C")).ok(t)))
+	require.EqualValues(t, 1, r.queue().Lag)
+}
+
+// I32: another leader gives the request id to other records after the check, and before the batch is queued.
+func TestARequestIDThatIsReusedAfterItsCheckFinishesNoInput(t *testing.T) {
+	r := startTopics(t, everybody)
+	r.fill("orders", "a")
+	key, output := record.Key{1}, partOf("out", "B")
+	output.RequestKey, output.Done = key[:], call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt
+	r.onElection.Store(new(func() {
+		rival := record.Part{Topic: "out", Count: 1, Key: key, Records: partOf("out", "A").Records}
+		if p, err := r.real.Submit(replica.Batch{Count: 1, Parts: []record.Part{rival}}); err == nil {
+			<-p.Done()
+		}
+	}))
+	sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, output)
+	require.Equal(t, []string{"A"}, r.all("out"))
 	require.EqualValues(t, 1, r.queue().Lag)
 }
 

@@ -57,6 +57,7 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 func (s *Server) submitKeyedParts(w *write) (Pending, error) {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
+	w.batch.CheckedIn = s.replica.View().Term // first, since the checks may wait for the disk
 	var fresh []*request
 	for at, group := range record.Groups(w.batch.Parts) {
 		if group[0].Key == (record.Key{}) || group[0].Refused {

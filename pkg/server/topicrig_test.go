@@ -29,12 +29,26 @@ type directed struct {
 	*replica.Replica
 	role        *node
 	onConsumers *atomic.Pointer[func()]
+	onElection  *atomic.Pointer[func()]
 }
 
-func (d directed) View() replica.View       { return d.role.View() }
+func (d directed) View() replica.View {
+	v := d.role.View()
+	if v.IsLeader {
+		v.Term = d.Replica.View().Term
+	}
+	if d.onElection.Load() != nil {
+		v.Term--
+	}
+	return v
+}
+
 func (d directed) Changes() <-chan struct{} { return d.role.Changes() }
 
 func (d directed) Submit(b replica.Batch) (server.Pending, error) {
+	if f := d.onElection.Swap(nil); f != nil {
+		(*f)()
+	}
 	gate, err := d.role.Submit(b)
 	if err != nil {
 		return nil, err
@@ -74,6 +88,7 @@ type topicRig struct {
 	ctx         context.Context
 	root, alice logv1.TopicsClient
 	onConsumers *atomic.Pointer[func()] // runs once, when a call next turns to the dispatcher
+	onElection  *atomic.Pointer[func()] // runs once, before the next batch; until then the view shows an earlier term
 }
 
 const (
@@ -100,12 +115,12 @@ func startTopics(t *testing.T, policy string, tweak ...func(*server.Config)) *to
 	})
 	require.NoError(t, rep.Bootstrap(t.Context(), cluster, []string{selfID}))
 	require.Eventually(t, func() bool { return rep.View().IsLeader }, testBound, time.Millisecond)
-	onConsumers := new(atomic.Pointer[func()])
+	onConsumers, onElection := new(atomic.Pointer[func()]), new(atomic.Pointer[func()])
 	p := startPoliced(t, staff+policy, append(tweak, func(c *server.Config) {
-		c.Replica, c.Log = directed{rep, c.Replica.(*node), onConsumers}, rep.Log()
+		c.Replica, c.Log = directed{rep, c.Replica.(*node), onConsumers, onElection}, rep.Log()
 	})...)
 	return &topicRig{
-		policed: p, real: rep, ctx: ctxOf(t), onConsumers: onConsumers,
+		policed: p, real: rep, ctx: ctxOf(t), onConsumers: onConsumers, onElection: onElection,
 		root:  logv1.NewTopicsClient(p.dial(tlsconf.RoleAdmin, "root")),
 		alice: logv1.NewTopicsClient(p.dial(tlsconf.RoleClient, "alice")),
 	}

@@ -24,6 +24,8 @@ type Batch struct {
 	Count    uint32
 	// SentAt is set if the batch begins an epoch and may be in the log already, from that position on.
 	SentAt *record.Position
+	// CheckedIn is the term in which the caller began to check the request ids of dones (I32); 0: the current one.
+	CheckedIn uint64
 	// Key is the request key, all zero for none. A keyed batch has one record.
 	Key [16]byte
 	// Records holds Count times {uvarint length, message}. The replica keeps a

@@ -2,6 +2,7 @@
 package batcher
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -114,7 +115,9 @@ func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error
 		b.cfg.Metrics.overloaded.Inc()
 		return nil, &OverloadedError{RetryAfter: retryAfter}
 	}
-	if check != nil || batch.hasKeyedDone() {
+	if batch.hasKeyedDone() {
+		p.term = cmp.Or(batch.CheckedIn, b.cfg.Term())
+	} else if check != nil {
 		p.term = b.cfg.Term()
 	}
 	if check != nil {
