@@ -367,10 +367,9 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 	if err := l.disk.syncDir(); err != nil {
 		return err
 	}
-	if d.cut != 0 {
-		return l.durable.lower(end) // clears cut, so that entries appended here count
-	}
-	return l.durable.write(end)
+	// This clears cut, so that entries appended here count. The disk may have a cut even if d has none: an earlier
+	// Open may have been killed between this write and its sync.
+	return l.durable.lower(end)
 }
 
 // removeLeftover removes the only segment, which ends below the start. Several segments were being removed, and a

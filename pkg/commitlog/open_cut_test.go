@@ -1,0 +1,52 @@
+package commitlog_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/vfs/memfs"
+)
+
+// I2: one kill interrupts a cut, and another the Open that abandons it. If a power loss brought the cut back, Open
+// would take later damage for its remains, and drop the acknowledged entries behind that damage.
+func TestAnAbandonedCutDoesNotComeBack(t *testing.T) {
+	cutting := memfs.New()
+	l := open(t, small(cutting))
+	require.NoError(t, l.Append(entries(1, 3, 1, 100)))
+	cutting.Record()
+	require.NoError(t, l.TruncateSuffix(3))
+	for i := range cutting.Ops() {
+		opening := cutting.KillAt(i).Record()
+		if open(t, small(opening)).Last() != 3 {
+			continue
+		}
+		for j := range opening.Ops() + 1 {
+			fs := opening.KillAt(j).Record()
+			require.NoError(t, open(t, small(fs)).Append(entries(4, 4, 1, 100)))
+			file, place := findFrame(t, fs.Kill(), 3)
+			for every := new(memfs.Every); every.Next(); {
+				rotten := fs.CrashWith(fs.Ops(), every)
+				require.NoError(t, rotten.Corrupt(file, place+4, 1))
+				_, err := commitlog.Open(small(rotten))
+				require.ErrorAs(t, err, new(*commitlog.CorruptError), "kills after %d and %d operations", i, j)
+			}
+		}
+	}
+}
+
+// findFrame returns the file and the place of an entry's frame.
+func findFrame(t *testing.T, fs *memfs.FS, index uint64) (file string, place int64) {
+	t.Helper()
+	n, err := commitlog.Inspect(fs, dir, func(commitlog.Finding) {})
+	require.NoError(t, err)
+	require.NoError(t, n.Frames(0, func(f *commitlog.Frame) error {
+		if f.Index == index {
+			file, place = dir+"/"+f.Segment, f.Place
+		}
+		return nil
+	}))
+	require.NoError(t, n.Close())
+	return file, place
+}
