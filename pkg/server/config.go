@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"time"
@@ -181,12 +182,12 @@ type Config struct {
 }
 
 func (c *Config) fill() {
-	orInt(&c.MaxRecordBytes, MaxRecordBytes)
-	orInt(&c.MaxConcurrentStreams, defaultStreams)
-	orInt(&c.HandshakeTimeout, defaultHandshake)
-	orInt(&c.ConnectionAge, defaultAge)
-	orInt(&c.SendTimeout, defaultSend)
-	orInt(&c.OffsetsInterval, defaultOffsets)
+	c.MaxRecordBytes = cmp.Or(c.MaxRecordBytes, MaxRecordBytes)
+	c.MaxConcurrentStreams = cmp.Or(c.MaxConcurrentStreams, defaultStreams)
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, defaultHandshake)
+	c.ConnectionAge = cmp.Or(c.ConnectionAge, defaultAge)
+	c.SendTimeout = cmp.Or(c.SendTimeout, defaultSend)
+	c.OffsetsInterval = cmp.Or(c.OffsetsInterval, defaultOffsets)
 	if c.Connections == (netlimit.Budget{}) {
 		c.Connections = netlimit.Clients(netlimit.Files())
 	}
@@ -210,11 +211,5 @@ func (c *Config) fill() {
 	}
 	if c.Addresses == nil {
 		c.Addresses = func(string) string { return "" }
-	}
-}
-
-func orInt[T int | uint32 | time.Duration](v *T, def T) {
-	if *v == 0 {
-		*v = def
 	}
 }

@@ -154,9 +154,7 @@ const (
 )
 
 // wake makes propose check whether an entry is due.
-func (b *Batcher) wake() {
-	wait.Wake(b.work)
-}
+func (b *Batcher) wake() { wait.Wake(b.work) }
 
 // due reports whether the next entry should be proposed now. If the entry only waits for time to pass,
 // after is the remaining time.
