@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -14,12 +13,6 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
-)
-
-// The bounds of the pause between two attempts to reach a server.
-const (
-	pauseLeast = 100 * time.Millisecond
-	pauseMost  = time.Second
 )
 
 // RefusedByTLS reports whether a call failed because one side rejects the other's certificate, or does

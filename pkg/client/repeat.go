@@ -19,6 +19,12 @@ const (
 	lastCallTime = 15 * time.Second
 )
 
+// The bounds of the pause between two attempts to reach a server.
+const (
+	pauseLeast = 100 * time.Millisecond
+	pauseMost  = time.Second
+)
+
 // canRepeatCall reports whether a call about a cursor or a queue may succeed if it is repeated.
 func canRepeatCall(err error) bool {
 	isLate := status.Code(err) == status.FromContextError(context.DeadlineExceeded).Code()
