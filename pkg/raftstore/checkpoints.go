@@ -370,8 +370,8 @@ func (c *checkpoints) thin() error {
 	})
 }
 
-// keep replaces the set by the result of choose and removes all other files. The removal need not
-// be durable, since Open would repeat it.
+// keep replaces the set by the result of choose and removes all other files. Only the removal of an unreadable
+// file is synced: it may be of an interrupted Install, and would empty the log if a power loss brought it back.
 //
 // If the log needs a checkpoint and none is readable, keep spares the unreadable ones: the read may have failed only
 // once. The store then takes no entries, so an installed checkpoint that becomes readable again discards none.
@@ -402,6 +402,11 @@ func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint
 		if isCheckpoint(n) && !stay[n] && !strings.HasSuffix(n, vfs.TempSuffix) {
 			if err := c.fs.Remove(path.Join(c.dir, n)); err != nil {
 				return fmt.Errorf("remove checkpoint %s: %w", n, err)
+			}
+			if slices.Contains(c.damaged(), n) {
+				if err := c.fs.SyncDir(c.dir); err != nil {
+					return fmt.Errorf("sync %s: %w", c.dir, err)
+				}
 			}
 			c.forgetDamage(n)
 		}

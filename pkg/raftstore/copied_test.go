@@ -115,12 +115,14 @@ func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 	}
 	s, err = quarantine(faultfs.Wrap(killed, faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp")), faultfs.Fail(syscall.EIO))))
 	require.NoError(t, err)
-	require.NoError(t, s.StoreLogs(entries(21, 40, 2)))
+	require.NoError(t, s.StoreLogs(entries(21, installed().Index+1, 2)))
 	require.NoError(t, s.Close())
-	s, err = quarantine(killed)
-	require.NoError(t, err)
-	require.EqualValues(t, 40, s.Log().Last())
-	require.NoError(t, s.Close())
+	for seed := range uint64(20) {
+		s, err = quarantine(killed.Crash(seed))
+		require.NoError(t, err)
+		require.Equal(t, installed().Index+1, s.Log().Last(), "after a power loss with seed %d", seed)
+		require.NoError(t, s.Close())
+	}
 }
 
 func TestTheCopyOfADamagedCheckpointOutlivesAFailedRead(t *testing.T) {
