@@ -53,6 +53,10 @@ func LoadNodeID(fsys vfs.FS, dir, name string) (string, error) {
 		if identity.CheckNode(id) != nil {
 			return "", &UnreadableError{Path: file, Reason: fmt.Sprintf("%.40q is not %d hexadecimal digits", suffix, identity.SuffixLen)}
 		}
+		// After a kill, the names in dir may not be durable yet: that of this file, or of the log's directory.
+		if err := fsys.SyncDir(dir); err != nil {
+			return "", fmt.Errorf("sync directory %s: %w", dir, err)
+		}
 		return id, nil
 	}
 	var b [identity.SuffixLen / 2]byte
