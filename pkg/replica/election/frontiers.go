@@ -53,13 +53,9 @@ func Open(fsys vfs.FS, dir, self string, logger hclog.Logger) *Frontiers {
 	a := newFrontiers(self)
 	a.file, a.logger = newFile(fsys, dir, seq), logger
 	for id, m := range frontiers {
-		a.Raise(id, m)
+		a.Raise(id, m) // makes Keep write them again, since a killed process may not have synced them
 	}
 	a.renewed = frontiers[renewedKey].Term // set last, so that Raise accepts the file's frontiers
-	select {
-	case <-a.changed: // the file has them
-	default:
-	}
 	return a
 }
 
