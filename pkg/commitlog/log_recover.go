@@ -206,6 +206,10 @@ func (l *Log) recoverSegments(d durableEnd) error {
 		if v.last.index != next.prevIndex || v.last.term != next.prevTerm && !next.headless {
 			return next.corrupt(point{next.first, 0}, "does not follow the segment before it")
 		}
+		// A repair may have been killed between its write and its sync.
+		if err := l.disk.syncEntries(s.handle.file, s.path); err != nil {
+			return err
+		}
 	}
 	if err := l.checkReaches(l.start.Index, d); err != nil {
 		return err

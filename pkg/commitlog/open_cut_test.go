@@ -50,3 +50,27 @@ func findFrame(t *testing.T, fs *memfs.FS, index uint64) (file string, place int
 	require.NoError(t, n.Close())
 	return file, place
 }
+
+// A kill interrupts the repair of a full segment. If the next Open finds the entry whole, it stays whole.
+func TestAnUnsyncedRepairOutlivesAPowerLoss(t *testing.T) {
+	repairing, want := memfs.New(), entries(1, 20, 1, 100)
+	require.NoError(t, open(t, small(repairing)).Append(want))
+	repairing = repairing.Kill()
+	file, place := findFrame(t, repairing, 3)
+	require.NoError(t, repairing.Corrupt(file, place+70, 1))
+	o := small(repairing)
+	o.AllowDamage = true
+	l := open(t, o)
+	repairing.Record()
+	_, err := l.Repair(want, 20)
+	require.NoError(t, err)
+	for i := range repairing.Ops() {
+		fs := repairing.KillAt(i).Record()
+		if o.FS = fs; open(t, o).Quarantined() {
+			continue
+		}
+		for every := new(memfs.Every); every.Next(); {
+			requireEntries(t, open(t, small(fs.CrashWith(fs.Ops(), every))), want)
+		}
+	}
+}
