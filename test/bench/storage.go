@@ -74,6 +74,8 @@ func (b *bench) catchup(ctx context.Context, w *world) error {
 // timeToReach returns how long a starting node takes from its first answer until it shows position. It then asks on one
 // connection, because a handshake for each question would take a fifth of the CPU time from the nodes.
 func (w *world) timeToReach(ctx context.Context, n *harness.Node, position uint64) (time.Duration, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Minute, fmt.Errorf("%s does not catch up; is the disk full?", n.Name))
+	defer cancel()
 	if err := harness.Until(ctx, func() error { _, err := w.Stats(ctx, n); return err }); err != nil {
 		return 0, err
 	}
@@ -126,7 +128,7 @@ func diskSpeed(dir string) (speed float64, err error) {
 	return total / time.Since(begun).Seconds(), nil
 }
 
-// memory measures the peak resident memory of a node with the default cache of 64 MiB, after load of
+// memory measures the peak resident memory of a node with the default cache, after load of
 // every kind.
 func (b *bench) memory(ctx context.Context, w *world) error {
 	conn, err := harness.Naive(w.proxy.Addr)
