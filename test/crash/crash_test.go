@@ -60,12 +60,12 @@ func TestPlantedBugs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-race runs it")
 	}
-	const seed = "7"
+	const seed, workloads = "7", "24"
 	bin := build(t)
 	require.GreaterOrEqual(t, len(bugs()), 15)
 	for _, b := range bugs() {
 		t.Run(b.name, func(t *testing.T) {
-			stdout, stderr, clean := crash(t, bin, "-procs", "1", "-brief", "-seed", seed, "-workloads", "10", "-plant", b.name)
+			stdout, stderr, clean := crash(t, bin, "-procs", "1", "-brief", "-seed", seed, "-workloads", workloads, "-plant", b.name)
 			require.False(t, clean, "%s, and nothing noticed: %s", b.what, stdout)
 			found := regexp.MustCompile(`VIOLATION \((\w+)\)`).FindStringSubmatch(stderr)
 			require.NotNil(t, found, stderr)
@@ -75,7 +75,7 @@ func TestPlantedBugs(t *testing.T) {
 		})
 	}
 	t.Run("none", func(t *testing.T) {
-		stdout, stderr, clean := crash(t, bin, "-brief", "-seed", seed, "-workloads", "10")
+		stdout, stderr, clean := crash(t, bin, "-brief", "-seed", seed, "-workloads", workloads)
 		require.True(t, clean, stderr)
 		require.Regexp(t, `^\d+ crash states checked, 0 violations\n$`, stdout)
 	})
