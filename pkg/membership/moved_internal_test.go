@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -21,7 +22,7 @@ func TestAProxyFollowsMovedNodesWhileItHoldsAProduce(t *testing.T) {
 
 func TestANodeKnowsFromItsSnapshotThatItHasMoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "snapshot")
-	require.NoError(t, writeSnapshot(path, "alive: n1 127.0.0.1:10\nalive: n2 127.0.0.1:1\n"))
+	require.NoError(t, os.WriteFile(path, []byte("alive: n1 127.0.0.1:10\nalive: n2 127.0.0.1:1\n"), 0o600))
 	for id, want := range map[string]bool{"n1": true, "n2": false, "n": false} {
 		_, moved, err := openSnapshot(path, id, "127.0.0.1:1", "", hclog.NewNullLogger())
 		require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/internal/ascii"
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 const (
@@ -92,7 +93,7 @@ func (g *Gossip) keepSnapshot(ctx context.Context) {
 		if text == written {
 			return
 		}
-		err := writeSnapshot(g.snapshot, text)
+		err := vfs.WriteFileAtomic(vfs.OS{}, g.snapshot, []byte(text))
 		switch {
 		case err == nil:
 			written, warned = text, ""
@@ -133,19 +134,6 @@ func (g *Gossip) snapshotText() string {
 		}
 	}
 	return strings.Join(lines, "") + seedLine(g.role, g.retryJoin)
-}
-
-// writeSnapshot replaces the file atomically.
-func writeSnapshot(path, text string) error {
-	f, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(text)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(path+".tmp", path)
 }
 
 // readSnapshot returns the addresses in the lines, without own, and the number of bad lines.

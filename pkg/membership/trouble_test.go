@@ -219,7 +219,7 @@ func TestSnapshotCannotBeWritten(t *testing.T) {
 	var out logged
 	cfg := config("n1", membership.RoleStorage)
 	cfg.SnapshotPath, cfg.Logger = snapshot(t), out.logger()
-	require.NoError(t, os.Mkdir(cfg.SnapshotPath+".tmp", 0o700))
+	require.NoError(t, os.MkdirAll(cfg.SnapshotPath+".tmp/in-the-way", 0o700))
 	n1 := start(t, cfg)
 	second := config("n2", membership.RoleStorage)
 	second.RetryJoin = []string{n1.Addr()}

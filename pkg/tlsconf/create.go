@@ -11,17 +11,16 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math/big"
 	"net"
 	"net/url"
 	"os"
-	"path/filepath"
 	"time"
 
-	"github.com/logd-io/logd/internal/owner"
-
 	"github.com/logd-io/logd/internal/textfile"
+	"github.com/logd-io/logd/internal/wholefile"
 )
 
 // The default validity of certificates. They begin backdate in the past, for peers whose clocks are behind.
@@ -179,6 +178,8 @@ func loadCA(certFile, keyFile string) (*x509.Certificate, *ecdsa.PrivateKey, err
 	return pair.Leaf, key, nil
 }
 
+var errLeft = fmt.Errorf("%w; it is left as it is", fs.ErrExist)
+
 // issue signs tmpl and writes the key and the certificate. It writes the key first: if it fails
 // in between, a certificate without its key would be more confusing.
 func issue(tmpl, parent *x509.Certificate, key, signer *ecdsa.PrivateKey, certFile, keyFile string, force bool) error {
@@ -193,7 +194,7 @@ func issue(tmpl, parent *x509.Certificate, key, signer *ecdsa.PrivateKey, certFi
 	if !force {
 		for _, path := range []string{certFile, keyFile} {
 			if _, err := os.Lstat(path); err == nil {
-				return &FileError{path, fmt.Errorf("%w; it is left as it is", fs.ErrExist)}
+				return &FileError{path, errLeft}
 			}
 		}
 	}
@@ -209,45 +210,20 @@ func issue(tmpl, parent *x509.Certificate, key, signer *ecdsa.PrivateKey, certFi
 	return nil
 }
 
-// writePEM writes the whole file or nothing. It writes and syncs a temporary file beside it. Then
-// it links that to path, which fails if path exists, or with force renames it. A crash leaves at
-// most the temporary file. If path is a symlink, writePEM replaces the link, not its target.
-func writePEM(path string, mode fs.FileMode, kind string, der []byte, force bool) (err error) {
+// writePEM writes the whole file or nothing. It replaces an existing file only with force.
+func writePEM(path string, mode fs.FileMode, kind string, der []byte, force bool) error {
 	if path == "" {
 		return errors.New("no path given for the " + kind)
 	}
-	// CreateTemp uses mode 0600, so others can never read the key.
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return &FileError{path, textfile.Cause(err)}
-	}
-	tmp := f.Name()
-	defer func() {
-		if rmErr := os.Remove(tmp); rmErr != nil && !errors.Is(rmErr, fs.ErrNotExist) {
-			err = errors.Join(err, rmErr)
-		}
-	}()
-	owner.Inherit(f)
-	werr := pem.Encode(f, &pem.Block{Type: kind, Bytes: der})
-	if werr == nil {
-		werr = f.Chmod(mode)
-	}
-	if werr == nil {
-		werr = f.Sync()
-	}
-	if err := errors.Join(werr, f.Close()); err != nil {
-		return &FileError{path, err}
-	}
+	write := wholefile.Create
 	if force {
-		err = os.Rename(tmp, path)
-	} else {
-		err = os.Link(tmp, path)
+		write = wholefile.Replace
 	}
-	if errors.Is(err, fs.ErrExist) {
-		return &FileError{path, fmt.Errorf("%w; it is left as it is", fs.ErrExist)}
-	}
-	if err != nil {
-		return &FileError{path, err}
+	switch err := write(path, mode, func(w io.Writer) error { return pem.Encode(w, &pem.Block{Type: kind, Bytes: der}) }); {
+	case errors.Is(err, fs.ErrExist):
+		return &FileError{path, errLeft}
+	case err != nil:
+		return &FileError{path, textfile.Cause(err)}
 	}
 	return nil
 }

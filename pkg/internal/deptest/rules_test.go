@@ -36,6 +36,7 @@ var may = deptest.May{
 	{Package: "internal/ascii"},
 	{Package: "internal/diskfull"},
 	{Package: "internal/wait"},
+	{Package: "internal/wholefile"},
 	{Package: "internal/znode"},
 	{Package: "internal/lookup"},
 	{Package: "internal/owner"},
@@ -75,7 +76,7 @@ var may = deptest.May{
 		"pkg/replica/repair", "pkg/replica/catalog", "pkg/replica/dispatch", "pkg/replica/followers",
 		"pkg/commitlog", "pkg/raftstore", "pkg/record", "pkg/vfs", "internal/planted",
 	}},
-	{Package: "pkg/membership/...", Imports: []string{"pkg/membership/..."}},
+	{Package: "pkg/membership/...", Imports: []string{"pkg/membership/...", "pkg/vfs"}},
 	{Package: "pkg/bootstrap/...", Imports: []string{"pkg/vfs"}},
 	{Package: "pkg/autopilot", Imports: []string{"pkg/membership", "pkg/replica", "pkg/replica/identity"}},
 	{Package: "pkg/mirror", Imports: []string{"config", "pkg/api/...", "pkg/apierr", "pkg/certwatch", "pkg/client", "pkg/record", "pkg/replica/entry"}},
@@ -127,7 +128,7 @@ var may = deptest.May{
 // compositions and transports.
 var always = []string{
 	"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/ascii", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile",
-	"internal/diskfull", "internal/wait", "internal/znode", "internal/testutil", "internal/exampletest",
+	"internal/diskfull", "internal/wait", "internal/wholefile", "internal/znode", "internal/testutil", "internal/exampletest",
 }
 
 // dataPath are the packages that a client's calls go through in a proxy.
