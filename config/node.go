@@ -4,6 +4,8 @@ import (
 	"net"
 	"strconv"
 	"time"
+
+	"github.com/logd-io/logd/internal/defaults"
 )
 
 // Node is the configuration of a storage node.
@@ -198,26 +200,26 @@ func DefaultNode() Node {
 	return Node{
 		BindAddr: "0.0.0.0",
 		Ports:    Ports{RPC: 8400, Gossip: 8401, Admin: 8402},
-		Raft:     Raft{HeartbeatTimeout: 300 * time.Millisecond, AnnounceInterval: 5 * time.Second},
+		Raft:     Raft{HeartbeatTimeout: defaults.HeartbeatTimeout, AnnounceInterval: defaults.AnnounceInterval},
 		Log: Log{
-			SegmentSize:   64 * MiB,
+			SegmentSize:   defaults.SegmentBytes,
 			CacheSize:     16 * MiB,
 			MaxRecordSize: MaxRecordSize,
-			MaxInFlight:   32 * MiB,
+			MaxInFlight:   defaults.MaxInFlightBytes,
 			ScrubRate:     4 * MiB,
 		},
 		Limits: Limits{
-			MaxConcurrentStreams: 1000,
-			HandshakeTimeout:     20 * time.Second,
-			ConnectionAge:        time.Hour,
-			SendTimeout:          30 * time.Second,
+			MaxConcurrentStreams: defaults.MaxConcurrentStreams,
+			HandshakeTimeout:     defaults.HandshakeTimeout,
+			ConnectionAge:        defaults.ConnectionAge,
+			SendTimeout:          defaults.SendTimeout,
 		},
 		Autopilot: Autopilot{
 			CleanupDeadServers: true,
-			DeadServerGrace:    10 * time.Minute,
-			MinQuorum:          3,
+			DeadServerGrace:    defaults.DeadServerGrace,
+			MinQuorum:          defaults.MinQuorum,
 		},
-		Topics:       Topics{Max: 10_000, Create: true, CreationsPerMinute: 1000},
+		Topics:       Topics{Max: defaults.MaxTopics, Create: true, CreationsPerMinute: defaults.TopicsPerMinute},
 		Telemetry:    defaultTelemetry(),
 		DrainTimeout: 30 * time.Second,
 		LogLevel:     "info",

@@ -4,6 +4,8 @@ import (
 	"net"
 	"strings"
 	"time"
+
+	"github.com/logd-io/logd/internal/defaults"
 )
 
 // Proxy is the configuration of a logproxy.
@@ -231,17 +233,17 @@ func DefaultProxy() Proxy {
 		Gossip:   Gossip{Address: "0.0.0.0:8411"},
 		Admin:    Admin{Address: "127.0.0.1:8412"},
 		Produce: Produce{
-			HoldTimeout:  10 * time.Second,
-			MaxHeld:      10_000,
-			MaxHeldBytes: 64 * MiB,
+			HoldTimeout:  defaults.HoldTimeout,
+			MaxHeld:      defaults.MaxHeld,
+			MaxHeldBytes: defaults.MaxHeldBytes,
 		},
 		Consume: Consume{Balance: "round_robin", MaxLag: 100_000},
-		Session: Session{MaxSessions: 10_000},
+		Session: Session{MaxSessions: defaults.MaxSessions},
 		Limits: ProxyLimits{
-			MaxConcurrentStreams: 1000,
+			MaxConcurrentStreams: defaults.MaxConcurrentStreams,
 			MaxCalls:             10_000,
 			MaxUnread:            256,
-			HandshakeTimeout:     20 * time.Second,
+			HandshakeTimeout:     defaults.HandshakeTimeout,
 			Memory:               GiB,
 		},
 		GetServers:   "proxy",

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	lib "github.com/hashicorp/raft-autopilot"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -19,8 +20,6 @@ const (
 	DefaultUpdate        = 500 * time.Millisecond
 	DefaultReconcile     = time.Second
 	DefaultStabilization = 5 * time.Second
-	DefaultGrace         = 10 * time.Minute
-	DefaultMinQuorum     = 3
 
 	// maxContact is the longest time since a healthy node last heard from its leader. A node hears from it
 	// several times in each heartbeat timeout.
@@ -64,8 +63,8 @@ type Config struct {
 	Stabilization time.Duration // how long a node must be healthy before its promotion; 0: DefaultStabilization
 
 	KeepDead  bool          // keep dead servers until an operator removes them
-	Grace     time.Duration // how long a server must be dead before its removal; 0: DefaultGrace
-	MinQuorum int           // removals leave at least this many healthy voters; 0: DefaultMinQuorum
+	Grace     time.Duration // how long a server must be dead before its removal; 0: defaults.DeadServerGrace
+	MinQuorum int           // removals leave at least this many healthy voters; 0: defaults.MinQuorum
 
 	Logger hclog.Logger // nil: quiet
 }
@@ -81,8 +80,8 @@ func New(cfg Config) *Pilot {
 	cfg.Update = cmp.Or(cfg.Update, DefaultUpdate)
 	cfg.Reconcile = cmp.Or(cfg.Reconcile, DefaultReconcile)
 	cfg.Stabilization = cmp.Or(cfg.Stabilization, DefaultStabilization)
-	cfg.Grace = cmp.Or(cfg.Grace, DefaultGrace)
-	cfg.MinQuorum = cmp.Or(cfg.MinQuorum, DefaultMinQuorum)
+	cfg.Grace = cmp.Or(cfg.Grace, defaults.DeadServerGrace)
+	cfg.MinQuorum = cmp.Or(cfg.MinQuorum, defaults.MinQuorum)
 	if cfg.Logger == nil {
 		cfg.Logger = hclog.NewNullLogger()
 	}

@@ -6,13 +6,14 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // Defaults and limits.
 const (
-	DefaultSegmentBytes = 64 << 20
+	DefaultSegmentBytes = defaults.SegmentBytes
 	DefaultCacheBytes   = 64 << 20
 	// DefaultOffsetBatches makes a file of the offset index 1.75 MiB, or 3.25 MiB with links.
 	DefaultOffsetBatches = 32 << 10

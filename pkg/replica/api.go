@@ -18,12 +18,6 @@ import (
 
 // Defaults of Config.
 const (
-	// DefaultHeartbeat is the heartbeat, election and lease timeout.
-	DefaultHeartbeat = 300 * time.Millisecond
-	// DefaultAnnounce is the time between two announcements of the leader's state.
-	DefaultAnnounce = 5 * time.Second
-	// DefaultMaxInFlightBytes bounds the batches waiting and proposed.
-	DefaultMaxInFlightBytes = 32 << 20
 	// CheckpointEntries and CheckpointBytes bound how far the state machine runs ahead of the newest
 	// checkpoint.
 	CheckpointEntries = 4096

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/datadir"
@@ -375,7 +376,7 @@ func TestADoubtThatNobodyRemembersEnds(t *testing.T) {
 		require.True(t, known)
 		require.NotEqual(t, uint64(1<<20|1), own)
 		require.True(t, l.r.IsInDoubt())
-		time.Sleep(2*replica.DefaultAnnounce + 5*time.Second)
+		time.Sleep(2*defaults.AnnounceInterval + 5*time.Second)
 		require.False(t, l.r.IsInDoubt())
 		require.True(t, l.r.View().Ready)
 		s.work(time.Second)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -65,7 +66,7 @@ func TestANodeFromBeforeAPromotion(t *testing.T) {
 // step down.
 func TestANodeThatComesBackLeavesTheLeaderInPeace(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = replica.DefaultHeartbeat })
+		c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = defaults.HeartbeatTimeout })
 		net := pathsOf(c)
 		c.bootSettled(5)
 		first := c.leader()
@@ -137,7 +138,7 @@ func TestANodeFromBeforeAReplacementAsksAWitness(t *testing.T) {
 func TestANodeFromBeforeAReplacementHeedsANewerCandidate(t *testing.T) {
 	for range 20 { // the timers decide which candidate comes first
 		testutil.Bubble(t, func(t *testing.T) {
-			c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = replica.DefaultHeartbeat })
+			c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = defaults.HeartbeatTimeout })
 			old, young := replacedAndRestored(t, c)
 			old.start()
 			require.Equal(t, young.id, c.leader().id)

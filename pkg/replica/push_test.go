@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -90,7 +91,7 @@ func TestACommitIsAnnouncedOnce(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		before := sent.Load()
-		const quiet = 100 * replica.DefaultHeartbeat
+		const quiet = 100 * defaults.HeartbeatTimeout
 		time.Sleep(quiet)
 		require.LessOrEqual(t, sent.Load()-before, int64(2*100), "each follower is asked once in that time, if it lacks something")
 		s.close()

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
@@ -91,7 +92,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	if err := identity.CheckNode(cfg.ID); err != nil {
 		return nil, err
 	}
-	defaults(&cfg)
+	setDefaults(&cfg)
 	r := &Replica{
 		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer), switches: switches{rules: allRules},
 		closing: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan struct{}), hung: make(chan struct{}),
@@ -158,13 +159,13 @@ func Open(cfg Config) (_ *Replica, err error) {
 	return r, nil
 }
 
-func defaults(c *Config) {
-	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
-	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, DefaultMaxInFlightBytes)
+func setDefaults(c *Config) {
+	c.Heartbeat = cmp.Or(c.Heartbeat, defaults.HeartbeatTimeout)
+	c.MaxInFlightBytes = cmp.Or(c.MaxInFlightBytes, defaults.MaxInFlightBytes)
 	c.SegmentBytes = cmp.Or(c.SegmentBytes, commitlog.DefaultSegmentBytes)
 	c.CheckpointEntries = cmp.Or(c.CheckpointEntries, CheckpointEntries)
 	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, CheckpointBytes)
-	c.Announce = cmp.Or(c.Announce, DefaultAnnounce)
+	c.Announce = cmp.Or(c.Announce, defaults.AnnounceInterval)
 	if c.Clock == nil {
 		c.Clock = time.Now
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/logd-io/logd/internal/defaults"
 )
 
 // raftConfig returns the settings every node runs with. Some need explaining:
@@ -29,7 +31,7 @@ func raftConfig(id string, heartbeat time.Duration, logger hclog.Logger) *raft.C
 	c.HeartbeatTimeout = heartbeat
 	c.ElectionTimeout = heartbeat
 	c.LeaderLeaseTimeout = heartbeat
-	c.CommitTimeout = min(heartbeat, DefaultHeartbeat)
+	c.CommitTimeout = min(heartbeat, defaults.HeartbeatTimeout)
 	c.MaxAppendEntries = 64
 	c.BatchApplyCh = true
 	c.ShutdownOnRemove = true

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
@@ -21,9 +22,6 @@ import (
 const (
 	// Format is the newest format of entries and checkpoints that this version reads. 2 has topics.
 	Format = 2
-	// DefaultMaxTopics and DefaultTopicsPerMinute replace zero values in TopicLimits.
-	DefaultMaxTopics       = 10_000
-	DefaultTopicsPerMinute = 1000
 
 	// formatTimeout is how long the leader waits for a member to say its format.
 	formatTimeout = 4 * time.Second
@@ -39,7 +37,7 @@ func (r *Replica) Topics() *catalog.Catalog { return r.topics }
 
 // SetTopicLimits changes the limits that this node puts in force when it leads, within a second.
 func (r *Replica) SetTopicLimits(l TopicLimits) {
-	l.Max, l.PerMinute = cmp.Or(l.Max, DefaultMaxTopics), cmp.Or(l.PerMinute, DefaultTopicsPerMinute)
+	l.Max, l.PerMinute = cmp.Or(l.Max, defaults.MaxTopics), cmp.Or(l.PerMinute, defaults.TopicsPerMinute)
 	r.limits.Store(&l)
 }
 

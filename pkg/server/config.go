@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/defaults"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -18,6 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/telemetry"
@@ -29,11 +31,7 @@ const (
 	// MaxRecordBytes is the largest record, key and headers included.
 	MaxRecordBytes = record.MaxBytes
 
-	defaultStreams   = 1000
-	defaultHandshake = 20 * time.Second // as long as a gRPC client waits
-	defaultAge       = time.Hour
-	defaultSend      = 30 * time.Second
-	defaultOffsets   = 250 * time.Millisecond
+	defaultOffsets = 250 * time.Millisecond
 
 	// ageGrace is how long calls on a connection past its age may still run.
 	ageGrace = time.Minute
@@ -72,6 +70,10 @@ type Replica interface {
 	CreateTopic(ctx context.Context, name string, age time.Duration, creator uint64) error
 	SetTopicAge(ctx context.Context, name string, age time.Duration) error
 	DeleteTopic(ctx context.Context, name string, id uint64) error
+	// StartTopic, ChangeMirror and Copy serve a mirror. They need the leader.
+	StartTopic(ctx context.Context, name string, first record.Offset) error
+	ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error)
+	Copy(ctx context.Context, source string, batches []entry.Copied) error
 	// Consumers serves cursors and queues on the leader.
 	Consumers() *dispatch.Dispatcher
 	View() replica.View
@@ -183,10 +185,10 @@ type Config struct {
 
 func (c *Config) fill() {
 	c.MaxRecordBytes = cmp.Or(c.MaxRecordBytes, MaxRecordBytes)
-	c.MaxConcurrentStreams = cmp.Or(c.MaxConcurrentStreams, defaultStreams)
-	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, defaultHandshake)
-	c.ConnectionAge = cmp.Or(c.ConnectionAge, defaultAge)
-	c.SendTimeout = cmp.Or(c.SendTimeout, defaultSend)
+	c.MaxConcurrentStreams = cmp.Or(c.MaxConcurrentStreams, defaults.MaxConcurrentStreams)
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, defaults.HandshakeTimeout)
+	c.ConnectionAge = cmp.Or(c.ConnectionAge, defaults.ConnectionAge)
+	c.SendTimeout = cmp.Or(c.SendTimeout, defaults.SendTimeout)
 	c.OffsetsInterval = cmp.Or(c.OffsetsInterval, defaultOffsets)
 	if c.Connections == (netlimit.Budget{}) {
 		c.Connections = netlimit.Clients(netlimit.Files())

@@ -12,25 +12,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// mirrorReplica has the methods that node.v1.Mirror needs besides those of Replica.
-type mirrorReplica interface {
-	StartTopic(ctx context.Context, name string, first record.Offset) error
-	ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error)
-	Copy(ctx context.Context, source string, batches []entry.Copied) error
-}
-
 // mirrorServer answers node.v1.Mirror.
 type mirrorServer struct {
 	nodev1.UnimplementedMirrorServer
-	s       *Server
-	replica mirrorReplica
-}
-
-// registerMirror adds the service, if the replica supports it.
-func (s *Server) registerMirror() {
-	if r, ok := s.replica.(mirrorReplica); ok {
-		s.grpc.RegisterService(describe(nodev1.Mirror_ServiceDesc, nil, nil), &mirrorServer{s: s, replica: r})
-	}
+	s *Server
 }
 
 // StartTopic sets the next offset of an empty or missing topic.
@@ -40,7 +25,7 @@ func (m *mirrorServer) StartTopic(ctx context.Context, req *nodev1.StartTopicReq
 		return nil, err
 	}
 	m.s.audit.allowed(by, by.grant.Method(), "topic", req.GetTopic(), "offset", req.GetOffset())
-	return &nodev1.StartTopicResponse{}, m.replica.StartTopic(ctx, req.GetTopic(), record.Offset(req.GetOffset()))
+	return &nodev1.StartTopicResponse{}, m.s.replica.StartTopic(ctx, req.GetTopic(), record.Offset(req.GetOffset()))
 }
 
 // Copy appends batches to their copies. The source has accepted the records, so this node's max_record_size does not apply.
@@ -60,7 +45,7 @@ func (m *mirrorServer) Copy(ctx context.Context, req *nodev1.CopyRequest) (*node
 			First: record.Offset(b.GetFirstOffset()), Count: b.GetCount(), Records: records, Timestamp: b.GetTimestamp(),
 		}}
 	}
-	return &nodev1.CopyResponse{}, m.replica.Copy(ctx, req.GetSource(), batches)
+	return &nodev1.CopyResponse{}, m.s.replica.Copy(ctx, req.GetSource(), batches)
 }
 
 // ChangeLink changes the link to another cluster. The caller administers the whole cluster.
@@ -112,7 +97,7 @@ func (m *mirrorServer) decode(req *nodev1.MirrorChangeRequest, first, last entry
 }
 
 func (m *mirrorServer) change(ctx context.Context, c *entry.MirrorChange) (*nodev1.MirrorChangeResponse, error) {
-	v, err := m.replica.ChangeMirror(ctx, *c)
+	v, err := m.s.replica.ChangeMirror(ctx, *c)
 	if err != nil || v == machine.Accepted {
 		return &nodev1.MirrorChangeResponse{}, err
 	}

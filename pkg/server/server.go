@@ -157,7 +157,7 @@ func New(cfg Config) (*Server, error) {
 	s.grpc.RegisterService(s.logService(), s)
 	s.grpc.RegisterService(s.topicsService(), &topicsServer{s: s})
 	s.grpc.RegisterService(s.nodeService(), s)
-	s.registerMirror()
+	s.grpc.RegisterService(describe(nodev1.Mirror_ServiceDesc, nil, nil), &mirrorServer{s: s})
 	healthv1.RegisterHealthServer(s.grpc, s.health)
 	reflection.Register(s.grpc)
 	s.setHealth(healthv1.HealthCheckResponse_NOT_SERVING)

@@ -34,6 +34,7 @@ var may = deptest.May{
 	{Package: "internal/sysmon"},
 	{Package: "internal/planted"},
 	{Package: "internal/ascii"},
+	{Package: "internal/defaults"},
 	{Package: "internal/diskfull"},
 	{Package: "internal/wait"},
 	{Package: "internal/wholefile"},
@@ -128,7 +129,7 @@ var may = deptest.May{
 // compositions and transports.
 var always = []string{
 	"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/ascii", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile",
-	"internal/diskfull", "internal/wait", "internal/wholefile", "internal/znode", "internal/testutil", "internal/exampletest",
+	"internal/defaults", "internal/diskfull", "internal/wait", "internal/wholefile", "internal/znode", "internal/testutil", "internal/exampletest",
 }
 
 // dataPath are the packages that a client's calls go through in a proxy.

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/proxy/relay"
@@ -14,8 +15,8 @@ import (
 
 // Config has the settings of produces. Zero limits mean the defaults named beside them.
 type Config struct {
-	HoldRecords    int           // produces without an outcome, over all clients; 10,000
-	HoldBytes      int64         // their bytes; 64 MiB
+	HoldRecords    int           // produces without an outcome, over all clients; defaults.MaxHeld
+	HoldBytes      int64         // their bytes; defaults.MaxHeldBytes
 	AckTimeout     time.Duration // a stream is opened again if its leader leaves batches unanswered for this long; 3 s
 	IdleTimeout    time.Duration // an append stream without work closes after it; 60 s
 	BatchBytes     int           // bound of a batch, unless one record is larger; 256 KiB
@@ -28,8 +29,8 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	orDefault(&c.HoldRecords, 10_000)
-	orDefault(&c.HoldBytes, 64<<20)
+	orDefault(&c.HoldRecords, defaults.MaxHeld)
+	orDefault(&c.HoldBytes, defaults.MaxHeldBytes)
 	orDefault(&c.AckTimeout, 3*time.Second)
 	orDefault(&c.IdleTimeout, 60*time.Second)
 	orDefault(&c.BatchBytes, 256<<10)

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -81,7 +82,7 @@ func New(cfg Config) (*Relay, error) {
 		cfg.Logger = hclog.NewNullLogger()
 	}
 	if cfg.HoldTimeout <= 0 {
-		cfg.HoldTimeout = 10 * time.Second
+		cfg.HoldTimeout = defaults.HoldTimeout
 	}
 	r := &Relay{Config: cfg, closed: make(chan struct{})}
 	r.ending, r.endStream = context.WithCancel(context.Background())

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -51,7 +52,7 @@ type entry struct {
 // an empty string while it is not known.
 func New(cfg Config, cluster func() string) *Store {
 	if cfg.Max <= 0 {
-		cfg.Max = 10_000
+		cfg.Max = defaults.MaxSessions
 	}
 	return &Store{cfg: cfg, cluster: cluster, byID: make(map[key]*list.Element)}
 }

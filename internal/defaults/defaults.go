@@ -1,0 +1,33 @@
+// Package defaults has the defaults of those settings that a package also uses when its caller leaves them zero.
+// Package config documents the settings, and has all other defaults.
+package defaults
+
+import "time"
+
+// Defaults of nodes and proxies.
+const (
+	MaxConcurrentStreams = 1000
+	HandshakeTimeout     = 20 * time.Second // as long as a gRPC client waits
+)
+
+// Defaults of nodes.
+const (
+	HeartbeatTimeout = 300 * time.Millisecond // also Raft's election and lease timeout
+	AnnounceInterval = 5 * time.Second
+	SegmentBytes     = 64 << 20
+	MaxInFlightBytes = 32 << 20
+	ConnectionAge    = time.Hour
+	SendTimeout      = 30 * time.Second
+	DeadServerGrace  = 10 * time.Minute
+	MinQuorum        = 3
+	MaxTopics        = 10_000
+	TopicsPerMinute  = 1000
+)
+
+// Defaults of proxies.
+const (
+	HoldTimeout  = 10 * time.Second
+	MaxHeld      = 10_000
+	MaxHeldBytes = 64 << 20
+	MaxSessions  = 10_000
+)
