@@ -65,26 +65,41 @@ func (OS) List(dir string) ([]string, error) {
 }
 
 // MkdirAll implements [FS].
-func (o OS) MkdirAll(dir string) error {
+func (o OS) MkdirAll(dir string) error { return o.mkdirAll(dir, o.SyncDir) }
+
+func (o OS) mkdirAll(dir string, syncDir func(string) error) error {
 	dir = filepath.Clean(dir)
+	parent := filepath.Dir(dir)
 	info, err := os.Stat(dir)
 	switch {
 	case err == nil && info.IsDir():
+		// A call that ends between making a directory and syncing its parent leaves the directory empty.
+		if names, err := o.List(dir); err == nil && len(names) > 0 {
+			return nil
+		}
+		if err := syncDir(parent); !isUnsyncable(err) {
+			return err
+		}
 		return nil
 	case err == nil:
 		return &fs.PathError{Op: "mkdir", Path: dir, Err: syscall.ENOTDIR}
 	case !errors.Is(err, fs.ErrNotExist):
 		return err
 	}
-	parent := filepath.Dir(dir)
-	if err := o.MkdirAll(parent); err != nil {
+	if err := o.mkdirAll(parent, syncDir); err != nil {
 		return err
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	owner.InheritDir(dir)
-	return o.SyncDir(parent)
+	return syncDir(parent)
+}
+
+// isUnsyncable reports whether err means that this process can never sync a directory. The parent of a mounted
+// volume may be such a directory: private to another user, or on a read-only filesystem.
+func isUnsyncable(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EINVAL)
 }
 
 // Stat implements [FS].
