@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// The file of the Frontiers has two slots. They are written in turn, so that a crash during a write leaves the
-// other slot intact.
+// The file of the Frontiers has two slots. All writes between two syncs go to the same slot, so that a crash
+// leaves the other slot intact.
 //
 //	slot   magic "LOGDACK1" | crc32c u32 of what follows | length u32 | sequence u64
 //	       | frontiers in wire form, length bytes
@@ -43,8 +43,9 @@ type file struct {
 
 	turn  chan struct{} // capacity 1: a lock for the fields below
 	file  vfs.File      // nil until the first write
-	seq   uint64        // of the newest slot
+	seq   uint64        // of the newest synced slot; writes go to the other one
 	dirty bool          // written and not synced
+	torn  bool          // the last write failed, so its slot may not verify
 }
 
 func newFile(fsys vfs.FS, dir string, seq uint64) *file {
@@ -82,8 +83,8 @@ func readFile(fsys vfs.FS, dir string) (frontiers map[string]raftstore.EntryID, 
 	return frontiers, seq, err
 }
 
-// write puts frontiers, in wire form, into the older slot. It calls frontiers under the lock, so that the newest
-// write has the newest frontiers. first is true if all earlier writes were synced.
+// write puts frontiers, in wire form, into the slot after seq. It calls frontiers under the lock, so that the
+// newest write has the newest frontiers. first is true if all earlier writes were synced.
 func (w *file) write(frontiers func() []byte) (first bool, err error) {
 	w.turn <- struct{}{}
 	defer func() { <-w.turn }()
@@ -107,15 +108,16 @@ func (w *file) put(frontiers []byte) (err error) {
 	if len(b) > slotBytes {
 		return fmt.Errorf("write %s: %d bytes are too many", w.path, len(b))
 	}
-	if _, err := w.file.WriteAt(b, int64((w.seq+1)%2)*slotBytes); err != nil {
+	_, err = w.file.WriteAt(b, int64((w.seq+1)%2)*slotBytes)
+	if w.torn = err != nil; w.torn {
 		return fmt.Errorf("write %s: %w", w.path, err)
 	}
-	w.seq++
 	w.dirty = true
 	return nil
 }
 
-// open opens the file, and makes it in its full size if it is missing or too short.
+// open opens the file, and makes it in its full size if it is missing or too short. It syncs the newest slot,
+// which a killed process may not have done.
 func (w *file) open() (vfs.File, error) {
 	info, err := w.fs.Stat(w.path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && info.Size < 2*slotBytes {
@@ -124,7 +126,17 @@ func (w *file) open() (vfs.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make %s: %w", w.path, err)
 	}
-	return w.fs.OpenReadWrite(w.path)
+	if _, seq, err := readFile(w.fs, path.Dir(w.path)); err == nil {
+		w.seq = seq // the read in Open may have failed
+	}
+	f, err := w.fs.OpenReadWrite(w.path)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Sync(); err != nil {
+		return nil, errors.Join(fmt.Errorf("sync %s: %w", w.path, err), f.Close())
+	}
+	return f, nil
 }
 
 // sync makes the written frontiers durable.
@@ -137,6 +149,9 @@ func (w *file) sync() error {
 	w.dirty = false // a sync that failed proves nothing when it is tried again
 	if err := w.file.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", w.path, err)
+	}
+	if !w.torn {
+		w.seq++
 	}
 	return nil
 }

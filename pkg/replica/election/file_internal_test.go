@@ -1,12 +1,15 @@
 package election
 
 import (
+	"fmt"
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
@@ -25,5 +28,55 @@ func TestKeepSyncsTheFrontiersOfAKilledProcess(t *testing.T) {
 	open(fs).Keep(stop)
 	for every := new(memfs.Every); every.Next(); {
 		require.Equal(t, want, open(fs.CrashWith(fs.Ops(), every)).Of("a"))
+	}
+}
+
+// The frontiers take two sectors, so a power loss can tear a slot.
+func TestSyncedFrontiersOutliveLaterWrites(t *testing.T) {
+	for _, between := range []string{"nothing", "a kill", "a failed sync", "a short write", "a failed read"} {
+		t.Run(between, func(t *testing.T) {
+			fs := memfs.NewRecording()
+			require.NoError(t, fs.MkdirAll("data"))
+			var failing faultfs.Switch
+			open := func() *Frontiers {
+				return Open(faultfs.Wrap(fs, faultfs.When(failing.On, faultfs.Short(100, syscall.EIO))), "data", "n", hclog.NewNullLogger())
+			}
+			a, id := open(), func(node int) string { return fmt.Sprintf("%0100d", node) }
+			write := func(index uint64) error {
+				for node := range 7 {
+					a.Raise(id(node), raftstore.EntryID{Term: 1, Index: index})
+				}
+				_, err := a.file.write(a.stored)
+				return err
+			}
+			requireAtLeast := func(fs *memfs.FS, index uint64) {
+				got, _, err := readFile(fs, "data")
+				require.NoError(t, err)
+				require.GreaterOrEqual(t, got[id(0)].Index, index)
+			}
+			require.NoError(t, write(1))
+			require.NoError(t, a.file.sync())
+			require.NoError(t, write(2))
+			switch between {
+			case "a kill", "a failed read":
+				fs = fs.Kill().Record()
+				failing.Set(between == "a failed read")
+				a = open()
+			case "a failed sync":
+				failing.Set(true)
+				require.Error(t, a.file.sync())
+			case "a short write":
+				failing.Set(true)
+				require.Error(t, write(3))
+				failing.Set(false)
+				require.NoError(t, a.file.sync())
+			}
+			failing.Set(false)
+			require.NoError(t, write(4))
+			requireAtLeast(fs.Kill(), 4)
+			for every := new(memfs.Every); every.Next(); {
+				requireAtLeast(fs.CrashWith(fs.Ops(), every), 1)
+			}
+		})
 	}
 }
