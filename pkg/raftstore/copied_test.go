@@ -2,6 +2,7 @@ package raftstore_test
 
 import (
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"syscall"
@@ -123,6 +124,47 @@ func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 		require.Equal(t, installed().Index+1, s.Log().Last(), "after a power loss with seed %d", seed)
 		require.NoError(t, s.Close())
 	}
+}
+
+// Open spares the files if no checkpoint is readable. That of an interrupted Install must go before the store goes on.
+func TestASparedInstallDoesNotComeBack(t *testing.T) {
+	fs := whole(t)
+	s, err := quarantine(fs)
+	require.NoError(t, err)
+	in := installed()
+	in.Index, in.Next = damageLast+2, damageLast+2
+	fs.Record()
+	require.NoError(t, s.Install(in))
+	require.NoError(t, s.Close())
+	killed, name := fs.KillAt(0), fmt.Sprintf("data/checkpoints/%020d-%d.ckp", in.Index, in.Term)
+	for n := 1; !slices.Contains(checkpointFiles(t, killed), name); n++ {
+		killed = fs.KillAt(n)
+	}
+	unreadable := faultfs.When(faultfs.All(faultfs.Is(faultfs.Open), faultfs.Name("*.ckp*")), faultfs.Fail(syscall.EIO))
+
+	t.Run("it is removed", func(t *testing.T) {
+		fs := killed.Kill()
+		s, err := quarantine(faultfs.Wrap(fs, unreadable))
+		require.NoError(t, err)
+		require.True(t, s.Damage().Blocked)
+		require.NoError(t, s.PutCheckpoint(installed()))
+		require.False(t, s.Damage().Blocked)
+		require.NoError(t, s.StoreLogs(entries(damageLast+1, in.Index+1, 2)))
+		require.NoError(t, s.Close())
+		for seed := range uint64(20) {
+			s, err = quarantine(fs.Crash(seed))
+			require.NoError(t, err)
+			require.Equal(t, in.Index+1, s.Log().Last(), "after a power loss with seed %d", seed)
+			require.NoError(t, s.Close())
+		}
+	})
+	t.Run("a failed removal is fatal", func(t *testing.T) {
+		full := faultfs.When(faultfs.All(faultfs.Is(faultfs.Remove), faultfs.Name("*.ckp")), faultfs.Fail(syscall.ENOSPC))
+		s, err := quarantine(faultfs.Wrap(killed.Kill(), unreadable, full))
+		require.NoError(t, err)
+		require.False(t, stray(func() { _ = s.PutCheckpoint(installed()) }))
+		require.NoError(t, s.Close())
+	})
 }
 
 func TestTheCopyOfADamagedCheckpointOutlivesAFailedRead(t *testing.T) {

@@ -159,7 +159,14 @@ func (s *Store) PutCheckpoint(in Installed) error {
 		return fmt.Errorf("checkpoint at entry %d has term %d, but the log has term %d there", in.Index, in.Term, e.Term)
 	}
 	h := &checkpoint{index: in.Index, term: in.Term, next: in.Next, bytes: in.Bytes, configIndex: in.ConfigIndex}
+	isFirst := c.newest() == nil
 	err := c.put(h, raft.EncodeConfiguration(in.Config), in.State)
+	if err == nil && isFirst {
+		// The store is about to take entries again, so the unreadable files that keep has spared must go.
+		if err := c.dropBelow(start.Index); err != nil {
+			s.Fail(err)
+		}
+	}
 	if err == nil && h.index == start.Index {
 		err = c.writeCopy(h)
 	}
