@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +43,19 @@ func (d *disk) path(name string) string { return d.dir + "/" + name }
 func (d *disk) failure() error {
 	if f := d.failed.Load(); f != nil {
 		return f
+	}
+	return nil
+}
+
+// check returns the *FatalError of a disk that has failed, else ErrClosed if closed is set. mu guards closed.
+func (d *disk) check(mu *sync.RWMutex, closed *bool) error {
+	if err := d.failure(); err != nil {
+		return err
+	}
+	mu.RLock()
+	defer mu.RUnlock()
+	if *closed {
+		return ErrClosed
 	}
 	return nil
 }
@@ -102,6 +116,14 @@ func (d *disk) discard(name string, h *handle) error {
 	}
 	if err := h.release(); err != nil {
 		return d.fail("close", d.path(name), err)
+	}
+	return nil
+}
+
+// write writes all of b at place in f. Any error fails the disk, even that it is full.
+func (d *disk) write(f vfs.File, path string, b []byte, place int64) error {
+	if n, err := f.WriteAt(b, place); err != nil || n < len(b) {
+		return d.fail("write", path, shortWrite(err))
 	}
 	return nil
 }

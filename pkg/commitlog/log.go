@@ -125,17 +125,7 @@ func newLog(o Options, m *metrics) *Log {
 }
 
 // check returns the error of a call that can no longer be served, else nil.
-func (l *Log) check() error {
-	if err := l.disk.failure(); err != nil {
-		return err
-	}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if l.closed {
-		return ErrClosed
-	}
-	return nil
-}
+func (l *Log) check() error { return l.disk.check(&l.mu, &l.closed) }
 
 // Fail declares the log failed, as a caller does when a write hangs. Every later call
 // returns the same *FatalError, and a write under way does not succeed any more. Fail
@@ -229,6 +219,18 @@ func (l *Log) Close() error {
 	}
 	defer l.writing.Unlock()
 	return l.release()
+}
+
+// changeStart calls change with writing held and the offset index paused, unless the log is closed or has failed.
+func (l *Log) changeStart(change func(Start) error, s Start) error {
+	l.writing.Lock()
+	defer l.finish()
+	l.offsets.pause()
+	defer l.offsets.resume()
+	if err := l.check(); err != nil {
+		return err
+	}
+	return change(s)
 }
 
 // finish ends a call that took writing. If Close did not wait for the call, finish closes

@@ -195,9 +195,8 @@ func (l *Log) writeBuf(end, zeros int64) error {
 		return nil
 	}
 	l.buf = append(l.buf, make([]byte, zeros)...)
-	n, err := l.active.handle.file.WriteAt(l.buf, end-frames)
-	if err != nil || n < len(l.buf) {
-		return l.disk.fail("write", l.active.path, shortWrite(err))
+	if err := l.disk.write(l.active.handle.file, l.active.path, l.buf, end-frames); err != nil {
+		return err
 	}
 	l.metrics.bytes.Add(float64(frames))
 	return nil
@@ -232,9 +231,8 @@ func (l *Log) roll(prev tail) error {
 	sp := l.spares.list[0]
 	first := prev.index + 1
 	free, name := l.disk.path(freeName(sp.id)), segmentName(first, sp.id)
-	n, err := sp.file.WriteAt(encodeSegmentHeader(first, prev.index, prev.term, sp.id), 0)
-	if err != nil || n < segmentHeaderBytes {
-		return l.disk.fail("write", free, shortWrite(err))
+	if err := l.disk.write(sp.file, free, encodeSegmentHeader(first, prev.index, prev.term, sp.id), 0); err != nil {
+		return err
 	}
 	if err := sp.file.Sync(); err != nil {
 		return l.disk.fail("sync", free, err)

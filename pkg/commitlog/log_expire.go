@@ -12,16 +12,10 @@ import (
 //
 // s may lie above damaged entries, whose damage is then forgotten, and beyond the end of the offset index, which then
 // goes on at s. The caller has restored no state machine in that case, and has a checkpoint at s.
-func (l *Log) SetStart(s Start) error { return l.disk.report(l.setStart(s)) }
+func (l *Log) SetStart(s Start) error { return l.disk.report(l.changeStart(l.setStart, s)) }
 
+// setStart runs in changeStart.
 func (l *Log) setStart(s Start) error {
-	l.writing.Lock()
-	defer l.finish()
-	l.offsets.pause()
-	defer l.offsets.resume()
-	if err := l.check(); err != nil {
-		return err
-	}
 	if s.Index <= l.start.Index {
 		return nil
 	}

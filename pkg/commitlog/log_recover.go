@@ -184,7 +184,7 @@ func (l *Log) openFiles(names []string) error {
 // recoverSegments verifies the segments that have entries above the newest checkpoint (I7),
 // and recovers the end of the last one.
 func (l *Log) recoverSegments(d durableEnd) error {
-	above := max(l.options.VerifiedTo, l.start.Index)
+	above := l.verifiedTo()
 	if s := l.beheaded(); s != nil && (s.prevIndex > above || !l.options.AllowDamage) {
 		return s.corrupt(point{s.first, 0}, fmt.Sprintf("entries from %d on are missing before it", l.start.Index+1))
 	}
@@ -220,6 +220,9 @@ func (l *Log) recoverSegments(d durableEnd) error {
 	return l.disk.syncDir()
 }
 
+// verifiedTo returns the entry above which recovery verifies the log: that of the newest checkpoint, or the start.
+func (l *Log) verifiedTo() uint64 { return max(l.options.VerifiedTo, l.start.Index) }
+
 // beheaded returns the first segment if entries are missing before it, else nil.
 func (l *Log) beheaded() *segment {
 	if len(l.segments) == 0 || l.segments[0].prevIndex <= l.start.Index {
@@ -251,7 +254,7 @@ type verdict struct {
 // above the newest checkpoint. It passes over damage below the checkpoint, which shows when it
 // is read.
 func (l *Log) walk(s *segment, limit uint64, d durableEnd) (verdict, error) {
-	above := max(l.options.VerifiedTo, l.start.Index)
+	above := l.verifiedTo()
 	w := newWindow(s, s.size)
 	defer w.free()
 	v := verdict{last: tail{s.prevIndex, s.prevTerm}, next: point{s.first, segmentHeaderBytes}, rewrite: segmentHeaderBytes}
@@ -450,8 +453,8 @@ func (l *Log) rewrite(s *segment, from, to int64) error {
 		if err != nil {
 			return err
 		}
-		if n, err := s.handle.file.WriteAt(b, from); err != nil || n < len(b) {
-			return l.disk.fail("write", s.path, shortWrite(err))
+		if err := l.disk.write(s.handle.file, s.path, b, from); err != nil {
+			return err
 		}
 		from += int64(len(b))
 	}

@@ -136,16 +136,10 @@ func (l *Log) discardAll(segments []*segment, files []*offsetFile) error {
 // installed a checkpoint from elsewhere. The new start record invalidates the old files before any of them is
 // removed. A *NoSpaceError means that there was no room for the record, and changes nothing but the
 // preallocated segments.
-func (l *Log) Reset(s Start) error { return l.disk.report(l.reset(s)) }
+func (l *Log) Reset(s Start) error { return l.disk.report(l.changeStart(l.reset, s)) }
 
+// reset runs in changeStart.
 func (l *Log) reset(s Start) error {
-	l.writing.Lock()
-	defer l.finish()
-	l.offsets.pause()
-	defer l.offsets.resume()
-	if err := l.check(); err != nil {
-		return err
-	}
 	r, err := l.outlaw(s)
 	if err != nil {
 		return err

@@ -66,17 +66,7 @@ type offsetIndex struct {
 
 // check returns the error of a call that can no longer be served, else nil. It differs from
 // Log.check in the flag and the lock: the index has its own, and closes after the log.
-func (x *offsetIndex) check() error {
-	if err := x.disk.failure(); err != nil {
-		return err
-	}
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	if x.closed {
-		return ErrClosed
-	}
-	return nil
-}
+func (x *offsetIndex) check() error { return x.disk.check(&x.mu, &x.closed) }
 
 // rewind drops the index from the offset next on. It returns the entry of the last remaining batch, or the
 // entry below the log's first if none remains. An *OffsetGapError means that the index ends before next, or

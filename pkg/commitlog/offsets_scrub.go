@@ -121,8 +121,8 @@ func (x *offsetIndex) scrubCurrent(step func(int64) error) error {
 		return fmt.Errorf("read %s: %w", f.path, err)
 	}
 	x.logger.Error("offset file is damaged; writing it again", "file", f.path)
-	if n, err := f.handle.file.WriteAt(want, 0); err != nil || n < len(want) {
-		return x.disk.fail("write", f.path, shortWrite(err))
+	if err := x.disk.write(f.handle.file, f.path, want, 0); err != nil {
+		return err
 	}
 	if err := f.handle.file.Sync(); err != nil {
 		return x.disk.fail("sync", f.path, err)

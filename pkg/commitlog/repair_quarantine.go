@@ -36,7 +36,7 @@ func (r *repairer) quarantine(end durableEnd, cause error) error {
 // stored for sure. A torn write at the end is no damage.
 func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error) {
 	l := r.log
-	above := max(l.options.VerifiedTo, l.start.Index)
+	above := l.verifiedTo()
 	last = tail{l.start.Index, l.start.Term}
 	if len(l.segments) == 0 {
 		if known := max(end.index, l.options.VerifiedTo, l.committed.Load()); known > last.index {
@@ -142,7 +142,7 @@ func (d durableEnd) anchor(index uint64) Anchor {
 // held.
 func (r *repairer) isBlocking(d *damage) bool {
 	l := r.log
-	return d.Open || d.Last > max(l.options.VerifiedTo, l.start.Index) || d.Last >= l.last.index
+	return d.Open || d.Last > l.verifiedTo() || d.Last >= l.last.index
 }
 
 // refusal returns a *DamagedError if damage keeps the log from taking or dropping

@@ -96,9 +96,8 @@ func (r *repairer) overwrite(s *segment, b []byte, place int64) error {
 
 // writeHeader writes the header of s and does not sync it.
 func (r *repairer) writeHeader(s *segment, prevTerm uint64) error {
-	n, err := s.handle.file.WriteAt(encodeSegmentHeader(s.first, s.prevIndex, prevTerm, s.id), 0)
-	if err != nil || n < segmentHeaderBytes {
-		return r.log.disk.fail("write", s.path, shortWrite(err))
+	if err := r.log.disk.write(s.handle.file, s.path, encodeSegmentHeader(s.first, s.prevIndex, prevTerm, s.id), 0); err != nil {
+		return err
 	}
 	s.setTermBefore(prevTerm)
 	s.reach(segmentHeaderBytes)
