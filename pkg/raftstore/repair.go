@@ -38,8 +38,11 @@ type Damage struct {
 }
 
 // HasAny returns whether anything is damaged.
-func (d *Damage) HasAny() bool {
-	return d.Blocked || d.Base != nil || len(d.Log) > 0 || len(d.Offsets) > 0 || len(d.Checkpoints) > 0
+func (d *Damage) HasAny() bool { return d.NeedsRepair() || len(d.Checkpoints) > 0 }
+
+// NeedsRepair returns whether anything is damaged that the store needs.
+func (d *Damage) NeedsRepair() bool {
+	return d.Blocked || d.Base != nil || len(d.Log) > 0 || len(d.Offsets) > 0
 }
 
 // DamageError is the fatal fault of a store with damage that can be repaired. A store that is
@@ -117,6 +120,14 @@ func (s *Store) failIfFatal(err error) error {
 	return err
 }
 
+// failUnlessFull returns err if it is nil or reports a full disk. Any other error is fatal and ends the goroutine.
+func (s *Store) failUnlessFull(err error) error {
+	if err != nil && !vfs.IsFull(err) {
+		s.Fail(err)
+	}
+	return err
+}
+
 // RepairStable durably sets a new term without a vote, for a node whose term and vote cannot be
 // read. The caller must have proved that the node has not voted in this term or a later one: the
 // term is above every term that a candidate could have reached. RepairStable refuses a term that
@@ -131,10 +142,7 @@ func (s *Store) RepairStable(term uint64) error {
 		return fmt.Errorf("repair %s: term %d is not above term %d, which this node has seen", s.stable.path, term, least)
 	}
 	if err := s.stable.replace(s.fs, term); err != nil {
-		if !vfs.IsFull(err) {
-			s.Fail(err)
-		}
-		return err
+		return s.failUnlessFull(err)
 	}
 	s.logger.Warn("term and vote replaced", "term", term)
 	return nil
@@ -170,13 +178,10 @@ func (s *Store) PutCheckpoint(in Installed) error {
 	if err == nil && h.index == start.Index {
 		err = c.writeCopy(h)
 	}
-	if err != nil && !vfs.IsFull(err) {
-		s.Fail(err)
-	}
 	if err == nil {
 		s.log.SetCommitted(in.Index)
 	}
-	return err
+	return s.failUnlessFull(err)
 }
 
 // MoveStart makes another node's checkpoint the start of the log, and keeps the entries above it. The caller has

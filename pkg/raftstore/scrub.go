@@ -41,13 +41,7 @@ func (s *Store) scrubCheckpoint(h *checkpoint) error {
 	if c.find(h.id()) == nil || len(list) == 0 {
 		return nil // removed in between
 	}
-	if err := c.repair(h, h.index == base); err != nil {
-		if !vfs.IsFull(err) {
-			s.Fail(err)
-		}
-		return err
-	}
-	return nil
+	return s.failUnlessFull(c.repair(h, h.index == base))
 }
 
 // repair verifies h and, if twice is set, its copy. It restores a damaged file from the other
@@ -147,11 +141,5 @@ func (c *checkpoints) missing(start commitlog.Start) error {
 func (s *Store) scrubStable() error {
 	s.enter()
 	defer s.leave()
-	if err := s.stable.scrub(s.logger); err != nil {
-		if !vfs.IsFull(err) {
-			s.Fail(err)
-		}
-		return err
-	}
-	return nil
+	return s.failUnlessFull(s.stable.scrub(s.logger))
 }

@@ -131,10 +131,7 @@ func (k *Sink) Close() error {
 	if err == nil {
 		err = s.checks.thin()
 	}
-	if err != nil && !vfs.IsFull(err) {
-		s.Fail(err)
-	}
-	return err
+	return s.failUnlessFull(err)
 }
 
 // Retain moves the start of the log to the newest checkpoint whose records are all below the
@@ -197,11 +194,7 @@ func (s *Store) copyBase() error {
 	if base == 0 || len(list) == 0 || list[0].index != base {
 		return nil
 	}
-	err := s.checks.repair(list[0], true)
-	if err != nil && !vfs.IsFull(err) {
-		s.Fail(err)
-	}
-	return err
+	return s.failUnlessFull(s.checks.repair(list[0], true))
 }
 
 // setStart moves the start of the log. If the disk is full, it removes the spare segment to make

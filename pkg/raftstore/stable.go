@@ -270,11 +270,8 @@ func (s *stable) scrub(logger hclog.Logger) error {
 		if seq%2 != slot {
 			seq-- // the older slot, but with the newer values: it is never read while the other one is valid
 		}
-		if _, err := s.file.WriteAt(encodeSlot(seq, s.vals), int64(slot)*slotPlace); err != nil {
-			return fmt.Errorf("write %s: %w", s.path, err)
-		}
-		if err := s.file.Sync(); err != nil {
-			return fmt.Errorf("sync %s: %w", s.path, err)
+		if err := s.write(seq, s.vals); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -142,7 +143,7 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	// must see that.
 	interrupted := r.Node.IsRaftRunning() && r.Store.TakeInterrupted()
 	d := r.Store.Damage()
-	if !interrupted && !needsRepair(d) {
+	if !interrupted && !d.NeedsRepair() {
 		return r.Node.Resume(), false
 	}
 	if !r.damaged {
@@ -163,11 +164,12 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 		err = fmt.Errorf("%s", now.Log[0])
 	}
 	r.waits(now, err)
-	return r.Node.Resume() || needsRepair(now), hasLessDamage(d, now)
+	return r.Node.Resume() || now.NeedsRepair(), hasLessDamage(d, now)
 }
 
-func needsRepair(d raftstore.Damage) bool {
-	return d.Blocked || d.Base != nil || len(d.Log) > 0 || len(d.Offsets) > 0
+// errorsOf returns the damage to the term and vote, and to checkpoints.
+func errorsOf(d raftstore.Damage) []error {
+	return slices.DeleteFunc([]error{d.Stable, d.Checkpoint, d.Base}, func(err error) bool { return err == nil })
 }
 
 // hasLessDamage reports whether now has less damage than was.
@@ -176,13 +178,7 @@ func hasLessDamage(was, now raftstore.Damage) bool {
 		for _, l := range d.Log {
 			n += l.Entries() + 1
 		}
-		n += uint64(len(d.Offsets))
-		for _, err := range []error{d.Stable, d.Checkpoint, d.Base} {
-			if err != nil {
-				n++
-			}
-		}
-		return n
+		return n + uint64(len(d.Offsets)+len(errorsOf(d)))
 	}
 	return count(now) < count(was)
 }
@@ -202,10 +198,8 @@ func (r *Repairer) done() {
 // waits notes what the repair waits for, and logs it when it changes.
 func (r *Repairer) waits(d raftstore.Damage, err error) {
 	var what []string
-	for _, e := range []error{d.Stable, d.Checkpoint, d.Base} {
-		if e != nil {
-			what = append(what, e.Error())
-		}
+	for _, e := range errorsOf(d) {
+		what = append(what, e.Error())
 	}
 	if n := len(d.Log); n > 0 {
 		what = append(what, fmt.Sprintf("%d damaged runs of entries, the first %d to %d", n, d.Log[0].First, max(d.Log[0].First, d.Log[0].Last)))
@@ -283,10 +277,8 @@ func (r *Repairer) doubtful() (d commitlog.Damage, ok bool) {
 func (r *Repairer) alone(d raftstore.Damage) error {
 	err := errors.New("no other node is known to have the data; restore this node's data directory from a backup (logd inspect, logd recover)")
 	if d.Blocked && !r.Node.IsRaftRunning() {
-		for _, e := range []error{d.Stable, d.Checkpoint, d.Base} {
-			if e != nil {
-				err = fmt.Errorf("%w: %w", e, err)
-			}
+		for _, e := range errorsOf(d) {
+			err = fmt.Errorf("%w: %w", e, err)
 		}
 		if len(d.Log) > 0 {
 			err = fmt.Errorf("%s: %w", d.Log[0], err)
