@@ -29,7 +29,7 @@ type FS interface {
 	// List returns the base names in dir, sorted.
 	List(dir string) ([]string, error)
 	// MkdirAll makes dir and its parents with mode 0700. New directories are durable, since it
-	// syncs their parents. So are those that an interrupted call has left.
+	// syncs their parents. It also finishes the sync of an interrupted call.
 	MkdirAll(dir string) error
 	// Stat describes a file or directory.
 	Stat(name string) (Info, error)
