@@ -62,7 +62,7 @@ func (r *Replica) startEngine() (err error) {
 		done:     make(chan struct{}),
 		stop:     make(chan struct{}),
 	}
-	e.reads = newReads(e.readRound, !r.rules.fresh)
+	e.reads = newReads(e.readRound)
 	e.enabling = rounds.New(e.enable)
 	e.followers = followers.New(r.cfg.ID, r.cfg.Heartbeat)
 	e.detector = e.newDetector()
@@ -129,7 +129,7 @@ func (r *Replica) startEngine() (err error) {
 func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog.Logger) raftnet.Options {
 	log := r.store.Log()
 	opt := raftnet.Options{
-		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Rules: r.rules.net,
+		ID: r.cfg.ID, Cluster: r.cluster, Dial: r.cfg.Dial, Logger: logger, Planted: r.net,
 		Start:    func() (uint64, uint64) { s := log.Start(); return s.Index, s.Term },
 		Restored: snaps.Flip, Heard: e.heard, Replicates: e.isReplicatingTo, Install: e.install, Answers: e.reads.answers,
 		Low: r.reserve.IsLow, Full: r.store.Full, Answered: e.followers.Record, Remarks: e.remarks,
@@ -145,10 +145,6 @@ func (r *Replica) netOptions(e *engine, snaps *raftstore.Snapshots, logger hclog
 	}
 	if r.rules.push {
 		opt.Commit, opt.Fresh = func() uint64 { return e.raft.CommitIndex() }, r.cfg.Heartbeat/10
-		opt.Forgets = r.probe.planted().forgetful
-	}
-	if r.probe != nil {
-		opt.Sends, opt.MaxBytes = r.probe.sends, r.probe.appendBytes
 	}
 	return opt
 }

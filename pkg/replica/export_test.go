@@ -2,6 +2,7 @@ package replica
 
 import (
 	"encoding/binary"
+	"fmt"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
@@ -46,13 +47,13 @@ func (r *Replica) Without(off ...Switch) {
 	for _, s := range off {
 		switch s {
 		case NoClamp:
-			r.rules.net.Clamp = false
+			r.net.NoClamp = true
 		case NoRaise:
-			r.rules.net.Raise = false
+			r.net.NoRaise = true
 		case NoShorten:
-			r.rules.net.Shorten = false
+			r.net.NoShorten = true
 		case NoInstall:
-			r.rules.net.Install = false
+			r.net.NoInstall = true
 		case NoPush:
 			r.rules.push = false
 		case NoOffered:
@@ -62,23 +63,23 @@ func (r *Replica) Without(off ...Switch) {
 		case NoRecall:
 			r.rules.recalls = false
 		case NoProof:
-			r.rules.prove = false
+			r.repair.Planted.NoProof = true
 		case NoDelay:
 			r.rules.candidacy = false
 		case NoPersist:
-			r.rules.net.Persist = false
+			r.net.NoPersist = true
 		case NoReserve:
 			r.rules.reserve = false
 		case NoRefused:
-			r.rules.net.Refused = false
+			r.net.NoRefused = true
 		case NoLast:
-			r.reserve.LastBytes = 0
+			r.reserve.Planted.NoLastRecords = true
 		case OlderAnswers:
-			r.rules.fresh = false
+			r.net.OlderAnswers = true
 		case Trusting:
 			r.rules.clocks = false
 		case NoPreface:
-			r.rules.net.Preface = false
+			r.net.NoPreface = true
 		case KeepTail:
 			r.probe = &probe{bugs: bugs{keepTail: true}}
 		case Replay:
@@ -94,11 +95,11 @@ func (r *Replica) BeforeStoring(wait func()) {
 
 // OnAppend makes the replica call f for each AppendEntries that it sends, except heartbeats.
 func (r *Replica) OnAppend(f func()) {
-	r.probe = &probe{sends: func(req *raft.AppendEntriesRequest) {
-		if !raftnet.IsHeartbeat(req) {
+	r.net.Sends = func(req any) {
+		if !raftnet.IsHeartbeat(req.(*raft.AppendEntriesRequest)) {
 			f()
 		}
-	}}
+	}
 }
 
 type waitingLog struct {
@@ -129,9 +130,9 @@ func (r *Replica) Checkpoint() error {
 	return nil
 }
 
-// Preface returns the bytes that a dialer sends first.
+// Preface returns the bytes that a dialer sends first. It spells out the released format, for ids below 128 bytes.
 func Preface(cluster, from, to string) []byte {
-	return raftnet.Preface{Cluster: cluster, From: from, To: to}.Encode()
+	return fmt.Appendf(nil, "logdrft1%c%s%c%s%c%s", len(cluster), cluster, len(from), from, len(to), to)
 }
 
 // Flip flips a bit of the state machine in memory, in its encoded state (see state.go of package

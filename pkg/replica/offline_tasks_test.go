@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -183,7 +184,7 @@ func exported(t testing.TB, fs *memfs.FS, from, to uint64) ([]byte, offline.Expo
 
 func imported(t testing.TB, export []byte) (*memfs.FS, offline.Imported) {
 	fs := memfs.New()
-	im, err := offline.Import{FS: fs, Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster, SegmentBytes: 4096}.Run(bytes.NewReader(export))
+	im, err := offline.Import{FS: fs, Home: "/", Dir: "data", Name: "m1", Cluster: otherCluster, Planted: planted.Import{SegmentBytes: 4096}}.Run(bytes.NewReader(export))
 	require.NoError(t, err)
 	return fs, im
 }
@@ -293,7 +294,7 @@ func TestImportSurvivesACrashAnywhere(t *testing.T) {
 	fs, _, _ := survivor(t)
 	whole, _ := exported(t, fs, 10, math.MaxUint64)
 	made := memfs.NewRecording()
-	im := offline.Import{FS: made, Home: "/home", Dir: "data", Name: "m1", Cluster: otherCluster, SegmentBytes: 4096}
+	im := offline.Import{FS: made, Home: "/home", Dir: "data", Name: "m1", Cluster: otherCluster, Planted: planted.Import{SegmentBytes: 4096}}
 	_, err := im.Run(bytes.NewReader(whole))
 	require.NoError(t, err)
 	none, half, through := 0, 0, 0

@@ -23,8 +23,6 @@ type probe struct {
 	started func(*raft.Raft)
 	// state is called with each state that Raft enters, on Raft's main goroutine.
 	state func(*raft.Raft, raft.RaftState)
-	// sends sees the AppendEntries this node sends, before they are shortened.
-	sends func(*raft.AppendEntriesRequest)
 	// made sees each machine before its first entry, restored ones included.
 	made func(m *machine.Machine, next uint64)
 	// applied follows each entry of the state machine, before its records can be
@@ -35,7 +33,6 @@ type probe struct {
 	ready func(next uint64)
 
 	commitTimeout time.Duration // Raft's; 0: as in production
-	appendBytes   int           // where an AppendEntries is cut; 0: as in production
 }
 
 // bugs are mistakes to plant.
@@ -45,7 +42,6 @@ type bugs struct {
 	noProducers bool // the producer table is not in the checkpoint
 	noRewind    bool // the offset index is left as it is when a checkpoint is restored
 	readyEarly  bool // a follower is ready without having asked its leader
-	forgetful   bool // a leader counts followers for entries that they did not accept while it stored them
 	keepTail    bool // a checkpoint that conflicts with the log is taken for one it holds
 }
 

@@ -157,8 +157,8 @@ type reads struct {
 	applied chan struct{} // closed by the next batch applied; nil while no read waits; guarded by mu
 }
 
-func newReads(run func(context.Context, int) (uint64, error), older bool) *reads {
-	return &reads{rounds: rounds.New(run), answers: raftnet.NewAnswers(older)}
+func newReads(run func(context.Context, int) (uint64, error)) *reads {
+	return &reads{rounds: rounds.New(run), answers: raftnet.NewAnswers()}
 }
 
 // moved returns a channel that is closed when more entries are applied. Take the channel before checking

@@ -270,7 +270,6 @@ func (r *Replica) Run(ctx context.Context) error {
 		repairing, end := context.WithCancel(ctx)
 		var repairs sync.WaitGroup
 		if r.cfg.Source != nil {
-			r.repair.Unproved = !r.rules.prove
 			repairs.Go(func() { r.repair.Run(repairing) })
 		}
 		if r.cfg.ScrubRate > 0 {

@@ -51,7 +51,7 @@ var plantedBugs = []struct {
 		[]string{"ready has everything"}, func(o *simOptions) { o.bugs.readyEarly = true }},
 	{"followers counted that did not answer", "a leader counts a follower for entries it sent while it stored them, and were not accepted",
 		[]string{"leader completeness", "committed entries stay", "state machine safety", "acknowledged"}, func(o *simOptions) {
-			o.bugs.forgetful, o.length = true, 6*time.Minute
+			o.net.CountRefusals, o.length = true, 6*time.Minute
 			o.rules = func(r *rules) { r.recalls = false } // the frontiers alone would keep such a follower from leading
 		}},
 	{"position for offset", "a part is acknowledged with its position",

@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/pkg/replica/identity"
-	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
 // crafts sends nodes checkpoints that the leader might have sent. Each comes from any node, and may lie before,
@@ -81,7 +80,7 @@ type crafter struct {
 
 func (c *crafter) Accept() (net.Conn, error) { return nil, net.ErrClosed }
 func (c *crafter) Close() error              { return nil }
-func (c *crafter) Addr() net.Addr            { return raftnet.Addr(c.from.id) }
+func (c *crafter) Addr() net.Addr            { return &net.UnixAddr{Name: c.from.id} }
 
 func (c *crafter) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	if !c.to.alive.Load() {
@@ -90,7 +89,7 @@ func (c *crafter) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	conn := c.w.net.connect(nil, c.to, c.from.id, c.to.id)
 	c.conns = append(c.conns, conn)
 	c.to.r.Accept(conn.peer, identity.NameOf(c.from.id))
-	_, err := conn.Write(raftnet.Preface{Cluster: simCluster, From: c.from.id, To: c.to.id}.Encode())
+	_, err := conn.Write(Preface(simCluster, c.from.id, c.to.id))
 	return conn, err
 }
 

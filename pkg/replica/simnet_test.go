@@ -14,7 +14,6 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/identity"
-	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
 // simNet is a network of byte streams in virtual time. It delays each piece, breaks connections and loses their
@@ -201,7 +200,7 @@ func (n *simNet) ghost(cluster string) bool {
 	c := n.connect(nil, peer, s.from, s.to)
 	peer.r.Accept(c.peer, identity.NameOf(s.from))
 	_ = c.SetDeadline(time.Now().Add(5 * time.Second))
-	_, _ = c.Write(raftnet.Preface{Cluster: cluster, From: s.from, To: s.to}.Encode())
+	_, _ = c.Write(Preface(cluster, s.from, s.to))
 	_, _ = c.Write(s.bytes)
 	_, _ = c.Read(make([]byte, 256))
 	c.reset()
@@ -405,8 +404,8 @@ func (c *simConn) Close() error {
 	return nil
 }
 
-func (c *simConn) LocalAddr() net.Addr  { return raftnet.Addr(c.from) }
-func (c *simConn) RemoteAddr() net.Addr { return raftnet.Addr(c.to) }
+func (c *simConn) LocalAddr() net.Addr  { return &net.UnixAddr{Name: c.from} }
+func (c *simConn) RemoteAddr() net.Addr { return &net.UnixAddr{Name: c.to} }
 
 func (c *simConn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 

@@ -23,7 +23,6 @@ func (h *simHost) probe(n *simNode) *probe {
 	return &probe{
 		bugs:          bugs,
 		commitTimeout: h.w.commit,
-		appendBytes:   h.w.opt.appendBytes,
 		stores: func(s *raftstore.Store) (raft.LogStore, raft.StableStore) {
 			p := &simStore{Store: s, n: n, o: o}
 			if n.alive.Load() {
@@ -40,7 +39,6 @@ func (h *simHost) probe(n *simNode) *probe {
 		started: func(r *raft.Raft) { o.configured(n, r) },
 		state:   func(r *raft.Raft, s raft.RaftState) { o.became(n, s, r.CurrentTerm()) },
 		ready:   func(visible uint64) { o.ready(n, visible) },
-		sends:   func(req *raft.AppendEntriesRequest) { o.sends(n, req) },
 		made: func(m *machine.Machine, visible uint64) {
 			o.made(n, m, visible)
 		},

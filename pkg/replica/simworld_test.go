@@ -33,8 +33,7 @@ type simOptions struct {
 	stalls    bool // leaders stall, and nothing else goes wrong
 	consumers bool // clients use cursors and queues too
 	dispatch  planted.Dispatch
-
-	appendBytes int // where an AppendEntries is cut; 0: as in production, which these small records never reach
+	net       planted.Transport // these small records never reach the MaxBytes of production
 }
 
 // world is one simulated cluster. Everything in it runs in one bubble of
@@ -198,6 +197,8 @@ func (h *simHost) start() {
 	}
 	r.consumers.Plant(w.opt.dispatch)
 	r.rules.clocks = false // no node reports its clock here
+	r.net = w.opt.net
+	r.net.Sends = func(req any) { w.o.sends(n, req.(*raft.AppendEntriesRequest)) }
 	n.r, r.probe = r, h.probe(n)
 	n.behind = w.o.committed()
 	n.alive.Store(true)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/datadir"
@@ -38,10 +39,9 @@ type Import struct {
 	Cluster string // uuid of the new cluster
 	// WithoutAges makes all topics follow the cluster's retention.
 	WithoutAges bool
-	Now         time.Time // for Imported.Expired
-	// SegmentBytes as in Config.
-	SegmentBytes int64
-	Progress     func(records uint64) error // receives the number of records read; an error ends the import; may be nil
+	Now         time.Time                  // for Imported.Expired
+	Progress    func(records uint64) error // receives the number of records read; an error ends the import; may be nil
+	Planted     planted.Import             // zero outside tests
 }
 
 // Imported describes the result of an import.
@@ -96,7 +96,7 @@ func (im Import) Run(from io.Reader) (out Imported, err error) {
 		return out, err
 	}
 	err = guarded(func(fail func(error)) error {
-		return opened(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
+		return opened(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.Planted.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
 			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired}
 			return i.run(out.NodeID)
 		})

@@ -11,8 +11,7 @@ import (
 // request that was started after the round began. A linearizable read needs a majority of them (I16).
 // Outside a round, it costs one or two atomic loads per AppendEntries.
 type Answers struct {
-	older bool          // test switch: count answers to requests that were started before the round
-	News  chan struct{} // capacity 1: a peer answered
+	News chan struct{} // capacity 1: a peer answered
 
 	begun atomic.Uint64 // rounds begun: a request that saw n of them was started after the n-th began
 	open  atomic.Uint64 // number of the round under way, 0: none
@@ -23,7 +22,7 @@ type Answers struct {
 }
 
 // NewAnswers returns Answers with no round in progress.
-func NewAnswers(older bool) *Answers { return &Answers{older: older, News: make(chan struct{}, 1)} }
+func NewAnswers() *Answers { return &Answers{News: make(chan struct{}, 1)} }
 
 // Begin begins a round of the leader of term.
 func (s *Answers) Begin(term uint64) {
@@ -47,7 +46,7 @@ func (s *Answers) started() uint64 { return s.begun.Load() }
 // acknowledged records that peer id accepted an AppendEntries of that term.
 func (s *Answers) acknowledged(id string, term, started uint64) {
 	n := s.open.Load()
-	if n == 0 || started < n && !s.older {
+	if n == 0 || started < n {
 		return
 	}
 	s.mu.Lock()
@@ -67,4 +66,12 @@ func (s *Answers) Of() map[string]bool {
 		ids[id] = true
 	}
 	return ids
+}
+
+// countAnswer notes that peer id accepted an AppendEntries of that term. started is the result of Answers.started.
+func (t *Transport) countAnswer(id string, term, started uint64) {
+	if t.opt.Planted.OlderAnswers {
+		started = t.opt.Answers.started()
+	}
+	t.opt.Answers.acknowledged(id, term, started)
 }

@@ -8,7 +8,7 @@ import (
 
 // A round counts only answers of its own term, to requests that started after it began.
 func TestWhoAnsweredARound(t *testing.T) {
-	s := NewAnswers(false)
+	s := NewAnswers()
 	before := s.started()
 	s.acknowledged("a", 3, before)
 	s.Begin(3)

@@ -119,10 +119,10 @@ func (t *Transport) harden(req *raft.AppendEntriesRequest) (answered func(), err
 	if !IsHeartbeat(req) && t.opt.Heard != nil {
 		answered = t.opt.Heard(req.Term, req.LeaderCommitIndex)
 	}
-	if t.opt.Rules.Raise {
+	if !t.opt.Planted.NoRaise {
 		raise(req, t.opt.Start)
 	}
-	if verified := req.PrevLogEntry + uint64(len(req.Entries)); t.opt.Rules.Clamp && req.LeaderCommitIndex > verified {
+	if verified := req.PrevLogEntry + uint64(len(req.Entries)); !t.opt.Planted.NoClamp && req.LeaderCommitIndex > verified {
 		req.LeaderCommitIndex = verified
 	}
 	if t.opt.Takes != nil {

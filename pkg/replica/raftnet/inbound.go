@@ -49,7 +49,7 @@ func (t *Transport) admit(conn *trackedConn, certName string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := pre.check(t.opt.Cluster, t.opt.ID, certName); err != nil && t.opt.Rules.Preface {
+	if err := pre.check(t.opt.Cluster, t.opt.ID, certName); err != nil && !t.opt.Planted.NoPreface {
 		return "", err
 	}
 	if err := conn.SetDeadline(time.Time{}); err != nil {
@@ -189,7 +189,7 @@ func (in *inbound) pass(ex *exchange) error {
 	case *raft.TimeoutNowRequest:
 		err = t.checkTimeoutNow()
 	case *raft.InstallSnapshotRequest:
-		if t.opt.Rules.Install {
+		if !t.opt.Planted.NoInstall {
 			return in.receive(ex.rpc, req)
 		}
 		ex.rpc.Reader = io.LimitReader(in.wire.r, req.Size)

@@ -1,6 +1,7 @@
 package raftnet
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"time"
@@ -8,27 +9,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/replica/election"
 )
-
-// Rules are the hardening rules of the transport. Tests switch one off to show what it is for;
-// everything else uses AllRules.
-type Rules struct {
-	Clamp      bool // a follower commits only what the RPC verified (I6)
-	Raise      bool // AppendEntries below the log's start begin at the start (I8)
-	Shorten    bool // outgoing AppendEntries are cut by bytes (I9)
-	Install    bool // the replica installs checkpoints, with Raft stopped (I7)
-	Heartbeats bool // heartbeats take the main loop (I5)
-	Persist    bool // replication waits for a peer that cannot be reached (I15)
-	Refused    bool // a peer that takes no records gets everything before them
-	single     bool // Raft makes one call of AppendEntries to a peer at a time (I9)
-	Preface    bool // a connection must be for this node and cluster, and from the node that it names (I11)
-}
-
-// AllRules are the rules in production.
-var AllRules = Rules{
-	Clamp: true, Raise: true, Shorten: true, Install: true, Heartbeats: true, Persist: true, Refused: true, single: true, Preface: true,
-}
 
 // Options is what a transport needs from the node. A function may be nil only where its comment says so.
 type Options struct {
@@ -37,9 +20,6 @@ type Options struct {
 	// Dial opens an authenticated connection to the node with that id.
 	Dial   func(ctx context.Context, id string) (net.Conn, error)
 	Logger hclog.Logger
-	Rules  Rules
-	// MaxBytes is where an outgoing AppendEntries is cut; 0: 4 MiB. Only tests set it.
-	MaxBytes int
 	// Start returns the entry just below the first one of this node's log.
 	Start func() (index, term uint64)
 	// Restored is called when Raft has restored its state, before it does anything else.
@@ -67,8 +47,6 @@ type Options struct {
 	Answered func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error)
 	// Remarks returns this node's encoded remarks for its leader. May be nil.
 	Remarks func() []byte
-	// Sends lets a test see the requests of Raft and the pusher, before they are cut; nil in production.
-	Sends func(*raft.AppendEntriesRequest)
 	// CandidacyDelayed reports whether this node should not try to lead now; nil: never.
 	CandidacyDelayed func() bool
 
@@ -85,6 +63,10 @@ type Options struct {
 	Commit func() uint64
 	// Fresh is how long an answer to pushed entries counts as a sign of life.
 	Fresh time.Duration
-	// Forgets is a planted bug: a leader counts followers for entries that they did not accept.
-	Forgets bool
+
+	// Planted is zero outside tests.
+	Planted planted.Transport
 }
+
+// maxBytes returns the size at which an outgoing AppendEntries is cut.
+func (t *Transport) maxBytes() int { return cmp.Or(t.opt.Planted.MaxBytes, maxAppendBytes) }

@@ -27,7 +27,7 @@ const (
 func (t *Transport) persist(id raft.ServerID, term uint64, again func(error) bool, call func() error) error {
 	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
 		err := t.again(call)
-		if err == nil || !again(err) || !t.opt.Rules.Persist || !t.opt.Replicates(string(id), term) {
+		if err == nil || !again(err) || t.opt.Planted.NoPersist || !t.opt.Replicates(string(id), term) {
 			return err
 		}
 		t.mu.Lock()

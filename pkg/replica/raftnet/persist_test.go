@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/testutil"
 )
 
@@ -26,8 +27,8 @@ func TestPersistEnds(t *testing.T) {
 		var wanted atomic.Bool
 		dials := 0
 		a := New(Options{
-			ID: "a.00000001", Cluster: transportCluster, Logger: hclog.NewNullLogger(), Rules: AllRules,
-			Start: func() (uint64, uint64) { return 0, 0 }, Restored: func() {}, Answers: NewAnswers(false),
+			ID: "a.00000001", Cluster: transportCluster, Logger: hclog.NewNullLogger(),
+			Start: func() (uint64, uint64) { return 0, 0 }, Restored: func() {}, Answers: NewAnswers(),
 			Dial:       func(context.Context, string) (net.Conn, error) { dials++; return nil, errors.New("refused") },
 			Replicates: func(id string, term uint64) bool { return wanted.Load() && id == "b.00000002" && term == 3 },
 		})
@@ -79,7 +80,7 @@ func (c resetConn) Read(b []byte) (int, error) {
 
 func TestAResetConnectionCostsNoVote(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		a, b := link(t, AllRules)
+		a, b := link(t, planted.Transport{})
 		var isReset atomic.Bool
 		dial := a.opt.Dial
 		a.opt.Dial = func(ctx context.Context, id string) (net.Conn, error) {
@@ -105,7 +106,7 @@ func TestAResetConnectionCostsNoVote(t *testing.T) {
 // I12: a follower whose Raft is stalled keeps only the newest requests that the leader has given up.
 func TestAbandonedRequestsAreBounded(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		a, b := link(t, AllRules)
+		a, b := link(t, planted.Transport{})
 		for term := range uint64(3 * maxInbound) {
 			require.ErrorIs(t, a.call(followerID, &raft.AppendEntriesRequest{Term: term}), os.ErrDeadlineExceeded)
 		}
@@ -138,7 +139,7 @@ func TestARemovedFollowerIsToldOfNoCommit(t *testing.T) {
 
 func TestAPeerThatConnectsEndsThePause(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		a, b := link(t, AllRules)
+		a, b := link(t, planted.Transport{})
 		back, dial := time.Now().Add(time.Minute), a.opt.Dial
 		a.opt.Replicates = func(string, uint64) bool { return true }
 		a.opt.Dial = func(ctx context.Context, id string) (net.Conn, error) {

@@ -23,9 +23,9 @@ const prefaceTimeout = 5 * time.Second
 
 var errPreface = errors.New("malformed preface")
 
-type Preface struct{ Cluster, From, To string }
+type preface struct{ Cluster, From, To string }
 
-func (p Preface) Encode() []byte {
+func (p preface) encode() []byte {
 	b := []byte(prefaceMagic)
 	for _, s := range []string{p.Cluster, p.From, p.To} {
 		b = append(append(b, byte(len(s))), s...)
@@ -35,7 +35,7 @@ func (p Preface) Encode() []byte {
 
 // readPreface reads exactly the preface, so that nothing of the first RPC is
 // lost.
-func readPreface(r io.Reader) (p Preface, err error) {
+func readPreface(r io.Reader) (p preface, err error) {
 	var magic [len(prefaceMagic)]byte
 	if _, err := io.ReadFull(r, magic[:]); err != nil {
 		return p, fmt.Errorf("read preface: %w", err)
@@ -59,7 +59,7 @@ func readPreface(r io.Reader) (p Preface, err error) {
 
 // check returns an error if node id of cluster must refuse this preface from a certificate with that name.
 // Membership is not checked: a follower must take a leader that its lagging configuration does not name.
-func (p Preface) check(cluster, id, certName string) error {
+func (p preface) check(cluster, id, certName string) error {
 	switch {
 	case p.Cluster != cluster:
 		return &identity.MismatchError{Bound: cluster, Got: p.Cluster}
@@ -74,11 +74,11 @@ func (p Preface) check(cluster, id, certName string) error {
 }
 
 // sendPreface sends p and leaves the connection without a deadline.
-func sendPreface(conn net.Conn, p Preface) error {
+func sendPreface(conn net.Conn, p preface) error {
 	if err := conn.SetDeadline(time.Now().Add(prefaceTimeout)); err != nil {
 		return fmt.Errorf("send preface: %w", err)
 	}
-	if _, err := conn.Write(p.Encode()); err != nil {
+	if _, err := conn.Write(p.encode()); err != nil {
 		return fmt.Errorf("send preface: %w", err)
 	}
 	return conn.SetDeadline(time.Time{})

@@ -21,11 +21,10 @@ import (
 // The commit index: followers learn it with the next entry. If none follows a commit, an
 // AppendEntries without entries tells them (announce.go).
 type pusher struct {
-	t       *Transport
-	commit  func() uint64 // Raft's commit index
-	counts  time.Duration // how long an answer counts as a sign of life
-	forgets bool          // a planted bug: see Options.Forgets
-	jobs    chan func()   // unbuffered: idle workers receive from it
+	t      *Transport
+	commit func() uint64 // Raft's commit index
+	counts time.Duration // how long an answer counts as a sign of life
+	jobs   chan func()   // unbuffered: idle workers receive from it
 
 	// offered is the last entry that followers may have been sent and that is not in this
 	// node's log yet; 0: none. See Replica.Entries.
@@ -151,11 +150,11 @@ var errNotReplicated = errors.New("this node does not replicate to that peer any
 // follows.
 func (p *pusher) ask(id string, req *raft.AppendEntriesRequest) (resp raft.AppendEntriesResponse, err error) {
 	t := p.t
-	if t.opt.Sends != nil {
-		t.opt.Sends(req)
+	if t.opt.Planted.Sends != nil {
+		t.opt.Planted.Sends(req)
 	}
-	if t.opt.Rules.Shorten {
-		shorten(req, t.opt.MaxBytes)
+	if !t.opt.Planted.NoShorten {
+		shorten(req, t.maxBytes())
 	}
 	started := t.opt.Answers.started()
 	if !t.opt.Replicates(id, req.Term) { // a peer that was removed has had its last request
@@ -163,7 +162,7 @@ func (p *pusher) ask(id string, req *raft.AppendEntriesRequest) (resp raft.Appen
 	}
 	err = t.again(func() error { return t.appendOnce(raft.ServerID(id), raft.ServerAddress(id), req, &resp) })
 	if err == nil && resp.Success && resp.Term == req.Term {
-		t.opt.Answers.acknowledged(id, req.Term, started)
+		t.countAnswer(id, req.Term, started)
 	}
 	return resp, err
 }
@@ -172,7 +171,7 @@ func (p *pusher) ask(id string, req *raft.AppendEntriesRequest) (resp raft.Appen
 func (p *pusher) send(f *follower, req *raft.AppendEntriesRequest) {
 	defer p.t.wg.Done()
 	resp, err := p.ask(f.id, req)
-	p.answered(f, req, err == nil && resp.Success && resp.Term == req.Term || p.forgets)
+	p.answered(f, req, err == nil && resp.Success && resp.Term == req.Term || p.t.opt.Planted.CountRefusals)
 }
 
 // take is called before the library sends a request with entries. It waits for any outstanding request to

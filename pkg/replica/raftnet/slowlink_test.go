@@ -49,7 +49,7 @@ func newNarrow(t *testing.T, entries int, rate *atomic.Int64, buffered bool) (l 
 	l = newLagging(t, entries, func(far net.Conn) {
 		l.follower.Accept(&narrowConn{Conn: far, rate: rate, buffered: buffered}, identity.NameOf(leaderID))
 	})
-	l.leader.opt.MaxBytes, l.follower.opt.MaxBytes = maxAppendBytes, 1<<40 // the follower reads and writes in turn
+	l.leader.opt.Planted.MaxBytes, l.follower.opt.Planted.MaxBytes = maxAppendBytes, 1<<40 // the follower reads and writes in turn
 	data := make([]byte, 1e6)
 	for _, e := range l.log {
 		e.Data = data

@@ -49,13 +49,13 @@ func (t *Transport) isLarge(req *raft.AppendEntriesRequest) bool {
 			size += len(e.Data) + entryOverhead
 		}
 	}
-	return size > t.opt.MaxBytes/64
+	return size > t.maxBytes()/64
 }
 
 // canFillRequest reports whether entries are more than one request takes. A stream sends only full requests,
 // because each costs the follower a sync.
 func (t *Transport) canFillRequest(entries []*raft.Log) bool {
-	return fitting(entries, t.opt.MaxBytes) < len(entries)
+	return fitting(entries, t.maxBytes()) < len(entries)
 }
 
 // catchUp sends the first entries of req through the follower's stream. If the follower accepts them, catchUp
@@ -110,7 +110,7 @@ func (t *Transport) streamFor(f *follower, req *raft.AppendEntriesRequest) (*str
 		return nil, errNotContinued
 	}
 	if !f.isBehind || time.Now().Before(f.pausedTo) || t.slow.extra(f.id) > 0 ||
-		!t.canFillRequest(req.Entries[fitting(req.Entries, t.opt.MaxBytes):]) {
+		!t.canFillRequest(req.Entries[fitting(req.Entries, t.maxBytes()):]) {
 		return nil, nil
 	}
 	conn, err := (&outbound{t: t}).Dial(raft.ServerAddress(f.id), rpcTimeout)
@@ -128,7 +128,7 @@ var errNotContinued = errors.New("raft did not ask for the next entries in time"
 
 // sendAhead sends as many entries of req as fit into a request, and does not wait for the answer.
 func (t *Transport) sendAhead(s *stream, req raft.AppendEntriesRequest) error {
-	shorten(&req, t.opt.MaxBytes)
+	shorten(&req, t.maxBytes())
 	s.ahead = sentRequest{prev: req.PrevLogEntry, entries: len(req.Entries), commit: req.LeaderCommitIndex, started: t.opt.Answers.started()}
 	return s.wire.writeEntries(&req)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/election"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -64,8 +65,8 @@ func newLagging(t *testing.T, entries int, accept func(net.Conn)) *lagging {
 		l.log = append(l.log, &raft.Log{Index: uint64(i + 1), Term: 1, Data: data, AppendedAt: time.Now().UTC()})
 	}
 	opt := Options{
-		ID: followerID, Cluster: transportCluster, Logger: hclog.NewNullLogger(), Rules: AllRules, MaxBytes: perRequest * (entryBytes + entryOverhead),
-		Start: func() (uint64, uint64) { return 0, 0 }, Answers: NewAnswers(false),
+		ID: followerID, Cluster: transportCluster, Logger: hclog.NewNullLogger(), Planted: planted.Transport{MaxBytes: perRequest * (entryBytes + entryOverhead)},
+		Start: func() (uint64, uint64) { return 0, 0 }, Answers: NewAnswers(),
 	}
 	l.follower = New(opt)
 	opt.ID, opt.Commit, opt.Fresh = leaderID, func() uint64 { return 0 }, time.Millisecond

@@ -9,7 +9,6 @@ package raftnet
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,10 +77,9 @@ var errTransportClosed = errors.New("raft transport is closed")
 
 // New returns a transport that takes connections and makes them. Close ends it.
 func New(opt Options) *Transport {
-	opt.MaxBytes = cmp.Or(opt.MaxBytes, maxAppendBytes)
 	t := &Transport{opt: opt}
 	if opt.Commit != nil {
-		t.push = &pusher{t: t, followers: map[string]*follower{}, commit: opt.Commit, counts: opt.Fresh, forgets: opt.Forgets, jobs: make(chan func())}
+		t.push = &pusher{t: t, followers: map[string]*follower{}, commit: opt.Commit, counts: opt.Fresh, jobs: make(chan func())}
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.rpcs = make(chan raft.RPC)
@@ -95,7 +93,7 @@ func (t *Transport) Context() context.Context { return t.ctx }
 
 func (t *Transport) netConfig() *raft.NetworkTransportConfig {
 	inFlight := 1
-	if !t.opt.Rules.single {
+	if t.opt.Planted.Pipeline {
 		inFlight = 2
 	}
 	return &raft.NetworkTransportConfig{
@@ -120,14 +118,14 @@ func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.Server
 // after restoring and before starting anything.
 func (t *Transport) SetHeartbeatHandler(handler func(raft.RPC)) {
 	t.opt.Restored()
-	if !t.opt.Rules.Heartbeats {
+	if t.opt.Planted.FastHeartbeats {
 		t.heartbeats.Store(&handler)
 	}
 }
 
 // AppendEntriesPipeline implements raft.Transport. It refuses, since a pipeline can wedge a follower.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddress) (raft.AppendPipeline, error) {
-	if !t.opt.Rules.single {
+	if t.opt.Planted.Pipeline {
 		return t.out.AppendEntriesPipeline(id, addr)
 	}
 	return nil, raft.ErrPipelineReplicationNotSupported
@@ -136,8 +134,8 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddr
 // AppendEntries implements raft.Transport. It may shorten req, because with one RPC in flight Raft reads back
 // the same struct that it passed.
 func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if t.opt.Sends != nil {
-		t.opt.Sends(req)
+	if t.opt.Planted.Sends != nil {
+		t.opt.Planted.Sends(req)
 	}
 	var f *follower
 	if t.push != nil && len(req.Entries) > 0 {
@@ -153,7 +151,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		t.push.answered(f, req, accepted)
 	}
 	if accepted {
-		t.opt.Answers.acknowledged(string(id), req.Term, started)
+		t.countAnswer(string(id), req.Term, started)
 		t.acknowledged(string(id), req)
 	}
 	return err
@@ -168,8 +166,8 @@ func (t *Transport) deliver(f *follower, id raft.ServerID, addr raft.ServerAddre
 		}
 	}
 	passed := len(req.Entries)
-	if t.opt.Rules.Shorten {
-		shorten(req, t.opt.MaxBytes)
+	if !t.opt.Planted.NoShorten {
+		shorten(req, t.maxBytes())
 	}
 	sent, started := len(req.Entries), t.opt.Answers.started()
 	err = t.appendEntries(id, addr, req, resp)
@@ -198,7 +196,7 @@ func (t *Transport) appendEntries(id raft.ServerID, addr raft.ServerAddress, req
 		return t.again(call)
 	}
 	err := t.persist(id, req.Term, isUnreachable, call)
-	if IsRefusal(err) && t.opt.Rules.Refused {
+	if IsRefusal(err) && !t.opt.Planted.NoRefused {
 		return t.withoutRecords(req, call)
 	}
 	return err
@@ -415,7 +413,7 @@ func (o *outbound) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Con
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	if err := sendPreface(tracked, Preface{Cluster: t.opt.Cluster, From: t.opt.ID, To: string(addr)}); err != nil {
+	if err := sendPreface(tracked, preface{Cluster: t.opt.Cluster, From: t.opt.ID, To: string(addr)}); err != nil {
 		return nil, errors.Join(err, tracked.Close())
 	}
 	return &timedConn{Conn: tracked, t: t, peer: string(addr)}, nil
@@ -431,10 +429,10 @@ func (o *outbound) Accept() (net.Conn, error) {
 func (o *outbound) Close() error { return nil }
 
 // Addr implements net.Listener.
-func (o *outbound) Addr() net.Addr { return Addr(o.t.opt.ID) }
+func (o *outbound) Addr() net.Addr { return nodeAddr(o.t.opt.ID) }
 
-// Addr is a node id as a net.Addr.
-type Addr string
+// nodeAddr is a node id as a net.Addr.
+type nodeAddr string
 
-func (Addr) Network() string  { return "logd-raft" }
-func (a Addr) String() string { return string(a) }
+func (nodeAddr) Network() string  { return "logd-raft" }
+func (a nodeAddr) String() string { return string(a) }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
@@ -21,13 +22,13 @@ import (
 const transportCluster = "00000000-0000-4000-8000-000000000000"
 
 // link is two transports, a dialling b.
-func link(t *testing.T, r Rules) (a, b *Transport) {
+func link(t *testing.T, r planted.Transport) (a, b *Transport) {
 	ids := []string{"a.00000001", "b.00000002"}
 	ts := make([]*Transport, 2)
 	for i := range ts {
 		ts[i] = New(Options{
-			ID: ids[i], Cluster: transportCluster, Logger: hclog.NewNullLogger(), Rules: r,
-			Start: func() (uint64, uint64) { return 0, 0 }, Restored: func() {}, Answers: NewAnswers(false),
+			ID: ids[i], Cluster: transportCluster, Logger: hclog.NewNullLogger(), Planted: r,
+			Start: func() (uint64, uint64) { return 0, 0 }, Restored: func() {}, Answers: NewAnswers(),
 			Dial: func(context.Context, string) (net.Conn, error) {
 				near, far := net.Pipe()
 				ts[1-i].Accept(far, identity.NameOf(ids[i]))
@@ -53,8 +54,7 @@ func (t *Transport) call(to string, req *raft.AppendEntriesRequest) error {
 func TestHeartbeatsArriveOnConsumer(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
-			r := AllRules
-			r.Heartbeats = on
+			r := planted.Transport{FastHeartbeats: !on}
 			a, b := link(t, r)
 			loop, beside := 0, 0
 			var wg sync.WaitGroup
@@ -93,8 +93,7 @@ func TestHeartbeatsArriveOnConsumer(t *testing.T) {
 func TestAppendEntriesAreCutByBytes(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
-			r := AllRules
-			r.Shorten = on
+			r := planted.Transport{NoShorten: !on}
 			a, b := link(t, r)
 			send := func(n, size int) (sent, received int) {
 				req := &raft.AppendEntriesRequest{Term: 1}
@@ -126,7 +125,7 @@ func TestAppendEntriesAreCutByBytes(t *testing.T) {
 
 // A connection that died in the pool costs an election nothing.
 func TestVotesSurviveConnectionsThatDiedInThePool(t *testing.T) {
-	a, b := link(t, AllRules)
+	a, b := link(t, planted.Transport{})
 	var wg sync.WaitGroup
 	stop := make(chan struct{})
 	wg.Add(1)
@@ -166,7 +165,7 @@ func TestVotesSurviveConnectionsThatDiedInThePool(t *testing.T) {
 
 // The names are ids, unchanged: Raft persists votes in this form.
 func TestAddressesAreIDs(t *testing.T) {
-	a, _ := link(t, AllRules)
+	a, _ := link(t, planted.Transport{})
 	require.Equal(t, raft.ServerAddress(a.opt.ID), a.LocalAddr())
 	require.Equal(t, []byte("x.00000009"), a.EncodePeer("y", "x.00000009"))
 	require.Equal(t, raft.ServerAddress("x.00000009"), a.DecodePeer([]byte("x.00000009")))
@@ -179,8 +178,8 @@ func TestAddressesAreIDs(t *testing.T) {
 func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		tr := New(Options{
-			ID: "b.00000002", Cluster: transportCluster, Logger: hclog.NewNullLogger(), Rules: AllRules,
-			Start: func() (uint64, uint64) { return 0, 0 }, Restored: func() {}, Answers: NewAnswers(false),
+			ID: "b.00000002", Cluster: transportCluster, Logger: hclog.NewNullLogger(),
+			Start: func() (uint64, uint64) { return 0, 0 }, Restored: func() {}, Answers: NewAnswers(),
 		})
 		n := 0
 		connect := func() net.Conn {
@@ -188,7 +187,7 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 			id := fmt.Sprintf("p%d.%08x", n, n)
 			near, far := net.Pipe()
 			tr.Accept(far, identity.NameOf(id))
-			_, err := near.Write(Preface{Cluster: transportCluster, From: id, To: tr.opt.ID}.Encode())
+			_, err := near.Write(preface{Cluster: transportCluster, From: id, To: tr.opt.ID}.encode())
 			require.NoError(t, err)
 			synctest.Wait()
 			return near
@@ -233,8 +232,7 @@ func TestPeersThatAreGoneDoNotCount(t *testing.T) {
 func TestOneAppendEntriesIsUnderWay(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		t.Run(fmt.Sprint("rule ", on), func(t *testing.T) {
-			r := AllRules
-			r.single = on
+			r := planted.Transport{Pipeline: !on}
 			a, b := link(t, r)
 			pipeline, err := a.AppendEntriesPipeline(raft.ServerID(b.opt.ID), raft.ServerAddress(b.opt.ID))
 			if on {
@@ -269,8 +267,7 @@ func TestOneAppendEntriesIsUnderWay(t *testing.T) {
 func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		testutil.Bubble(t, func(t *testing.T) {
-			r := AllRules
-			r.Refused = on
+			r := planted.Transport{NoRefused: !on}
 			a, b := link(t, r)
 			var low []bool
 			a.opt.Answered = func(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) {

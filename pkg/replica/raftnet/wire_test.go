@@ -133,12 +133,12 @@ func TestABrokenRequestEndsItsConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				tr := New(Options{ID: followerID, Cluster: transportCluster, Logger: hclog.NewNullLogger(), Rules: AllRules})
+				tr := New(Options{ID: followerID, Cluster: transportCluster, Logger: hclog.NewNullLogger()})
 				defer tr.Close()
 				near, far := net.Pipe()
 				tr.Accept(far, identity.NameOf(leaderID))
 				begun := time.Now()
-				_, err := near.Write(append(Preface{Cluster: transportCluster, From: leaderID, To: followerID}.Encode(), c.sent...))
+				_, err := near.Write(append(preface{Cluster: transportCluster, From: leaderID, To: followerID}.encode(), c.sent...))
 				require.NoError(t, err)
 				answer, err := io.ReadAll(near)
 				require.NoError(t, err)

@@ -96,7 +96,7 @@ func (f *runRepair) take(x Extract) error {
 		return nil
 	}
 	commit := x.Commit
-	if f.r.Unproved {
+	if f.r.Planted.NoProof {
 		commit = ^uint64(0) // believe any node that answers
 	}
 	for i := range x.Entries {

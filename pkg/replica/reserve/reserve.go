@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
@@ -70,9 +71,9 @@ type Disk struct {
 	since   atomic.Int64              // bytes of records taken since Note last requested a check
 	refused atomic.Uint64             // the log's last index + 1 when Admit last refused; 0: it has not since the node is bare
 	soon    chan struct{}             // capacity 1: check now
-	// LastBytes is how many bytes of records a bare node still takes. It may be changed before Run.
-	LastBytes int64
-	unknown   bool // the last check failed; used only by look and Run
+	// Planted is zero outside tests.
+	Planted planted.Reserve
+	unknown bool // the last check failed; used only by look and Run
 
 	hasWarnedOfBallast bool // used only by Run
 }
@@ -80,7 +81,7 @@ type Disk struct {
 // New returns a Disk after a first look.
 func New(cfg Config) *Disk {
 	d := &Disk{
-		cfg: cfg, LastBytes: lastRecordBytes, soon: make(chan struct{}, 1),
+		cfg: cfg, soon: make(chan struct{}, 1),
 		ballast: ballast{fs: cfg.FS, dir: cfg.Dir, size: int64(min(cfg.Segment, ballastBytes)), segment: int64(cfg.Segment)},
 		diskFree: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: "logd", Subsystem: "replica", Name: "disk_free_bytes", Help: "Free space for the data directory, including preallocated space.",
@@ -228,7 +229,7 @@ func (d *Disk) Admit(entries []*raft.Log) error {
 		return nil
 	}
 	// Each connection's goroutine calls Admit, but a leader's entries come one request at a time.
-	if size > 0 && d.taken.Add(size) > d.LastBytes {
+	if size > 0 && (d.taken.Add(size) > lastRecordBytes || d.Planted.NoLastRecords) {
 		d.taken.Add(-size)
 		d.refused.Store(last + 1)
 		return raftnet.ErrRefused
