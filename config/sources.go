@@ -1,7 +1,6 @@
 package config
 
 import (
-	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -120,7 +119,7 @@ func (v *verdict) zookeeper(path string, r Register) {
 		}
 	}
 	if v.required(path+".path", r.Path) {
-		if err := checkZnode(r.Path); err != nil {
+		if err := znode.Check(r.Path); err != nil {
 			v.add(path+".path", "%v", err)
 		}
 	}
@@ -140,18 +139,4 @@ func (v *verdict) zookeeper(path string, r Register) {
 		within(v, path+".session_timeout", r.SessionTimeout, time.Second, 5*time.Minute)
 	}
 	v.tls(path+".tls", r.TLS, false)
-}
-
-// checkZnode returns an error if path cannot be the path of a serverset.
-func checkZnode(path string) error {
-	if len(path) > znode.MaxPath {
-		return fmt.Errorf("%d bytes, but at most %d are allowed", len(path), znode.MaxPath)
-	}
-	if !strings.HasPrefix(path, "/") {
-		return fmt.Errorf("%q: want an absolute path, like /discovery/prod/logd", path)
-	}
-	if name, found := znode.InvalidName(path); found {
-		return fmt.Errorf("%q: %q is not a valid part of a path: use printable ASCII without spaces, and neither . nor .. alone", path, name)
-	}
-	return nil
 }

@@ -206,9 +206,9 @@ func positionWord(hasTopics bool) string {
 // nextColumn returns the heading for the end of the whole log.
 func nextColumn(hasTopics bool) string { return "NEXT " + strings.ToUpper(positionWord(hasTopics)) }
 
-func servers(c *raftstore.CheckpointInfo) []string { return peerNames(offline.ServersOf(c)) }
+func servers(c *raftstore.CheckpointInfo) []string { return peerNames(raftstore.PeersOf(c.Config)) }
 
-func peerNames(peers []offline.Server) []string {
+func peerNames(peers []raftstore.Peer) []string {
 	names := []string{}
 	for _, p := range peers {
 		if !p.Voter {

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 
+	"github.com/logd-io/logd/internal/bytesize"
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -182,7 +183,7 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	out, text := deletedShown{Name: t.GetName(), ID: t.GetId(), consumerNames: consumers}, fmt.Sprintf("==> Deleted topic %s%s\n", t.GetName(), consumers.text())
 	if holder != nil {
 		out.HoldsMost = shownTopic(holder)
-		text += fmt.Sprintf("    Topic %s holds the most disk space: %s\n", holder.GetName(), sizeText(holder.GetHeldBytes()))
+		text += fmt.Sprintf("    Topic %s holds the most disk space: %s\n", holder.GetName(), bytesize.Word(holder.GetHeldBytes()))
 	}
 	return c.format.Answer(c.env.Stdout, out, text)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/bytesize"
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -52,7 +53,7 @@ func (s *topicShown) lastWrite() string {
 func writeTopics(w io.Writer, format cli.Format, topics []*logv1.Topic) error {
 	header := []string{"TOPIC", "LOWEST", "NEXT", "SIZE", "HOLDS", "RETAIN", "LAST WRITE"}
 	return cli.WriteList(w, format, topics, shownTopic, header, func(s *topicShown) []any {
-		return []any{s.Name, s.Lowest, s.Next, sizeText(s.Bytes), sizeText(s.Held), ageText(s.Retain), s.lastWrite()}
+		return []any{s.Name, s.Lowest, s.Next, bytesize.Word(s.Bytes), bytesize.Word(s.Held), ageText(s.Retain), s.lastWrite()}
 	})
 }
 
@@ -64,22 +65,11 @@ func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic) er
 	return cli.WriteFacts(w, title+" "+s.Name, []cli.Fact{
 		{Name: "ID", Value: fmt.Sprint(s.ID)},
 		{Name: "Offsets", Value: fmt.Sprintf("[%d, %d)", s.Lowest, s.Next)},
-		{Name: "Size", Value: sizeText(s.Bytes)},
-		{Name: "Holds", Value: sizeText(s.Held) + " of each node's disk"},
+		{Name: "Size", Value: bytesize.Word(s.Bytes)},
+		{Name: "Holds", Value: bytesize.Word(s.Held) + " of each node's disk"},
 		{Name: "Retain", Value: cmp.Or(ageText(s.Retain), "as the cluster does")},
 		{Name: "Last Write", Value: cmp.Or(s.lastWrite(), "-")},
 	})
-}
-
-// sizeText returns a size as one word, like 1.5MiB.
-func sizeText(bytes uint64) string {
-	text, n := fmt.Sprintf("%dB", bytes), float64(bytes)
-	for _, unit := range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if n /= 1024; n >= 1 {
-			text = fmt.Sprintf("%.1f%s", n, unit)
-		}
-	}
-	return text
 }
 
 // ageText returns an age as people type it, like 168h, or "" for 0.

@@ -1,22 +1,30 @@
 // Package znode has the rules for the path of a serverset in ZooKeeper. The configuration and the client of
-// ZooKeeper both apply them, each with its own messages.
+// ZooKeeper both apply them.
 package znode
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/logd-io/logd/internal/ascii"
 )
 
-// MaxPath is the length of the longest path, in bytes.
-const MaxPath = 1 << 10
+// maxPath is the length of the longest path, in bytes.
+const maxPath = 1 << 10
 
-// InvalidName returns the first part of an absolute path that cannot name a znode. found is false if all can.
-func InvalidName(path string) (name string, found bool) {
-	for name := range strings.SplitSeq(strings.TrimPrefix(path, "/"), "/") {
+// Check returns an error if path cannot be the path of a serverset.
+func Check(path string) error {
+	if len(path) > maxPath {
+		return fmt.Errorf("%d bytes, but at most %d are allowed", len(path), maxPath)
+	}
+	names, isAbsolute := strings.CutPrefix(path, "/")
+	if !isAbsolute {
+		return fmt.Errorf("%q: want an absolute path, like /discovery/prod/logd", path)
+	}
+	for name := range strings.SplitSeq(names, "/") {
 		if name == "" || name == "." || name == ".." || !ascii.IsVisible(name) {
-			return name, true
+			return fmt.Errorf("%q: %q is not a valid part of a path: use printable ASCII without spaces, and neither . nor .. alone", path, name)
 		}
 	}
-	return "", false
+	return nil
 }

@@ -1,6 +1,7 @@
 package znode_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -8,12 +9,9 @@ import (
 	"github.com/logd-io/logd/internal/znode"
 )
 
-func TestInvalidNameIsTheFirstBadPart(t *testing.T) {
+func TestCheckNamesTheFirstBadPart(t *testing.T) {
 	for path, want := range map[string]string{"/": "", "//a": "", "/a/": "", "/a/./..": ".", "/..": "..", "/a b/c": "a b", "/é": "é", "/\x7f": "\x7f"} {
-		name, found := znode.InvalidName(path)
-		require.True(t, found, path)
-		require.Equal(t, want, name, path)
+		require.ErrorContains(t, znode.Check(path), fmt.Sprintf(": %q is not", want), path)
 	}
-	_, found := znode.InvalidName("/discovery/!~/...")
-	require.False(t, found)
+	require.NoError(t, znode.Check("/discovery/!~/..."))
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/bytesize"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/internal/adminpage"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
@@ -147,9 +147,9 @@ func (o *observer) lookAtStats(st replica.Stats, slow uint64) {
 	}
 	switch {
 	case st.DiskLow && !was.DiskLow:
-		o.events.Addf("disk", events.Error, o.id, "the disk is below its reserve: %s are free, and %s should stay free", adminpage.Bytes(st.DiskFree), adminpage.Bytes(st.DiskReserve))
+		o.events.Addf("disk", events.Error, o.id, "the disk is below its reserve: %s are free, and %s should stay free", bytesize.Text(st.DiskFree), bytesize.Text(st.DiskReserve))
 	case was.DiskLow && !st.DiskLow:
-		o.events.Addf("disk", events.Info, o.id, "the disk is above its reserve again: %s are free", adminpage.Bytes(st.DiskFree))
+		o.events.Addf("disk", events.Info, o.id, "the disk is above its reserve again: %s are free", bytesize.Text(st.DiskFree))
 	}
 	if st.Lowest > was.Lowest {
 		o.events.Add(events.Event{Kind: "retention", Node: o.id, Count: uint64(st.Lowest - was.Lowest),

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/logd-io/logd/internal/bytesize"
 	"github.com/logd-io/logd/pkg/internal/adminpage"
 	"github.com/logd-io/logd/pkg/internal/events"
 	"github.com/logd-io/logd/pkg/record"
@@ -98,7 +99,7 @@ func (a *Agent) lookAtTopics(u *topicUsage) {
 		"the state of topics, cursors and queues is well below its limit again")
 	check("topic_pins", u.pinned, u.room,
 		fmt.Sprintf("topic %q holds %s that retain cannot free, and %s allows %s: shorten the topic's age, or give the log more space",
-			u.pinner, adminpage.Bytes(u.pinned), u.roomBy, adminpage.Bytes(u.room)),
+			u.pinner, bytesize.Text(u.pinned), u.roomBy, bytesize.Text(u.room)),
 		"topics with an age of their own leave the log enough space again")
 	if u.undeclared != "" || u.differing != "" {
 		u.troubled = a.usage.Load().troubled + 1

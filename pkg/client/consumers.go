@@ -2,10 +2,10 @@ package client
 
 import (
 	"context"
-	"errors"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -47,11 +47,7 @@ func allPages[T listItem](topic string, list func(*logv1.ListConsumersRequest) (
 
 // checkNames refuses invalid names, for requests in which an empty name has a meaning of its own.
 func checkNames(topic, name string, isQueue bool) error {
-	err := record.Consumer{Topic: topic, Name: name, Queue: isQueue}.Check()
-	if invalid, ok := errors.AsType[*record.InvalidError](err); ok {
-		return apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
-	}
-	return err
+	return recorderr.ToAPI(record.Consumer{Topic: topic, Name: name, Queue: isQueue}.Check())
 }
 
 // Describe returns the cursor's offset and lag, or fails with CURSOR_NOT_FOUND.

@@ -18,6 +18,10 @@ const (
 	appendParts         = 8
 )
 
+// Window is how many batches of a producer the state machine remembers for deduplication. A producer may leave
+// no more than that unacknowledged. The value is part of the wire format and of the stored format.
+const Window = 5
+
 // maxTraceparent is the length of a traceparent of the only version that exists.
 const maxTraceparent = 55
 

@@ -5,7 +5,7 @@ import "time"
 // MaxWait is the longest time that a call waits for a record.
 const MaxWait = 5 * time.Minute
 
-// ReadRequest is a log.v1.TopicConsumeRequest.
+// ReadRequest is a log.v1.TopicConsumeRequest. It is an interface because this package may not import pkg/api.
 type ReadRequest interface {
 	GetOffset() uint64
 	GetTopicId() uint64

@@ -15,14 +15,14 @@ type Key = [16]byte
 
 // KeyOf returns the key of the request id in ids, which are all values that a call carries
 // as MetadataRequestID. Without values the key is zero. Nodes and proxies compute the same
-// key, so a client may repeat a request through another proxy, or without one.
+// key, so a client may repeat a request through another proxy, or without one. The error is an *InvalidError.
 func KeyOf(principal string, ids []string) (Key, error) {
 	if len(ids) == 0 {
 		return Key{}, nil
 	}
 	id, err := OneID(ids)
 	if err != nil {
-		return Key{}, err
+		return Key{}, &InvalidError{MetadataRequestID, err.Error()}
 	}
 	b := strconv.AppendInt(make([]byte, 0, 128), int64(len(principal)), 10)
 	b = append(b, ':')

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/repair"
@@ -101,10 +102,8 @@ type (
 type Retain = retention.Limits
 
 // Peer is one server of the Raft configuration.
-type Peer struct {
-	ID    string
-	Voter bool
-}
+// It is a type of its own because package devcluster hands it out.
+type Peer raftstore.Peer
 
 // State is what this node's Raft is doing.
 type State string

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/quorum"
 	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/raftnet"
@@ -124,7 +125,7 @@ func (e *engine) hasMajority(answered map[string]bool) bool {
 			have++
 		}
 	}
-	return 2*have > voters
+	return have >= quorum.Of(voters)
 }
 
 // awaitApplied waits until the state machine has applied everything up to index.

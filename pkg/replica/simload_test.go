@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // Framed frames messages as producers do.
@@ -220,14 +219,14 @@ func (p *simProxy) run() {
 		if n != p.on {
 			p.on, p.flight = n, nil
 		}
-		for len(p.open) < machine.Window && p.rng.IntN(4) > 0 {
+		for len(p.open) < record.Window && p.rng.IntN(4) > 0 {
 			p.make(n)
 		}
 		if p.rng.IntN(200) == 0 {
 			p.mischief(n)
 		}
 		ok := p.send(n)
-		for k := 1 + p.rng.IntN(machine.Window); ok && k > 0 && len(p.flight) > 0; k-- {
+		for k := 1 + p.rng.IntN(record.Window); ok && k > 0 && len(p.flight) > 0; k-- {
 			ok = p.hear()
 		}
 		if !ok {

@@ -139,7 +139,7 @@ func (m *simModel) refuse(p *simProducer, h *entry.Batch) (machine.Outcome, bool
 	var want uint64
 	for i, b := range p.batches {
 		want = b.firstSeq + uint64(b.count)
-		if i >= len(p.batches)-machine.Window && b.firstSeq == h.FirstSeq && b.count == h.Count {
+		if i >= len(p.batches)-record.Window && b.firstSeq == h.FirstSeq && b.count == h.Count {
 			return machine.Outcome{Verdict: machine.Duplicate, Offset: b.offset, Count: b.count, Parts: m.repeatParts(h, b.placed)}, true
 		}
 	}

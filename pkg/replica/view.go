@@ -4,9 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/future"
 )
@@ -111,12 +110,11 @@ func (e *engine) peers() []Peer {
 	if f.Error() != nil {
 		return nil
 	}
-	var ps []Peer
-	for _, s := range f.Configuration().Servers {
-		ps = append(ps, Peer{ID: string(s.ID), Voter: s.Suffrage == raft.Voter})
+	var peers []Peer
+	for _, p := range raftstore.PeersOf(f.Configuration()) {
+		peers = append(peers, Peer(p))
 	}
-	slices.SortFunc(ps, func(a, b Peer) int { return strings.Compare(a.ID, b.ID) })
-	return ps
+	return peers
 }
 
 // announce proposes the cluster's uuid as this leader's first entry in a new term. Once it is applied here,

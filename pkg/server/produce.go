@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 )
@@ -95,10 +96,7 @@ func (s *Server) topicBatch(by caller, in []byte) (write, error) {
 // requestKey returns the key of the caller's request id, or zero if the call has none.
 func requestKey(ctx context.Context) (record.Key, error) {
 	key, err := record.KeyOf(callerOf(ctx).principal, metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID))
-	if err != nil {
-		return key, apierr.Invalid{Field: record.MetadataRequestID, Why: err.Error()}
-	}
-	return key, nil
+	return key, recorderr.ToAPI(err)
 }
 
 // produce returns the handler of Log.Produce or Topics.Produce.

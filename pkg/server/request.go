@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -25,7 +26,7 @@ func produceRecord(req []byte) ([]byte, error) {
 func invalid(err error) error {
 	var e *record.InvalidError
 	if errors.As(err, &e) {
-		return apierr.Invalid{Field: e.Field, Why: e.Why}
+		return recorderr.ToAPI(e)
 	}
 	return malformed("", err)
 }

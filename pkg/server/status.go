@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/internal/throttle"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -84,7 +85,7 @@ func (s *Server) kind(err error) error {
 	case errors.As(err, &diskLow):
 		return apierr.Overloaded{RetryAfter: diskLow.RetryAfter, Why: diskLow.Error(), IsDiskLow: true}
 	case errors.As(err, &invalid):
-		return apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
+		return recorderr.ToAPI(invalid)
 	case errors.As(err, &topic):
 		return topicRefusal(topic)
 	case errors.As(err, &consumer):

@@ -188,6 +188,7 @@ func (c *Calls) UnaryServer(ctx context.Context, req any, info *grpc.UnaryServer
 	m, begin := c.Of(info.FullMethod), time.Now()
 	m.BeginUnary()
 	resp, err := next(ctx, req)
+	// Package server has the only such request type, and this package cannot import it.
 	if r, ok := req.(interface{ IsLongPoll() bool }); ok && r.IsLongPoll() {
 		m.EndLongPoll(CodeOf(err))
 	} else {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/logd-io/logd/internal/quorum"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
@@ -92,5 +93,5 @@ func isLeader(stats *nodev1.StatsResponse, answers []answer, complete bool) bool
 			}
 		}
 	}
-	return loyal > voters/2 || complete && !later
+	return loyal >= quorum.Of(voters) || complete && !later
 }

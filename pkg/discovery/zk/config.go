@@ -52,7 +52,10 @@ func (c Config) Check() error {
 			return fmt.Errorf("server %q: want host:port", s)
 		}
 	}
-	return checkPath(c.Path)
+	if err := znode.Check(c.Path); err != nil {
+		return fmt.Errorf("path: %w", err)
+	}
+	return nil
 }
 
 // Files reads the files that c names. It returns one error for the password file and one for the TLS files.
@@ -135,15 +138,4 @@ func (c Config) tls(server string) (*tls.Config, error) {
 		return nil, err
 	}
 	return &tls.Config{ServerName: host, RootCAs: roots, Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12}, nil
-}
-
-// checkPath returns an error for a path that no server would accept.
-func checkPath(path string) error {
-	if !strings.HasPrefix(path, "/") || path == "/" || strings.HasSuffix(path, "/") || len(path) > znode.MaxPath {
-		return fmt.Errorf("path %q: want /one/or/more names", path)
-	}
-	if name, found := znode.InvalidName(path); found {
-		return fmt.Errorf("path %q: %q cannot name a znode: use printable ASCII without spaces, and neither . nor .. alone", path, name)
-	}
-	return nil
 }

@@ -302,9 +302,3 @@ func luminance(t *testing.T, hex string) float64 {
 	}
 	return .2126*channel(n>>16) + .7152*channel(n>>8) + .0722*channel(n)
 }
-
-func TestBytesForPeople(t *testing.T) {
-	for n, want := range map[uint64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 64 << 20: "64.0 MiB", 3 << 40: "3.0 TiB", 1 << 62: "4096.0 PiB"} {
-		require.Equal(t, want, adminpage.Bytes(n))
-	}
-}

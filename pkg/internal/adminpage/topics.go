@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/logd-io/logd/internal/bytesize"
 	"github.com/logd-io/logd/internal/wait"
 )
 
@@ -119,7 +120,7 @@ func (t *Topics) row(topic Topic, now time.Time, was *listing) Row {
 		rate = fmt.Sprintf("%.1f", float64(topic.Next-before)/now.Sub(was.at).Seconds())
 	}
 	if t.measure == nil || t.measure(&topic) == nil {
-		lowest, size, held = strconv.FormatUint(topic.Lowest, 10), Bytes(topic.Bytes), Bytes(topic.Held)
+		lowest, size, held = strconv.FormatUint(topic.Lowest, 10), bytesize.Text(topic.Bytes), bytesize.Text(topic.Held)
 	}
 	if topic.Age > 0 {
 		age = topic.Age.String()

@@ -2,7 +2,6 @@ package adminpage
 
 import (
 	"cmp"
-	"fmt"
 )
 
 // View is the content of the page. The template and the script of the page both show it.
@@ -78,19 +77,6 @@ type Cell struct {
 type Fact struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
-}
-
-// Bytes formats a size for people.
-func Bytes(n uint64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	f, i := float64(n)/unit, 0
-	for ; f >= unit && i < 4; i++ {
-		f /= unit
-	}
-	return fmt.Sprintf("%.1f %ciB", f, "KMGTP"[i])
 }
 
 // OrDash returns s, or the dash that stands for an unknown value if s is empty.

@@ -34,6 +34,8 @@ var may = deptest.May{
 	{Package: "internal/sysmon"},
 	{Package: "internal/planted"},
 	{Package: "internal/ascii"},
+	{Package: "internal/bytesize"},
+	{Package: "internal/quorum"},
 	{Package: "internal/defaults"},
 	{Package: "internal/diskfull"},
 	{Package: "internal/wait"},
@@ -119,6 +121,7 @@ var may = deptest.May{
 	{Package: "pkg/devcluster", Imports: []string{"config", "pkg/agent", "pkg/proxy", "pkg/replica", "pkg/client/...", "pkg/api/...", "pkg/vfs/..."}},
 	{Package: "pkg/internal/named", Imports: []string{"config", "pkg/discovery/zk"}},
 	{Package: "pkg/internal/adminpage", Imports: []string{"pkg/record"}},
+	{Package: "pkg/internal/recorderr", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "pkg/internal/..."},
 
 	{Package: "examples/...", Imports: []string{"config", "pkg/authz", "pkg/api/..."}},
@@ -130,6 +133,7 @@ var may = deptest.May{
 var always = []string{
 	"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/ascii", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile",
 	"internal/defaults", "internal/diskfull", "internal/wait", "internal/wholefile", "internal/znode", "internal/testutil", "internal/exampletest",
+	"internal/bytesize", "internal/quorum",
 }
 
 // dataPath are the packages that a client's calls go through in a proxy.

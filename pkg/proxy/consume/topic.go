@@ -10,6 +10,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -34,18 +35,17 @@ func (svc *Service) listenerTopic() topic {
 
 // topicOfRead checks the request of a single read or of a stream, and returns its topic.
 func topicOfRead(req *logv1.TopicConsumeRequest, stream bool) (topic, error) {
-	if invalid, ok := errors.AsType[*record.InvalidError](record.CheckCursorFields(req, stream)); ok {
-		return topic{}, apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
+	if err := record.CheckCursorFields(req, stream); err != nil {
+		return topic{}, recorderr.ToAPI(err)
 	}
 	return askedTopic(req.GetTopic(), req.GetTopicId())
 }
 
 // askedTopic returns the topic that a request of log.v1.Topics names.
 func askedTopic(name string, id uint64) (topic, error) {
-	var invalid *record.InvalidError
-	switch {
-	case errors.As(record.CheckTopic(name), &invalid):
-		return topic{}, apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
+	switch err := record.CheckTopic(name); {
+	case err != nil:
+		return topic{}, recorderr.ToAPI(err)
 	case name != record.DefaultTopic:
 		return topic{name: name, id: id}, nil
 	case id != 0 && id != record.DefaultTopicID:

@@ -2,7 +2,6 @@ package httpdoor
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -91,8 +91,8 @@ func (x *exchange) parse(r route) error {
 		return invalidAs(http.StatusUnsupportedMediaType, "Content-Encoding %.40q: send the body without one", coding)
 	}
 	if x.topic = x.r.PathValue("topic"); x.topic != "" {
-		if invalid, ok := errors.AsType[*record.InvalidError](record.CheckTopic(x.topic)); ok {
-			return apierr.Invalid{Field: invalid.Field, Why: invalid.Why}
+		if err := record.CheckTopic(x.topic); err != nil {
+			return recorderr.ToAPI(err)
 		}
 	}
 	query, err := url.ParseQuery(x.r.URL.RawQuery)

@@ -15,11 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// window is how many batches of one producer may be unacknowledged: the log remembers that
-// many of each producer for deduplication.
-const window = 5
-
-// appender appends one principal's records to the log in order. It has a queue of records, and at most window
+// appender appends one principal's records to the log in order. It has a queue of records, and at most record.Window
 // batches without an outcome. Records with a request id go through an appender of their own, because a node may
 // refuse any of them for its id, and the outcomes of the others then depend on their ids too. Records that need
 // parts go through a third one, so the others never wait for topics to be enabled.
@@ -35,7 +31,7 @@ type appender struct {
 	queue     fairQueue            // guarded by mu
 	clients   map[net.Addr]*client // of unary produces, by connection; guarded by mu
 	sweepAt   int                  // with this many clients, idle ones are removed; guarded by mu
-	inflight  []*batch             // frozen, oldest first, at most window; guarded by mu
+	inflight  []*batch             // frozen, oldest first, at most record.Window; guarded by mu
 	producer  [16]byte             // guarded by mu
 	epoch     uint32               // guarded by mu; moves only while inflight is empty, or with request ids
 	seq       uint64               // of the next batch in epoch; guarded by mu

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/mem"
 
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -41,7 +42,7 @@ var errMalformed = apierr.Invalid{Why: "malformed request"}
 // malformed returns the refusal that a client gets for an error of a parser of package record.
 func malformed(err error) error {
 	if e := new(record.InvalidError); errors.As(err, &e) {
-		return apierr.Invalid{Field: e.Field, Why: e.Why}
+		return recorderr.ToAPI(e)
 	}
 	e := new(record.StructureError)
 	if !errors.As(err, &e) {

@@ -28,7 +28,7 @@ const (
 // reserved for light ones, so that these do not wait for the records of others. mu is held.
 func (a *appender) admits() admission {
 	switch n := len(a.inflight); {
-	case a.paused || n >= window || a.queue.n == 0:
+	case a.paused || n >= record.Window || a.queue.n == 0:
 		return admitNone
 	case n < ahead && !a.isGathering():
 		return admitAll
@@ -38,7 +38,7 @@ func (a *appender) admits() admission {
 		switch {
 		case a.nextLight(now) != nil:
 			return admitLight
-		case solo && len(a.inflight) < window-1:
+		case solo && len(a.inflight) < record.Window-1:
 			return admitAll
 		}
 		return admitNone

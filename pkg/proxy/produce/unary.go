@@ -11,6 +11,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/internal/recorderr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/session"
 	"github.com/logd-io/logd/pkg/record"
@@ -190,7 +191,7 @@ func (svc *Service) dueOf(ctx context.Context) int64 {
 func (o *op) setKey(ctx context.Context, principal string) error {
 	key, err := record.KeyOf(principal, metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID))
 	if err != nil {
-		return apierr.Invalid{Field: record.MetadataRequestID, Why: err.Error()}
+		return recorderr.ToAPI(err)
 	}
 	o.key, o.keyed = key, key != record.Key{}
 	return nil

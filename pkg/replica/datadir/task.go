@@ -59,11 +59,7 @@ func (t *Task) Begin(fsys vfs.FS, dir string) error {
 
 // End removes the task durably, so that a node may start in the directory.
 func (t *Task) End(fsys vfs.FS, dir string) error {
-	err := fsys.Remove(path.Join(dir, TaskFile))
-	if err == nil {
-		err = fsys.SyncDir(dir)
-	}
-	if err != nil {
+	if err := removeSmall(fsys, dir, TaskFile); err != nil {
 		return fmt.Errorf("record the end of the task: %w", err)
 	}
 	return nil

@@ -1,5 +1,7 @@
 package divergence
 
+import "github.com/logd-io/logd/internal/quorum"
+
 // answer is a voter's report of its state at an entry. If the voter does not remember that state, it will not
 // remember it later either.
 type answer struct {
@@ -21,7 +23,7 @@ const (
 // rule derives a ruling from the answers and this node's own digest, which counts only if self is a voter.
 // majority is the digest of the majority, and votes is the number of voters that have it.
 func rule(self string, own uint64, voters []string, answers map[string]answer) (r ruling, majority uint64, votes int) {
-	need := len(voters)/2 + 1
+	need := quorum.Of(len(voters))
 	counts := make(map[uint64]int)
 	open, vague := 0, 0 // voters that have not answered; that do not remember
 	for _, id := range voters {

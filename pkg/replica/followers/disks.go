@@ -1,5 +1,7 @@
 package followers
 
+import "github.com/logd-io/logd/internal/quorum"
+
 // IsAnyLow reports whether some follower was below its reserve at its last answer. It takes no lock.
 func (t *Table) IsAnyLow() bool { return t.anyLow.Load() }
 
@@ -42,5 +44,5 @@ func (t *Table) CanMajorityFreeSpace(voters []string) bool {
 			able++
 		}
 	}
-	return able > len(voters)/2
+	return able >= quorum.Of(len(voters))
 }

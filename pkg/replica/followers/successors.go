@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/logd-io/logd/internal/quorum"
 )
 
 // Successor returns target if it has answered after since and has the log up to the entry last. If target is "", it
@@ -65,11 +67,11 @@ func better(leader string, voters int, unreached map[string][]string) (successor
 		}
 		return by, to
 	}
-	if by, _ := reached(leader); 2*by > voters {
+	if by, _ := reached(leader); by >= quorum.Of(voters) {
 		return nil
 	}
 	for id := range unreached {
-		if by, to := reached(id); id != leader && 2*by > voters && 2*to > voters {
+		if by, to := reached(id); id != leader && by >= quorum.Of(voters) && to >= quorum.Of(voters) {
 			successors = append(successors, id)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 var onceSeed = flag.Uint64("once-seed", 1, "first seed of the differential test of the producer table")
 
 // history is a model of machine.decide that forgets nothing, and derives the window from the whole log. It
-// knows the most recent producers, ordered by their last batch, and the last Window batches of each in its
+// knows the most recent producers, ordered by their last batch, and the last record.Window batches of each in its
 // current epoch. It knows the most recent request keys, ordered by their first record.
 type history struct {
 	producers, keys int // the caps
@@ -89,7 +89,7 @@ func (m *history) decide(h *entry.Batch) Outcome {
 			last := batches[len(batches)-1].h
 			next = last.FirstSeq + uint64(last.Count)
 		}
-		known := slices.IndexFunc(batches[max(0, len(batches)-Window):], func(p placed) bool {
+		known := slices.IndexFunc(batches[max(0, len(batches)-record.Window):], func(p placed) bool {
 			return p.h.FirstSeq == h.FirstSeq && p.h.Count == h.Count
 		})
 		switch {
@@ -102,7 +102,7 @@ func (m *history) decide(h *entry.Batch) Outcome {
 			return Outcome{Verdict: Gap}
 		case h.Epoch > epoch, h.FirstSeq == next:
 		case known >= 0:
-			p := batches[max(0, len(batches)-Window):][known]
+			p := batches[max(0, len(batches)-record.Window):][known]
 			return Outcome{Verdict: Duplicate, Count: h.Count, Offset: p.offset}
 		default:
 			return Outcome{Verdict: Gap, Want: next}
@@ -149,7 +149,7 @@ func (s *script) next() entry.Batch {
 		h.Epoch, h.FirstSeq = last.Epoch, last.FirstSeq+uint64(last.Count)
 		switch r.IntN(16) {
 		case 0, 1, 2, 3, 4: // again, from anywhere in the window and a little beyond
-			h = sent[n-1-r.IntN(min(n, Window+2))]
+			h = sent[n-1-r.IntN(min(n, record.Window+2))]
 		case 5: // with another count
 			h = sent[n-1-r.IntN(n)]
 			h.Count = 1 + r.Uint32N(4)
@@ -171,7 +171,7 @@ func (s *script) next() entry.Batch {
 		h.Key = [16]byte{byte(1 + r.IntN(12))}
 	}
 	s.sent[id] = append(sent, h)
-	if len(sent) > 2*Window {
+	if len(sent) > 2*record.Window {
 		s.sent[id] = slices.Clone(s.sent[id][1:])
 	}
 	return h

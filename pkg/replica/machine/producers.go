@@ -7,13 +7,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-const (
-	// maxProducers bounds the producer table. Beyond it, the machine forgets the producer whose last batch is
-	// the oldest in the log.
-	maxProducers = 4096
-	// Window is how many batches of a producer are remembered.
-	Window = 5
-)
+// maxProducers bounds the producer table. Beyond it, the machine forgets the producer whose last batch is
+// the oldest in the log.
+const maxProducers = 4096
 
 // Outcome is the verdict on a batch, with the facts that its producer is told.
 type Outcome struct {
@@ -44,9 +40,9 @@ type producer struct {
 	owner   uint64
 	epoch   uint32
 	nextSeq uint64
-	window  [Window]rememberedBatch // oldest first
-	kept    int                     // how many of window are used
-	place   *list.Element           // in producers.order
+	window  [record.Window]rememberedBatch // oldest first
+	kept    int                            // how many of window are used
+	place   *list.Element                  // in producers.order
 	// end is the position after its last batch, or after the checkpoint that it was decoded from. Nodes
 	// differ in it, so no verdict may depend on it.
 	end record.Position
@@ -54,7 +50,7 @@ type producer struct {
 
 // remember adds a batch to the window and moves the sequence on.
 func (p *producer) remember(r rememberedBatch) {
-	if p.kept == Window {
+	if p.kept == record.Window {
 		copy(p.window[:], p.window[1:])
 		p.kept--
 	}

@@ -25,10 +25,10 @@ var ErrMalformed = errors.New("malformed checkpoint state")
 
 // Encode returns the whole state, as checkpoints hold it.
 func (m *Machine) Encode() []byte {
-	size := 2 + len(m.Cluster) + 6*8 + 8 + m.producers.order.Len()*(37+Window*20) + len(m.keys.ring)*24
+	size := 2 + len(m.Cluster) + 6*8 + 8 + m.producers.order.Len()*(37+record.Window*20) + len(m.keys.ring)*24
 	version := byte(stateVersion)
 	if m.topics != nil {
-		version, size = topicsVersion, size+m.producers.order.Len()*Window*9+m.topics.size()
+		version, size = topicsVersion, size+m.producers.order.Len()*record.Window*9+m.topics.size()
 	}
 	b := make([]byte, 0, size)
 	b = append(b, version, byte(len(m.Cluster)))
@@ -83,7 +83,7 @@ func Decode(b []byte) (*Machine, error) {
 	}
 	for range n {
 		p := &producer{id: c.ID(), owner: c.U64(), epoch: c.U32(), nextSeq: c.U64(), kept: int(c.U8()), end: m.Next}
-		if c.Short || p.kept > Window || m.producers.byID[p.id] != nil {
+		if c.Short || p.kept > record.Window || m.producers.byID[p.id] != nil {
 			return nil, fmt.Errorf("%w: producer", ErrMalformed)
 		}
 		for i := range p.kept {

@@ -18,12 +18,12 @@ import (
 // that received it returns.
 type Entry struct {
 	*commitlog.Frame
-	What    string   // "data", "control", "configuration", "no-op", …
-	Control string   // of a control entry: its description
-	Servers []Server // of a configuration
-	Batches []Batch  // of a data entry, except batches of marks
-	Marks   []Mark   // of a data entry: those in batches of marks, and those of parts
-	Err     error    // why it could not be decoded or decided; nil on success
+	What    string           // "data", "control", "configuration", "no-op", …
+	Control string           // of a control entry: its description
+	Servers []raftstore.Peer // of a configuration
+	Batches []Batch          // of a data entry, except batches of marks
+	Marks   []Mark           // of a data entry: those in batches of marks, and those of parts
+	Err     error            // why it could not be decoded or decided; nil on success
 }
 
 // Mark is a mark in an entry. One that belongs to a part has the part's verdict.
@@ -133,7 +133,7 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	case typ == raft.LogConfiguration:
 		e.What = "configuration"
 		c, err := raftstore.DecodeConfiguration(f.Data)
-		e.Err, e.Servers = err, serversOf(c)
+		e.Err, e.Servers = err, raftstore.PeersOf(c)
 	case typ != raft.LogCommand:
 		e.What = fmt.Sprintf("type %d", f.Type)
 	case entry.IsControl(f.Data):

@@ -187,23 +187,6 @@ func (o *Node) named(c raft.Configuration) {
 	}
 }
 
-// Server is a node in a configuration of the cluster.
-type Server struct {
-	ID    string
-	Voter bool
-}
-
-// ServersOf returns the servers of a checkpoint's configuration, sorted by ID.
-func ServersOf(c *raftstore.CheckpointInfo) []Server { return serversOf(c.Config) }
-
-func serversOf(c raft.Configuration) (ps []Server) {
-	for _, s := range c.Servers {
-		ps = append(ps, Server{ID: string(s.ID), Voter: s.Suffrage == raft.Voter})
-	}
-	slices.SortFunc(ps, func(a, b Server) int { return strings.Compare(a.ID, b.ID) })
-	return ps
-}
-
 // NextStart describes what the node would find and do if it started now.
 type NextStart struct {
 	Refused  error // why the node would not start, or nil; if set, only Commit is known

@@ -1,6 +1,10 @@
 package repair
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/logd-io/logd/internal/quorum"
+)
 
 // This file draws conclusions from the answers of other voters. A peer cannot supply two things: the end of a
 // log whose last entries are damaged, and a lost vote. In both cases the answers can prove that nothing
@@ -93,8 +97,7 @@ func holders(self string, voters, lack []string) int {
 // isMinority reports whether holders is less than a majority in three cases: of n voters, of n+1 voters with the new
 // voter as another holder, and of n-1 voters.
 func isMinority(holders, n int) bool {
-	majority := func(n int) int { return n/2 + 1 }
-	return holders < majority(n) && holders+1 < majority(n+1) && (n < 2 || holders < majority(n-1))
+	return holders < quorum.Of(n) && holders+1 < quorum.Of(n+1) && (n < 2 || holders < quorum.Of(n-1))
 }
 
 // unheardTerms is how much safeTerm raises the term if some voters did not answer.
@@ -132,7 +135,7 @@ func safeTerm(self string, least uint64, configs [][]string, said []witness) (te
 		}
 		asked++
 		unheard := holders(self, voters, heard)
-		if unheard >= len(voters)/2+1 {
+		if unheard >= quorum.Of(len(voters)) {
 			return 0, false
 		}
 		all = all && unheard == 1

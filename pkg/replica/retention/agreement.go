@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/logd-io/logd/internal/quorum"
 )
 
 // Settings are the parts of one node's configuration that delete records. They are immutable.
@@ -62,7 +64,7 @@ func (r *Reports) Note(id string, s *Settings) (isNews bool) {
 func (r *Reports) Agreement(self string, own *Settings, voters []string) Agreement {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	a := Agreement{own: own, majority: len(voters)/2 + 1}
+	a := Agreement{own: own, majority: quorum.Of(len(voters))}
 	for _, id := range voters {
 		switch got, known := r.byID[id]; {
 		case id == self:

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/logd-io/logd/internal/quorum"
 )
 
 // readingAge is how old a reading of another node's clock or settings may be.
@@ -62,7 +64,7 @@ func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool
 			}
 		}
 	}
-	return 2*agreeing > len(voters)
+	return agreeing >= quorum.Of(len(voters))
 }
 
 // MajorityTime returns a time that the clocks of a majority of voters have certainly reached, without this
@@ -82,7 +84,7 @@ func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok boo
 		return time.Time{}, false
 	}
 	slices.SortFunc(times, time.Time.Compare)
-	return times[max(len(times)-(len(voters)/2+1), 0)], true
+	return times[max(len(times)-quorum.Of(len(voters)), 0)], true
 }
 
 // Stamper corrects the timestamps of a leader whose clock is behind. Retention would otherwise take new records for

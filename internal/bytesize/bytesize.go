@@ -1,0 +1,21 @@
+// Package bytesize rounds sizes for people to read.
+package bytesize
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Text returns a size like "1.5 MiB".
+func Text(bytes uint64) string {
+	text, n := fmt.Sprintf("%d B", bytes), float64(bytes)
+	for _, unit := range []string{"KiB", "MiB", "GiB", "TiB", "PiB"} {
+		if n /= 1024; n >= 1 {
+			text = fmt.Sprintf("%.1f %s", n, unit)
+		}
+	}
+	return text
+}
+
+// Word returns a size like "1.5MiB", for output that scripts split at spaces.
+func Word(bytes uint64) string { return strings.ReplaceAll(Text(bytes), " ", "") }

@@ -1,0 +1,17 @@
+// Package recorderr turns the errors of package record into the errors that clients get.
+package recorderr
+
+import (
+	"errors"
+
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// ToAPI returns an apierr.Invalid if err wraps a *record.InvalidError, and otherwise err.
+func ToAPI(err error) error {
+	if e, ok := errors.AsType[*record.InvalidError](err); ok {
+		return apierr.Invalid(*e)
+	}
+	return err
+}
