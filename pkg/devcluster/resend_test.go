@@ -107,7 +107,7 @@ func TestAResentFirstBatchIsAppendedOnce(t *testing.T) {
 			before, err := log.Offsets(ctx)
 			require.NoError(t, err)
 			var tables forwardtest.Cluster
-			tables.Holder.SetPosition(before.Next)
+			tables.Holder.SetPosition(record.Position(before.Next))
 			tables.Holder.Publish(route.New(route.Spec{Term: 1, Leader: forwardtest.BareNode{ClientConn: conn}}))
 			p := forwardtest.NewProxy(t, &tables, func(c *forward.Config) {
 				c.Relay.HoldTimeout = time.Minute

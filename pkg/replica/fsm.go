@@ -212,7 +212,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.applied.Store(m.Applied)
 	f.ckpt = progress{index: m.Applied, bytes: m.Bytes, next: m.Next}
 	if f.probe != nil && f.probe.made != nil {
-		f.probe.made(m, f.log.Visible())
+		f.probe.made(m, record.Position(f.log.Visible()))
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/logd-io/logd/internal/planted"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -24,13 +25,13 @@ type probe struct {
 	// state is called with each state that Raft enters, on Raft's main goroutine.
 	state func(*raft.Raft, raft.RaftState)
 	// made sees each machine before its first entry, restored ones included.
-	made func(m *machine.Machine, next uint64)
+	made func(m *machine.Machine, next record.Position)
 	// applied follows each entry of the state machine, before its records can be
 	// read.
 	applied func(l *raft.Log, m *machine.Machine, outcomes []machine.Outcome, published []commitlog.Applied)
 
 	// ready is called when the node becomes ready, with the position below which its records are readable.
-	ready func(next uint64)
+	ready func(next record.Position)
 
 	commitTimeout time.Duration // Raft's; 0: as in production
 }

@@ -135,7 +135,7 @@ func (e *engine) isReady(leads bool) bool {
 		return false
 	}
 	if p := e.r.probe; p != nil && p.ready != nil {
-		p.ready(e.r.store.Log().Visible())
+		p.ready(record.Position(e.r.store.Log().Visible()))
 	}
 	e.ready.Store(true)
 	return true

@@ -69,7 +69,7 @@ func newOracle(model *simModel) *oracle {
 func digest(m *machine.Machine) uint32 { return crc32.Checksum(m.Encode(), castagnoli) }
 
 // made checks the state machine that a node starts with.
-func (o *oracle) made(n *simNode, m *machine.Machine, visible uint64) {
+func (o *oracle) made(n *simNode, m *machine.Machine, next uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
@@ -84,8 +84,8 @@ func (o *oracle) made(n *simNode, m *machine.Machine, visible uint64) {
 		o.violated("state machine safety", "%s restores a state at entry %d, which nobody applied", id, m.Applied)
 	case at.digest != digest(m):
 		o.violated("state machine safety", "%s restores another state at entry %d than the others had", id, m.Applied)
-	case visible != uint64(m.Next):
-		o.violated("visible", "%s shows offsets up to %d with a state that ends at %d", id, visible, m.Next)
+	case next != uint64(m.Next):
+		o.violated("visible", "%s shows offsets up to %d with a state that ends at %d", id, next, m.Next)
 	}
 }
 
@@ -272,7 +272,7 @@ func (o *oracle) hasEvicted(id [16]byte) bool {
 }
 
 // reads checks the records that a reader got from a node.
-func (o *oracle) reads(n *simNode, batches []commitlog.RecordBatch, visible uint64) {
+func (o *oracle) reads(n *simNode, batches []commitlog.RecordBatch, next uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	id := n.id
@@ -280,8 +280,8 @@ func (o *oracle) reads(n *simNode, batches []commitlog.RecordBatch, visible uint
 		return
 	}
 	o.counts.Reads++
-	if visible > uint64(len(o.content)) {
-		o.violated("committed only", "%s shows offsets up to %d, only %d are committed", id, visible, len(o.content))
+	if next > uint64(len(o.content)) {
+		o.violated("committed only", "%s shows offsets up to %d, only %d are committed", id, next, len(o.content))
 		return
 	}
 	for _, b := range batches {
@@ -308,15 +308,15 @@ func (o *oracle) committed() uint64 {
 }
 
 // ready checks that a node that reports ready has the records that were committed when it started.
-func (o *oracle) ready(n *simNode, visible uint64) {
+func (o *oracle) ready(n *simNode, next uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !n.alive.Load() {
 		return
 	}
-	o.note(n.id, "is ready, showing .. of .. committed when it started", visible, n.behind)
-	if visible < n.behind && !o.anyReady {
-		o.violated("ready has everything", "%s is ready with %d records, and %d were committed when it started", n.id, visible, n.behind)
+	o.note(n.id, "is ready, showing .. of .. committed when it started", next, n.behind)
+	if next < n.behind && !o.anyReady {
+		o.violated("ready has everything", "%s is ready with %d records, and %d were committed when it started", n.id, next, n.behind)
 	}
 }
 

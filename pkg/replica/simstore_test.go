@@ -8,6 +8,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/raftstore"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
@@ -38,9 +39,9 @@ func (h *simHost) probe(n *simNode) *probe {
 		},
 		started: func(r *raft.Raft) { o.configured(n, r) },
 		state:   func(r *raft.Raft, s raft.RaftState) { o.became(n, s, r.CurrentTerm()) },
-		ready:   func(visible uint64) { o.ready(n, visible) },
-		made: func(m *machine.Machine, visible uint64) {
-			o.made(n, m, visible)
+		ready:   func(next record.Position) { o.ready(n, uint64(next)) },
+		made: func(m *machine.Machine, next record.Position) {
+			o.made(n, m, uint64(next))
 		},
 		applied: func(l *raft.Log, m *machine.Machine, outcomes []machine.Outcome, pub []commitlog.Applied) {
 			o.applies(n, l, m, outcomes, pub)

@@ -97,7 +97,7 @@ var may = deptest.May{
 	{Package: "pkg/discovery/serf", Imports: []string{"pkg/discovery", "pkg/membership"}},
 	{Package: "pkg/discovery/...", Imports: []string{"pkg/discovery"}},
 	{Package: "pkg/balance/...", Imports: []string{"pkg/balance"}},
-	{Package: "pkg/proxy/route", Imports: []string{"pkg/balance", "pkg/discovery"}},
+	{Package: "pkg/proxy/route", Imports: []string{"pkg/balance", "pkg/discovery", "pkg/record"}},
 	{Package: "pkg/proxy/upstream", Imports: []string{"pkg/proxy/route", "pkg/discovery", "pkg/internal/bulktls"}},
 	{Package: "pkg/proxy/control", Imports: []string{"pkg/proxy/route", "pkg/proxy/upstream", "pkg/discovery", "pkg/balance", "pkg/apierr", "pkg/api/...", "pkg/record"}},
 	{Package: "pkg/proxy/relay", Imports: []string{"pkg/proxy/route", "pkg/apierr", "pkg/record"}},

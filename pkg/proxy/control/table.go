@@ -27,7 +27,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 		spec.OtherID = l.otherCluster(ms)
 	}
 	if position := newest(ms); position > 0 { // without views, the last one stays
-		l.c.cfg.Holder.SetPosition(uint64(position))
+		l.c.cfg.Holder.SetPosition(position)
 	}
 	old := l.c.cfg.Holder.Load()
 	if spec.Leader != nil || old.Leader != nil {

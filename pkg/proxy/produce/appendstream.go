@@ -53,7 +53,7 @@ func (a *appender) open(up route.Upstream) *appendStream {
 	}
 	if len(a.inflight) > 0 && a.inflight[0].tainted && a.inflight[0].first == 0 && a.kind != keyed {
 		// If the log has forgotten the producer, it would take this batch for a new one.
-		s.ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataSentAt, strconv.FormatUint(a.inflight[0].since, 10))
+		s.ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataSentAt, strconv.FormatUint(uint64(a.inflight[0].since), 10))
 	}
 	a.mu.Unlock()
 	go s.send()

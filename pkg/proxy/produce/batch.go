@@ -29,12 +29,12 @@ type batch struct {
 	ops     []*op // in the order of the queue; nil where the client knows the outcome already
 	first   uint64
 	count   uint32
-	since   uint64 // a position that the log had reached before the first attempt
-	bytes   int    // of records
-	built   bool   // head and records are set
-	sent    bool   // on the open stream
-	tainted bool   // an attempt ended without an outcome, so it may be appended
-	sentAt  int64  // the last time; before the first time, when it was made
+	since   record.Position // a position that the log had reached before the first attempt
+	bytes   int             // of records
+	built   bool            // head and records are set
+	sent    bool            // on the open stream
+	tainted bool            // an attempt ended without an outcome, so it may be appended
+	sentAt  int64           // the last time; before the first time, when it was made
 	// kept counts the bytes of records whose clients were told already. They count in the
 	// bounds for as long as the batch is here. keptOfStreams is the part of streams.
 	kept, keptOfStreams load

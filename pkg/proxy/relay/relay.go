@@ -22,7 +22,7 @@ import (
 type Tables interface {
 	Load() *route.Table
 	// Position returns a position that the log has reached.
-	Position() uint64
+	Position() record.Position
 }
 
 // Hints receives what the data path learns about the cluster. Its methods never block.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Holder holds the newest Table. The zero Holder is ready to use, with an empty
@@ -16,10 +18,10 @@ type Holder struct {
 }
 
 // Position returns a position that the log has reached. It may be some seconds old.
-func (h *Holder) Position() uint64 { return h.position.Load() }
+func (h *Holder) Position() record.Position { return record.Position(h.position.Load()) }
 
 // SetPosition sets the result of Position. The control loop alone calls it.
-func (h *Holder) SetPosition(position uint64) { h.position.Store(position) }
+func (h *Holder) SetPosition(position record.Position) { h.position.Store(uint64(position)) }
 
 // Load returns the newest table, never nil.
 //
