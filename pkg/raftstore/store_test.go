@@ -281,7 +281,7 @@ func TestManyCheckpointsAreThinned(t *testing.T) {
 	}
 }
 
-// I7: after a crash at any operation of an install, Open finds the log either as it was or as the checkpoint
+// I7 of replica: after a crash at any operation of an install, Open finds the log either as it was or as the checkpoint
 // says, never in between.
 func TestInstallSurvivesACrashAnywhere(t *testing.T) {
 	fs := memfs.New()

@@ -72,7 +72,7 @@ func TestADoneFailsOnlyItsGroup(t *testing.T) {
 	require.Equal(t, []uint64{0, 1}, []uint64{r.cursor().Lag, r.queue().Lag})
 }
 
-// I32: a refusal for a reused request id leaves the input open, so the advice to take a new id loses nothing.
+// I32 of replica: a refusal for a reused request id leaves the input open, so the advice to take a new id loses nothing.
 func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 	r := startTopics(t, everybody)
 	r.fill("orders", "a", "b", "c")
@@ -96,7 +96,7 @@ func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 	require.EqualValues(t, 1, r.queue().Lag)
 }
 
-// I32, for a proxy's batch: the other records may be in the same batch, and the other groups go on.
+// I32 of replica, for a proxy's batch: the other records may be in the same batch, and the other groups go on.
 func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
 	r := startTopics(t, everybody)
 	r.fill("orders", "a", "b")
@@ -118,7 +118,7 @@ func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
 	require.EqualValues(t, 1, r.queue().Lag)
 }
 
-// I32: another leader gives the request id to other records after the check, and before the batch is queued.
+// I32 of replica: another leader gives the request id to other records after the check, and before the batch is queued.
 func TestARequestIDThatIsReusedAfterItsCheckFinishesNoInput(t *testing.T) {
 	r := startTopics(t, everybody)
 	r.fill("orders", "a")
@@ -151,7 +151,7 @@ func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
 	require.Zero(t, r.queue().Lag)
 }
 
-// I32: the other record is in flight, so the log cannot tell yet whether the id is free.
+// I32 of replica: the other record is in flight, so the log cannot tell yet whether the id is free.
 func TestARequestIDUnderWayFinishesNoInput(t *testing.T) {
 	r := startTopics(t, everybody)
 	r.fill("orders", "a")

@@ -38,7 +38,7 @@ func crash(t *testing.T, bin string, args ...string) (stdout, stderr string, cle
 	return out.String(), progress.String(), err == nil
 }
 
-// I2, I3, I5, I10, I11: a sample of what make crash does.
+// I2, I3, I5, I10, I11 of commitlog: a sample of what make crash does.
 func TestCrashStates(t *testing.T) {
 	states := 50_000
 	if testing.Short() {
