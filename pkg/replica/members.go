@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -11,9 +12,13 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// changeTimeout bounds how long a configuration change waits for the previous one to commit, if its context
-// has no deadline.
-const changeTimeout = 10 * time.Second
+// timeLeft returns how long a configuration change may wait for the previous one to commit.
+func timeLeft(ctx context.Context) time.Duration {
+	if d, ok := ctx.Deadline(); ok {
+		return max(time.Until(d), time.Millisecond)
+	}
+	return 10 * time.Second
+}
 
 // Peers returns the configuration as this node knows it, sorted by id.
 func (r *Replica) Peers() []Peer {
@@ -27,10 +32,7 @@ func (r *Replica) Peers() []Peer {
 // member keeps its role. A name that has another id in the configuration is refused with *NameTakenError,
 // and a node that could not read the cluster's topics with *TooOldError.
 func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
-	if err := r.checkReadsTopics(ctx, id); err != nil {
-		return err
-	}
-	return r.change(ctx, "add non-voter", id, func(e *engine, wait time.Duration) (raft.Future, error) {
+	return r.change(ctx, "add non-voter", id, func(e *engine) (raft.Future, error) {
 		peers := e.peers()
 		if slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id }) {
 			return nil, nil
@@ -38,29 +40,32 @@ func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 		if err := checkNameIsFree(peers, id); err != nil {
 			return nil, err
 		}
-		return e.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), 0, wait), nil
+		if err := e.checkReadsTopics(ctx, id); err != nil {
+			return nil, err
+		}
+		return e.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), 0, timeLeft(ctx)), nil
 	})
 }
 
 // AddVoter gives a node a vote. Call it only for nodes that have caught up, because the vote counts at
 // once.
 func (r *Replica) AddVoter(ctx context.Context, id string) error {
-	return r.change(ctx, "add voter", id, func(e *engine, wait time.Duration) (raft.Future, error) {
+	return r.change(ctx, "add voter", id, func(e *engine) (raft.Future, error) {
 		if err := checkNameIsFree(e.peers(), id); err != nil {
 			return nil, err
 		}
-		return e.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, wait), nil
+		return e.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, timeLeft(ctx)), nil
 	})
 }
 
 // Promote is AddVoter for a non-voter. It does nothing for any other id, so it cannot undo a
 // removal that its caller has not seen yet.
 func (r *Replica) Promote(ctx context.Context, id string) error {
-	return r.change(ctx, "promote", id, func(e *engine, wait time.Duration) (raft.Future, error) {
+	return r.change(ctx, "promote", id, func(e *engine) (raft.Future, error) {
 		if !slices.Contains(e.peers(), Peer{ID: id}) {
 			return nil, nil
 		}
-		return e.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, wait), nil
+		return e.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, timeLeft(ctx)), nil
 	})
 }
 
@@ -77,33 +82,46 @@ func checkNameIsFree(peers []Peer, id string) error {
 // RemovePeer takes a node out of the configuration. A leader that removes itself
 // stops: its Run ends with ErrRaftStopped.
 func (r *Replica) RemovePeer(ctx context.Context, id string) error {
-	return r.change(ctx, "remove peer", id, func(e *engine, wait time.Duration) (raft.Future, error) {
-		return e.raft.RemoveServer(raft.ServerID(id), 0, wait), nil
+	return r.change(ctx, "remove peer", id, func(e *engine) (raft.Future, error) {
+		return e.raft.RemoveServer(raft.ServerID(id), 0, timeLeft(ctx)), nil
 	})
 }
 
 // change makes one change of the configuration on the leader and waits until it
 // is committed. begin returns no future when there is nothing to do.
-func (r *Replica) change(ctx context.Context, op, id string, begin func(*engine, time.Duration) (raft.Future, error)) error {
+func (r *Replica) change(ctx context.Context, op, id string, begin func(*engine) (raft.Future, error)) error {
 	if err := identity.CheckNode(id); err != nil {
 		return err
 	}
-	r.confMu.Lock()
-	defer r.confMu.Unlock()
 	e := r.engine.Load()
 	if e == nil {
 		return ErrNotRunning
 	}
-	if e.raft.State() != raft.Leader {
-		return e.notLeader()
+	if err := e.lockConfiguration(ctx); err != nil {
+		return err
 	}
-	wait := changeTimeout
-	if d, ok := ctx.Deadline(); ok {
-		wait = max(time.Until(d), time.Millisecond)
-	}
-	f, err := begin(e, wait)
+	defer e.unlockConfiguration()
+	f, err := begin(e)
 	if err != nil || f == nil {
 		return err
 	}
 	return e.result(future.Await(ctx, f, e.done), op)
 }
+
+// lockConfiguration keeps other callers from changing the configuration, and waits until peers shows all earlier
+// changes. It needs the leader. After an error, the caller holds no lock.
+func (e *engine) lockConfiguration(ctx context.Context) error {
+	select {
+	case e.r.confMu <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	// Raft's main loop may still be storing the change of a caller that gave up. VerifyLeader passes through that loop.
+	if e.raft.State() != raft.Leader || future.Await(ctx, e.raft.VerifyLeader(), e.done) != nil {
+		e.unlockConfiguration()
+		return cmp.Or[error](context.Cause(ctx), e.notLeader())
+	}
+	return nil
+}
+
+func (e *engine) unlockConfiguration() { <-e.r.confMu }

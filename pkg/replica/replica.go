@@ -50,7 +50,7 @@ type Replica struct {
 
 	engine  atomic.Pointer[engine] // nil while Raft does not run
 	uuid    atomic.Pointer[string] // cluster, for callers that must not wait for life
-	confMu  sync.Mutex             // one change of the configuration at a time
+	confMu  chan struct{}          // capacity 1: holds a token while locked; see lockConfiguration
 	closing chan struct{}          // closed by Close
 	ended   chan struct{}          // closed when Run has returned; guarded by life until then
 
@@ -97,6 +97,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer), switches: switches{rules: allRules},
 		closing: make(chan struct{}), ended: make(chan struct{}), fatal: make(chan struct{}), hung: make(chan struct{}),
 		installs: make(chan raftstore.Installed), again: make(chan struct{}, 1), stopped: make(chan struct{}, 1), viewed: make(chan struct{}),
+		confMu: make(chan struct{}, 1),
 	}
 	cfg.FS, r.ops = vfs.Watch(cfg.FS)
 	r.cfg.FS = cfg.FS

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/pkg/internal/rounds"
 	"github.com/logd-io/logd/pkg/record"
@@ -25,7 +27,7 @@ const (
 
 	// formatTimeout is how long the leader waits for a member to say its format.
 	formatTimeout = 4 * time.Second
-	// joinerTimeout is the same for a node that asks to join. It is shorter, since other joins wait meanwhile.
+	// joinerTimeout is the same for a node that asks to join. It is shorter, since other changes wait meanwhile.
 	joinerTimeout = time.Second
 )
 
@@ -69,13 +71,21 @@ func (e *engine) enable(ctx context.Context, _ int) (none struct{}, err error) {
 	if _, err := r.ReadIndex(ctx); err != nil || r.topics.IsEnabled() {
 		return none, err
 	}
-	for asked := []Peer(nil); !slices.Equal(asked, e.peers()); { // a node may join while the others answer
-		asked = e.peers()
+	var proposed raft.ApplyFuture
+	for proposed == nil {
+		asked := e.peers()
 		if err := r.checkFormats(ctx, asked); err != nil {
 			return none, err
 		}
+		if err := e.lockConfiguration(ctx); err != nil {
+			return none, err
+		}
+		if slices.Equal(asked, e.peers()) { // a node may join while the others answer
+			proposed = e.raft.Apply(entry.SetLimits(r.TopicLimits()), 0)
+		}
+		e.unlockConfiguration()
 	}
-	if _, err := e.control(ctx, entry.SetLimits(r.TopicLimits()), "enable topics"); err != nil {
+	if _, err := e.awaitVerdict(ctx, proposed, "enable topics"); err != nil {
 		return none, err
 	}
 	r.logger.Info("topics are enabled: versions without topics cannot read this cluster's data from here on", "node", r.cfg.ID)
@@ -112,10 +122,14 @@ func (r *Replica) checkFormats(ctx context.Context, peers []Peer) error {
 }
 
 // checkReadsTopics returns a *TooOldError if topics are enabled and the node says that it cannot read them. A node
-// that does not answer passes, since gossip may not have brought its address yet.
-func (r *Replica) checkReadsTopics(ctx context.Context, id string) error {
+// that does not answer passes, since gossip may not have brought its address yet. The caller has locked the configuration.
+func (e *engine) checkReadsTopics(ctx context.Context, id string) error {
+	r := e.r
 	if !r.topics.IsEnabled() {
-		return nil
+		// The entry that enables topics may be in flight. This one follows it, and changes nothing.
+		if _, err := e.control(ctx, entry.GiveTo(r.cluster), "add non-voter"); err != nil || !r.topics.IsEnabled() {
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
@@ -202,7 +216,10 @@ func voidWithoutTopics(c *entry.TopicChange, limits TopicLimits, hasRecords bool
 
 // control commits a control entry, and returns the state machine's verdict on it.
 func (e *engine) control(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
-	f := e.raft.Apply(data, 0)
+	return e.awaitVerdict(ctx, e.raft.Apply(data, 0), op)
+}
+
+func (e *engine) awaitVerdict(ctx context.Context, f raft.ApplyFuture, op string) (machine.Verdict, error) {
 	if err := e.result(future.Await(ctx, f, e.done), op); err != nil {
 		return 0, err
 	}

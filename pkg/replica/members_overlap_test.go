@@ -1,0 +1,135 @@
+package replica_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/replica"
+)
+
+// oldNode is the only node that cannot read topics in a test of overlapping.
+const oldNode = "old.0000000a"
+
+// overlap is the leader of three voters. A test can make it wait while it stores entries.
+type overlap struct {
+	*replica.Replica
+	t      *testing.T
+	holds  atomic.Bool
+	resume func()
+}
+
+// overlapping runs test in virtual time.
+func overlapping(t *testing.T, test func(*testing.T, *overlap)) {
+	testutil.Bubble(t, func(t *testing.T) {
+		held, resume := context.WithCancel(t.Context())
+		defer resume()
+		o := &overlap{t: t, resume: resume}
+		c := newCluster(t, func(cfg *replica.Config) {
+			cfg.FormatOf = func(_ context.Context, id string) (uint32, error) {
+				if id == oldNode {
+					return 1, nil
+				}
+				return replica.Format, nil
+			}
+		})
+		c.made = func(_ string, r *replica.Replica) {
+			r.BeforeStoring(func() {
+				if o.holds.Load() {
+					<-held.Done()
+				}
+			})
+		}
+		c.bootSettled(3)
+		o.Replica = c.leader().r
+		test(t, o)
+	})
+}
+
+// begin holds the stores until resume, and runs call until it blocks.
+func (o *overlap) begin(call func() error) <-chan error {
+	o.holds.Store(true)
+	result := make(chan error, 1)
+	go func() { result <- call() }()
+	synctest.Wait()
+	return result
+}
+
+// abandon begins a change, and gives up when it blocks.
+func (o *overlap) abandon(change func(context.Context, string) error, id string) {
+	ctx, cancel := context.WithCancel(o.t.Context())
+	result := o.begin(func() error { return change(ctx, id) })
+	cancel()
+	require.ErrorIs(o.t, <-result, context.Canceled)
+}
+
+// finish begins call, releases the stores, and returns the call's result.
+func (o *overlap) finish(call func() error) error {
+	result := o.begin(call)
+	o.resume()
+	return <-result
+}
+
+func TestAPromotionSeesAnAbandonedRemoval(t *testing.T) {
+	overlapping(t, func(t *testing.T, o *overlap) {
+		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(4)))
+		o.abandon(o.RemovePeer, nodeID(4))
+		require.NoError(t, o.finish(func() error { return o.Promote(t.Context(), nodeID(4)) }))
+		require.Len(t, o.Peers(), 3)
+	})
+}
+
+func TestAJoinSeesTheNameOfAnAbandonedJoin(t *testing.T) {
+	overlapping(t, func(t *testing.T, o *overlap) {
+		require.NoError(t, o.EnableTopics(t.Context())) // so that a join stores only its configuration
+		o.abandon(o.AddNonvoter, nodeID(4))
+		err := o.finish(func() error { return o.AddNonvoter(t.Context(), "n4.ffffffff") })
+		require.Equal(t, &replica.NameTakenError{Name: "n4", ID: nodeID(4)}, err)
+	})
+}
+
+func TestACallerCanGiveUpBehindAnotherChange(t *testing.T) {
+	overlapping(t, func(t *testing.T, o *overlap) {
+		first := o.begin(func() error { return o.AddNonvoter(t.Context(), nodeID(4)) })
+		o.abandon(o.AddNonvoter, nodeID(5))
+		o.resume()
+		require.NoError(t, <-first)
+		require.Len(t, o.Peers(), 4)
+	})
+}
+
+// I29.
+func TestAnOldNodeCannotJoinWhileTopicsAreBeingEnabled(t *testing.T) {
+	overlapping(t, func(t *testing.T, o *overlap) {
+		enabled := o.begin(func() error { return o.EnableTopics(t.Context()) })
+		err := o.finish(func() error { return o.AddNonvoter(t.Context(), oldNode) })
+		require.NoError(t, <-enabled)
+		require.Equal(t, &replica.TooOldError{ID: oldNode}, err)
+	})
+}
+
+// I29.
+func TestTopicsStayOffWhileAnOldNodeIsJoining(t *testing.T) {
+	overlapping(t, func(t *testing.T, o *overlap) {
+		joined := o.begin(func() error { return o.AddNonvoter(t.Context(), oldNode) })
+		enabled := o.begin(func() error { return o.EnableTopics(t.Context()) })
+		time.Sleep(300 * time.Millisecond) // heartbeats confirm the leader, which then asks the members
+		o.resume()
+		require.NoError(t, <-joined)
+		require.Equal(t, &replica.FormatError{Old: []string{oldNode}}, <-enabled)
+	})
+}
+
+func TestAJoinWithoutEffectWritesNoEntry(t *testing.T) {
+	overlapping(t, func(t *testing.T, o *overlap) {
+		last := o.Stats().LastIndex
+		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(2)))
+		require.ErrorAs(t, o.AddNonvoter(t.Context(), "n2.ffffffff"), new(*replica.NameTakenError))
+		require.Equal(t, last, o.Stats().LastIndex)
+	})
+}
