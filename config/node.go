@@ -142,7 +142,7 @@ type Autopilot struct {
 	CleanupDeadServers bool `hcl:"cleanup_dead_servers,optional"`
 	// How long a node must be dead before that.
 	DeadServerGrace time.Duration `hcl:"dead_server_grace,optional"`
-	// How many healthy voters must remain after a removal.
+	// How many healthy voters must remain after autopilot removes a voter. It does not limit an operator.
 	MinQuorum int `hcl:"min_quorum,optional"`
 }
 

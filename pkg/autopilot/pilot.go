@@ -3,6 +3,8 @@ package autopilot
 import (
 	"cmp"
 	"context"
+	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -38,8 +40,10 @@ type Replica interface {
 	Raft() *raft.Raft
 	// Promote gives a node a vote, if it is a non-voter.
 	Promote(ctx context.Context, id string) error
-	// RemovePeer removes a node from the configuration for good.
-	RemovePeer(ctx context.Context, id string) error
+	// Peers returns the configuration, which may be newer than the one in View.
+	Peers() []replica.Peer
+	// RemovePeerFrom removes a node for good. It returns replica.ErrPeersChanged unless the configuration equals peers.
+	RemovePeerFrom(ctx context.Context, id string, peers []replica.Peer) error
 }
 
 // Stats is what a node reports about itself.
@@ -142,7 +146,7 @@ func (p *Pilot) lead(ctx context.Context, r *raft.Raft, term uint64) {
 // clean publishes the state that the library found, and removes servers that have been dead for
 // too long.
 func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, quiet *silence, st *lib.State) {
-	now, peers := time.Now(), p.cfg.Replica.View().Peers
+	now, peers := time.Now(), p.cfg.Replica.Peers()
 	dead.beginRound(now)
 	servers := serversOf(peers, healthOf(st), func(id string, missed bool) bool {
 		if !missed {
@@ -157,13 +161,18 @@ func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, quiet *si
 		return
 	}
 	for _, id := range remove {
+		err := p.cfg.Replica.RemovePeerFrom(ctx, id, peers)
+		if errors.Is(err, replica.ErrPeersChanged) {
+			return // the next round decides again
+		}
 		p.cfg.Logger.Warn("a dead server leaves the configuration: gossip does not see it alive, it has not answered for longer than dead_server_grace, and the other servers can replace it",
 			"node", id, "dead_for", time.Since(dead.since[id]).Round(time.Second), "grace", p.cfg.Grace,
 			"healthy_voters", healthyVoters(servers), "min_quorum", p.cfg.MinQuorum)
-		if err := p.cfg.Replica.RemovePeer(ctx, id); err != nil {
+		if err != nil {
 			p.cfg.Logger.Error("a dead server could not be removed", "node", id, "err", err)
 			return
 		}
+		peers = slices.DeleteFunc(peers, func(peer replica.Peer) bool { return peer.ID == id })
 	}
 }
 

@@ -103,6 +103,7 @@ func (g *group) View() replica.View {
 	}
 	return v
 }
+func (g *group) Peers() []replica.Peer    { return g.View().Peers }
 func (g *group) Changes() <-chan struct{} { return make(chan struct{}) }
 func (g *group) Raft() *raft.Raft         { return g.leader }
 func (g *group) Stats() replica.Stats {
@@ -114,7 +115,7 @@ func (g *group) Promote(_ context.Context, id string) error {
 	return g.leader.AddVoter(raft.ServerID(id), raft.ServerAddress(id), 0, time.Minute).Error()
 }
 
-func (g *group) RemovePeer(_ context.Context, id string) error {
+func (g *group) RemovePeerFrom(_ context.Context, id string, _ []replica.Peer) error {
 	return g.leader.RemoveServer(raft.ServerID(id), 0, time.Minute).Error()
 }
 

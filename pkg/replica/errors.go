@@ -36,6 +36,9 @@ var (
 	// ErrHasState refuses a Bootstrap on a node that already has Raft state.
 	ErrHasState = errors.New("node already has raft state")
 
+	// ErrPeersChanged refuses a removal that its caller decided on another configuration.
+	ErrPeersChanged = errors.New("the configuration has changed")
+
 	// ErrNoOtherVoter answers Transfer on the only voter of its cluster.
 	ErrNoOtherVoter = errors.New("no other voter can take over leadership from this node")
 

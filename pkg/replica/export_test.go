@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 
@@ -86,6 +87,11 @@ func (r *Replica) Without(off ...Switch) {
 			r.probe = &probe{bugs: bugs{machine: planted.Machine{ApplyAgain: true}}}
 		}
 	}
+}
+
+// RemovePeer takes a node out of the current configuration.
+func (r *Replica) RemovePeer(ctx context.Context, id string) error {
+	return r.RemovePeerFrom(ctx, id, r.Peers())
 }
 
 // BeforeStoring makes the replica call wait before Raft stores entries.

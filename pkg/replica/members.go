@@ -79,10 +79,13 @@ func checkNameIsFree(peers []Peer, id string) error {
 	return nil
 }
 
-// RemovePeer takes a node out of the configuration. A leader that removes itself
-// stops: its Run ends with ErrRaftStopped.
-func (r *Replica) RemovePeer(ctx context.Context, id string) error {
+// RemovePeerFrom takes a node out of the configuration, if that still equals peers, a result of Peers. Otherwise the
+// error is ErrPeersChanged. A leader that removes itself stops: its Run ends with ErrRaftStopped.
+func (r *Replica) RemovePeerFrom(ctx context.Context, id string, peers []Peer) error {
 	return r.change(ctx, "remove peer", id, func(e *engine) (raft.Future, error) {
+		if !slices.Equal(peers, e.peers()) {
+			return nil, ErrPeersChanged
+		}
 		return e.raft.RemoveServer(raft.ServerID(id), 0, timeLeft(ctx)), nil
 	})
 }

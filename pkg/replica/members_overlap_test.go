@@ -133,3 +133,14 @@ func TestAJoinWithoutEffectWritesNoEntry(t *testing.T) {
 		require.Equal(t, last, o.Stats().LastIndex)
 	})
 }
+
+func TestARemovalNeedsTheConfigurationThatItsCallerSaw(t *testing.T) {
+	overlapping(t, func(t *testing.T, o *overlap) {
+		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(4)))
+		require.NoError(t, o.AddNonvoter(t.Context(), nodeID(5)))
+		seen := o.Peers()
+		o.abandon(o.RemovePeer, nodeID(5))
+		require.ErrorIs(t, o.finish(func() error { return o.RemovePeerFrom(t.Context(), nodeID(4), seen) }), replica.ErrPeersChanged)
+		require.Equal(t, seen[:4], o.Peers())
+	})
+}

@@ -314,24 +314,38 @@ func (s *Server) TransferLeadership(ctx context.Context, req *nodev1.TransferLea
 func (s *Server) RemovePeer(ctx context.Context, req *nodev1.RemovePeerRequest) (*nodev1.RemovePeerResponse, error) {
 	s.removals.Lock()
 	defer s.removals.Unlock()
-	if err := s.leaderOnly(); err != nil {
+	err := replica.ErrPeersChanged
+	for errors.Is(err, replica.ErrPeersChanged) { // autopilot and joins change the configuration too
+		err = s.tryRemoval(ctx, req.GetId())
+	}
+	if err != nil {
 		return nil, err
 	}
-	id := req.GetId()
-	switch {
-	case id == s.cfg.NodeID:
-		return nil, apierr.Invalid{Field: "id", Why: fmt.Sprintf("%s leads; transfer leadership first", id)}
-	case !slices.ContainsFunc(s.replica.View().Peers, func(p replica.Peer) bool { return p.ID == id }):
-		return nil, apierr.Invalid{Field: "id", Why: fmt.Sprintf("%q is not in the configuration", id)}
-	}
-	if err := s.bearable(ctx, id); err != nil {
-		return nil, err
-	}
-	s.logger.Info("peer removed", "by", callerOf(ctx).identity.Name, "node", id)
-	if err := s.replica.RemovePeer(ctx, id); err != nil {
-		return nil, fmt.Errorf("remove %s: %w", id, err)
-	}
+	s.logger.Info("peer removed", "by", callerOf(ctx).identity.Name, "node", req.GetId())
 	return &nodev1.RemovePeerResponse{}, nil
+}
+
+// tryRemoval is one attempt of RemovePeer, on one configuration.
+func (s *Server) tryRemoval(ctx context.Context, id string) error {
+	if err := s.leaderOnly(); err != nil {
+		return err
+	}
+	peers := s.replica.Peers()
+	switch {
+	case peers == nil: // Raft has just stopped
+		return replica.ErrNotRunning
+	case id == s.cfg.NodeID:
+		return apierr.Invalid{Field: "id", Why: fmt.Sprintf("%s leads; transfer leadership first", id)}
+	case !slices.ContainsFunc(peers, func(p replica.Peer) bool { return p.ID == id }):
+		return apierr.Invalid{Field: "id", Why: fmt.Sprintf("%q is not in the configuration", id)}
+	}
+	if err := s.bearable(ctx, id, peers); err != nil {
+		return err
+	}
+	if err := s.replica.RemovePeerFrom(ctx, id, peers); err != nil {
+		return fmt.Errorf("remove %s: %w", id, err)
+	}
+	return nil
 }
 
 // ErrDiskLow is the result of Config.Answers for a node that answers, but is below its reserve of disk space.
@@ -343,12 +357,12 @@ var ErrDiskLow = errors.New("low on disk space")
 // asks the voters directly, because a new leader does not know yet which nodes are dead.
 //
 // A voter with a low disk may take no entries. It counts only if the removed node is no better.
-func (s *Server) bearable(ctx context.Context, id string) error {
+func (s *Server) bearable(ctx context.Context, id string, peers []replica.Peer) error {
 	if s.cfg.Answers == nil {
 		return nil
 	}
 	var others []string
-	for _, p := range s.replica.View().Peers {
+	for _, p := range peers {
 		switch {
 		case p.ID == id && !p.Voter:
 			return nil

@@ -263,13 +263,57 @@ func TestRemovalsTakeTurns(t *testing.T) {
 	}
 }
 
+// Autopilot removes a voter while the server asks the voters, and the View does not show that yet.
+func TestARemovalDoesNotCountOnARemovedVoter(t *testing.T) {
+	const third, fourth = "n3.00000003", "n4.00000004"
+	for dead, refused := range map[string]bool{fourth: true, "": false} {
+		peers := []replica.Peer{{ID: selfID, Voter: true}, {ID: otherID, Voter: true}, {ID: third, Voter: true}, {ID: fourth, Voter: true}}
+		ahead := &aheadOfView{}
+		ahead.peers.Store(&peers)
+		r := start(t, func(c *server.Config) {
+			ahead.Replica, c.Replica = c.Replica, ahead
+			c.Answers = func(_ context.Context, id string) error {
+				ahead.peers.Store(&[]replica.Peer{peers[0], peers[1], peers[3]})
+				return map[string]error{dead: errors.New("gone")}[id]
+			}
+		})
+		r.set(func(v *replica.View) { v.Peers = peers })
+		_, err := r.admin().RemovePeer(ctxOf(t), &nodev1.RemovePeerRequest{Id: otherID})
+		if refused {
+			require.ErrorContains(t, err, fourth+" does not answer")
+			require.Empty(t, r.removed)
+		} else {
+			require.NoError(t, err)
+			require.Equal(t, []string{otherID}, r.removed)
+		}
+	}
+}
+
+// aheadOfView is a replica whose configuration differs from its View.
+type aheadOfView struct {
+	server.Replica
+	peers atomic.Pointer[[]replica.Peer]
+}
+
+func (a *aheadOfView) Peers() []replica.Peer { return *a.peers.Load() }
+
+func (a *aheadOfView) RemovePeerFrom(ctx context.Context, id string, peers []replica.Peer) error {
+	if !slices.Equal(peers, a.Peers()) {
+		return replica.ErrPeersChanged
+	}
+	return a.Replica.RemovePeerFrom(ctx, id, peers)
+}
+
 // removing is a replica that passes removals to a function.
 type removing struct {
 	server.Replica
 	remove func(id string)
 }
 
-func (r removing) RemovePeer(_ context.Context, id string) error { r.remove(id); return nil }
+func (r removing) RemovePeerFrom(_ context.Context, id string, _ []replica.Peer) error {
+	r.remove(id)
+	return nil
+}
 
 func TestRemovalThatNobodyCouldCommitIsRefused(t *testing.T) {
 	const third, fourth = "n3.00000003", "n4.00000004"

@@ -83,7 +83,8 @@ type Replica interface {
 	// Peers returns the configuration, which may be newer than the one in View.
 	Peers() []replica.Peer
 	AddNonvoter(ctx context.Context, id string) error
-	RemovePeer(ctx context.Context, id string) error
+	// RemovePeerFrom removes a node for good. It returns replica.ErrPeersChanged unless the configuration equals peers.
+	RemovePeerFrom(ctx context.Context, id string, peers []replica.Peer) error
 	Transfer(ctx context.Context, target string) error
 	// PassTransfer, called on a follower, asks the leader to transfer leadership. It returns the next leader.
 	PassTransfer(ctx context.Context, target string) (leader string, err error)

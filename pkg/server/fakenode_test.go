@@ -231,7 +231,7 @@ func (n *node) AddNonvoter(_ context.Context, id string) error {
 	return nil
 }
 
-func (n *node) RemovePeer(_ context.Context, id string) error {
+func (n *node) RemovePeerFrom(_ context.Context, id string, _ []replica.Peer) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.removed = append(n.removed, id)
