@@ -333,8 +333,8 @@ func (g *Gossip) tryJoin(addrs []string) (int, error) {
 	return g.serf.Join(addrs, true)
 }
 
-// leaveAfter is how long Leave waits for a join in progress. A join that reaches a member takes
-// less.
+// leaveAfter is how long Leave waits before it ends a join in progress. A join that reaches a
+// member takes less.
 const leaveAfter = 2 * time.Second
 
 // Leave tells the others that this member goes for good, and blocks for a few seconds until the
@@ -348,10 +348,11 @@ func (g *Gossip) Leave() error {
 	defer timer.Stop()
 	select {
 	case g.joining <- struct{}{}:
-		defer func() { <-g.joining }()
 	case <-timer.C:
-	case <-g.closing:
+		g.transport.endDials()
+		g.joining <- struct{}{}
 	}
+	defer func() { <-g.joining }()
 	if err := g.serf.Leave(); err != nil {
 		return fmt.Errorf("leave gossip: %w", err)
 	}

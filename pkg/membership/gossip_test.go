@@ -313,6 +313,28 @@ func TestCloseEndsAJoin(t *testing.T) {
 	require.Len(t, g.Members(), 1)
 }
 
+// A join that ended after Leave would announce that the member is back.
+func TestLeaveEndsASlowJoin(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer silent.Close()
+	n1, n2 := start(t, config("n1", membership.RoleStorage)), start(t, config("n2", membership.RoleStorage))
+	joined := make(chan error, 1)
+	go func() {
+		_, err := n2.Join([]string{n1.Addr(), silent.Addr().String(), silent.Addr().String()})
+		joined <- err
+	}()
+	conn, err := silent.Accept()
+	require.NoError(t, err)
+	defer conn.Close()
+	began := time.Now()
+	require.NoError(t, n2.Leave())
+	require.Len(t, joined, 1, "the join outlasts Leave")
+	require.Less(t, time.Since(began), 18*time.Second, "memberlist itself waits 10 s for each address")
+	sees(t, n1, "n1:alive", "n2:left")
+}
+
 func TestOpenRefuses(t *testing.T) {
 	taken := start(t, config("n1", membership.RoleStorage))
 	for name, tc := range map[string]struct {

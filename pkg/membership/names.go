@@ -36,7 +36,7 @@ func isIPv4(addr string) bool {
 // resolveAll returns the addresses to join for addrs: one per IP address of each host. It fails
 // only if it found none at all.
 func (g *Gossip) resolveAll(addrs []string) (all []string, failure error) {
-	ctx, cancel := context.WithTimeout(g.transport.ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(g.transport.dials, lookupTimeout)
 	defer cancel()
 	for _, addr := range addrs {
 		found, err := withIPs(ctx, g.names, addr)

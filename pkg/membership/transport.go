@@ -35,8 +35,11 @@ type transport struct {
 	tcp    *net.TCPListener
 	udp    *net.UDPConn
 	logger *log.Logger
-	ctx    context.Context //nolint:containedctx // ends the dials; memberlist's interface has no context
+	ctx    context.Context //nolint:containedctx // ends with the transport
 	cancel context.CancelFunc
+
+	dials       context.Context //nolint:containedctx // ends the dials; memberlist's interface has no context
+	cancelDials context.CancelFunc
 
 	accepted   chan net.Conn           // what StreamCh returns; unbuffered
 	packets    chan *memberlist.Packet // what PacketCh returns; unbuffered
@@ -69,6 +72,7 @@ func listen(ip net.IP, port int, logger *log.Logger) (*transport, error) {
 		accepted: make(chan net.Conn), packets: make(chan *memberlist.Packet), open: map[net.Conn]struct{}{},
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.dials, t.cancelDials = context.WithCancel(t.ctx)
 	t.passing.Go(t.passStreams) // both end with their sockets; Shutdown waits for them
 	t.passing.Go(t.passPackets)
 	return t, nil
@@ -171,7 +175,7 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.accepted }
 
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: timeout}
-	conn, err := dialer.DialContext(t.ctx, "tcp", addr)
+	conn, err := dialer.DialContext(t.dials, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
@@ -194,9 +198,15 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// end makes all dials and connections fail, now and later.
+// end is endDials, and lets the transport drop what it receives.
 func (t *transport) end() {
 	t.cancel()
+	t.endDials()
+}
+
+// endDials makes all dials and dialled connections fail, for good. Packets and accepted connections still pass.
+func (t *transport) endDials() {
+	t.cancelDials()
 	t.mu.Lock()
 	open := t.open
 	t.open, t.ended = map[net.Conn]struct{}{}, true
