@@ -6,6 +6,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // The rate at which complaints of memberlist are logged.
@@ -18,17 +20,16 @@ const (
 // memberlist. Any host can send a packet that causes one, and the log may be on the same disk as
 // the records.
 type pacedWriter struct {
-	w io.Writer
+	w     io.Writer
+	limit *rate.Limiter // of complaints
 
 	mu     sync.Mutex
-	left   int       // complaints that may still be written; guarded by mu
-	filled time.Time // when left last grew; guarded by mu
-	missed int       // complaints dropped since the last one that was written; guarded by mu
-	over   bool      // end was called; guarded by mu
+	missed int  // complaints dropped since the last one that was written; guarded by mu
+	over   bool // end was called; guarded by mu
 }
 
 func newPacedWriter(w io.Writer) *pacedWriter {
-	return &pacedWriter{w: w, left: pacedBurst, filled: time.Now()}
+	return &pacedWriter{w: w, limit: rate.NewLimiter(rate.Every(pacedEvery), pacedBurst)}
 }
 
 // end drops all complaints from now on.
@@ -63,15 +64,10 @@ func (p *pacedWriter) Write(line []byte) (int, error) {
 	if p.over {
 		return len(line), nil
 	}
-	if more := int(time.Since(p.filled) / pacedEvery); more > 0 {
-		p.left = min(p.left+more, pacedBurst)
-		p.filled = p.filled.Add(time.Duration(more) * pacedEvery)
-	}
-	if p.left == 0 {
+	if !p.limit.Allow() {
 		p.missed++
 		return len(line), nil
 	}
-	p.left--
 	if p.missed > 0 {
 		if _, err := fmt.Fprintf(p.w, "[WARN] memberlist: %d lines like the next were left out\n", p.missed); err != nil {
 			return 0, err
