@@ -6,7 +6,10 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -22,6 +25,8 @@ const (
 	retainTimeout = 10 * time.Second
 	// clockGrace is how long a leader may lack a majority of agreeing clocks before it reports the pause.
 	clockGrace = 10 * time.Second
+	// maxAgeChanges bounds the changes of ages in flight. They share commits, so retention waits for few commits.
+	maxAgeChanges = 128
 )
 
 // Retain replaces Config.Retain, which applies while this node leads. Give every node the same. It does not
@@ -81,9 +86,11 @@ type retainSetting struct {
 	is      Retain        // guarded by mu
 	changed chan struct{} // closed and replaced, under mu, whenever is changes
 
-	// turn holds one token, which a goroutine takes to change ages or to raise floors. The token is true if a
-	// change of an age may still be in flight. The first set makes the channel.
-	turn chan bool
+	// turns has maxAgeChanges tokens, and serves in order of arrival. A change of ages takes one, and withSettledAges
+	// takes all. The first set makes it.
+	turns *semaphore.Weighted
+	// isUnsettled is true if a change that has returned its token may still be in flight. Only a holder of tokens writes it.
+	isUnsettled atomic.Bool
 }
 
 func (k *retainSetting) set(to Retain) {
@@ -93,8 +100,7 @@ func (k *retainSetting) set(to Retain) {
 	if k.changed != nil {
 		close(k.changed)
 	} else {
-		k.turn = make(chan bool, 1)
-		k.turn <- false
+		k.turns = semaphore.NewWeighted(maxAgeChanges)
 	}
 	k.changed = make(chan struct{})
 }
@@ -241,39 +247,50 @@ var errOutdatedFloors = errors.New("the term or the age of a topic has changed")
 // applies to every topic that has its age by then, so the last check for outdated ages runs while no change of an
 // age is in flight.
 func (e *engine) commitFloors(ctx context.Context, term uint64, floors []entry.Floor) error {
-	var isChanging bool
-	select {
-	case isChanging = <-e.r.keep.turn:
-	case <-ctx.Done():
+	return e.withSettledAges(ctx, func() error {
+		outdated := e.r.outdatedAges()
+		if !e.isLeaderIn(term) || slices.ContainsFunc(floors, func(f entry.Floor) bool { return slices.Contains(outdated, f.Age) }) {
+			return errOutdatedFloors
+		}
+		data := entry.SetFloors(floors)
+		if floors[0].Age == 0 {
+			data = entry.SetLowest(floors[0].Position)
+		}
+		_, err := e.control(ctx, data, "raise floors")
+		return err
+	})
+}
+
+// withSettledAges calls f while this node has no change of an age in flight. Later changes wait for f.
+func (e *engine) withSettledAges(ctx context.Context, f func() error) error {
+	k := &e.r.keep
+	if k.turns.Acquire(ctx, maxAgeChanges) != nil {
 		return context.Cause(ctx)
 	}
-	defer func() { e.r.keep.turn <- isChanging }()
-	if isChanging { // this entry raises no floor, and is applied after the change
+	defer k.turns.Release(maxAgeChanges)
+	if k.isUnsettled.Load() { // this entry raises no floor, and is applied after the change
 		if _, err := e.control(ctx, entry.SetLowest(0), "await changes of ages"); err != nil {
 			return err
 		}
-		isChanging = false
+		k.isUnsettled.Store(false)
 	}
-	outdated := e.r.outdatedAges()
-	if !e.isLeaderIn(term) || slices.ContainsFunc(floors, func(f entry.Floor) bool { return slices.Contains(outdated, f.Age) }) {
-		return errOutdatedFloors
-	}
-	data := entry.SetFloors(floors)
-	if floors[0].Age == 0 {
-		data = entry.SetLowest(floors[0].Position)
-	}
-	_, err := e.control(ctx, data, "raise floors")
-	return err
+	return f()
 }
 
-// controlAges is control for an entry that may change the age of a topic. It takes turns with commitFloors.
+// controlAges is control for an entry that may change the age of a topic. It takes turns with withSettledAges.
 func (e *engine) controlAges(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
-	select {
-	case <-e.r.keep.turn:
-	case <-ctx.Done():
+	if e.r.keep.turns.Acquire(ctx, 1) != nil {
 		return 0, context.Cause(ctx)
 	}
+	defer e.r.keep.turns.Release(1)
+	return e.controlAgesInTurn(ctx, data, op)
+}
+
+// controlAgesInTurn is controlAges for a caller that holds a token.
+func (e *engine) controlAgesInTurn(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
 	v, err := e.control(ctx, data, op)
-	e.r.keep.turn <- err != nil
+	if err != nil {
+		e.r.keep.isUnsettled.Store(true)
+	}
 	return v, err
 }

@@ -3,10 +3,12 @@ package replica_test
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -84,4 +86,42 @@ func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 			})
 		}
 	}
+}
+
+// slowWriter returns a single node that takes that long for each write.
+func slowWriter(t *testing.T, write time.Duration) (c *cluster, r *replica.Replica) {
+	t.Helper()
+	c = newCluster(t, func(*replica.Config) {})
+	c.made = func(_ string, made *replica.Replica) {
+		r = made
+		r.BeforeStoring(func() { time.Sleep(write) })
+	}
+	c.boot(1)
+	c.leader()
+	return c, r
+}
+
+func TestRetentionGoesOnWhileManyCallersChangeAges(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		c, r := slowWriter(t, 50*time.Millisecond)
+		require.NoError(t, r.CreateTopic(t.Context(), "busy", time.Hour, 0))
+		require.NoError(t, r.CreateTopic(t.Context(), "brief", time.Second, 0))
+		_, err := c.leader().decided(forTopic("brief", "x"))
+		require.NoError(t, err)
+
+		ctx := testutil.Context(t, 5*time.Second)
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		for range 600 {
+			callers.Go(func() {
+				for ctx.Err() == nil {
+					assert.NoError(t, r.SetTopicAge(t.Context(), "busy", time.Hour))
+				}
+			})
+		}
+		<-ctx.Done()
+		brief, err := r.Topics().Find("brief")
+		require.NoError(t, err)
+		require.False(t, brief.HasRecords())
+	})
 }
