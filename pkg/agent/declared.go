@@ -82,7 +82,8 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Dura
 	if err == nil && (d.RetainAge == 0 || d.RetainAge == t.Age) {
 		return nil
 	}
-	if isRaise := err == nil && t.Age != 0 && d.RetainAge > t.Age; d.RetainAge > 0 && agreed == 0 && !isRaise {
+	isRaise := err == nil && t.Age != 0 && d.RetainAge > t.Age
+	if d.RetainAge > 0 && agreed == 0 && !isRaise {
 		return errNoMajority
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
@@ -90,6 +91,11 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Dura
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
 		err = a.replica.CreateTopic(ctx, d.Name, d.RetainAge, 0)
+	case isRaise:
+		var isRaised bool
+		if isRaised, err = a.replica.RaiseTopicAge(ctx, d.Name, d.RetainAge); !isRaised {
+			return err // nil if a client was quicker
+		}
 	case err == nil:
 		a.warn(a.lossByAge(d))
 		err = a.replica.SetTopicAge(ctx, d.Name, d.RetainAge)

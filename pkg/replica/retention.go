@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/retention"
@@ -259,6 +260,33 @@ func (e *engine) commitFloors(ctx context.Context, term uint64, floors []entry.F
 		_, err := e.control(ctx, data, "raise floors")
 		return err
 	})
+}
+
+// RaiseTopicAge sets the age of a topic only if the topic has a shorter age of its own, and reports whether it did.
+// It compares while no other change of an age is in flight. It works only on the leader.
+func (r *Replica) RaiseTopicAge(ctx context.Context, name string, age time.Duration) (isRaised bool, _ error) {
+	e := r.engine.Load()
+	if e == nil {
+		return false, &NotLeaderError{}
+	}
+	c := entry.TopicChange{Op: entry.SetAge, Name: name, Age: age, Time: r.stamps.Correct(r.cfg.Clock().UnixNano())}
+	err := e.withSettledAges(ctx, func() error {
+		if _, err := r.ReadIndex(ctx); err != nil { // a new leader may not have applied its predecessor's changes yet
+			return err
+		}
+		t, err := r.topics.Find(name)
+		switch {
+		case errors.Is(err, catalog.ErrNotFound):
+			return nil
+		case err != nil || t.Age == 0 || t.Age >= age:
+			return err
+		}
+		c.ID = t.ID // a caller may delete the topic meanwhile, and create it with a longer age
+		v, err := e.controlAgesInTurn(ctx, entry.ChangeTopic(c), c.String())
+		isRaised = err == nil && v == machine.Accepted
+		return err
+	})
+	return isRaised, err
 }
 
 // withSettledAges calls f while this node has no change of an age in flight. Later changes wait for f.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -124,4 +125,46 @@ func TestRetentionGoesOnWhileManyCallersChangeAges(t *testing.T) {
 		require.NoError(t, err)
 		require.False(t, brief.HasRecords())
 	})
+}
+
+func TestRaisingAnAgeHeedsTheChangesInFlight(t *testing.T) {
+	type change func(context.Context, *replica.Replica) error
+	set := func(age time.Duration) change {
+		return func(ctx context.Context, r *replica.Replica) error { return r.SetTopicAge(ctx, "kept", age) }
+	}
+	remove := func(ctx context.Context, r *replica.Replica) error { return r.DeleteTopic(ctx, "kept", 0) }
+	create := func(ctx context.Context, r *replica.Replica) error { return r.CreateTopic(ctx, "kept", 9*time.Hour, 0) }
+	const raised = 3 * time.Hour
+	for name, tc := range map[string]struct {
+		changes []change
+		want    time.Duration
+	}{
+		"shorter":             {[]change{set(2 * time.Hour)}, raised},
+		"longer":              {[]change{set(9 * time.Hour)}, 9 * time.Hour},
+		"as the cluster does": {[]change{set(0)}, 0},
+		"created again":       {[]change{remove, create}, 9 * time.Hour},
+	} {
+		for _, patience := range []time.Duration{time.Millisecond, time.Minute} {
+			t.Run(fmt.Sprint(name, "/", patience), func(t *testing.T) {
+				testutil.Bubble(t, func(t *testing.T) {
+					_, r := slowWriter(t, 50*time.Millisecond)
+					require.NoError(t, r.CreateTopic(t.Context(), "kept", time.Hour, 0))
+					var callers sync.WaitGroup
+					defer callers.Wait()
+					for _, change := range tc.changes {
+						callers.Go(func() { _ = change(testutil.Context(t, patience), r) })
+						synctest.Wait()
+					}
+					isRaised, err := r.RaiseTopicAge(t.Context(), "kept", raised)
+					require.NoError(t, err)
+					require.Equal(t, tc.want == raised, isRaised)
+
+					require.NoError(t, r.CreateTopic(t.Context(), "last", 0, 0)) // the node applies it after all changes
+					kept, err := r.Topics().Find("kept")
+					require.NoError(t, err)
+					require.Equal(t, tc.want, kept.Age)
+				})
+			})
+		}
+	}
 }
