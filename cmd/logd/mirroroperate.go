@@ -158,6 +158,8 @@ func writeMirror(w io.Writer, format cli.Format, s *mirror.Status) error {
 		source += " (sealed)"
 	}
 	switch {
+	case s.IsDrained() && !s.IsComplete():
+		lacks = fmt.Sprintf("no new offset, and %d old records; the unchecked topics may have other records than the source", s.Dropped)
 	case s.IsComplete() && s.Dropped > 0:
 		lacks = fmt.Sprintf("no new record, but %d old ones that it has dropped or left out", s.Dropped)
 	case s.IsComplete():
@@ -170,6 +172,9 @@ func writeMirror(w io.Writer, format cli.Format, s *mirror.Status) error {
 	facts := []cli.Fact{
 		{Name: "Source", Value: source}, {Name: "Target", Value: s.Target},
 		{Name: "Topics", Value: strings.Join(s.Patterns, " ")}, {Name: "Lacks", Value: lacks},
+	}
+	if len(s.Unchecked) > 0 {
+		facts = append(facts, cli.Fact{Name: "Unchecked", Value: strings.Join(s.Unchecked, " ") + " (a cluster has dropped the last copied record)"})
 	}
 	for _, p := range s.Problems {
 		facts = append(facts, cli.Fact{Name: "Problem", Value: p})

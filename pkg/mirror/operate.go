@@ -144,7 +144,7 @@ func (m *Mirror) drain(ctx context.Context, link *nodev1.MirrorLink, force bool)
 	if err := m.catchUp(ctx); err != nil {
 		return fmt.Errorf("the source is sealed (logd mirror unseal opens it), but: %w", err)
 	}
-	if !m.last.Load().IsComplete() {
+	if !m.last.Load().IsDrained() {
 		return errors.New("another command has unsealed the source, or added topics to the mirror")
 	}
 	return nil

@@ -223,6 +223,13 @@ func (p *pair) endsDiffer() bool {
 	return src != 0 && dst != 0 && src != dst
 }
 
+// isUnchecked reports whether a copy may differ from its origin unnoticed, since a cluster lacks the time of the last
+// copied record.
+func (p *pair) isUnchecked() bool {
+	isCopy := (p.state == Copying || p.state == Promoted) && p.problem == ""
+	return isCopy && p.source != nil && p.next > 0 && p.target.GetWritten() && !p.endsMatch()
+}
+
 // stopLost stops a copy whose record at offset came from the source, which has lost it since.
 func (p *pair) stopLost(offset uint64) {
 	p.isLost = true

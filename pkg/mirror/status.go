@@ -24,6 +24,7 @@ type Status struct {
 	LagSeconds    float64       `json:"lag_seconds"`
 	Dropped       uint64        `json:"dropped_records"` // old records that only the source still has
 	Stopped       int           `json:"stopped_topics"`
+	Unchecked     []string      `json:"unchecked_topics"` // the names of the copies that the mirror cannot compare
 	Problems      []string      `json:"problems"`
 	Topics        []TopicStatus `json:"topics"`
 	At            time.Time     `json:"at"` // of the comparison
@@ -43,8 +44,11 @@ type TopicStatus struct {
 	Problem    string  `json:"problem,omitempty"`
 }
 
-// IsComplete reports whether the target has copied every record that the source has acknowledged, and ever will.
-func (s *Status) IsComplete() bool { return s.SourceSealed && s.LagRecords == 0 && s.Stopped == 0 }
+// IsComplete reports whether the target is known to have copied every record that the source has acknowledged, and ever will.
+func (s *Status) IsComplete() bool { return s.IsDrained() && len(s.Unchecked) == 0 }
+
+// IsDrained reports whether the source is sealed, and no copy is stopped or behind.
+func (s *Status) IsDrained() bool { return s.SourceSealed && s.LagRecords == 0 && s.Stopped == 0 }
 
 // Cells returns the topic as a row for people: name, state, last copied, last seen, lag in records and in time.
 func (t *TopicStatus) Cells() []string {
@@ -63,7 +67,7 @@ func (c *comparison) status() Status {
 	s := Status{
 		State: "following", Source: c.link.GetPeer(), Target: c.target.GetClusterId(), Patterns: c.link.GetPatterns(),
 		SourceAnswers: c.source != nil, SourceSealed: stateOf(back) == entry.Seal && !slices.ContainsFunc(c.link.GetPatterns(), isOpen),
-		Problems: []string{}, Topics: make([]TopicStatus, 0, len(c.pairs)), At: time.Now(),
+		Unchecked: []string{}, Problems: []string{}, Topics: make([]TopicStatus, 0, len(c.pairs)), At: time.Now(),
 	}
 	if stateOf(c.link) == entry.Promote {
 		s.State = string(Promoted)
@@ -83,6 +87,9 @@ func (c *comparison) status() Status {
 		}
 		if p.problem != "" {
 			s.Stopped, s.Problems = s.Stopped+1, append(s.Problems, p.problem)
+		}
+		if p.isUnchecked() {
+			s.Unchecked = append(s.Unchecked, p.name)
 		}
 		if why := p.skippingConsumer(); why != "" {
 			s.Problems = append(s.Problems, why)
