@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/test/harness"
+	"github.com/logd-io/logd/test/history/plant"
 )
 
 // TestChaos kills, pauses, restarts and deposes nodes at random under naive clients of every kind. The clients
@@ -26,7 +27,10 @@ func TestChaos(t *testing.T) {
 	c := newCrowd(w)
 	c.start()
 	storm(c)
-	c.plantsAreFound(c.finish())
+	clean := c.finish()
+	for _, p := range plant.All {
+		require.NoError(t, p.Check(clean))
+	}
 }
 
 // prepareChaos starts a cluster with two proxies, and returns a function that runs the storm.

@@ -15,7 +15,6 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/history"
-	"github.com/logd-io/logd/test/history/plant"
 )
 
 // How many clients of each kind a crowd has.
@@ -254,20 +253,4 @@ func (c *crowd) err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return errors.Join(c.errs...)
-}
-
-// plantsAreFound requires that the checker finds every kind of violation when it is planted in this history.
-func (c *crowd) plantsAreFound(h *history.History) {
-	t := c.w.t
-	t.Helper()
-	seed := rand.Uint64()
-	rng := rand.New(rand.NewPCG(seed, 0))
-	begun := time.Now()
-	for _, p := range plant.All {
-		planted := h.Clone()
-		require.True(t, p.Into(planted, rng), "seed %d: no place for: %s", seed, p.Name)
-		report := history.Check(planted)
-		require.NotZero(t, report.Count[p.Rule], "seed %d: %s: %v", seed, p.Name, report.Err())
-	}
-	t.Logf("%d kinds of violation planted and found in %s", len(plant.All), time.Since(begun).Round(time.Millisecond))
 }

@@ -4,6 +4,8 @@
 package plant
 
 import (
+	"errors"
+	"fmt"
 	"math/rand/v2"
 
 	"github.com/logd-io/logd/test/history"
@@ -15,6 +17,18 @@ type Plant struct {
 	Rule history.Rule // the checker must report this rule, and may report others too
 	// Into changes h at a random place, and reports whether h had a place for the violation.
 	Into func(h *history.History, rng *rand.Rand) bool
+}
+
+// Check puts the violation into a copy of clean. It returns an error if it finds no place or the checker misses it.
+func (p Plant) Check(clean *history.History) error {
+	h, seed := clean.Clone(), rand.Uint64()
+	if !p.Into(h, rand.New(rand.NewPCG(seed, 0))) {
+		return fmt.Errorf("seed %d: no place for: %s", seed, p.Name)
+	}
+	if report := history.Check(h); report.Count[p.Rule] == 0 {
+		return errors.Join(fmt.Errorf("seed %d: the checker missed: %s", seed, p.Name), report.Err())
+	}
+	return nil
 }
 
 // All lists every kind of violation.
