@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"math"
 	"net"
 	"os"
@@ -311,7 +310,7 @@ func (s *slowWriter) Write(b []byte) (int, error) {
 // A slow reader of the backup does not count as silence of the node.
 func TestBackupForASlowReader(t *testing.T) {
 	const size = 300 << 10 // more than the command buffers
-	record := append(binary.AppendUvarint(nil, size), make([]byte, size)...)
+	record := testutil.Batch(make([]byte, size))
 	a := &archivist{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		for off := range uint64(10) {
 			r := &nodev1.FetchResponse{ClusterId: archived, Batches: []*nodev1.Batch{{FirstOffset: 2 + off, Count: 1, Timestamp: 1, Records: record}}}

@@ -3,7 +3,6 @@ package proxy_test
 import (
 	"context"
 	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -138,8 +137,7 @@ func (n *node) FetchStream(req *nodev1.FetchRequest, s grpc.ServerStreamingServe
 		if err != nil {
 			return err
 		}
-		rec := append(binary.AppendUvarint(nil, uint64(len(body))), body...)
-		return s.Send(&nodev1.FetchResponse{Visible: offset + 1, Batches: []*nodev1.Batch{{FirstOffset: offset, Count: 1, Records: rec}}})
+		return s.Send(&nodev1.FetchResponse{Visible: offset + 1, Batches: []*nodev1.Batch{{FirstOffset: offset, Count: 1, Records: testutil.Batch(body)}}})
 	}
 	for at := req.Offset; n.endless.Load(); at++ {
 		if err := send(at, make([]byte, 64<<10)); err != nil {

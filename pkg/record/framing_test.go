@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -53,11 +54,4 @@ func TestMalformedRecordsAreRefused(t *testing.T) {
 	require.NoError(t, record.CheckBatch(records("", "x"), 2))
 }
 
-// records returns messages as a batch has them.
-func records(msgs ...string) []byte {
-	var b []byte
-	for _, m := range msgs {
-		b = record.AppendToBatch(b, []byte(m))
-	}
-	return b
-}
+var records = testutil.Batch[string]

@@ -9,17 +9,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 )
 
 // Framed frames messages as producers do.
-func Framed(msgs ...string) []byte {
-	var b []byte
-	for _, m := range msgs {
-		b = append(binary.AppendUvarint(b, uint64(len(m))), m...)
-	}
-	return b
-}
+var Framed = testutil.Batch[string]
 
 // openBatch is a batch whose outcome its producer does not know yet.
 type openBatch struct {

@@ -1,8 +1,7 @@
 package replica
 
 import (
-	"encoding/binary"
-
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -147,11 +146,10 @@ func (m *simModel) refuse(p *simProducer, h *entry.Batch) (machine.Outcome, bool
 }
 
 // texts returns the records of a batch.
-func texts(records []byte) (out []string) {
-	for len(records) > 0 {
-		n, w := binary.Uvarint(records)
-		out = append(out, string(records[w:w+int(n)]))
-		records = records[w+int(n):]
+func texts(records []byte) []string {
+	out, ok := testutil.Records[string](records)
+	if !ok {
+		panic("malformed batch")
 	}
 	return out
 }

@@ -26,16 +26,14 @@ import (
 
 func values(t *testing.T, b *nodev1.Batch) (out []string) {
 	t.Helper()
-	rest := b.Records
-	for range b.Count {
-		rec, n := protowire.ConsumeBytes(rest)
-		require.Positive(t, n)
-		rest = rest[n:]
+	recs, ok := testutil.Records[[]byte](b.Records)
+	require.True(t, ok)
+	require.Len(t, recs, int(b.Count))
+	for _, rec := range recs {
 		_, _, tag := protowire.ConsumeTag(rec)
 		v, _ := protowire.ConsumeBytes(rec[tag:])
 		out = append(out, string(v))
 	}
-	require.Empty(t, rest)
 	return out
 }
 

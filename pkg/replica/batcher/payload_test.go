@@ -5,18 +5,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// records frames messages as a producer does.
-func records(messages ...string) (b []byte) {
-	for _, m := range messages {
-		b = record.AppendToBatch(b, []byte(m))
-	}
-	return b
-}
+var records = testutil.Batch[string]
 
 func proposalOf(batches ...Batch) *proposal {
 	b := New(Config{MaxBytes: 1 << 30, Metrics: NewMetrics(nil)})

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -112,7 +113,7 @@ func (v view) batch(first, most uint64) *nodev1.Batch {
 		b.Position = &at
 	}
 	for i := uint64(0); i < min(most, v.next-first) && v.c.positionOf(v.topic, first+i) == at+i; i++ {
-		b.Records = append(b.Records, frame(v.c.Records[at+i])...)
+		b.Records = append(b.Records, testutil.Batch(v.c.Records[at+i])...)
 		b.Count++
 	}
 	return b

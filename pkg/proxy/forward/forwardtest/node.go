@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -30,7 +31,7 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, largest int) (*nodev1
 	if err := c.refused[defaultTopic]; err != nil && len(r.Parts) == 0 {
 		return nil, err
 	}
-	if at, ok := c.keys[string(r.RequestKey)]; ok && !bytes.Equal(r.Records, frame(c.Records[at])) {
+	if at, ok := c.keys[string(r.RequestKey)]; ok && !bytes.Equal(r.Records, testutil.Batch(c.Records[at])) {
 		return nil, apierr.RequestIDReused{Offset: c.nextAt(c.topics[defaultTopic], at)}.AsInvalid() // before it counts as the producer's
 	}
 	p := c.Producers[string(r.ProducerId)]
@@ -104,9 +105,6 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, largest int) (*nodev1
 	}
 	return resp, nil
 }
-
-// frame returns rec with its length prefix, as in a batch.
-func frame(rec []byte) []byte { return append(binary.AppendUvarint(nil, uint64(len(rec))), rec...) }
 
 // notLeader returns the NOT_LEADER error. Mu is held.
 func (c *Cluster) notLeader() error {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -27,14 +27,8 @@ func (c *Cluster) Refuse(name string, err error) {
 
 // split returns the records of a batch or part, or false if they are not count records.
 func split(records []byte, count uint32) (recs [][]byte, ok bool) {
-	for len(records) > 0 {
-		rec, n := protowire.ConsumeBytes(records)
-		if n < 0 {
-			return nil, false
-		}
-		recs, records = append(recs, rec), records[n:]
-	}
-	return recs, len(recs) == int(count)
+	recs, ok = testutil.Records[[]byte](records)
+	return recs, ok && len(recs) == int(count)
 }
 
 // checkParts fails the test if a real node would refuse r as a whole.
