@@ -26,6 +26,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy"
+	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
@@ -116,18 +117,9 @@ func (n *node) WatchCluster(_ *nodev1.WatchClusterRequest, s grpc.ServerStreamin
 
 // Append acknowledges at once, and keeps nothing.
 func (n *node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
-	for next := uint64(1); ; {
-		r, err := s.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		} else if err != nil {
-			return err
-		}
-		if err := s.Send(&nodev1.AppendResponse{FirstSequence: r.FirstSequence, FirstOffset: next, Count: r.Count}); err != nil {
-			return err
-		}
-		next += uint64(r.Count)
-	}
+	var l forwardtest.Endless
+	l.Next.Store(1)
+	return l.Append(s)
 }
 
 // FetchStream sends the one record, and then responses without records.

@@ -20,39 +20,17 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// endless is a node with an endless log that is encoded beforehand, so that gRPC, the proxy and
-// the client are measured. If more is not nil, it sets the pace.
+// endless also serves clients directly, with a response that is encoded beforehand.
 type endless struct {
-	nodev1.UnimplementedNodeServer
-	logv1.UnimplementedLogServer
-	batch  []byte // count records, framed
-	count  uint32
+	*forwardtest.Endless
 	record mem.BufferSlice // one ConsumeResponse
-	more   func(at uint64)
 }
 
 func newEndless(size, batchBytes int) *endless {
 	rec := protowire.AppendBytes([]byte{0x0a}, make([]byte, size))
-	l := &endless{}
-	for len(l.batch) < batchBytes {
-		l.batch = protowire.AppendBytes(l.batch, rec)
-		l.count++
-	}
+	count := (batchBytes-1)/protowire.SizeBytes(len(rec)) + 1
 	one := protowire.AppendBytes([]byte{0x12}, append(rec, 0x10, 1))
-	l.record = mem.BufferSlice{mem.SliceBuffer(one)}
-	return l
-}
-
-func (l *endless) FetchStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
-	for at := r.Offset; ; at += uint64(l.count) {
-		if l.more != nil {
-			l.more(at)
-		}
-		err := s.Send(&nodev1.FetchResponse{Batches: []*nodev1.Batch{{FirstOffset: at, Count: l.count, Records: l.batch}}})
-		if err != nil {
-			return err
-		}
-	}
+	return &endless{&forwardtest.Endless{Size: size, Count: count}, mem.BufferSlice{mem.SliceBuffer(one)}}
 }
 
 func (l *endless) ConsumeStream(_ *logv1.ConsumeRequest, s grpc.ServerStreamingServer[logv1.ConsumeResponse]) error {
@@ -117,7 +95,7 @@ func BenchmarkFanOut(b *testing.B) {
 			turn := make(chan struct{}, 1)
 			var mu sync.Mutex
 			var fetches int
-			l.more = func(at uint64) {
+			l.Pace = func(at uint64) {
 				if at == 0 {
 					mu.Lock()
 					fetches++

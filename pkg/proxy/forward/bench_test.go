@@ -2,10 +2,7 @@ package forward_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,51 +14,9 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// trivialLeader acknowledges at once and serves one batch for ever, so that the proxy and gRPC
-// are measured.
-type trivialLeader struct {
-	nodev1.UnimplementedNodeServer
-	logv1.UnimplementedLogServer
-	next    atomic.Uint64
-	records []byte
-	count   uint32
-}
-
-func (l *trivialLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
-	for {
-		r, err := s.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		first := l.next.Add(uint64(r.Count)) - uint64(r.Count)
-		if err := s.Send(&nodev1.AppendResponse{FirstSequence: r.FirstSequence, FirstOffset: first, Count: r.Count}); err != nil {
-			return err
-		}
-	}
-}
-
-func (l *trivialLeader) Produce(context.Context, *logv1.ProduceRequest) (*logv1.ProduceResponse, error) {
-	return &logv1.ProduceResponse{Offset: l.next.Add(1) - 1}, nil
-}
-
-func (l *trivialLeader) FetchStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
-	for at := r.Offset; ; at += uint64(l.count) {
-		err := s.Send(&nodev1.FetchResponse{Batches: []*nodev1.Batch{{FirstOffset: at, Count: l.count, Records: l.records}}})
-		if err != nil {
-			return err
-		}
-	}
-}
-
 // benchPair returns a client of the leader, and a client of a proxy in front of it.
 func benchPair(b *testing.B) (direct, through logv1.LogClient) {
-	l := &trivialLeader{count: 200}
-	for range l.count {
-		l.records = append(append(l.records, 102, 0x0a, 100), make([]byte, 100)...)
-	}
+	l := &forwardtest.Endless{Size: 100, Count: 200}
 	up := grpc.NewServer()
 	nodev1.RegisterNodeServer(up, l)
 	logv1.RegisterLogServer(up, l)

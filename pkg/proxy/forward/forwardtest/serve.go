@@ -1,12 +1,20 @@
 package forwardtest
 
 import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/forward"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -43,4 +51,48 @@ func serve(b testing.TB, s *grpc.Server) *grpc.ClientConn {
 	lis := testutil.Listen(b)
 	testutil.Serve(b, s, lis)
 	return testutil.Dial(b, lis.Addr().String(), nil)
+}
+
+// Endless is a leader that does no work, so that a benchmark measures gRPC and the proxy.
+type Endless struct {
+	nodev1.UnimplementedNodeServer
+	logv1.UnimplementedLogServer
+	Size, Count int             // a fetched batch has Count values of Size bytes
+	Pace        func(at uint64) // if set, runs before each fetched batch
+	Next        atomic.Uint64   // the offset of the next appended record
+}
+
+// Append acknowledges at once, and keeps nothing.
+func (l *Endless) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
+	for {
+		r, err := s.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		first := l.Next.Add(uint64(r.Count)) - uint64(r.Count)
+		if err := s.Send(&nodev1.AppendResponse{FirstSequence: r.FirstSequence, FirstOffset: first, Count: r.Count}); err != nil {
+			return err
+		}
+	}
+}
+
+// Produce acknowledges at once, and keeps nothing.
+func (l *Endless) Produce(context.Context, *logv1.ProduceRequest) (*logv1.ProduceResponse, error) {
+	return &logv1.ProduceResponse{Offset: l.Next.Add(1) - 1}, nil
+}
+
+// FetchStream sends the same batch for ever.
+func (l *Endless) FetchStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
+	batch := bytes.Repeat(testutil.Batch(protowire.AppendBytes([]byte{0x0a}, make([]byte, l.Size))), l.Count)
+	for at := r.Offset; ; at += uint64(l.Count) {
+		if l.Pace != nil {
+			l.Pace(at)
+		}
+		if err := s.Send(&nodev1.FetchResponse{Batches: []*nodev1.Batch{{FirstOffset: at, Count: uint32(l.Count), Records: batch}}}); err != nil {
+			return err
+		}
+	}
 }
