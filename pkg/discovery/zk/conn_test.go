@@ -18,6 +18,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/discovery/zk"
+	"github.com/logd-io/logd/pkg/internal/zkwiretest"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
@@ -44,17 +45,6 @@ func server(t testing.TB, serve func(net.Conn)) zk.Config {
 	}()
 	t.Cleanup(func() { lis.Close(); <-done })
 	return zk.Config{Servers: []string{lis.Addr().String()}, Path: "/a/b"}
-}
-
-// request reads one frame; empty at the end.
-func request(conn net.Conn) []byte {
-	var head [4]byte
-	if _, err := io.ReadFull(conn, head[:]); err != nil {
-		return nil
-	}
-	body := make([]byte, binary.BigEndian.Uint32(head[:]))
-	_, _ = io.ReadFull(conn, body)
-	return body
 }
 
 func frame(parts ...any) []byte {
@@ -96,7 +86,7 @@ func TestWhatIsNoZooKeeperIsNotTakenForOne(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := server(t, func(c net.Conn) {
-				request(c)
+				zkwiretest.Read(c)
 				_, _ = io.WriteString(c, answer)
 			})
 			_, err := dial(t, cfg)
@@ -127,7 +117,7 @@ func TestNoServerAnswers(t *testing.T) {
 
 func TestTheNextServerIsTried(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(hello())
 		_, _ = io.Copy(io.Discard, c)
 	})
@@ -140,9 +130,9 @@ func TestTheNextServerIsTried(t *testing.T) {
 
 func TestTheServerOfTheLastConnectionIsTriedLast(t *testing.T) {
 	greet := func(c net.Conn) {
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(hello())
-		request(c) // the end of the session
+		zkwiretest.Read(c) // the end of the session
 		_ = c.Close()
 	}
 	d := zk.Dialer{Config: server(t, greet)}
@@ -178,9 +168,9 @@ func TestAnswersThatAreWrongEndTheCallOrTheConnection(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := server(t, func(c net.Conn) {
-				request(c)
+				zkwiretest.Read(c)
 				_, _ = c.Write(hello())
-				request(c)
+				zkwiretest.Read(c)
 				_, _ = c.Write(answer)
 			})
 			c, err := dial(t, cfg)
@@ -226,9 +216,9 @@ func (w *lateWriter) Close() error {
 
 func TestAnAnswerBeforeTheEndOfTheConnectionCounts(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(hello())
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(frame(head(1, 0), "last"))
 	})
 	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -247,11 +237,11 @@ func TestAnAnswerBeforeTheEndOfTheConnectionCounts(t *testing.T) {
 
 func TestAHugeAnswerIsReadOver(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(hello())
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(frame(head(1, 0), string(make([]byte, 2<<20))))
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(frame(head(2, 0), "small"))
 		_, _ = io.Copy(io.Discard, c)
 	})
@@ -269,9 +259,9 @@ func TestAHugeAnswerIsReadOver(t *testing.T) {
 func TestALostConnectionIsHeardOf(t *testing.T) {
 	end := make(chan struct{})
 	cfg := server(t, func(c net.Conn) {
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(hello())
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(frame(head(1, 0), int32(0)))
 		<-end
 	})
@@ -296,7 +286,7 @@ func TestALostConnectionIsHeardOf(t *testing.T) {
 
 func TestACallEndsWithItsContext(t *testing.T) {
 	cfg := server(t, func(c net.Conn) {
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(hello())
 		_, _ = io.Copy(io.Discard, c)
 	})
@@ -387,9 +377,9 @@ func FuzzAnswers(f *testing.F) {
 	f.Add(frame(head(1, 0), int32(1<<31-1)))
 	answers := make(chan []byte, 1) // capacity 1: that of the next connection
 	cfg := server(f, func(c net.Conn) {
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(hello())
-		request(c)
+		zkwiretest.Read(c)
 		_, _ = c.Write(<-answers)
 	})
 	f.Fuzz(func(t *testing.T, bytes []byte) {

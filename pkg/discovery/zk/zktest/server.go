@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/pkg/internal/zkwiretest"
 )
 
 // Server is the server with all its znodes.
@@ -116,14 +118,14 @@ func (s *Server) accept() {
 // serve answers requests until the connection ends.
 func (s *Server) serve(v *visitor) {
 	defer s.leave(v)
-	hello := read(v.conn)
+	hello := zkwiretest.Read(v.conn)
 	if len(hello) < 16 {
 		return
 	}
 	timeout := hello[12:16]
 	write(v.conn, []byte{0, 0, 0, 0}, timeout, []byte{0, 0, 0, 0, 0, 0, 0, 1}, text(string(make([]byte, 16))), []byte{0})
 	for {
-		req := read(v.conn)
+		req := zkwiretest.Read(v.conn)
 		if len(req) < 8 {
 			return
 		}
@@ -234,18 +236,6 @@ func (s *Server) changed(name string) {
 			}
 		}
 	}
-}
-
-func read(r io.Reader) []byte {
-	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil
-	}
-	body := make([]byte, min(binary.BigEndian.Uint32(head[:]), 1<<20))
-	if _, err := io.ReadFull(r, body); err != nil {
-		return nil
-	}
-	return body
 }
 
 // write ignores errors: the next read fails as well.
