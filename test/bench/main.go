@@ -61,12 +61,7 @@ type world struct {
 // with returns a function that runs f against a fresh cluster.
 func (b *bench) with(f func(context.Context, *world) error) func(context.Context) error {
 	return func(ctx context.Context) (err error) {
-		dir, err := os.MkdirTemp("", "logd-bench-")
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-		c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin, Dir: dir})
+		c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin})
 		if err != nil {
 			return err
 		}

@@ -64,17 +64,13 @@ type bench struct {
 
 // around starts logd's cluster, and ends all clusters after the figures.
 func (s *setup) around(ctx context.Context, figures func(context.Context) error) (err error) {
-	dir, err := os.MkdirTemp("", "logd-benchcluster-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, s.closers.Close(), os.RemoveAll(dir)) }()
-	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: s.bin, Dir: dir, Heartbeat: heartbeat})
+	defer func() { err = errors.Join(err, s.closers.Close()) }()
+	c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: s.bin, Heartbeat: heartbeat})
 	if err != nil {
 		return err
 	}
 	s.closers = append(s.closers, c.Close)
-	s.dir, s.cluster, s.proxy, s.leader = dir, c, proxy, leader
+	s.dir, s.cluster, s.proxy, s.leader = c.Dir(), c, proxy, leader
 	if s.contenders, err = s.logd(proxy, leader); err != nil {
 		return err
 	}

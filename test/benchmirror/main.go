@@ -10,7 +10,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -53,15 +52,10 @@ func main() {
 
 // between runs measure while two new clusters are up.
 func (b *bench) between(ctx context.Context, measure func(ctx context.Context, from, to *site) error) (err error) {
-	dir, err := os.MkdirTemp("", "logd-bench-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	var from, to site
-	for name, s := range map[string]*site{"source": &from, "target": &to} {
+	for _, s := range []*site{&from, &to} {
 		defer func() { err = errors.Join(err, s.close()) }()
-		if err := s.start(ctx, harness.Options{Bin: b.bin, Dir: filepath.Join(dir, name), Heartbeat: 2 * time.Second}); err != nil {
+		if err := s.start(ctx, harness.Options{Bin: b.bin, Heartbeat: 2 * time.Second}); err != nil {
 			return err
 		}
 	}

@@ -68,17 +68,12 @@ type bench struct {
 // with makes f run against a fresh cluster.
 func (b *bench) with(f func(context.Context, *world) error) func(context.Context) error {
 	return func(ctx context.Context) (err error) {
-		dir, err := os.MkdirTemp("", "logd-benchproxy-")
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-		c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin, Dir: dir, Heartbeat: heartbeat})
+		c, proxy, leader, err := harness.Up(ctx, harness.Options{Bin: b.bin, Heartbeat: heartbeat})
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, c.Close()) }()
-		w := &world{Cluster: c, proxy: proxy, leader: leader, dir: dir}
+		w := &world{Cluster: c, proxy: proxy, leader: leader}
 		for _, n := range c.Nodes {
 			if n != leader {
 				w.followers = append(w.followers, n)

@@ -34,7 +34,7 @@ type peerConfig struct {
 // configuration of its own on a loopback address of its own.
 func (b *bench) startPeer(w *world, name string, node *harness.Node) (*harness.Process, string, error) {
 	addr := net.JoinHostPort(w.Host(peerHost[name]), "8410")
-	dir := filepath.Join(w.dir, name)
+	dir := filepath.Join(w.Dir(), name)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, "", err
 	}

@@ -20,7 +20,6 @@ type world struct {
 	proxy     *harness.Proxy
 	leader    *harness.Node
 	followers []*harness.Node
-	dir       string
 	closers   benchkit.Closers
 }
 

@@ -10,7 +10,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"google.golang.org/grpc"
@@ -60,13 +59,8 @@ func main() {
 
 // around runs the figures while the clusters are up.
 func (b *bench) around(ctx context.Context, figures func(context.Context) error) (err error) {
-	dir, err := os.MkdirTemp("", "logd-bench-")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	for name, bin := range map[string]string{old: b.old, unnamed: b.bin, named: b.bin} {
-		up, proxy, _, failed := harness.Up(ctx, harness.Options{Bin: bin, Dir: filepath.Join(dir, name), Heartbeat: time.Second})
+		up, proxy, _, failed := harness.Up(ctx, harness.Options{Bin: bin, Heartbeat: time.Second})
 		if failed != nil {
 			return failed
 		}

@@ -31,7 +31,7 @@ const (
 // Options describes a Cluster.
 type Options struct {
 	Bin   string // directory with the programs logd and logproxy
-	Dir   string // directory for certificates, configurations, data and logs
+	Dir   string // directory for certificates, configurations, data and logs; "": a temporary one that Close removes
 	Nodes int    // storage nodes that bootstrap together; 0: 3
 	// Heartbeat is Raft's heartbeat timeout; 0 leaves the default. Slow machines and race builds
 	// need a second.
@@ -57,6 +57,7 @@ type Cluster struct {
 	opt   Options
 	net   [2]byte
 	key   string
+	temp  string // the directory that Close removes, if any
 	Nodes []*Node
 	Proxy []*Proxy
 
@@ -84,7 +85,7 @@ type Proxy struct {
 }
 
 // New makes certificates and configurations for a cluster. It starts nothing.
-func New(opt Options) (*Cluster, error) {
+func New(opt Options) (_ *Cluster, err error) {
 	opt.Nodes = cmp.Or(opt.Nodes, 3)
 	c := &Cluster{opt: opt}
 	var raw [34]byte
@@ -94,16 +95,25 @@ func New(opt Options) (*Cluster, error) {
 	// Leave 127.0.x.x to people and their development clusters.
 	c.net = [2]byte{raw[0]%254 + 1, raw[1]}
 	c.key = base64.StdEncoding.EncodeToString(raw[2:])
+	if opt.Dir == "" {
+		if c.temp, err = os.MkdirTemp("", "logd-cluster-"); err != nil {
+			return nil, err
+		}
+		c.opt.Dir = c.temp
+	}
 	if err := c.createCA(); err != nil {
-		return nil, err
+		return nil, errors.Join(err, c.Close())
 	}
 	for range opt.Nodes {
 		if _, err := c.AddNode(opt.Nodes); err != nil {
-			return nil, err
+			return nil, errors.Join(err, c.Close())
 		}
 	}
 	return c, nil
 }
+
+// Dir returns the directory with the files of the cluster.
+func (c *Cluster) Dir() string { return c.opt.Dir }
 
 // Host returns the address of host i. Nodes begin at 1 and proxies at 101. Numbers above 200 are
 // for other processes.
@@ -300,7 +310,7 @@ func (c *Cluster) Close() error {
 		}
 	}
 	c.asking.Wait()
-	return errors.Join(errs...)
+	return errors.Join(append(errs, os.RemoveAll(c.temp))...)
 }
 
 // Processes returns the processes of all nodes and proxies.
