@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -44,7 +43,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	ca := tlsconf.CAParams{Cluster: "harness", CertFile: filepath.Join(t.TempDir(), "ca.pem"), KeyFile: filepath.Join(t.TempDir(), "ca-key.pem")}
 	require.NoError(t, tlsconf.CreateCA(ca))
 	files := w.Cert("admin")
-	oldCA := tlsconf.CAParams{CertFile: old.CA, KeyFile: filepath.Join(filepath.Dir(files.CA), "ca-key.pem")}
+	oldCA := tlsconf.CAParams{CertFile: old.CA, KeyFile: w.CA().KeyFile}
 	newPEM, oldPEM := testutil.ReadFile(t, ca.CertFile), testutil.ReadFile(t, old.CA)
 
 	reloads := 0.0
@@ -116,11 +115,8 @@ func (w *world) copyOf(name string) tlsconf.Files {
 // issue replaces the certificate of a process.
 func (w *world) issue(by tlsconf.CAParams, role tlsconf.Role, name, host string) {
 	w.t.Helper()
-	f := w.Cert(name)
-	require.NoError(w.t, tlsconf.CreateCert(tlsconf.CertParams{
-		CAFile: by.CertFile, CAKeyFile: by.KeyFile, Identity: tlsconf.Identity{Role: role, Name: name},
-		DNS: []string{name}, IPs: []net.IP{net.ParseIP(host)}, CertFile: f.Cert, KeyFile: f.Key, Force: true,
-	}))
+	_, err := w.Issue(by, role, name, host)
+	require.NoError(w.t, err)
 }
 
 // tlsSetting is where a process has certificates.

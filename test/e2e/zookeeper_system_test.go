@@ -40,9 +40,8 @@ func prepareZoo(t *testing.T, tls bool) *zoo {
 	w := prepare(t, nil)
 	z.world = w
 	opt := harness.ZooKeeperOptions{Dir: filepath.Dir(w.Nodes[0].DataDir), Host: w.Host(210)}
-	folder := filepath.Dir(w.Cert("client").CA)
 	if tls {
-		w.issue(tlsconf.CAParams{CertFile: filepath.Join(folder, "ca.pem"), KeyFile: filepath.Join(folder, "ca-key.pem")}, tlsconf.RoleStorage, "zookeeper", opt.Host)
+		w.issue(w.CA(), tlsconf.RoleStorage, "zookeeper", opt.Host)
 		f := w.Cert("zookeeper")
 		opt.PEM, opt.CA = filepath.Join(opt.Dir, "zookeeper.pem"), f.CA
 		key, err := os.ReadFile(f.Key)

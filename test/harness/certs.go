@@ -18,42 +18,44 @@ const clusterName = "harness"
 
 func (c *Cluster) certFile(name string) string { return filepath.Join(c.opt.Dir, "tls", name) }
 
+// CA returns the name and the files of the cluster's certificate authority.
+func (c *Cluster) CA() tlsconf.CAParams {
+	return tlsconf.CAParams{Cluster: clusterName, CertFile: c.certFile("ca.pem"), KeyFile: c.certFile("ca-key.pem")}
+}
+
 func (c *Cluster) createCA() error {
 	if err := os.MkdirAll(c.certFile(""), 0o700); err != nil {
 		return err
 	}
-	err := tlsconf.CreateCA(tlsconf.CAParams{
-		Cluster:  clusterName,
-		CertFile: c.certFile("ca.pem"),
-		KeyFile:  c.certFile("ca-key.pem"),
-	})
-	if err != nil {
+	if err := tlsconf.CreateCA(c.CA()); err != nil {
 		return err
 	}
 	for _, role := range []tlsconf.Role{tlsconf.RoleClient, tlsconf.RoleAdmin} {
-		if _, err := c.createCert(role, string(role), "127.0.0.1"); err != nil {
+		if _, err := c.Issue(c.CA(), role, string(role), "127.0.0.1"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *Cluster) createCert(role tlsconf.Role, name, host string) (tlsconf.Files, error) {
+// Issue makes or replaces the certificate with that name.
+func (c *Cluster) Issue(by tlsconf.CAParams, role tlsconf.Role, name, host string) (tlsconf.Files, error) {
 	f := c.Cert(name)
 	return f, tlsconf.CreateCert(tlsconf.CertParams{
-		CAFile:    c.certFile("ca.pem"),
-		CAKeyFile: c.certFile("ca-key.pem"),
+		CAFile:    by.CertFile,
+		CAKeyFile: by.KeyFile,
 		Identity:  tlsconf.Identity{Cluster: clusterName, Role: role, Name: name},
 		DNS:       []string{name}, // for clients that know servers only by host name
 		IPs:       []net.IP{net.ParseIP(host)},
 		CertFile:  f.Cert,
 		KeyFile:   f.Key,
+		Force:     true,
 	})
 }
 
 // AddCert makes another certificate, for a client or an admin with that name.
 func (c *Cluster) AddCert(role tlsconf.Role, name string) error {
-	_, err := c.createCert(role, name, "127.0.0.1")
+	_, err := c.Issue(c.CA(), role, name, "127.0.0.1")
 	return err
 }
 

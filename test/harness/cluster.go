@@ -137,7 +137,7 @@ func (c *Cluster) AddNode(expect int) (*Node, error) {
 		DataDir: filepath.Join(c.opt.Dir, name),
 		Config:  filepath.Join(c.opt.Dir, name+".hcl"),
 	}
-	cert, err := c.createCert("storage", name, host)
+	cert, err := c.Issue(c.CA(), "storage", name, host)
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func (c *Cluster) AddProxy(extra string) (*Proxy, error) {
 		Admin:  net.JoinHostPort(host, fmt.Sprint(proxyAdminPort)),
 		Config: filepath.Join(c.opt.Dir, name+".hcl"),
 	}
-	cert, err := c.createCert("proxy", name, host)
+	cert, err := c.Issue(c.CA(), "proxy", name, host)
 	if err != nil {
 		return nil, err
 	}
