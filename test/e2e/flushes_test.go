@@ -29,7 +29,7 @@ func TestSystemACommitIsOneFlush(t *testing.T) {
 		return
 	}
 	require.NoError(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
-	require.NoError(t, ip("link set lo up"))
+	require.NoError(t, harness.IP("link set lo up"))
 	w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
 	node := w.Nodes[0]
 	flushes := mountExt4(t, node.DataDir)

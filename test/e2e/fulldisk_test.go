@@ -128,7 +128,7 @@ func TestSystemFullDisk(t *testing.T) {
 		return
 	}
 	require.NoError(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
-	require.NoError(t, ip("link set lo up"))
+	require.NoError(t, harness.IP("link set lo up"))
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 6*time.Minute, errors.New("the test took too long"))
 	t.Cleanup(cancel)
 	c, err := harness.New(harness.Options{

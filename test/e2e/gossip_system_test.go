@@ -69,7 +69,7 @@ func TestSystemGossipBlocked(t *testing.T) {
 		return
 	}
 	h := newHosts(t)
-	w := prepare(t, h, func(opt *harness.Options) {
+	w := prepare(t, h.Hosts, func(opt *harness.Options) {
 		opt.Nodes = 4 // so that the leader below, which never saw four healthy, could do with three
 		opt.NodeConfig = "autopilot { dead_server_grace = \"1s\" }\n"
 	})
@@ -187,7 +187,7 @@ func TestSystemUDPBlocked(t *testing.T) {
 // startWithoutUDP starts a cluster and a proxy on hosts that drop all UDP.
 func startWithoutUDP(t *testing.T) (*world, *hosts) {
 	h := newHosts(t)
-	w := prepare(t, h)
+	w := prepare(t, h.Hosts)
 	for _, i := range []int{1, 2, 3, 101} {
 		h.drop(i, "meta l4proto udp")
 	}

@@ -96,13 +96,13 @@ func start(t *testing.T) *world {
 }
 
 // prepare makes a cluster and a proxy, and starts nothing.
-func prepare(t *testing.T, hosts harness.Hosts, tweaks ...func(*harness.Options)) *world {
+func prepare(t *testing.T, hosts *harness.Hosts, tweaks ...func(*harness.Options)) *world {
 	t.Helper()
 	return prepareFor(t, hosts, 4*time.Minute, tweaks...)
 }
 
 // prepareFor is prepare for a test that may take as long as limit.
-func prepareFor(t *testing.T, hosts harness.Hosts, limit time.Duration, tweaks ...func(*harness.Options)) *world {
+func prepareFor(t *testing.T, hosts *harness.Hosts, limit time.Duration, tweaks ...func(*harness.Options)) *world {
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), limit, errors.New("the test took too long"))
 	t.Cleanup(cancel)

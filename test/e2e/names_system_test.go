@@ -58,7 +58,7 @@ func named(t *testing.T) (*world, *hosts, *names) {
 	t.Helper()
 	h := newHosts(t)
 	dns := newNames(t)
-	w := prepare(t, h)
+	w := prepare(t, h.Hosts)
 	proxyHost := hostOf(t, w.proxy.Admin)
 	dns.set("proxy1.test", proxyHost)
 	edit(t, w.proxy.Config, func(text string) string {

@@ -3,16 +3,15 @@
 package e2e_test
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
-	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/harness"
 )
 
 // inOwnNetwork runs the calling test in a process with its own network and mounts. Its changes to the network
@@ -39,11 +38,14 @@ func inOwnNetwork(t *testing.T) bool {
 }
 
 // hosts are network namespaces on one bridge. The test itself sits on the bridge.
-type hosts struct{ t *testing.T }
+type hosts struct {
+	*harness.Hosts
+	t *testing.T
+}
 
 func newHosts(t *testing.T) *hosts {
 	t.Helper()
-	h := &hosts{t}
+	h := &hosts{&harness.Hosts{Bridge: "br0"}, t}
 	// `ip netns` keeps its names under /run/netns; ours stay in our mounts.
 	require.NoError(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
 	require.NoError(t, syscall.Mount("tmpfs", "/run", "tmpfs", 0, ""))
@@ -56,32 +58,7 @@ func newHosts(t *testing.T) *hosts {
 
 func (h *hosts) ip(args string) {
 	h.t.Helper()
-	require.NoError(h.t, ip(args))
-}
-
-func ip(args string) error {
-	out, err := exec.Command("ip", strings.Fields(args)...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("ip %s: %w: %s", args, err, out)
-	}
-	return nil
-}
-
-// Address of host i.
-func (h *hosts) Address(i int) string { return "10.77.0." + strconv.Itoa(i) }
-
-// Command makes host i and starts argv on it.
-func (h *hosts) Command(i int, argv []string) ([]string, error) {
-	ns, outside := fmt.Sprintf("h%d", i), fmt.Sprintf("v%d", i)
-	err := errors.Join(
-		ip("netns add "+ns),
-		ip("link add "+outside+" type veth peer name eth0 netns "+ns),
-		ip("link set "+outside+" master br0 up"),
-		ip("-n "+ns+" addr add "+h.Address(i)+"/24 dev eth0"),
-		ip("-n "+ns+" link set eth0 up"),
-		ip("-n "+ns+" link set lo up"),
-	)
-	return append([]string{"ip", "netns", "exec", ns}, argv...), err
+	require.NoError(h.t, harness.IP(args))
 }
 
 // cut takes host i off the network, both ways; heal puts it back.

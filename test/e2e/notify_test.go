@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/cli/clitest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/test/harness"
 )
 
 // The test checks the messages to a service manager. A node is started once it listens, even if its cluster is
@@ -44,7 +45,7 @@ func TestServiceManager(t *testing.T) {
 	_, err := logv1.NewLogClient(w.naive()).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("the first")}})
 	require.NoError(t, err, "READY means that the log can be used")
 
-	for process, socket := range map[interface{ Signal(syscall.Signal) error }]*notifySocket{node: ofNode, sidecar: ofSidecar} {
+	for process, socket := range map[*harness.Process]*notifySocket{node.Process: ofNode, sidecar.Process: ofSidecar} {
 		require.NoError(t, process.Signal(syscall.SIGHUP))
 		socket.until("RELOADING=1")
 		socket.until("READY=1")

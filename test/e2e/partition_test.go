@@ -16,7 +16,7 @@ import (
 func startOnHosts(t *testing.T) (*world, *hosts) {
 	t.Helper()
 	h := newHosts(t)
-	w := prepare(t, h)
+	w := prepare(t, h.Hosts)
 	require.NoError(t, w.Start())
 	require.NoError(t, w.Ready(w.ctx))
 	return w, h

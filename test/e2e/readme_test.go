@@ -156,7 +156,7 @@ func TestSystemReadmeDev(t *testing.T) {
 	if !inOwnNetwork(t) {
 		return
 	}
-	require.NoError(t, ip("link set lo up"))
+	require.NoError(t, harness.IP("link set lo up"))
 	m := newMachine(t)
 	m.start("bin/logd dev")
 	m.run("bin/logproxy wait")

@@ -40,15 +40,7 @@ type Options struct {
 	NodeConfig  string
 	ProxyConfig string
 	// Hosts places the processes on test hosts; nil: they get loopback addresses of their own.
-	Hosts Hosts
-}
-
-// Hosts is a set of test hosts, one per process.
-type Hosts interface {
-	// Address returns the address of host i. Nodes begin at 1, proxies at 101.
-	Address(i int) string
-	// Command returns the command line that starts a program on host i.
-	Command(i int, argv []string) ([]string, error)
+	Hosts *Hosts
 }
 
 // Cluster is a set of processes with addresses from 127.a.b.1 on. a and b are random, so that
