@@ -82,8 +82,7 @@ func startPoliced(t *testing.T) *aclCluster {
 		_, err := p.AddProxy(fmt.Sprintf("principal = %q\n", principal))
 		require.NoError(t, err)
 	}
-	require.NoError(t, p.Start())
-	require.NoError(t, p.Ready(p.ctx))
+	p.up()
 	return p
 }
 

@@ -70,8 +70,7 @@ func TestFloodTakesNothingFromTheLog(t *testing.T) {
 		n.Args = append([]string{"-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, limit), n.Path}, n.Args...)
 		n.Path = "/bin/sh"
 	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	tr := w.load()
 	tr.more(1000)
 	leader := w.leader()

@@ -33,8 +33,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		o.NodeConfig += "limits { connection_age = \"1s\" }\n"
 	})
 	gateway := w.addGateway("")
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	tr := w.load()
 	visitors := w.visit(gateway)
 	tr.more(500)

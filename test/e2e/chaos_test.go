@@ -47,8 +47,7 @@ func prepareChaos(t *testing.T) (*world, func(*crowd)) {
 	w := prepareFor(t, nil, length+4*time.Minute, ofApp)
 	_, err := w.AddProxy("")
 	require.NoError(t, err)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	return w, func(c *crowd) { w.storm(rand.New(rand.NewPCG(seed, 1)), length, c.failed) }
 }
 

@@ -38,8 +38,7 @@ func startOffice(t *testing.T) office {
 	w := prepareFor(t, nil, 8*time.Minute, ofApp)
 	_, err := w.AddProxy("")
 	require.NoError(t, err)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	return office{w, logv1.NewTopicsClient(w.naive())}
 }
 
@@ -48,8 +47,7 @@ func (o office) run(name string, test func(office)) {
 	o.t.Run(name, func(t *testing.T) {
 		w := *o.world
 		w.t = t
-		require.NoError(t, w.Start())
-		require.NoError(t, w.Ready(w.ctx))
+		w.up()
 		test(office{&w, o.topics})
 	})
 }

@@ -24,8 +24,7 @@ func startSmall(t *testing.T) *world {
 	w := prepare(t, nil, func(o *harness.Options) {
 		o.NodeConfig = "log {\n  segment_size = \"64KiB\"\n  cache_size = \"1MiB\"\n}\n"
 	})
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	return w
 }
 

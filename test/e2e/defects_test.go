@@ -45,8 +45,7 @@ func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
 		require.NoError(t, n.Kill())
 	}
 	tr.halt()
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	before := tr.check()
 
 	off, err := produce(w.ctx, w.naive(), string(harness.Value(1<<40, nil)))
@@ -77,8 +76,7 @@ func TestDefect02RestartDuplicatesRecords(t *testing.T) {
 		for _, n := range w.Nodes {
 			require.NoError(t, n.Kill())
 		}
-		require.NoError(t, w.Start())
-		require.NoError(t, w.Ready(w.ctx))
+		w.up()
 		for _, n := range w.Nodes {
 			st := w.stats(n)
 			require.Equal(t, next, st.GetVisible(), n.Name)

@@ -36,8 +36,7 @@ func TestReleasedDoors(t *testing.T) {
 		o.NodeConfig = "admin { pprof = true }\n"
 	}
 	w := prepare(t, nil, profiles)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	leader := w.leader()
 	produceOld(t, w, "one")
 

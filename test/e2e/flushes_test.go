@@ -33,8 +33,7 @@ func TestSystemACommitIsOneFlush(t *testing.T) {
 	w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
 	node := w.Nodes[0]
 	flushes := mountExt4(t, node.DataDir)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 
 	const commits = 400
 	log, before := logv1.NewLogClient(w.naive()), flushes()

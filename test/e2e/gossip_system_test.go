@@ -73,8 +73,7 @@ func TestSystemGossipBlocked(t *testing.T) {
 		opt.Nodes = 4 // so that the leader below, which never saw four healthy, could do with three
 		opt.NodeConfig = "autopilot { dead_server_grace = \"1s\" }\n"
 	})
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	tr := w.load()
 	tr.more(200)
 	f := w.follower()
@@ -191,7 +190,6 @@ func startWithoutUDP(t *testing.T) (*world, *hosts) {
 	for _, i := range []int{1, 2, 3, 101} {
 		h.drop(i, "meta l4proto udp")
 	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	return w, h
 }

@@ -26,8 +26,7 @@ func calm(t *testing.T, tweaks ...func(*harness.Options)) *world {
 	t.Helper()
 	tweaks = append(tweaks, patient)
 	w := prepare(t, nil, tweaks...)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	return w
 }
 
@@ -99,8 +98,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 	w := prepare(t, nil)
 	proxyDir := filepath.Join(t.TempDir(), "proxy")
 	edit(t, w.proxy.Config, func(text string) string { return fmt.Sprintf("data_dir = %q\n", proxyDir) + text })
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	f := w.follower()
 	id := w.stats(f).GetNodeId()
 	w.observations(f, id, "alive")

@@ -71,8 +71,7 @@ func TestHeldTooLong(t *testing.T) {
 		require.NoError(t, err)
 		proxies = append(proxies, p)
 	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	r := history.NewRecorder()
 	var clients []logv1.LogClient
 	for i := range 8 {

@@ -73,8 +73,7 @@ func TestSystemHTTP(t *testing.T) {
 	require.NoError(t, os.WriteFile(conf, fmt.Appendf(nil, "listener {\n token_file = %q\n tls {\n ca_file = %q\n cert_file = %q\n key_file = %q\n }\n}\n",
 		filepath.Join(operator.dir, "tokens"), own.CA, own.Cert, own.Key), 0o600))
 	gateway.Args = append(gateway.Args, "-config", conf)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	home := "http://" + w.proxy.Addr
 
 	user("the commands of the docs", "http", func(u httpUser) {

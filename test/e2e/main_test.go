@@ -90,9 +90,15 @@ type world struct {
 func start(t *testing.T) *world {
 	t.Helper()
 	w := prepare(t, nil)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	return w
+}
+
+// up starts every process that is not running, and waits until all can serve.
+func (w *world) up() {
+	w.t.Helper()
+	require.NoError(w.t, w.Start())
+	require.NoError(w.t, w.Ready(w.ctx))
 }
 
 // prepare makes a cluster and a proxy, and starts nothing.

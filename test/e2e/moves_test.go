@@ -54,8 +54,7 @@ func TestStreamsMove(t *testing.T) {
 	for _, n := range w.Nodes {
 		setting(t, n, "limits { connection_age = \"5s\" }\n")
 	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()

@@ -103,8 +103,7 @@ func TestSystemNamesMove(t *testing.T) {
 		return
 	}
 	w, h, dns := named(t)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	uuid := w.formed(w.Nodes...)
 	for _, s := range w.servers(w.Nodes[0]) {
 		require.Contains(t, s.GetRpcAddr(), ".test:8400", "it is known by name")

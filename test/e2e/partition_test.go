@@ -17,8 +17,7 @@ func startOnHosts(t *testing.T) (*world, *hosts) {
 	t.Helper()
 	h := newHosts(t)
 	w := prepare(t, h.Hosts)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	return w, h
 }
 

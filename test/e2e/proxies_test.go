@@ -68,8 +68,7 @@ func TestSeveralProxies(t *testing.T) {
 		require.NoError(t, err)
 		proxies[i], clients[i] = p, logv1.NewLogClient(w.recorded(r, fmt.Sprint("client ", i), p, principal))
 	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	rec := func(value string) *logv1.ProduceRequest {
 		return &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(value)}}
 	}

@@ -31,8 +31,7 @@ func twins(t *testing.T) (w *world, proxies [2]*harness.Proxy, clients [2]logv1.
 		t.Cleanup(func() { _ = conn.Close() })
 		proxies[i], clients[i] = p, logv1.NewLogClient(conn)
 	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	return w, proxies, clients
 }
 

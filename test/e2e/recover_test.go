@@ -107,8 +107,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 
 	w.logd("inspect", "import", "-name", n.Name, "-i", backup, n.DataDir)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	for _, n := range w.Nodes {
 		got, err := w.ReadNode(w.ctx, n, next)
 		require.NoError(t, err)

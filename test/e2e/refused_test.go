@@ -34,8 +34,7 @@ import (
 // node's RPC port while the cluster is under load.
 func TestStrangersAreRefused(t *testing.T) {
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig = "limits {\n  handshake_timeout = \"1s\"\n}\n" })
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	tr := w.load()
 	tr.more(100)
 	n := w.follower()

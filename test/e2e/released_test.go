@@ -48,8 +48,7 @@ func TestReleasedData(t *testing.T) {
 			want := unpack(t, archive, n.DataDir)
 			// The snapshot has addresses of processes that are gone. The other nodes are known from the log.
 			require.NoError(t, os.Remove(filepath.Join(n.DataDir, "gossip.snapshot")))
-			require.NoError(t, w.Start())
-			require.NoError(t, w.Ready(w.ctx))
+			w.up()
 			next := w.logEnd("client")
 			require.Equal(t, want[len(want)-1].GetOffset()+1, next)
 			w.has(n, want)
@@ -94,8 +93,7 @@ func TestReleasedCluster(t *testing.T) {
 	w, dir := prepare(t, nil), t.TempDir()
 	want := unpack(t, filepath.Join(releasedData, "cluster", "format-1.tar.gz"), dir)
 	w.moveIn(dir)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	next := want[len(want)-1].GetOffset() + 1
 	require.Equal(t, next, produceOld(t, w, "after the upgrade"))
 	want = append(want, &logv1.Record{Offset: next, Value: []byte("after the upgrade")})
@@ -178,8 +176,7 @@ func storeForReleases(t *testing.T, archive string) {
 		o.Nodes = 1
 		o.NodeConfig = "log { segment_size = \"64KiB\" }\nretain { size = \"1MiB\" }\n"
 	})
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	n := w.Nodes[0]
 	other, err := w.AddNode(0)
 	require.NoError(t, err)

@@ -39,8 +39,7 @@ func TestReleasedTopics(t *testing.T) {
 }
 
 func (w *world) startWithClient() *client.Client {
-	require.NoError(w.t, w.Start())
-	require.NoError(w.t, w.Ready(w.ctx))
+	w.up()
 	c, err := client.Dial(w.proxy.Addr, nil)
 	require.NoError(w.t, err)
 	w.t.Cleanup(func() { _ = c.Close() })

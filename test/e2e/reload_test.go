@@ -21,8 +21,7 @@ import (
 func TestReload(t *testing.T) {
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig += "log { segment_size = \"1MiB\" }\n" })
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	client := logv1.NewLogClient(w.naive())
 	value := bytes.Repeat([]byte("x"), 200<<10)
 	for range 50 {

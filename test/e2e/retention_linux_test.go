@@ -48,8 +48,7 @@ func TestRetentionBySize(t *testing.T) {
 	for _, n := range w.Nodes {
 		setting(t, n, fmt.Sprintf("log { segment_size = \"%dB\" }\nretain { size = \"%dB\" }\n", segment, size))
 	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	conn := w.naive()
 	log := logv1.NewLogClient(conn)
 

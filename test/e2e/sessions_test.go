@@ -26,8 +26,7 @@ func TestSessionsOnFollowersThatLag(t *testing.T) {
 	w := prepare(t, nil, ofApp, func(o *harness.Options) { o.Heartbeat = time.Second })
 	_, err := w.AddProxy("")
 	require.NoError(t, err)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	c := newCrowd(w)
 	const clients, writers = 8, 2
 	for i := range clients + 2*writers {

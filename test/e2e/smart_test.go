@@ -247,8 +247,7 @@ func TestSmartClientBehindAProxy(t *testing.T) {
 				w.proxy.Addr = listener
 				w.proxy.Args = append(w.proxy.Args, "-listener-address", listener)
 			}
-			require.NoError(t, w.Start())
-			require.NoError(t, w.Ready(w.ctx))
+			w.up()
 			conn := w.smart(w.proxy.Addr, smart.Options{Servers: insecure.NewCredentials()})
 
 			resp, err := logv1.NewLogClient(conn).GetServers(w.ctx, &logv1.GetServersRequest{})
@@ -316,8 +315,7 @@ func TestSmartClientToldOfTheNodesByAProxy(t *testing.T) {
 	w := prepare(t, nil)
 	directory, err := w.AddProxy(`get_servers = "cluster"`)
 	require.NoError(t, err)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	nodes := []string{w.Nodes[0].RPC, w.Nodes[1].RPC, w.Nodes[2].RPC}
 	var conn *grpc.ClientConn
 	var log smartLog

@@ -91,8 +91,7 @@ func TestSystemTenThousand(t *testing.T) {
 	// half of which is for connections.
 	w.proxy.Args = append([]string{"-c", `ulimit -S -n 1024 && exec "$0" "$@"`, w.proxy.Path}, w.proxy.Args...)
 	w.proxy.Path = "/bin/sh"
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	tr := w.load()
 	tr.more(200)
 	goroutines, files, _ := w.figures("at the start")

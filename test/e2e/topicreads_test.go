@@ -78,8 +78,7 @@ func TestProxyReadsTopics(t *testing.T) {
 	listener := filepath.Join(t.TempDir(), "listener.hcl")
 	require.NoError(t, os.WriteFile(listener, []byte(`listener { topic = "orders" }`), 0o600))
 	w.proxy.Args = append(w.proxy.Args, "-config", listener)
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	log, topics := logv1.NewLogClient(w.naive()), logv1.NewTopicsClient(w.naive())
 
 	_, err := log.Consume(w.ctx, &logv1.ConsumeRequest{})
@@ -160,8 +159,7 @@ func TestUpgradedProxyReadsFromOldNodes(t *testing.T) {
 	for _, n := range w.Nodes {
 		n.Path = filepath.Join(old, "logd")
 	}
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	topics := logv1.NewTopicsClient(w.naive())
 	_, err := logv1.NewLogClient(w.naive()).Produce(w.ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("v")}})
 	require.NoError(t, err)
@@ -188,8 +186,7 @@ func TestLongIdleTailsOfManyTopics(t *testing.T) {
 	w := prepare(t, nil, patient, func(o *harness.Options) {
 		o.NodeConfig, o.ProxyConfig = "topics { max = 11000 }", "limits { max_calls = 11000 }"
 	})
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	admin := logv1.NewTopicsClient(w.dial("admin", w.leader()))
 	var names []string
 	var tails []topicTail

@@ -20,8 +20,7 @@ func TestUpgrade(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := prepare(t, nil, func(o *harness.Options) { o.Bin = old })
 			w.proxy.Path = filepath.Join(proxies, "logproxy")
-			require.NoError(t, w.Start())
-			require.NoError(t, w.Ready(w.ctx))
+			w.up()
 			tr := w.load()
 			tr.more(200)
 			for _, to := range []string{bin, old, bin} {
@@ -71,8 +70,7 @@ func TestUpgradeTwoProcessesWithOneID(t *testing.T) {
 	t.Run("one of the others is of before", func(t *testing.T) {
 		w := prepare(t, nil, patient)
 		w.Nodes[2].Path = filepath.Join(old, "logd") // the first follower is copied
-		require.NoError(t, w.Start())
-		require.NoError(t, w.Ready(w.ctx))
+		w.up()
 		twoProcesses(w, bin)
 	})
 }

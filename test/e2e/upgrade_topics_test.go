@@ -33,8 +33,7 @@ func startBeforeTopics(t *testing.T) (w *world, current, bound *harness.Proxy) {
 	text, err := os.ReadFile(bound.Config)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(bound.Config, []byte(strings.Replace(string(text), "listener {", "listener {\n  topic = \"orders\"", 1)), 0o600))
-	require.NoError(t, w.Start())
-	require.NoError(t, w.Ready(w.ctx))
+	w.up()
 	if w.stats(w.Nodes[0]).GetFormat() >= 2 {
 		t.Skip("the programs in LOGD_OLD_BIN have topics")
 	}
