@@ -238,8 +238,7 @@ func TestDevRefusesWhatCannotBe(t *testing.T) {
 }
 
 func TestDevBesideAnother(t *testing.T) {
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	taken := testutil.Listen(t)
 	defer taken.Close()
 	port := taken.Addr().(*net.TCPAddr).Port
 	got := logd(t, "", "dev", "-nodes", "1", "-port-base", strconv.Itoa(port-10))

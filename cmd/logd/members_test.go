@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"net"
 	"strings"
 	"testing"
 
@@ -182,8 +181,7 @@ func TestMembersOfASidecarSaysWhy(t *testing.T) {
 }
 
 func TestMembersOfANodeWithoutCertificates(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	go func() { // ends with the listener
 		for {
 			c, err := lis.Accept()

@@ -165,9 +165,7 @@ func TestTopicNamesAreCompleted(t *testing.T) {
 		t.Setenv("COMP_LINE", line)
 		logdIn(t, environ, "")
 		require.NoError(t, os.Stdout.Close())
-		text, err := os.ReadFile(os.Stdout.Name())
-		require.NoError(t, err)
-		return string(text)
+		return testutil.ReadFile(t, os.Stdout.Name())
 	}
 	require.Equal(t, "orders\n", offered("logd consume -address "+address+" -topic o", "LOGD_ADDR="+testutil.UnusedAddr(t)))
 	require.Equal(t, "orders\n", offered("logd topic delete o", "LOGD_ADDR="+address))

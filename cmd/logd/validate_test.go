@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
@@ -37,11 +38,7 @@ func utf16(t *testing.T, e unicode.Endianness, text string) string {
 // A hand-written file has the same meaning, whichever editor saved it.
 func TestFilesAsEditorsSaveThem(t *testing.T) {
 	cert := tlstest.NewCA(t, "test").Files(t, tlsconf.RoleStorage, "n1")
-	read := func(file string) string {
-		b, err := os.ReadFile(file)
-		require.NoError(t, err)
-		return string(b)
-	}
+	read := func(file string) string { return testutil.ReadFile(t, file) }
 	files := map[string]string{
 		"ca.pem": read(cert.CA), "cert.pem": read(cert.Cert), "key.pem": read(cert.Key),
 		"gossip.key": gossipKey + "\n", "model.conf": authz.DefaultModel, "policy.csv": "# who\np, n1, *, join\np, alice, *, produce\n",

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -270,8 +269,7 @@ func TestExplainKnowsWhatIsNoSidecar(t *testing.T) {
 
 // If a plaintext sidecar hangs up, the usual cause is certificates in the environment that are meant for nodes.
 func TestExplainKnowsWhoHangsUpOnTLS(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	ended := make(chan struct{}) // closed when the accept loop has ended
 	go func() {                  // closes every connection; the test waits for it
 		defer close(ended)

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // inChild runs the test f in a process of its own, whose threads begin with that slack.
@@ -33,8 +35,7 @@ func inChild(t *testing.T, slack time.Duration, f func()) {
 	setThreadSlack(slack)
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), "SYSMON_TEST_CHILD=1")
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
+	testutil.CombinedOutput(t, cmd)
 }
 
 // hasCgo reports whether the runtime refuses calls on all threads, as it does with the race detector.

@@ -26,3 +26,11 @@ func Output(t testing.TB, cmd *exec.Cmd) string {
 	require.NoError(t, err, "%s\n%s%s", cmd, out, &stderr)
 	return string(out)
 }
+
+// CombinedOutput is Output, but returns the standard error too.
+func CombinedOutput(t testing.TB, cmd *exec.Cmd) string {
+	t.Helper()
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s\n%s", cmd, out)
+	return string(out)
+}

@@ -19,8 +19,7 @@ import (
 // A call by name ends in its time though the first nameserver is silent: gRPC's own resolver
 // waits five seconds for that one.
 func TestACallDoesNotWaitForASilentNameserver(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	srv := grpc.NewServer()
 	logv1.RegisterLogServer(srv, logv1.UnimplementedLogServer{})
 	served := make(chan error, 1)

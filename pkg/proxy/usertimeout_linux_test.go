@@ -7,14 +7,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 	"github.com/logd-io/logd/pkg/proxy"
 )
 
 // gRPC sets the user timeout only on a connection that it recognizes as TCP, and our wrapper hides that.
 func TestAPeerThatTakesNothingIsGivenUp(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	lis = proxy.Accepted(lis)
 	t.Cleanup(func() { require.NoError(t, lis.Close()) })
 	client, err := net.Dial("tcp", lis.Addr().String())

@@ -62,8 +62,7 @@ func start(t *testing.T, tweak ...func(*server.Config)) *rig {
 	}
 	srv, err := server.New(cfg)
 	require.NoError(t, err)
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	r.srv, r.addr = srv, lis.Addr().String()
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(lis) }()

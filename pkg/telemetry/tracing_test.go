@@ -3,7 +3,6 @@ package telemetry_test
 import (
 	"context"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -99,8 +98,7 @@ func TestTracesByHTTP(t *testing.T) {
 
 // If a collector accepts connections and never answers, spans are dropped and counted, and no caller waits.
 func TestSpansThatNobodyTakesAreDropped(t *testing.T) {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	defer lis.Close()
 	reg := prometheus.NewRegistry()
 	tracing, err := telemetry.OpenTracing(telemetry.TraceOptions{

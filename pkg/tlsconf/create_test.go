@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
@@ -46,11 +47,7 @@ func TestCreate(t *testing.T) {
 	require.NoError(t, leaf.VerifyHostname("n1.example"))
 
 	// Files are replaced only with Force, and then both the certificate and the key are.
-	read := func(name string) string {
-		b, err := os.ReadFile(at(name))
-		require.NoError(t, err)
-		return string(b)
-	}
+	read := func(name string) string { return testutil.ReadFile(t, at(name)) }
 	before := map[string]string{}
 	for _, name := range []string{"ca.pem", "ca-key.pem", "n1.pem", "n1-key.pem"} {
 		before[name] = read(name)
@@ -131,11 +128,7 @@ func TestLoadNamesTheFile(t *testing.T) {
 	require.NoError(t, os.WriteFile(open, key, 0o600))
 	require.NoError(t, os.Chmod(open, 0o644))
 
-	text := func(path string) string {
-		b, err := os.ReadFile(path)
-		require.NoError(t, err)
-		return string(b)
-	}
+	text := func(path string) string { return testutil.ReadFile(t, path) }
 	wrongOrder, locked := filepath.Join(t.TempDir(), "chain.pem"), filepath.Join(t.TempDir(), "locked.pem")
 	require.NoError(t, os.WriteFile(wrongOrder, []byte(text(good.CA)+text(good.Cert)), 0o600))
 	require.NoError(t, os.WriteFile(locked, pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte{1}}), 0o600))
@@ -177,11 +170,7 @@ func TestLoadNamesTheFile(t *testing.T) {
 func TestPEMFilesMadeByHand(t *testing.T) {
 	ca, other := tlstest.NewCA(t, "prod"), tlstest.NewCA(t, "prod")
 	good := ca.Files(t, tlsconf.RoleStorage, "n1")
-	text := func(path string) string {
-		b, err := os.ReadFile(path)
-		require.NoError(t, err)
-		return strings.TrimSpace(string(b))
-	}
+	text := func(path string) string { return strings.TrimSpace(testutil.ReadFile(t, path)) }
 	dir := t.TempDir()
 	files := tlsconf.Files{CA: filepath.Join(dir, "ca"), Cert: filepath.Join(dir, "cert"), Key: filepath.Join(dir, "key")}
 	for path, content := range map[string]string{

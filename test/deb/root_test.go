@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // root is a chroot view of this machine in which everything may be changed. Writes go to memory, and vanish
@@ -67,9 +69,7 @@ func (r *root) command(argv ...string) *exec.Cmd {
 // run runs a command that must succeed, and returns its output.
 func (r *root) run(argv ...string) string {
 	r.t.Helper()
-	out, err := r.command(argv...).CombinedOutput()
-	require.NoError(r.t, err, "%s\n%s", strings.Join(argv, " "), out)
-	return string(out)
+	return testutil.CombinedOutput(r.t, r.command(argv...))
 }
 
 func (r *root) sh(script string) string {
@@ -90,8 +90,7 @@ func (r *root) write(path, mode string, content io.Reader) {
 	r.t.Helper()
 	cmd := r.command("sh", "-euc", `cat >"$0" && chmod "$1" "$0"`, path, mode)
 	cmd.Stdin = content
-	out, err := cmd.CombinedOutput()
-	require.NoError(r.t, err, "%s: %s", path, out)
+	testutil.CombinedOutput(r.t, cmd)
 }
 
 // stat returns the mode, owner, group and name of each path.

@@ -53,8 +53,7 @@ func mountExt4(t *testing.T, dir string) (flushes func() int) {
 	image := filepath.Join(t.TempDir(), "disk")
 	require.NoError(t, os.MkdirAll(dir, 0o700))
 	for _, args := range [][]string{{"mkfs.ext4", "-q", "-j", image, "1G"}, {"mount", "-o", "loop,noinit_itable", image, dir}} {
-		out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput()
-		require.NoError(t, err, "%s", out)
+		testutil.CombinedOutput(t, exec.CommandContext(t.Context(), args[0], args[1:]...))
 	}
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 	require.NoError(t, os.Chmod(dir, 0o700))

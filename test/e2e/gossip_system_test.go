@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -18,8 +19,7 @@ import (
 // nft runs nftables in host i.
 func (h *hosts) nft(i int, args ...string) {
 	h.t.Helper()
-	out, err := exec.Command("ip", append([]string{"netns", "exec", fmt.Sprintf("h%d", i), "nft"}, args...)...).CombinedOutput()
-	require.NoError(h.t, err, "nft %q in host %d: %s", args, i, out)
+	testutil.CombinedOutput(h.t, exec.Command("ip", append([]string{"netns", "exec", fmt.Sprintf("h%d", i), "nft"}, args...)...))
 }
 
 // needNft skips a test if nftables are not installed.

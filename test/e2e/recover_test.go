@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/test/exporttest"
 	"github.com/logd-io/logd/test/harness"
@@ -17,9 +18,7 @@ import (
 // logd runs a command of the program under test.
 func (w *world) logd(args ...string) string {
 	w.t.Helper()
-	out, err := exec.CommandContext(w.ctx, filepath.Join(bin, "logd"), args...).CombinedOutput()
-	require.NoError(w.t, err, "logd %q\n%s", args, out)
-	return string(out)
+	return testutil.CombinedOutput(w.t, exec.CommandContext(w.ctx, filepath.Join(bin, "logd"), args...))
 }
 
 // Two of three nodes are gone for good. The third continues with all its data as a new cluster, which new nodes

@@ -223,7 +223,5 @@ func (w *world) remembering() *harness.Proxy {
 
 func (w *world) proxyStatus() string {
 	w.t.Helper()
-	out, err := exec.CommandContext(w.ctx, filepath.Join(bin, "logproxy"), "status", "-admin", w.proxy.Admin).CombinedOutput()
-	require.NoError(w.t, err, "%s", out)
-	return string(out)
+	return testutil.CombinedOutput(w.t, exec.CommandContext(w.ctx, filepath.Join(bin, "logproxy"), "status", "-admin", w.proxy.Admin))
 }

@@ -60,8 +60,7 @@ func TestSystemPromtoolTakesTheRules(t *testing.T) {
 		{"check", "rules", filepath.Join(folder, "rules.yaml")},
 		append([]string{"test", "rules"}, tests...),
 	} {
-		out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput()
-		require.NoError(t, err, "promtool %q:\n%s", args, out)
+		testutil.CombinedOutput(t, exec.CommandContext(t.Context(), promtool, args...))
 	}
 }
 

@@ -4,7 +4,6 @@ package traces_test
 
 import (
 	"context"
-	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -228,8 +227,7 @@ func TestNothingIsRecordedThatNobodyAskedFor(t *testing.T) {
 
 // An unreachable collector costs only spans.
 func TestACollectorThatIsNotThereHarmsNothing(t *testing.T) {
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and says nothing
-	require.NoError(t, err)
+	silent := testutil.Listen(t) // takes connections and says nothing
 	defer silent.Close()
 	gone := testutil.UnusedAddr(t)
 	for name, url := range map[string]string{"refuses": "http://" + gone, "silent": "http://" + silent.Addr().String()} {

@@ -29,8 +29,7 @@ const bound = 30 * time.Second // for a machine that hangs; not a claim about sp
 
 // server answers one connection after the other with serve.
 func server(t testing.TB, serve func(net.Conn)) zk.Config {
-	lis, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	lis := testutil.Listen(t)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -2,7 +2,6 @@ package httpdoor_test
 
 import (
 	"encoding/json"
-	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -187,8 +187,7 @@ func tailsOutliveTheirTopic(w world) {
 
 func withoutANode(w world) {
 	const at = "/v1/topics/none/records"
-	silent, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(w, err)
+	silent := testutil.Listen(w)
 	w.Cleanup(func() { _ = silent.Close() })
 	lost := func(c *config.Proxy) { c.Discovery[0].Nodes = []string{silent.Addr().String()} }
 	s := w.run(proxy.Deps{}, lost, func(c *config.Proxy) { c.Produce.HoldTimeout = 50 * time.Millisecond })
