@@ -110,7 +110,12 @@ func (s *soak) clients(do func(string, func(ctx, load context.Context) error)) {
 // paced calls f at regular intervals until load ends. If each call handles each records, all workers of one
 // kind together reach half of s.rate.
 func (s *soak) paced(load context.Context, workers, each int, f func() error) error {
-	tick := time.NewTicker(time.Second * time.Duration(workers*each) / time.Duration(max(s.rate/2, 1)))
+	return repeat(load, time.Second*time.Duration(workers*each)/time.Duration(max(s.rate/2, 1)), f)
+}
+
+// repeat calls f after each d until load ends.
+func repeat(load context.Context, d time.Duration, f func() error) error {
+	tick := time.NewTicker(d)
 	defer tick.Stop()
 	for {
 		select {

@@ -119,20 +119,13 @@ func (s *soak) phase(ctx context.Context, d time.Duration, trouble bool) error {
 }
 
 func (s *soak) progress(ctx, load context.Context) error {
-	tick := time.NewTicker(progressEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-load.Done():
-			return nil
-		case <-tick.C:
-		}
+	return repeat(load, progressEvery, func() error {
 		v, err := s.vitals(ctx)
-		if err != nil {
-			return err
+		if err == nil {
+			s.say("%s; the proxy has %s", s.counts.String(), v)
 		}
-		s.say("%s; the proxy has %s", s.counts.String(), v)
-	}
+		return err
+	})
 }
 
 // settled waits until the proxy's figures stop changing.
