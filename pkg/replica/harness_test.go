@@ -2,7 +2,6 @@ package replica_test
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -14,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
@@ -375,15 +375,10 @@ func (n *node) read() (lowest uint64, msgs []string) {
 	return lowest, msgs
 }
 
-func split(t testing.TB, b commitlog.RecordBatch) (msgs []string) {
-	rest := b.Records
-	for range b.Count {
-		n, w := binary.Uvarint(rest)
-		require.Positive(t, w)
-		msgs = append(msgs, string(rest[w:w+int(n)]))
-		rest = rest[w+int(n):]
-	}
-	require.Empty(t, rest)
+func split(t testing.TB, b commitlog.RecordBatch) []string {
+	msgs, ok := testutil.Records[string](b.Records)
+	require.True(t, ok)
+	require.Len(t, msgs, int(b.Count))
 	return msgs
 }
 
