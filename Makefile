@@ -222,12 +222,15 @@ modules: ## every module of the repository builds as it is committed: go.mod and
 ## --- what is promised (docs/promises.md) ---
 
 PROMISED := ./pkg/api/... ./pkg/apierr/... ./pkg/client/... ./pkg/commitlog/... ./pkg/vfs/... ./pkg/discovery/... ./pkg/balance/... ./pkg/devcluster/...
+# The promised packages that build for Windows.
+PORTABLE := ./pkg/api/... ./pkg/apierr ./pkg/client ./pkg/balance/... ./pkg/discovery $(patsubst %,./pkg/discovery/%/...,discoverytest dns static zk)
 BASELINE := test/promises/released
 
 promises: $(TOOLS)/promises.stamp $(TOOLS)/gen.stamp ## nothing is gone that importers and callers of the last release use
 	cd tools/promises && GOWORK=off $(GO) test ./...
 	@$(TOOLS)/goapi check $(BASELINE)/go.txtar || { echo "$(BROKEN)" >&2; exit 1; }
 	@$(BUF) breaking --against $(BASELINE)/proto || { echo "$(BROKEN)" >&2; exit 1; }
+	@GOOS=windows $(GO) build $(PORTABLE) || { echo "$(BROKEN)" >&2; exit 1; }
 
 BROKEN := This was released and has to stay: docs/promises.md says what to do.
 
