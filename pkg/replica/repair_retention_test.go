@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -57,6 +58,7 @@ func (s *retaining) removeBase(n *node) {
 func (s *retaining) write(records int) {
 	for range records {
 		s.put([16]byte{1})
+		synctest.Wait() // the nodes take each checkpoint that is due: a log can start only at one
 	}
 	time.Sleep(3 * time.Second)
 }
