@@ -9,6 +9,7 @@ import (
 	"sort"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -34,6 +35,8 @@ type checkpoints struct {
 	logger hclog.Logger
 	// onLoss is called when the checkpoint at base is discarded. It may be nil, and must not block.
 	onLoss func()
+	// isReplacing is set while PutCheckpoint replaces the files that keep has spared. The store stays blocked meanwhile.
+	isReplacing atomic.Bool
 
 	change   sync.Mutex
 	mu       sync.Mutex

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -157,6 +158,25 @@ func TestASparedInstallDoesNotComeBack(t *testing.T) {
 			require.Equal(t, in.Index+1, s.Log().Last(), "after a power loss with seed %d", seed)
 			require.NoError(t, s.Close())
 		}
+	})
+	t.Run("the store is blocked until the removal is durable", func(t *testing.T) {
+		var putting faultfs.Switch
+		var s *raftstore.Store
+		var blocked []bool
+		watch := faultfs.When(faultfs.All(putting.On, faultfs.Is(faultfs.SyncDir)), func(faultfs.Op) (int, error) {
+			if d := s.Damage(); slices.Contains(d.Checkpoints, path.Base(name)) {
+				blocked = append(blocked, d.Blocked)
+			}
+			return -1, nil
+		})
+		s, err := quarantine(faultfs.Wrap(killed.Kill(), unreadable, watch))
+		require.NoError(t, err)
+		putting.Set(true)
+		require.NoError(t, s.PutCheckpoint(installed()))
+		putting.Set(false)
+		require.NoError(t, s.Close())
+		require.NotEmpty(t, blocked)
+		require.NotContains(t, blocked, false)
 	})
 	t.Run("a failed removal is fatal", func(t *testing.T) {
 		full := faultfs.When(faultfs.All(faultfs.Is(faultfs.Remove), faultfs.Name("*.ckp")), faultfs.Fail(syscall.ENOSPC))

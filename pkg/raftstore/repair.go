@@ -168,6 +168,7 @@ func (s *Store) PutCheckpoint(in Installed) error {
 	}
 	h := &checkpoint{index: in.Index, term: in.Term, next: in.Next, bytes: in.Bytes, configIndex: in.ConfigIndex}
 	isFirst := c.newest() == nil
+	c.isReplacing.Store(isFirst)
 	err := c.put(h, raft.EncodeConfiguration(in.Config), in.State)
 	if err == nil && isFirst {
 		// The store is about to take entries again, so the unreadable files that keep has spared must go.
@@ -175,6 +176,7 @@ func (s *Store) PutCheckpoint(in Installed) error {
 			s.Fail(err)
 		}
 	}
+	c.isReplacing.Store(false)
 	if err == nil && h.index == start.Index {
 		err = c.writeCopy(h)
 	}

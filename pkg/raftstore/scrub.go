@@ -130,7 +130,7 @@ func (c *checkpoints) damaged() []string {
 
 // missing returns an error if no checkpoint is left to restore the state machine from.
 func (c *checkpoints) missing(start commitlog.Start) error {
-	if start.Index == 0 || c.newest() != nil {
+	if start.Index == 0 || c.newest() != nil && !c.isReplacing.Load() { // in this order: the flag is set before the put
 		return nil
 	}
 	return &CorruptError{Path: c.dir, Reason: "no checkpoint is readable, and the log does not start at its beginning"}
