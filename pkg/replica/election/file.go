@@ -180,6 +180,7 @@ func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, below raftst
 	_, err := a.file.write(a.stored)
 	if err = errors.Join(err, a.file.sync()); err != nil {
 		a.logger.Warn("this node cannot store that a leader replaces entries", "after", below.Index, "err", err)
+		wait.Wake(a.changed)
 	}
 }
 
@@ -187,12 +188,16 @@ func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, below raftst
 // file, the frontiers stay in memory and the write is tried again.
 func (a *Frontiers) Keep(stop <-chan struct{}) {
 	w := a.file
-	failing := false
+	failing := false // from a failure until a sync succeeds
 	try := func(err error) {
-		if err != nil && !failing {
+		if err == nil {
+			return
+		}
+		if !failing {
 			a.logger.Warn("this node cannot store which entries the nodes have acknowledged", "err", err)
 		}
-		failing = err != nil
+		failing = true
+		wait.Wake(a.changed)
 	}
 	sync := time.NewTimer(syncPause)
 	sync.Stop()
@@ -205,12 +210,11 @@ func (a *Frontiers) Keep(stop <-chan struct{}) {
 				sync.Reset(syncPause)
 			}
 			try(err)
-			if failing {
-				wait.Wake(a.changed)
-			}
 			running = wait.Until(writePause, stop)
 		case <-sync.C:
-			try(w.sync())
+			err := w.sync()
+			try(err)
+			failing = err != nil
 		case <-stop:
 			running = false
 		}

@@ -2,12 +2,16 @@ package election
 
 import (
 	"fmt"
+	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/raftstore"
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -28,6 +32,43 @@ func TestKeepSyncsTheFrontiersOfAKilledProcess(t *testing.T) {
 	open(fs).Keep(stop)
 	for every := new(memfs.Every); every.Next(); {
 		require.Equal(t, want, open(fs.CrashWith(fs.Ops(), every)).Of("a"))
+	}
+}
+
+func TestKeepRepeatsAFailedSync(t *testing.T) {
+	old, want := raftstore.EntryID{Term: 1, Index: 10}, raftstore.EntryID{Term: 1, Index: 5}
+	for id, change := range map[string]func(*Frontiers){
+		"peer": func(a *Frontiers) { a.Raise("peer", want) },
+		"self": func(a *Frontiers) { a.Replaced(old, 2, want) },
+	} {
+		t.Run(id, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
+				fs := memfs.NewRecording()
+				require.NoError(t, fs.MkdirAll("data"))
+				var failing faultfs.Switch
+				var log testutil.Log
+				disk := faultfs.Wrap(fs, faultfs.When(faultfs.All(failing.On, faultfs.Is(faultfs.Sync)), faultfs.Fail(syscall.EIO)))
+				a := Open(disk, "data", "self", hclog.New(&hclog.LoggerOptions{Output: &log}))
+				var keep sync.WaitGroup
+				keep.Go(func() { a.Keep(t.Context().Done()) })
+				t.Cleanup(keep.Wait)
+				a.Raise("self", old)
+				time.Sleep(2 * syncPause)
+
+				failing.Set(true)
+				change(a)
+				time.Sleep(5 * syncPause)
+				failing.Set(false)
+				time.Sleep(2 * syncPause)
+				synctest.Wait()
+				for every := new(memfs.Every); every.Next(); {
+					got, _, err := readFile(fs.CrashWith(fs.Ops(), every), "data")
+					require.NoError(t, err)
+					require.Equal(t, want, got[id])
+				}
+				require.Len(t, log.With("cannot store which entries"), 1)
+			})
+		})
 	}
 }
 
