@@ -46,6 +46,12 @@ func Replace(file string, mode fs.FileMode, write func(io.Writer) error) error {
 // private is the mode of a file until it is complete.
 const private = 0o600
 
+// Tests replace these calls to make them fail.
+var (
+	syncFile = (*os.File).Sync
+	link     = os.Link
+)
+
 // place writes and syncs a temporary file, and calls rename to give it its name.
 func place(file string, mode fs.FileMode, write func(io.Writer) error, rename func(from, to string) error) error {
 	folder, name := filepath.Split(file) // not cleaned: ".." may follow a link
@@ -57,7 +63,7 @@ func place(file string, mode fs.FileMode, write func(io.Writer) error, rename fu
 	if err = write(f); err == nil && mode != private {
 		err = f.Chmod(mode)
 	}
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+	if err = errors.Join(err, syncFile(f), f.Close()); err == nil {
 		err = rename(f.Name(), file)
 	}
 	if err != nil {
@@ -80,7 +86,7 @@ func checkFree(file string) error {
 
 // renameNew renames a file, unless the new name is taken.
 func renameNew(from, to string) error {
-	if os.Link(from, to) == nil {
+	if link(from, to) == nil {
 		_ = os.Remove(from) // at worst the complete file has two names
 		return nil
 	}
@@ -96,7 +102,7 @@ func syncName(file string) error {
 	folder, _ := filepath.Split(file)
 	dir, err := os.Open(folder + ".")
 	if err == nil {
-		err = errors.Join(dir.Sync(), dir.Close())
+		err = errors.Join(syncFile(dir), dir.Close())
 	}
 	if errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ENOTSUP) || errors.Is(err, syscall.EACCES) {
 		return nil

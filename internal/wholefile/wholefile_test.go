@@ -22,17 +22,62 @@ func text(s string) func(io.Writer) error {
 	}
 }
 
-func TestAFailedReplaceLeavesTheOldFileAlone(t *testing.T) {
-	dir := t.TempDir()
-	file := filepath.Join(dir, "key")
-	require.NoError(t, wholefile.Replace(file, 0o600, text("old")))
-	require.ErrorIs(t, wholefile.Replace(file, 0o600, func(w io.Writer) error {
-		return errors.Join(text("half")(w), syscall.ENOSPC)
-	}), syscall.ENOSPC)
-	require.Equal(t, "old", testutil.ReadFile(t, file))
-	left, err := os.ReadDir(dir)
+// contents returns the name and content of each file in dir.
+func contents(t *testing.T, dir string) (all []string) {
+	files, err := os.ReadDir(dir)
 	require.NoError(t, err)
-	require.Len(t, left, 1)
+	for _, f := range files {
+		all = append(all, f.Name()+": "+testutil.ReadFile(t, filepath.Join(dir, f.Name())))
+	}
+	return all
+}
+
+func TestAFailureLeavesNoPartOfAFile(t *testing.T) {
+	for name, c := range map[string]struct {
+		write, sync, syncDir error
+		left                 string
+	}{
+		"write":              {write: syscall.EIO, left: "key: old"},
+		"sync":               {sync: syscall.EIO, left: "key: old"},
+		"sync of the folder": {syncDir: syscall.EIO, left: "key: new"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			file := filepath.Join(dir, "key")
+			wholefile.FailSyncs(t, c.sync, c.syncDir)
+			write := func(w io.Writer) error { return errors.Join(text("new")(w), c.write) }
+			require.ErrorIs(t, wholefile.Create(file, 0o600, write), syscall.EIO)
+			require.Empty(t, contents(t, dir))
+
+			require.NoError(t, os.WriteFile(file, []byte("old"), 0o600))
+			require.ErrorIs(t, wholefile.Replace(file, 0o600, write), syscall.EIO)
+			require.Equal(t, []string{c.left}, contents(t, dir))
+		})
+	}
+}
+
+func TestCreateNeedsNeitherLinksNorDirectorySyncs(t *testing.T) {
+	for _, refusal := range []error{syscall.EINVAL, syscall.ENOTSUP, syscall.EACCES} {
+		dir := t.TempDir()
+		wholefile.FailLinks(t, refusal)
+		wholefile.FailSyncs(t, nil, refusal)
+		require.NoError(t, wholefile.Create(filepath.Join(dir, "key"), 0o600, text("new")))
+		require.Equal(t, []string{"key: new"}, contents(t, dir))
+	}
+}
+
+func TestCreateKeepsAFileThatAppearsDuringTheWrite(t *testing.T) {
+	for _, hasLinks := range []bool{true, false} {
+		if !hasLinks {
+			wholefile.FailLinks(t, syscall.ENOTSUP)
+		}
+		dir := t.TempDir()
+		file := filepath.Join(dir, "key")
+		require.ErrorIs(t, wholefile.Create(file, 0o600, func(io.Writer) error {
+			return wholefile.Create(file, 0o600, text("other"))
+		}), fs.ErrExist)
+		require.Equal(t, []string{"key: other"}, contents(t, dir))
+	}
 }
 
 func TestReplaceLeavesTheTargetOfASymlinkAlone(t *testing.T) {
