@@ -284,3 +284,38 @@ func TestOpenWarnsOfSegmentsWithoutADurableEnd(t *testing.T) {
 	require.NoError(t, open(t, o).Close())
 	require.Len(t, log.With("[WARN]", "no durable end"), 1)
 }
+
+func TestADamagedHeaderOfTheNewestExpiredFrame(t *testing.T) {
+	// damage returns a log that starts after entry 3. Its durable end is old.
+	damage := func(t *testing.T, retained int, headers ...int) *memfs.FS {
+		fs, path, places := tail(t, 1+retained)
+		end := get(t, fs, dir+"/durable-end")
+		l := open(t, small(fs))
+		require.NoError(t, l.SetStart(commitlog.Start{Index: 3, Term: 1}))
+		require.NoError(t, l.Close())
+		put(t, fs, dir+"/durable-end", end)
+		for _, index := range headers {
+			require.NoError(t, fs.Corrupt(path, places[index-3], 1))
+		}
+		return fs
+	}
+	t.Run("lets the log cut the entries after it", func(t *testing.T) {
+		fs := damage(t, 2, 3)
+		l := open(t, small(fs))
+		requireEntries(t, l, entries(4, 5, 1, 100))
+		require.NoError(t, l.TruncateSuffix(4))
+		later := entries(4, 6, 2, 100)
+		require.NoError(t, l.Append(later))
+		require.NoError(t, l.Scrub(t.Context(), 0, free))
+		require.Empty(t, l.Damage())
+		requireEntries(t, l, later)
+		requireEntries(t, open(t, small(fs.Crash(1))), later)
+	})
+	t.Run("stops Open if no frame follows, since it may hide an entry", func(t *testing.T) {
+		for _, fs := range []*memfs.FS{damage(t, 0, 3), damage(t, 1, 3, 4)} {
+			_, err := commitlog.Open(small(fs))
+			var corrupt *commitlog.CorruptError
+			require.ErrorAs(t, err, &corrupt)
+		}
+	})
+}

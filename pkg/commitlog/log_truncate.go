@@ -34,12 +34,23 @@ func (l *Log) truncateSuffix(from uint64) error {
 		return err
 	}
 	n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > from }) - 1
-	end, err := l.segments[n].endBefore(from)
+	end, err := l.endBefore(l.segments[n], from)
 	if err != nil {
 		return err
 	}
 	end.cut = 1 // a crash inside the cut may leave any part of the removed entries
 	return l.cutAt(n, from, end)
+}
+
+// endBefore returns the end of the log after a cut before the entry from, which is in s. No repair restores an expired
+// frame, so the start record and the first retained frame stand in for a damaged one. writing is held.
+func (l *Log) endBefore(s *segment, from uint64) (durableEnd, error) {
+	end, err := s.endBefore(from)
+	if !isCorrupt(err) || from != l.start.Index+1 {
+		return end, err
+	}
+	p, _, err := s.find(from)
+	return durableEnd{index: l.start.Index, term: l.start.Term, id: s.id, place: p.place}, err
 }
 
 // cutAt ends the log at end, which is in segment number n, and drops the entries from index
