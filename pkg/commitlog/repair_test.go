@@ -393,3 +393,33 @@ func TestRepairFromALogWithOtherSegments(t *testing.T) {
 		}
 	}
 }
+
+// Open does not sync the segments below the checkpoint (I7), so a power loss can undo a killed repair there.
+func TestAScrubFindsTheDamageOfAnUndoneRepair(t *testing.T) {
+	fs, m := build(t, 24, 50)
+	require.NoError(t, fs.Corrupt(dir+"/"+segments(t, fs)[0], 64, 1))
+	scrubbed := func(fs vfs.FS) *commitlog.Log {
+		l, err := damaged(fs, m.last())
+		require.NoError(t, err)
+		require.NoError(t, l.Scrub(t.Context(), 0, free))
+		return l
+	}
+	l := scrubbed(fs)
+	fs.Record()
+	require.NoError(t, m.repairLog(l, m.last()))
+	fs = fs.KillAt(fs.Ops() - 1).Record() // before the sync
+	require.NoError(t, l.Close())
+	l = scrubbed(fs)
+	require.Empty(t, l.Damage())
+	require.NoError(t, l.Close())
+
+	undone := 0
+	for every := new(memfs.Every); every.Next(); {
+		crashed := fs.CrashWith(fs.Ops(), every)
+		l := scrubbed(crashed)
+		undone += len(l.Damage())
+		require.NoError(t, m.repairLog(l, m.last()))
+		m.is(t, l, crashed, "after the power loss")
+	}
+	require.Positive(t, undone)
+}
