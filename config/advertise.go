@@ -61,7 +61,7 @@ func choose(all []candidate, setting string) (string, error) {
 	case len(all) == 0:
 		return "", fmt.Errorf("%s: required, since this machine has no private address", setting)
 	case len(found) == 0 || found[0].device != found[len(found)-1].device:
-		return "", fmt.Errorf("%s: required, since it is not clear by which private address others reach this machine: %s", setting, strings.Join(named, ", "))
+		return "", fmt.Errorf("%s: required, since none of this machine's private addresses is the obvious choice: %s", setting, strings.Join(named, ", "))
 	}
 	return found[0].host, nil
 }

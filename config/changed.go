@@ -26,7 +26,7 @@ type RestartError struct {
 }
 
 func (e *RestartError) Error() string {
-	return fmt.Sprintf("a restart is needed for %s: put it back, or restart", strings.Join(e.Settings, ", "))
+	return fmt.Sprintf("a restart is needed for %s: undo the change, or restart", strings.Join(e.Settings, ", "))
 }
 
 func changed(was, is reflect.Value, path string) (live, restart []string) {

@@ -236,7 +236,7 @@ func (l *loader) flags(flags map[string]string, target reflect.Value) {
 	for _, path := range paths {
 		f, ok := fields[path]
 		if !ok {
-			panic("config: a flag for " + path + ", which is no setting") // a mistake in a command, not of the user
+			panic("config: a flag for " + path + ", which is not a setting") // a mistake in a command, not of the user
 		}
 		l.text(f, flags[path], "flag -"+flagName(path))
 	}

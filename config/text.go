@@ -39,13 +39,13 @@ func (v *verdict) text(path, value string) {
 	}
 	switch {
 	case strings.TrimSpace(value) != value:
-		v.add(path, "%q begins or ends with a space or a line's end", value)
+		v.add(path, "%q begins or ends with a space or a line break", value)
 	case strings.ContainsFunc(value, unicode.IsControl):
 		v.add(path, "%q contains an invisible character", value)
 	case textfile.Unwrap(value) != value:
 		v.add(path, "%q has quotes inside its quotes: leave them out", value)
 	case isPath(path) && strings.HasPrefix(value, "~"):
-		v.add(path, "%q: only a shell knows what ~ is; write the whole path, or ./%s for a file of that name", value, value)
+		v.add(path, "%q: only a shell expands ~; write the whole path, or ./%s for a file of that name", value, value)
 	}
 }
 

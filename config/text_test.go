@@ -40,7 +40,7 @@ func TestTextThatIsNotMeant(t *testing.T) {
 		`"\n/srv/logd"`:     "begins or ends with a space",
 		`"/srv\u0000/logd"`: "an invisible character",
 		`"\"/srv/logd\""`:   "quotes inside its quotes",
-		`"~/logd"`:          "only a shell knows",
+		`"~/logd"`:          "only a shell expands",
 	} {
 		file := write(t, t.TempDir(), "n.hcl", strings.Replace(minimal, `"/data"`, value, 1))
 		_, err := config.LoadNode(config.From{Paths: []string{file}})

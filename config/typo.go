@@ -30,7 +30,7 @@ func (t Typo) String() string {
 	if t.Meant == "" {
 		return t.Name + " in the environment has no effect: only a file can set a block with a label."
 	}
-	return fmt.Sprintf("%s in the environment is no setting. Did you mean %s?", t.Name, t.Meant)
+	return fmt.Sprintf("%s in the environment is not a setting. Did you mean %s?", t.Name, t.Meant)
 }
 
 // NodeTypos returns the variables in a node's environment that are probably misspelled. It

@@ -24,7 +24,7 @@ func TestTyposInTheEnvironment(t *testing.T) {
 		config.ProxyTypos([]string{"LOGPROXY_ADMIN_ADDR=a:1", "LOGPROXY_ADMIN_ADDRESS=a:1"}))
 	require.Equal(t, []config.Typo{{Name: "LOGPROXY_LISTNER_ADDRESS", Meant: "LOGPROXY_LISTENER_ADDRESS"}},
 		config.ProxyTypos([]string{"LOGPROXY_LISTNER_ADDRESS=127.0.0.1:1", "LOGPROXY_DRAIN_DELAY=1s", "LOGD_LOG_LEVEI=debug"}))
-	require.Equal(t, "LOGD_LOG_LEVEI in the environment is no setting. Did you mean LOGD_LOG_LEVEL?",
+	require.Equal(t, "LOGD_LOG_LEVEI in the environment is not a setting. Did you mean LOGD_LOG_LEVEL?",
 		config.NodeTypos([]string{"LOGD_LOG_LEVEI=debug"})[0].String())
 }
 

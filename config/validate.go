@@ -267,7 +267,7 @@ func (v *verdict) listener(l Listener) {
 		return
 	}
 	if host, _, _ := net.SplitHostPort(address); l.TLS.IsZero() && !lookup.IsLoopback(host) {
-		v.add(path, "%q can be reached from outside this machine, where plaintext is not served: bind a loopback address or a unix socket, or add a tls block to listener", l.Address)
+		v.add(path, "%q can be reached from outside this machine, so it needs TLS: bind a loopback address or a unix socket, or add a tls block to listener", l.Address)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 // agentSettings returns the settings that have a flag, each with the usage of its flag.
 func agentSettings() map[string]string {
 	return map[string]string{
-		"name":             "`name` in the certificate. Default: the name that is there",
+		"name":             "`name` that the certificate must have. Default: the certificate's name",
 		"data_dir":         "`directory` for all data of the node",
 		"bind_addr":        "`host` address for all listeners. Default: 0.0.0.0",
 		"advertise_addr":   "`host` at which others reach this node. Default: bind_addr, or a private address",

@@ -32,7 +32,7 @@ First make sure that no node of the promise has begun that cluster. Otherwise yo
 second cluster beside it.`,
 		Examples: "bootstrap forget /var/lib/logd/data",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			yes := fs.Bool("yes", false, "do not ask")
+			yes := fs.Bool("yes", false, "do not ask for confirmation")
 			format := cli.FormatFlag(fs)
 			return func(_ context.Context, args []string) error {
 				if *format == cli.JSON && !*yes {
@@ -86,5 +86,5 @@ func forget(env cli.Env, fsys vfs.FS, dir string, o *offline.Node, yes bool, for
 		return err
 	}
 	return format.Answer(env.Stdout, forgetResult{p.Cluster, p.Servers},
-		fmt.Sprintf("==> Forgot cluster %s. This is a new node now; do the same on the others of %s.\n", p.Cluster, strings.Join(p.Servers, ", ")))
+		fmt.Sprintf("==> Forgot cluster %s. This is a new node now; do the same on the other nodes of %s.\n", p.Cluster, strings.Join(p.Servers, ", ")))
 }

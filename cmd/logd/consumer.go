@@ -64,7 +64,7 @@ func (c *consumerCall) atLeader(ctx context.Context, do func(context.Context, *c
 // deleteConsumer returns the Setup of the command that deletes a consumer of that kind.
 func deleteConsumer(kind record.Consumer) func(*flag.FlagSet, cli.Env) cli.Action {
 	return func(fs *flag.FlagSet, env cli.Env) cli.Action {
-		yes := fs.Bool("yes", false, "do not ask")
+		yes := fs.Bool("yes", false, "do not ask for confirmation")
 		return consumerAction(fs, env, kind, func(ctx context.Context, c *consumerCall) error { return c.delete(ctx, env.Interactive && !*yes) })
 	}
 }

@@ -303,7 +303,7 @@ func (d *console) standing() string {
 	}
 	text := fmt.Sprintf("%d of %d nodes are up", len(up), len(d.cluster.Nodes()))
 	if len(up) < quorum.Of(len(d.cluster.Nodes())) {
-		return text + ", which is no majority: produces are held, then fail"
+		return text + ", which is not a majority: produces are held, then fail"
 	}
 	return text + " (" + strings.Join(up, ", ") + ")"
 }

@@ -148,7 +148,7 @@ func TestDevConsole(t *testing.T) {
 	require.False(t, first.Running())
 	second := leads()
 	press('p', "Cut "+second.Name)
-	require.Contains(t, out.String(), "1 of 3 nodes are up, which is no majority")
+	require.Contains(t, out.String(), "1 of 3 nodes are up, which is not a majority")
 	press('p', "There is no leader to cut off")
 	press('r', "3 of 3 nodes are up")
 	require.Contains(t, out.String(), "Reconnected "+second.Name)

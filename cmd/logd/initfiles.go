@@ -42,14 +42,14 @@ func joining(m machine) string { return filepath.Join(m.Name, "logd.hcl.new") }
 
 // clusterModel is authz.DefaultModel, extended by names that end in *.
 var clusterModel = "# The casbin model of policy.csv: a rule is for a name, for a group, or for all names that begin\n" +
-	"# with what stands before a *.\n" +
+	"# with the text before a *.\n" +
 	strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", "(g(r.sub, p.sub) || keyMatch(r.sub, p.sub))", 1)
 
 // clusterRules is a policy that needs no change when machines are added.
 const clusterRules = `# p, <name in the certificate>, <topic>, <action>: produce, consume, admin, join, impersonate.
-# What is not here is refused. Every node has this file, and reads it again when it changes.
+# A call needs a rule that allows it. Every node has this file, and reads it again when it changes.
 
-# The role in a certificate bounds what a rule gives: only nodes join, and only proxies
+# A rule grants no more than the certificate's role allows: only nodes join, and only proxies
 # speak for others.
 p, *, *, join
 p, *, *, impersonate
@@ -79,7 +79,7 @@ bind_addr = {{q .Bind}}
 advertise_addr = {{q .Host}}
 {{- if .Expect}}
 
-# The first nodes wait for each other, and begin the cluster together. It counts once.
+# The first nodes wait for each other, and begin the cluster together. Later starts ignore this.
 bootstrap_expect = {{.Expect}}
 {{- end}}
 {{- if .Join}}
@@ -112,7 +112,7 @@ var proxyFile = hclTemplate(`# A proxy of logd. Every other setting has a defaul
 
 name = {{q .Name}}
 cluster = {{q .Cluster}}
-principal = {{q .Principal}} # the programs beside it, to the nodes' policy; proxies share request ids only under one principal
+principal = {{q .Principal}} # the name of its clients in the nodes' policy; only proxies with the same principal share request ids
 
 data_dir = {{q .Data}}
 

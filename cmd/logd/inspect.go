@@ -237,7 +237,7 @@ func writeDamages(env cli.Env, list []inspectedDamage) {
 		if d.Index > 0 {
 			at = fmt.Sprintf(" (entry %d)", d.Index)
 		}
-		fmt.Fprintf(env.Stdout, "%s: %s at place %d%s: %s\n    %s\n", d.File, d.Kind, d.Place, at, d.What, d.Consequence)
+		fmt.Fprintf(env.Stdout, "%s: %s at byte %d%s: %s\n    %s\n", d.File, d.Kind, d.Place, at, d.What, d.Consequence)
 	}
 }
 

@@ -28,7 +28,7 @@ On a terminal, it names the node and waits 5 seconds, unless you set -address or
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Node)
 			format := cli.FormatFlag(fs)
-			yes := fs.Bool("yes", false, "do not wait")
+			yes := fs.Bool("yes", false, "skip the pause in which you can cancel")
 			return func(ctx context.Context, _ []string) error {
 				meant := *yes || !env.Interactive
 				fs.Visit(func(f *flag.Flag) { meant = meant || f.Name == "address" })

@@ -165,7 +165,7 @@ tls {
 		{"file": "`+bad+`", "line": 2, "setting": "drain_timeout", "message": "\"soon\" is not a duration: write a number and a unit, like \"300ms\", \"10s\" or \"1h\""},
 		{"file": "`+bad+`", "line": 4, "setting": "ports.rpc", "message": "99999 is out of range: 0 to 65535"},
 		{"setting": "bootstrap_expect", "message": "100 is out of range: 0 to 99 (environment LOGD_BOOTSTRAP_EXPECT)"}
-	], "warnings": ["LOGD_DATA_DIRS in the environment is no setting. Did you mean LOGD_DATA_DIR?"]}`, got.stdout)
+	], "warnings": ["LOGD_DATA_DIRS in the environment is not a setting. Did you mean LOGD_DATA_DIR?"]}`, got.stdout)
 	require.Equal(t, 2, logd(t, "", "validate").code)
 	for _, none := range []string{filepath.Join(dir, "none.hcl"), t.TempDir()} {
 		got = logd(t, "", "validate", none)
@@ -295,16 +295,16 @@ tls {
   key_file = "`+dir+`/none"
 }`), 0o600))
 	environ := []string{"LOGD_LOG_LEVEI=debug", "LOGD_SERVICE_HOST=10.0.0.1"}
-	const warning = "Warning: LOGD_LOG_LEVEI in the environment is no setting. Did you mean LOGD_LOG_LEVEL?\n"
+	const warning = "Warning: LOGD_LOG_LEVEI in the environment is not a setting. Did you mean LOGD_LOG_LEVEL?\n"
 	require.Equal(t, result{0, "Configuration is valid!\n", warning}, logdIn(t, environ, "", "validate", "-no-files", file))
 
 	got := logdIn(t, environ, "", "agent", "-config", file) // without certificates the command ends there
 	require.Equal(t, 1, got.code)
-	require.Contains(t, got.stderr, "[WARN]  logd: ignoring a variable in the environment that is no setting: variable=LOGD_LOG_LEVEI did_you_mean=LOGD_LOG_LEVEL")
+	require.Contains(t, got.stderr, "[WARN]  logd: ignoring a variable in the environment that is not a setting: variable=LOGD_LOG_LEVEI did_you_mean=LOGD_LOG_LEVEL")
 	require.NotContains(t, got.stderr, "LOGD_SERVICE_HOST")
 	got = logdIn(t, []string{"LOGD_DATA_DIRS=/data"}, "", "agent")
 	require.Equal(t, 1, got.code)
-	require.Contains(t, got.stderr, "Warning: LOGD_DATA_DIRS in the environment is no setting. Did you mean LOGD_DATA_DIR?\n")
+	require.Contains(t, got.stderr, "Warning: LOGD_DATA_DIRS in the environment is not a setting. Did you mean LOGD_DATA_DIR?\n")
 }
 
 func TestVersion(t *testing.T) {

@@ -117,7 +117,7 @@ holes, so these copies lose their records before the gap; 'logd backup -topic' c
 first. On a terminal the command asks before it skips; elsewhere it needs -yes.`,
 		Examples: `mirror skip -config mirror.hcl orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			format, yes := cli.FormatFlag(fs), fs.Bool("yes", false, "do not ask")
+			format, yes := cli.FormatFlag(fs), fs.Bool("yes", false, "do not ask for confirmation")
 			return bindMirror(fs, env, nil).action(needsSource|needsTarget, func(ctx context.Context, m *mirror.Mirror, args []string) error {
 				if len(args) == 0 {
 					return cli.Usagef("name at least one topic")

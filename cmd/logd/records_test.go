@@ -233,7 +233,7 @@ func TestConsumeEndsWithItsCluster(t *testing.T) {
 // cluster, the tail continues.
 func TestConsumeEndsWhereTheProxyServesAnotherCluster(t *testing.T) {
 	for next, want := range map[string]result{
-		"c2": {1, "a\nb\n", "logd: the log that was followed is not there any more: it is a position in cluster c1, and this proxy serves cluster c2\n"},
+		"c2": {1, "a\nb\n", "logd: the followed log no longer exists: it is a position in cluster c1, and this proxy serves cluster c2\n"},
 		"c1": {0, "a\nb\nc\n", ""},
 	} {
 		s, addr := startLog(t, "a", "b", "c")

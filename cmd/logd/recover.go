@@ -52,7 +52,7 @@ recover -compare /mnt/node2/data /var/lib/logd/data
 recover -compare n2.json /var/lib/logd/data
 recover -yes /var/lib/logd/data`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			yes := fs.Bool("yes", false, "do not ask")
+			yes := fs.Bool("yes", false, "do not ask for confirmation")
 			dry := fs.Bool("dry-run", false, "show what the command would do, but change nothing")
 			damaged := fs.Bool("accept-damage", false, "go on although data is damaged or missing: its records are lost, and new nodes cannot catch up past it")
 			format := cli.FormatFlag(fs)

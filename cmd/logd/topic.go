@@ -111,7 +111,7 @@ older records. The command names the topic that holds the most.`,
 topic delete -yes -format json orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			c := topicFlags(fs, env, cli.Node)
-			yes := fs.Bool("yes", false, "do not ask")
+			yes := fs.Bool("yes", false, "do not ask for confirmation")
 			return func(ctx context.Context, args []string) error {
 				return c.delete(ctx, args, env.Interactive && !*yes)
 			}

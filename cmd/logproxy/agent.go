@@ -15,7 +15,7 @@ import (
 // agentSettings returns the settings that have a flag, each with the usage of its flag.
 func agentSettings() map[string]string {
 	return map[string]string{
-		"name":              "`name` in the certificate. Default: the name that is there",
+		"name":              "`name` that the certificate must have. Default: the certificate's name",
 		"data_dir":          "`directory` for the file with the bound addresses",
 		"listener.address":  "`host:port` or unix:///path for clients. Default: 127.0.0.1:8410",
 		"admin.address":     "`host:port` of the admin HTTP server. Default: 127.0.0.1:8412",

@@ -124,7 +124,7 @@ produce {
 	require.Equal(t, result{0, "Configuration is valid!\n", ""}, logproxy(t, "validate", "-no-files", good))
 	got := logproxy(t, "validate", "-no-files", good, bad)
 	require.Equal(t, 1, got.code)
-	for _, want := range []string{"plaintext is not served", `"port"`, "10 is not a duration", "bad.hcl line 3", "bad.hcl line 7"} {
+	for _, want := range []string{"it needs TLS", `"port"`, "10 is not a duration", "bad.hcl line 3", "bad.hcl line 7"} {
 		require.Contains(t, got.stderr, want)
 	}
 }
@@ -199,12 +199,12 @@ discovery "static" {
   nodes = ["n1:8400"]
 }`), 0o600))
 	environ := []string{"LOGPROXY_LOG_LEVEI=debug", "LOGPROXY_SERVICE_HOST=10.0.0.1"}
-	const warning = "Warning: LOGPROXY_LOG_LEVEI in the environment is no setting. Did you mean LOGPROXY_LOG_LEVEL?\n"
+	const warning = "Warning: LOGPROXY_LOG_LEVEI in the environment is not a setting. Did you mean LOGPROXY_LOG_LEVEL?\n"
 	require.Equal(t, result{0, "Configuration is valid!\n", warning}, logproxyIn(t, environ, "validate", "-no-files", file))
 
 	got := logproxyIn(t, environ, "agent", "-config", file) // without certificates the command ends there
 	require.Equal(t, 1, got.code)
-	require.Contains(t, got.stderr, "that is no setting: variable=LOGPROXY_LOG_LEVEI did_you_mean=LOGPROXY_LOG_LEVEL")
+	require.Contains(t, got.stderr, "that is not a setting: variable=LOGPROXY_LOG_LEVEI did_you_mean=LOGPROXY_LOG_LEVEL")
 	require.NotContains(t, got.stderr, "LOGPROXY_SERVICE_HOST")
 }
 

@@ -26,14 +26,14 @@ func TestReload(t *testing.T) {
 	require.Equal(t, result{0, "Reloaded; no setting has changed.\nWarning: look out\n", ""}, logproxy(t, "reload", "-admin", addr))
 	require.JSONEq(t, `{"reloaded": true, "changed": [], "warnings": ["look out"]}`, logproxy(t, "reload", "-format", "json", "-admin", addr).stdout)
 
-	changed, wrong = nil, errors.New("a restart is needed for name: put it back, or restart")
+	changed, wrong = nil, errors.New("a restart is needed for name: undo the change, or restart")
 	got := logproxy(t, "reload", "-admin", addr)
 	require.Equal(t, 1, got.code)
 	require.Empty(t, got.stdout)
 	require.Contains(t, got.stderr, "nothing was changed: a restart is needed for name")
 	got = logproxy(t, "reload", "-format", "json", "-admin", addr)
 	require.Equal(t, 1, got.code)
-	require.JSONEq(t, `{"reloaded": false, "changed": [], "error": "a restart is needed for name: put it back, or restart"}`, got.stdout)
+	require.JSONEq(t, `{"reloaded": false, "changed": [], "error": "a restart is needed for name: undo the change, or restart"}`, got.stdout)
 
 	got = logproxy(t, "reload", "-admin", startAdmin(t, telemetry.AdminOptions{}))
 	require.Equal(t, 1, got.code)

@@ -201,8 +201,8 @@ func TestMistakesInValues(t *testing.T) {
 		"-n=-1":       "for flag -n: write a whole number, 0 or more",
 		"-window=1.5": "for flag -window: write a whole number\n",
 		"-fast=x":     `invalid boolean value "x" for -fast`,
-		"-out=~/x":    `-out "~/x": only a shell knows what ~ is`,
-		"-key=~":      `-key "~": only a shell knows what ~ is`,
+		"-out=~/x":    `-out "~/x": only a shell expands ~`,
+		"-key=~":      `-key "~": only a shell expands ~`,
 	} {
 		code, said := run(wrong)
 		require.Equal(t, cli.ExitUsage, code, wrong)

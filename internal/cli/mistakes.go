@@ -58,7 +58,7 @@ func checkPaths(fs *flag.FlagSet) (err error) {
 		kind, _ := flag.UnquoteUsage(f)
 		if value := f.Value.String(); err == nil && strings.HasPrefix(value, "~") &&
 			slices.Contains([]string{"file", "directory", "file|dir", "path"}, kind) {
-			err = fmt.Errorf("-%s %q: only a shell knows what ~ is, and not after a = or in quotes; write the whole path, or ./%s for a file with that name",
+			err = fmt.Errorf("-%s %q: only a shell expands ~, and not after a = or in quotes; write the whole path, or ./%s for a file with that name",
 				f.Name, value, value)
 		}
 	})

@@ -35,14 +35,14 @@ func StartTelemetry(env Env, program string, build telemetry.Build, logLevel, lo
 	return &Telemetry{Logger: logger, Registry: registry, env: env, program: program, version: build.Version}, nil
 }
 
-// WarnOfTypo logs that an environment variable is no setting, and which one was probably meant. meant is empty
+// WarnOfTypo logs that an environment variable is not a setting, and which one was probably meant. meant is empty
 // for a setting that has no variable.
 func (t *Telemetry) WarnOfTypo(variable, meant string) {
 	if meant == "" {
 		t.Logger.Warn("ignoring a variable in the environment: only a file can set a block with a label", "variable", variable)
 		return
 	}
-	t.Logger.Warn("ignoring a variable in the environment that is no setting", "variable", variable, "did_you_mean", meant)
+	t.Logger.Warn("ignoring a variable in the environment that is not a setting", "variable", variable, "did_you_mean", meant)
 }
 
 // OpenTracing starts tracing to endpoint, or to the collector that the environment names. If a

@@ -33,7 +33,7 @@ func (a *Agent) openPromises() error {
 	if errors.As(err, &damaged) && a.replica.View().ClusterID != "" {
 		// A node that is bound to a cluster makes no other promise, so it does not need this one
 		// any more.
-		a.logger.Warn("the promise is damaged and is removed; this node is bound to its cluster without it",
+		a.logger.Warn("this node removes its damaged promise file; it already belongs to a cluster and does not need the file",
 			"node", a.id, "cluster", a.replica.View().ClusterID, "err", err)
 		store, err = bootstrap.Discard(a.deps.FS, a.cfg.DataDir)
 	}
@@ -140,7 +140,7 @@ func (a *Agent) noticeRemoval(ctx context.Context) {
 			if old := a.refused.Swap(&why); old == nil {
 				a.tell()
 			}
-			if pace.Due(why) {
+			if pace.Allow(why) {
 				a.logger.Error("this node is not part of the cluster any more", "node", a.id, "through", m.ID, "err", plain(err))
 			}
 			break
@@ -233,13 +233,13 @@ func (a *Agent) joinUntilTaken(ctx context.Context) error {
 			a.say("accepted by the cluster, waiting for the leader's first entries")
 		case asked:
 			a.say(fmt.Sprintf("join through %s: %s", why.through, plain(why.err)))
-			if ctx.Err() == nil && pace.Due(why.err.Error()) {
+			if ctx.Err() == nil && pace.Allow(why.err.Error()) {
 				a.logger.Warn("not taken in yet", "node", a.id, "through", why.through, "err", plain(why.err))
 			}
 		default:
 			what := "waiting for a node of a cluster to show up in gossip (retry_join)" + a.failedNodes()
 			a.say(what)
-			if pace.Due(what) {
+			if pace.Allow(what) {
 				a.logger.Info("no cluster yet", "node", a.id, "why", what)
 			}
 		}
@@ -314,7 +314,7 @@ func (k asker) Promise(ctx context.Context, id string, p bootstrap.Promise) erro
 	}
 	if denied := (apierr.PermissionDenied{}); err != nil && errors.As(info.Err(), &denied) {
 		// An operator can correct the policy while this node waits.
-		text := "other nodes' acl keeps this one from beginning a cluster with them: " + plain(err)
+		text := "the acl of other nodes does not let this node begin a cluster with them: " + plain(err)
 		if k.waiting() != text {
 			k.say(text)
 			k.logger.Warn("no promise yet", "node", k.id, "peer", id, "err", plain(err))

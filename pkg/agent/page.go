@@ -105,7 +105,7 @@ func readAnswer(st Status) adminpage.Answer {
 }
 
 func leaderAnswer(v replica.View) adminpage.Answer {
-	a := adminpage.Answer{Question: "Leader", Text: "Nobody known", Tone: adminpage.Bad, Why: fmt.Sprintf("term %d", v.Term)}
+	a := adminpage.Answer{Question: "Leader", Text: "Unknown", Tone: adminpage.Bad, Why: fmt.Sprintf("term %d", v.Term)}
 	if v.LeaderID != "" {
 		a.Text, a.Tone = identity.NameOf(v.LeaderID), ""
 	}

@@ -21,7 +21,7 @@ func newTopicMetrics(a *Agent) *topicMetrics {
 	m.limit = m.add("logd_topics_limit", "How many topics may exist: topics.max of the leader.")
 	m.state = m.add("logd_topics_state_bytes", "Size of the topics, cursors and queues in the replicated state.")
 	m.stateLimit = m.add("logd_topics_state_limit_bytes", "State size at which the cluster creates no more topics, cursors or queues.")
-	m.share = m.add("logd_topics_fullest_share_ratio", "The largest part of its share of that state that one principal uses; at 1 it creates no more.")
+	m.share = m.add("logd_topics_fullest_share_ratio", "Highest use of a principal's share of that state, as a fraction; at 1 the principal can create no more.")
 	m.pinned = m.add("logd_topics_pinned_bytes", "Disk space that retain cannot free because of topics with an age of their own.")
 	m.room = m.add("logd_topics_room_bytes", "Disk space that the log may use: everything but the reserve, at most retain.size.")
 	m.failing = m.add("logd_topics_blocks_failing", "1 while this node leads and cannot apply a topic block of its configuration.")

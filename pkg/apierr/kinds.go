@@ -66,12 +66,12 @@ func (e OutOfRange) status(md map[string]string) *status.Status {
 	})
 }
 
-// Behind says that the node has not reached the asked position. Another node
+// Behind says that the node has not reached the requested position. Another node
 // may have.
 type Behind struct{ Visible uint64 }
 
 func (e Behind) Error() string {
-	return fmt.Sprintf("behind the asked position; readable up to %d", e.Visible)
+	return fmt.Sprintf("the node is behind the requested position; it can be read up to %d", e.Visible)
 }
 
 // GRPCStatus is the value on the wire.
@@ -89,9 +89,9 @@ type PositionUnknown struct {
 
 func (e PositionUnknown) Error() string {
 	if e.Seen > 0 {
-		return fmt.Sprintf("the log ends at %d, and clients of this proxy have seen it up to %d: the cluster was put back to an older copy; restart the proxy to serve that copy", e.Visible, e.Seen)
+		return fmt.Sprintf("the log ends at %d, and clients of this proxy have seen it up to %d: the cluster was restored from an older copy; restart the proxy to serve that copy", e.Visible, e.Seen)
 	}
-	return fmt.Sprintf("the asked position does not exist; the log ends at %d", e.Visible)
+	return fmt.Sprintf("the requested position does not exist; the log ends at %d", e.Visible)
 }
 
 // GRPCStatus is the value on the wire.

@@ -3,7 +3,7 @@
 //
 // Invariant: everything that is not allowed is refused.
 //
-//   - A method that is not listed is refused to everybody. So a method that is added to a .proto stays closed until its rule is written.
+//   - A method that is not listed is refused to every caller. So a method that is added to a .proto stays closed until its rule is written.
 //   - A policy cannot grant an action that the role excludes.
 //   - One version of the policy makes a decision, never a mixture of two.
 //

@@ -22,7 +22,7 @@ func Doubts(f Files, node string) (doubts []string) {
 		return nil
 	}
 	if len(p.index["*"]) > 0 {
-		doubts = append(doubts, fmt.Sprintf("%s: a rule for the subject * allows nothing: only the object may be *; "+
+		doubts = append(doubts, fmt.Sprintf("%s: a rule for the principal * allows nothing: only the object may be *; "+
 			"name each principal, or a group of them (g, <name>, <group>)", f.Policy))
 	}
 	if !p.isAllowed(node, everything, Join) {

@@ -148,7 +148,7 @@ func (f Files) compile(src sources) (p *policy, err error) {
 	return p, nil
 }
 
-// index returns the rights that the rules of a policy under DefaultModel give to each subject
+// index returns the rights that the rules of a policy under DefaultModel give to each principal
 // or group by name.
 func index(m model.Model) map[string][]right {
 	by := make(map[string][]right)
@@ -191,7 +191,7 @@ func (f Files) rules(m model.Model, text string) error {
 		return &FileError{Path: f.Policy, Err: err}
 	}
 	if !found {
-		return &FileError{Path: f.Policy, Err: errors.New("it has no rule (p, subject, *, action), and would refuse every call")}
+		return &FileError{Path: f.Policy, Err: errors.New("it has no rule (p, principal, *, action), and would refuse every call")}
 	}
 	return nil
 }
@@ -244,7 +244,7 @@ func (f Files) checkRule(fields []string) error {
 	}
 	switch {
 	case fields[1] == "":
-		return errors.New("the rule names no subject")
+		return errors.New("the rule names no principal")
 	case !isAction(fields[3]):
 		return fmt.Errorf("action %q: one of %s", fields[3], actionList())
 	case fields[2] == everything:

@@ -19,7 +19,7 @@ const (
 	defaultTopic = record.DefaultTopic
 )
 
-// right is a rule of a policy under DefaultModel, without its subject.
+// right is a rule of a policy under DefaultModel, without its principal.
 type right struct {
 	pattern string
 	action  Action

@@ -241,7 +241,7 @@ func TestFilesThatDoNotLoad(t *testing.T) {
 		"a star within a name":            {"", "p, root, a*b, produce\n", `object "a*b"`},
 		"no object":                       {"", "p, root, , produce\n", `object ""`},
 		"a topic to join":                 {"", "p, root, orders, join\n", `object "orders"`},
-		"nobody":                          {"", "p, , *, produce\n", "the rule names no subject"},
+		"nobody":                          {"", "p, , *, produce\n", "the rule names no principal"},
 		"another kind of line":            {"", "x, root, *, produce\n", "policy.csv:1"},
 		"a rule of another kind":          {"", "p2, root, *, produce\n", "policy.csv:1"},
 		"no kind":                         {"", ", root, *, produce\n", "must begin with p or g"},

@@ -213,7 +213,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 				b.say(fmt.Sprintf("waiting for nodes to begin a cluster with: bootstrap_expect is %d, and %d without state are here (%s)",
 					b.cfg.Expect, len(servers), strings.Join(servers, ", ")))
 			case b.cfg.Expect == 1 && len(silent) > 0:
-				b.warn(fmt.Sprintf("bootstrap_expect is 1, and nobody has answered yet at %s: this node waits, because a cluster may already exist there. "+
+				b.warn(fmt.Sprintf("bootstrap_expect is 1, and no node has answered yet at %s: this node waits, because a cluster may already exist there. "+
 					"If there are no nodes there yet, take them out of retry_join until there are", strings.Join(silent, ", ")))
 			case servers[0] == b.cfg.ID:
 				if err := b.initiate(servers); err != nil {
@@ -251,7 +251,7 @@ func (b *Bootstrap) report(level hclog.Level, what string) {
 		b.reported = what
 		b.cfg.Say(what)
 	}
-	if b.pace.Due(what) {
+	if b.pace.Allow(what) {
 		b.log.Log(level, "no cluster yet", "node", b.cfg.ID, "why", what)
 	}
 }

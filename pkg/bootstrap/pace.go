@@ -25,8 +25,8 @@ type logPause struct {
 	pause time.Duration // how long it is not logged again
 }
 
-// Due reports whether text should be logged now. If so, it counts as logged.
-func (p *Pace) Due(text string) bool {
+// Allow reports whether text should be logged now. If so, it counts as logged.
+func (p *Pace) Allow(text string) bool {
 	now := time.Now()
 	kind := strings.Map(func(r rune) rune {
 		if r >= '0' && r <= '9' {

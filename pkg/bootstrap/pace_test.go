@@ -24,7 +24,7 @@ func TestPace(t *testing.T) {
 				var pace bootstrap.Pace
 				said, last := 0, 0
 				for second := range 24 * 60 * 60 {
-					if pace.Due(what(second)) {
+					if pace.Allow(what(second)) {
 						said++
 						require.LessOrEqual(t, second-last, 16*60)
 						last = second
@@ -44,9 +44,9 @@ func TestPaceForgets(t *testing.T) {
 		var pace bootstrap.Pace
 		for i := range 1000 {
 			time.Sleep(time.Millisecond)
-			require.True(t, pace.Due(fmt.Sprintf("%c%c", 'a'+i%26, 'a'+i/26)))
+			require.True(t, pace.Allow(fmt.Sprintf("%c%c", 'a'+i%26, 'a'+i/26)))
 		}
-		require.False(t, pace.Due(fmt.Sprintf("%c%c", 'a'+999%26, 'a'+999/26)), "the newest are known")
-		require.True(t, pace.Due("aa"))
+		require.False(t, pace.Allow(fmt.Sprintf("%c%c", 'a'+999%26, 'a'+999/26)), "the newest are known")
+		require.True(t, pace.Allow("aa"))
 	})
 }

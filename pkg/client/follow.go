@@ -70,7 +70,7 @@ func (t *Topic) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) 
 		case own != nil:
 			return own
 		case errors.As(info.Err(), &invalid) && invalid.Field == record.MetadataPosition:
-			return fmt.Errorf("the log that was followed is not there any more: %s", invalid.Why)
+			return fmt.Errorf("the followed log no longer exists: %s", invalid.Why)
 		case !isTransient(err):
 			return err
 		case pauseAfter(ctx, err, pause) != nil:

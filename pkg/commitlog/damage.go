@@ -42,7 +42,7 @@ type Anchor struct {
 }
 
 func (d Damage) String() string {
-	return fmt.Sprintf("entries %d to %d, %s at place %d: %s", d.First, d.Last, d.Path, d.Place, d.Reason)
+	return fmt.Sprintf("entries %d to %d, %s at byte %d: %s", d.First, d.Last, d.Path, d.Place, d.Reason)
 }
 
 // Entries returns how many entries are damaged, as far as is known.

@@ -40,7 +40,7 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("%s: corrupt at place %d (entry %d): %s", e.Path, e.Place, e.Index, e.Reason)
+	return fmt.Sprintf("%s: corrupt at byte %d (entry %d): %s", e.Path, e.Place, e.Index, e.Reason)
 }
 
 // GapError reports entries that do not follow the last one.

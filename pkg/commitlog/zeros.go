@@ -16,7 +16,7 @@ type zerosAhead struct {
 	small   int64  // bytes of frames since the last large write
 }
 
-// next takes note of n bytes of frames that end at that place in s, and returns the number of zeros to add.
+// next counts n bytes of frames that end at that place in s, and returns the number of zeros to add.
 // They begin short after a large write, so that few are wasted if another follows.
 func (z *zerosAhead) next(s *segment, end, n, most int64) int64 {
 	if n > most/zeroPart {

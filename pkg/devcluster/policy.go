@@ -8,7 +8,7 @@ import (
 
 // policy is the policy of a development cluster. Clients of its proxy act as the proxy, since a
 // plaintext listener cannot distinguish them.
-const policy = `# Who may do what: p, <name in the certificate>, *, <action>. Nodes read this file
+const policy = `# Rules: p, <name in the certificate>, *, <action>. Nodes read this file
 # again when it changes.
 p, client, *, produce
 p, client, *, consume

@@ -4,7 +4,7 @@
 // After a failure it sends nothing, rather than a smaller set, so that the last set stays in use.
 //
 // The proxy's control runs the sources and merges their sets. A source knows only addresses:
-// control asks the nodes themselves who leads and who is healthy.
+// control asks the nodes themselves for the leader and for their health.
 //
 // The package is promised to importers. Its sources are packages of their own: serf (gossip),
 // static (a list), dns (a name) and zk (a serverset in ZooKeeper).

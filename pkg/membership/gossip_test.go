@@ -348,7 +348,7 @@ func TestOpenRefuses(t *testing.T) {
 		"long tags":              {func(c *membership.Config) { c.Tags.Version = strings.Repeat("x", 600) }, "512"},
 		"address in use":         {func(c *membership.Config) { c.BindAddr = taken.Addr() }, taken.Addr()},
 		"address without a port": {func(c *membership.Config) { c.BindAddr = "127.0.0.1" }, "missing port"},
-		"advertises any":         {func(c *membership.Config) { c.AdvertiseAddr = "0.0.0.0:0" }, "nobody can reach"},
+		"advertises any":         {func(c *membership.Config) { c.AdvertiseAddr = "0.0.0.0:0" }, "other members cannot reach"},
 		"snapshot in no place":   {func(c *membership.Config) { c.SnapshotPath = "/nonexistent/serf" }, "snapshot"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -96,7 +96,7 @@ func advertised(addr string, bound int) (hostPort, error) {
 		return hostPort{}, err
 	}
 	if a.IP.IsUnspecified() {
-		return hostPort{}, fmt.Errorf("advertise address %q: nobody can reach %s", addr, a.IP)
+		return hostPort{}, fmt.Errorf("advertise address %q: other members cannot reach %s", addr, a.IP)
 	}
 	if a.Port == 0 {
 		a.Port = bound

@@ -20,7 +20,7 @@ import (
 type PlaintextError struct{ Addr string }
 
 func (e *PlaintextError) Error() string {
-	return fmt.Sprintf("listener.address: %s can be reached from outside this machine, where plaintext is not served: bind a loopback address or a unix socket, or add a tls block to listener", e.Addr)
+	return fmt.Sprintf("listener.address: %s can be reached from outside this machine, so it needs TLS: bind a loopback address or a unix socket, or add a tls block to listener", e.Addr)
 }
 
 // listen binds the clients' listener. The bound address decides whether plaintext is allowed, since a name

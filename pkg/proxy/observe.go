@@ -164,7 +164,7 @@ func (o *observer) tell(d tallies) {
 		more     string // the format for a higher count
 	}{
 		{"refused", events.Warning, d.RefusedCalls, 1, "a call was refused because the proxy reached its limit of calls or of memory", "%.0f calls were refused because the proxy reached its limit of calls or of memory"},
-		{"throttled", events.Warning, d.Throttled, 1, "a client was slowed down or refused, as it was past its rate", "clients were slowed down or refused %.0f times, as they were past their rates"},
+		{"throttled", events.Warning, d.Throttled, 1, "a client was slowed down or refused because it exceeded its rate limit", "clients were slowed down or refused %.0f times because they exceeded their rate limits"},
 		{"refused_connections", events.Warning, d.RefusedConns, 1, "a connection was closed because the proxy reached a limit", "%.0f connections were closed because the proxy reached a limit"},
 		{"unread", events.Warning, d.UnreadEnded, 1, "a stream was ended because its client did not read", "%.0f streams were ended because their clients did not read"},
 		{"refused_produces", events.Warning, d.Refused, 1, "a produce was refused because the proxy holds too many", "%.0f produces were refused because the proxy holds too many"},
@@ -175,7 +175,7 @@ func (o *observer) tell(d tallies) {
 		{"read_retries", events.Info, d.ReadRetries, waitsShown, "", "%.0f reads were retried on another node"},
 		{"session_waits", events.Info, d.SessionWaits, waitsShown, "", "%.0f reads reached a node that was behind their session's position"},
 		{"resumes", events.Info, d.Resumes, 1, "a stream to a consumer was continued elsewhere", "%.0f streams to consumers were continued elsewhere"},
-		{"stalls", events.Warning, d.Stalls, 1, "a stream to a consumer was moved, as its node fell silent", "%.0f streams to consumers were moved, as their node fell silent"},
+		{"stalls", events.Warning, d.Stalls, 1, "a stream to a consumer was moved because its node stopped answering", "%.0f streams to consumers were moved because their node stopped answering"},
 		{"slow", events.Info, d.Slow, waitsShown, "", "%.0f streams to consumers fell behind the other streams of a shared fetch"},
 	} {
 		if e.count < e.from {

@@ -97,7 +97,7 @@ func answer(question string, c Can) adminpage.Answer {
 }
 
 func leaderOf(st Status) adminpage.Answer {
-	a := adminpage.Answer{Question: "Leader", Text: "Nobody known", Why: fmt.Sprintf("term %d", st.Term), Tone: adminpage.Bad}
+	a := adminpage.Answer{Question: "Leader", Text: "Unknown", Why: fmt.Sprintf("term %d", st.Term), Tone: adminpage.Bad}
 	if st.LeaderID == "" {
 		return a
 	}
@@ -191,12 +191,12 @@ func (p *Proxy) loadTable(st Status, seen *observation) adminpage.Table {
 	counted("Reads retried on another node", now.ReadRetries, total.ReadRetries, "")
 	counted("Reads for which a node was behind their session", now.SessionWaits, total.SessionWaits, "")
 	counted("Consume streams continued elsewhere", now.Resumes, total.Resumes, "")
-	counted("Produces refused, as too many are held", now.Refused, total.Refused, adminpage.Warn)
+	counted("Produces refused because too many are held", now.Refused, total.Refused, adminpage.Warn)
 	counted("Produces that ran out of time", now.Expired, total.Expired, adminpage.Bad)
 	counted("Calls refused at a limit", now.RefusedCalls, total.RefusedCalls, adminpage.Warn)
-	counted("Calls and messages past a client's rate", now.Throttled, total.Throttled, adminpage.Warn)
+	counted("Calls and messages over a client's rate limit", now.Throttled, total.Throttled, adminpage.Warn)
 	counted("Connections closed at a limit", now.RefusedConns, total.RefusedConns, adminpage.Warn)
-	counted("Streams ended, as they were not read", now.UnreadEnded, total.UnreadEnded, adminpage.Warn)
+	counted("Streams ended because their clients did not read", now.UnreadEnded, total.UnreadEnded, adminpage.Warn)
 	return t
 }
 

@@ -96,7 +96,7 @@ func (r *AppendRequest) addPart(value []byte) error {
 	switch {
 	case err != nil:
 	case p.Joined && len(r.Parts) == 0:
-		err = &InvalidError{"joined", "the first part has none before it"}
+		err = &InvalidError{"joined", "the first part cannot be joined to an earlier one"}
 	case p.Joined && p.Key != Key{}:
 		err = &InvalidError{"request_key", "only the first part of a group has one"}
 	case p.Joined && p.Done != nil:

@@ -50,7 +50,7 @@ func (e *engine) announceState(ctx context.Context) {
 // diverged stops this node permanently. If it leads, it first hands leadership to successor, unless that is "".
 func (r *Replica) diverged(ctx context.Context, err *datadir.DivergenceError, successor string) {
 	if err := err.Save(r.cfg.FS, r.cfg.Dir); err != nil {
-		r.logger.Error("this node diverged, which could not be noted: do not start it again with this data", "err", err)
+		r.logger.Error("this node has diverged and could not record that on disk: do not start it again with this data", "err", err)
 	}
 	if successor != "" && r.View().IsLeader {
 		// Wait at most as long as an election takes: by then the others elect a leader themselves.

@@ -110,7 +110,7 @@ func (e *NameTakenError) Error() string {
 // succeed.
 type TransferError struct{ Err error }
 
-func (e *TransferError) Error() string { return "leadership was not handed on: " + e.Err.Error() }
+func (e *TransferError) Error() string { return "leadership was not handed over: " + e.Err.Error() }
 
 // Unwrap returns Raft's reason.
 func (e *TransferError) Unwrap() error { return e.Err }

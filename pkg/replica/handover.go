@@ -31,7 +31,7 @@ func (e *engine) handover() {
 			// Equal disks fill together, and the followers need a moment to say so. It takes two checks in a row.
 			successors := e.successors()
 			if hadSuccessors {
-				e.handOn("this node leads, and its disk is below its reserve; leadership is handed on", successors)
+				e.handOn("this node leads, and its disk is below its reserve; it hands leadership over", successors)
 			}
 			hadSuccessors = len(successors) > 0
 			e.leaveUnreached()
@@ -96,7 +96,7 @@ func (e *engine) leaveUnreached() {
 		return
 	}
 	pause := leaveRetry
-	if e.handOn("other nodes cannot connect to this one, which leads; leadership is handed on", successors) {
+	if e.handOn("other nodes cannot connect to this leader; it hands leadership over", successors) {
 		pause = leavePause
 	}
 	e.r.stays.Store(now.Add(pause).UnixNano())
@@ -108,5 +108,5 @@ func (e *engine) handOnFor(req followers.Transfer) {
 	if !v.IsLeader || v.Term != req.Term || !slices.Contains(votersOf(v.Peers), req.By) {
 		return // it was for an earlier leader
 	}
-	e.handOn(req.By+" passes on a request to hand leadership on", []string{req.Target})
+	e.handOn(req.By+" passes on a request to hand leadership over", []string{req.Target})
 }

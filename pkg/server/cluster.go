@@ -403,5 +403,5 @@ func (s *Server) bearable(ctx context.Context, id string, peers []replica.Peer) 
 	}
 	slices.Sort(silent)
 	return apierr.Invalid{Field: "id", Why: fmt.Sprintf(
-		"without %s too few voters would be left to go on: %s does not answer, or is low on disk space; bring that back first, or remove it and not %s", id, strings.Join(silent, ", "), id)}
+		"without %s too few voters would be left to go on: %s does not answer, or is low on disk space; bring it back first, or remove it instead of %s", id, strings.Join(silent, ", "), id)}
 }

@@ -210,7 +210,7 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 		why  string
 	}{
 		"a cluster of one": {replica.ErrNoOtherVoter, codes.FailedPrecondition, "no other voter"},
-		"Raft gave up":     {&replica.TransferError{Err: errors.New("leadership transfer timeout")}, codes.Unavailable, "not handed on: leadership transfer timeout"},
+		"Raft gave up":     {&replica.TransferError{Err: errors.New("leadership transfer timeout")}, codes.Unavailable, "not handed over: leadership transfer timeout"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := start(t)

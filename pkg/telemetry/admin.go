@@ -57,7 +57,7 @@ type AdminOptions struct {
 }
 
 // Admin is the admin HTTP server: /metrics, /healthz, /readyz, /api/status, /api/monitor and, if
-// configured, /api/drain, /api/reload and /debug/pprof. Everybody who can reach the port may use
+// configured, /api/drain, /api/reload and /debug/pprof. Any caller that reaches the port may use
 // the first three, since a kubelet or Prometheus has no certificate. The others are only for this
 // machine and, with TLS, for admins.
 type Admin struct {
@@ -260,7 +260,7 @@ func order(mux *http.ServeMux, path string, do http.HandlerFunc) {
 // maxBodyBytes is the largest body of a request. No path here reads one.
 const maxBodyBytes = 4 << 10
 
-// isOpen returns whether everybody who can reach the port may use a path.
+// isOpen returns whether any caller that reaches the port may use a path.
 func isOpen(path string) bool { return path == "/healthz" || path == "/readyz" || path == "/metrics" }
 
 // guard protects all paths that are not open. It lets in admins, by their certificate, and

@@ -195,9 +195,9 @@ func (e *exports) count(program string, reg prometheus.Registerer) {
 	counter := func(name, help string) prometheus.Counter {
 		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Namespace: program, Subsystem: "trace", Name: name, Help: help})
 	}
-	e.ended = counter("spans_ended_total", "Spans that were recorded; those neither exported nor failed wait, or were dropped for a full queue.")
+	e.ended = counter("spans_ended_total", "Recorded spans, including those that wait for export or that a full queue dropped.")
 	e.exported = counter("spans_exported_total", "Spans that the collector took.")
-	e.failed = counter("spans_failed_total", "Spans that the collector could not be given.")
+	e.failed = counter("spans_failed_total", "Spans that could not be sent to the collector.")
 }
 
 func (e *exports) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {

@@ -149,7 +149,7 @@ func TestLoadNamesTheFile(t *testing.T) {
 		{"key open to others", tlsconf.Files{CA: good.CA, Cert: good.Cert, Key: open}, open, "0644"},
 		{"several", tlsconf.Files{CA: junk, Cert: junk + "x", Key: junk + "y"}, junk,
 			junk + ": holds no CA certificate in PEM form; " + junk + "x: read certificate file: no such file or directory; " + junk + "y: read key file: no such file or directory"},
-		{"no CA", tlsconf.Files{CA: second.Cert, Cert: good.Cert, Key: good.Key}, second.Cert, "n2, which is no CA"},
+		{"no CA", tlsconf.Files{CA: second.Cert, Cert: good.Cert, Key: good.Key}, second.Cert, "n2, which is not a CA"},
 		{"chain in the wrong order", tlsconf.Files{CA: good.CA, Cert: wrongOrder, Key: good.Key}, wrongOrder, "the key is that of certificate 2"},
 		{"key with a passphrase", tlsconf.Files{CA: good.CA, Cert: good.Cert, Key: locked}, locked, "the key is encrypted"},
 		{"another CA", tlsconf.Files{CA: other.CertFile, Cert: good.Cert, Key: good.Key}, good.Cert, other.CertFile},

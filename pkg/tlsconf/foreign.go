@@ -8,7 +8,7 @@ import (
 )
 
 // Foreign reads the files for dialling a service outside the cluster: the service's CAs, and the
-// certificate and key to show it. It does not check who issued the certificate or whom it names,
+// certificate and key to show it. It does not check the certificate's issuer or holder,
 // since only that service cares. Otherwise it checks the files as Load does, and returns the same
 // errors.
 func Foreign(files Files) (roots *x509.CertPool, cert tls.Certificate, err error) {

@@ -51,7 +51,7 @@ func checkCAs(cas []*x509.Certificate) error {
 	if len(cas) == 0 {
 		return nil
 	}
-	return fmt.Errorf("contains the certificate of %s, which is no CA: the certificate of the CA belongs there", subjectOf(cas[0]))
+	return fmt.Errorf("contains the certificate of %s, which is not a CA: the certificate of the CA belongs there", subjectOf(cas[0]))
 }
 
 func poolOf(certs []*x509.Certificate) *x509.CertPool {

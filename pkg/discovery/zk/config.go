@@ -28,7 +28,7 @@ type Config struct {
 	Path    string   // the znode whose children are the members
 
 	// User and Password, or the first line of PasswordFile, log in with ZooKeeper's digest
-	// scheme. Without a user, everybody may change the znodes that are made.
+	// scheme. Without a user, any client of ZooKeeper may change the new znodes.
 	User, Password, PasswordFile string
 
 	SessionTimeout time.Duration // 0: DefaultSessionTimeout; the server may choose another

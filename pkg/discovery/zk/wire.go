@@ -103,7 +103,7 @@ func (e *encoder) bool(b bool) {
 	}
 }
 
-// acl says who may do what with a znode.
+// acl gives an identity rights on a znode.
 type acl struct {
 	perms      int32
 	scheme, id string

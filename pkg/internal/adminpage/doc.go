@@ -10,5 +10,5 @@
 // Invariants: the page changes nothing. Its memory does not grow with the number of viewers.
 // Everything that comes from a cluster or a record reaches the browser as text.
 //
-// The admin server decides who may see the page. The programs provide the content as a View.
+// The admin server checks access to the page. The programs provide the content as a View.
 package adminpage

@@ -46,7 +46,7 @@ type Config struct {
 	Logger hclog.Logger // nil: quiet
 }
 
-// Page is the handler. It does not check who the viewer is.
+// Page is the handler. It does not authenticate the viewer.
 type Page struct {
 	cfg      Config
 	log      hclog.Logger

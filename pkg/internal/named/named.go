@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// Holder says whom a certificate must belong to. Empty fields may be anything.
+// Holder is the identity that a certificate must have. Empty fields may be anything.
 type Holder struct {
 	Role          tlsconf.Role
 	Name, Cluster string // the values of the settings name and cluster

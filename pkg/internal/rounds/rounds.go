@@ -1,5 +1,5 @@
-// Package rounds lets concurrent calls share one piece of work, such as asking a majority who
-// leads.
+// Package rounds lets concurrent calls share one piece of work, such as confirming the leader
+// with a majority.
 //
 // Invariant: a call gets the answer of a round that began after the call. It joins the next round
 // and never the current one, whose answer may be older than what the caller already knows. So any

@@ -51,7 +51,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	return fmt.Sprintf("this principal is past its %s", e.Limit)
+	return fmt.Sprintf("this principal exceeds its %s", e.Limit)
 }
 
 // Throttle knows what each principal has done recently. It is safe for concurrent use.
@@ -390,6 +390,6 @@ func (t *Throttle) note(principal string, what limit, how outcome, d time.Durati
 	}
 	t.mu.Unlock()
 	if tell {
-		t.logger.Info("a principal is past its rate", "principal", principal, "limit", string(what))
+		t.logger.Info("a principal exceeds its rate limit", "principal", principal, "limit", string(what))
 	}
 }

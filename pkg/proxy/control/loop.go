@@ -245,7 +245,7 @@ func (l *loop) hear(from string, term uint64, leader string) {
 		l.hinted = discovery.Node{}
 	}
 	if l.lead.hear(from, term, leader) {
-		l.log.Error("two nodes are said to lead one term", "term", term, "leader", l.lead.leader, "other", leader, "node", from)
+		l.log.Error("the nodes report two leaders for one term", "term", term, "leader", l.lead.leader, "other", leader, "node", from)
 	}
 }
 

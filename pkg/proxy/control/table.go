@@ -45,7 +45,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 		if spec.Leader != nil {
 			l.log.Info("produces go to the leader", "leader", leader, "addr", spec.Leader.Addr(), "term", spec.Term)
 		} else {
-			l.log.Warn("no leader to be reached; produces are held", "leader", leader, "term", spec.Term)
+			l.log.Warn("no leader can be reached; produces are held", "leader", leader, "term", spec.Term)
 		}
 	}
 	var ids []string

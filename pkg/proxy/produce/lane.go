@@ -11,7 +11,7 @@ import (
 // lane is one client's ProduceStream. Its ops finish in the order in which they were queued, and
 // none is sent after the first that fails.
 type lane struct {
-	// The lane is another client for each kind of appender, whose mu guards it.
+	// Each kind of appender keeps its own state for the lane, guarded by that appender's mu.
 	client, inParts client
 
 	mu          sync.Mutex

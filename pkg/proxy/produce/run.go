@@ -158,7 +158,7 @@ func (a *appender) watch(s *appendStream, t *route.Table, h *hint, timer *time.T
 		if cause != nil {
 			if errors.Is(cause, errAckTimeout) {
 				a.svc.metrics.ackTimeouts.Inc()
-				a.svc.relay.Logger.Warn("the leader does not acknowledge; the append stream is opened again", "node", s.up.ID(), "principal", a.principal)
+				a.svc.relay.Logger.Warn("the leader does not acknowledge; the proxy reopens the append stream", "node", s.up.ID(), "principal", a.principal)
 			}
 			return end(cause)
 		}

@@ -119,7 +119,7 @@ func (d *Detector) renew(at Note) {
 
 // end ends the doubt; mu is held.
 func (d *Detector) end(why string) {
-	d.cfg.Logger.Info("state is not in doubt any more", "node", d.cfg.ID, "index", d.doubt.index, "why", why)
+	d.cfg.Logger.Info("this node's state is no longer in doubt", "node", d.cfg.ID, "index", d.doubt.index, "why", why)
 	d.doubt = nil
 	d.cfg.Metrics.doubted.Set(0)
 	wait.Wake(d.cfg.Changed)

@@ -25,7 +25,7 @@ type Control struct {
 func (c Control) String() string {
 	switch {
 	case c.Former != "":
-		return fmt.Sprintf("cluster %s, recovered of %s", c.Cluster, c.Former)
+		return fmt.Sprintf("cluster %s, rebuilt from %s", c.Cluster, c.Former)
 	case c.Cluster != "":
 		return "cluster " + c.Cluster
 	case c.Limits != nil:

@@ -66,7 +66,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	return fmt.Sprintf("not a whole export: at place %d: %s", e.Place, e.Reason)
+	return fmt.Sprintf("not a whole export: at byte %d: %s", e.Place, e.Reason)
 }
 
 // Header begins an export.
