@@ -165,13 +165,13 @@ func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, quiet *si
 		if errors.Is(err, replica.ErrPeersChanged) {
 			return // the next round decides again
 		}
-		p.cfg.Logger.Warn("a dead server leaves the configuration: gossip does not see it alive, it has not answered for longer than dead_server_grace, and the other servers can replace it",
-			"node", id, "dead_for", time.Since(dead.since[id]).Round(time.Second), "grace", p.cfg.Grace,
-			"healthy_voters", healthyVoters(servers), "min_quorum", p.cfg.MinQuorum)
 		if err != nil {
 			p.cfg.Logger.Error("a dead server could not be removed", "node", id, "err", err)
 			return
 		}
+		p.cfg.Logger.Warn("a dead server leaves the configuration: gossip does not see it alive, it has not answered for longer than dead_server_grace, and the other servers can replace it",
+			"node", id, "dead_for", time.Since(dead.since[id]).Round(time.Second), "grace", p.cfg.Grace,
+			"healthy_voters", healthyVoters(servers), "min_quorum", p.cfg.MinQuorum)
 		peers = slices.DeleteFunc(peers, func(peer replica.Peer) bool { return peer.ID == id })
 	}
 }

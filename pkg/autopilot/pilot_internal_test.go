@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	lib "github.com/hashicorp/raft-autopilot"
 	"github.com/stretchr/testify/require"
@@ -20,6 +21,7 @@ type contested struct {
 	Replica
 	peers      []replica.Peer
 	byOperator string
+	refusals   int // the number of removals that fail first
 }
 
 func (c *contested) Peers() []replica.Peer { return slices.Clone(c.peers) }
@@ -28,6 +30,10 @@ func (c *contested) RemovePeerFrom(_ context.Context, id string, peers []replica
 	c.drop(c.byOperator)
 	if !slices.Equal(peers, c.peers) {
 		return replica.ErrPeersChanged
+	}
+	if c.refusals > 0 {
+		c.refusals--
+		return replica.ErrDraining
 	}
 	c.drop(id)
 	return nil
@@ -40,17 +46,18 @@ func (c *contested) drop(id string) {
 func TestCleanupKeepsMinQuorumBesideAnotherRemoval(t *testing.T) {
 	for name, tc := range map[string]struct {
 		healthy, dead, byOperator string // each letter is a voter
-		rounds                    int
+		rounds, refusals          int
 		want                      string
 	}{
-		"too few would be left":   {"abc", "x", "c", 2, "abx"},
-		"the next round retries":  {"abcd", "x", "d", 2, "abc"},
-		"one round removes twice": {"abcde", "xy", "", 1, "abcde"},
+		"too few would be left":   {"abc", "x", "c", 2, 0, "abx"},
+		"the next round retries":  {"abcd", "x", "d", 2, 0, "abc"},
+		"one round removes twice": {"abcde", "xy", "", 1, 0, "abcde"},
+		"a removal fails once":    {"abc", "x", "", 2, 1, "abc"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				c := &contested{byOperator: tc.byOperator}
-				p := New(Config{Replica: c, Grace: time.Second, MinQuorum: 3})
+				c, log := &contested{byOperator: tc.byOperator, refusals: tc.refusals}, new(testutil.Log)
+				p := New(Config{Replica: c, Grace: time.Second, MinQuorum: 3, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 				dead := newCleanup(p.cfg.Grace, p.cfg.MinQuorum)
 				st := &lib.State{Servers: map[raft.ServerID]*lib.ServerState{}}
 				for i, id := range tc.healthy + tc.dead {
@@ -69,6 +76,8 @@ func TestCleanupKeepsMinQuorumBesideAnotherRemoval(t *testing.T) {
 					left += peer.ID
 				}
 				require.Equal(t, tc.want, left)
+				require.Len(t, log.With("a dead server leaves"), len(tc.healthy+tc.dead)-len(left+tc.byOperator))
+				require.Len(t, log.With("could not be removed"), tc.refusals)
 			})
 		})
 	}

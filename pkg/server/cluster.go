@@ -343,6 +343,9 @@ func (s *Server) tryRemoval(ctx context.Context, id string) error {
 		return err
 	}
 	if err := s.replica.RemovePeerFrom(ctx, id, peers); err != nil {
+		if errors.Is(err, replica.ErrOutcomeUnknown) || ctx.Err() != nil { // Raft may still commit the entry
+			s.logger.Warn("peer may have been removed", "by", callerOf(ctx).identity.Name, "node", id, "err", err)
+		}
 		return fmt.Errorf("remove %s: %w", id, err)
 	}
 	return nil
