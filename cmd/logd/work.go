@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/defaults"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -48,7 +49,7 @@ work -topic orders -queue thumbnails -max-time 5m -- python3 resize.py`,
 			topic := topicFlag(fs, "`topic` of the queue")
 			fs.StringVar(&w.name.Name, "queue", "", "`name` of the queue. A new one begins at the topic's lowest offset")
 			fs.IntVar(&w.options.Workers, "j", 1, "`number` of commands that run at a time. Default: 1")
-			fs.DurationVar(&w.options.Backoff, "backoff", time.Second, "`duration` from a record's first failure to its next attempt. It doubles, up to 10m. Default: 1s")
+			fs.DurationVar(&w.options.Backoff, "backoff", defaults.WorkBackoff, "`duration` from a record's first failure to its next attempt. It doubles, up to 10m. Default: 1s")
 			fs.DurationVar(&w.program.maxTime, "max-time", 0, "`duration` after which a command is killed and its attempt has failed. Default: no limit")
 			return func(ctx context.Context, args []string) error {
 				w.name.Topic, w.environ = topic.String(), env.Environ

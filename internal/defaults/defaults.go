@@ -31,3 +31,6 @@ const (
 	MaxHeldBytes = 64 << 20
 	MaxSessions  = 10_000
 )
+
+// WorkBackoff is a worker's delay after the first failure of a record.
+const WorkBackoff = time.Second

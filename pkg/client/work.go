@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/logd-io/logd/internal/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -45,7 +46,7 @@ type WorkOptions struct {
 
 // delay returns the time from a failed attempt to the next.
 func (o *WorkOptions) delay(attempt uint32) time.Duration {
-	d := cmp.Or(o.Backoff, time.Second)
+	d := cmp.Or(o.Backoff, defaults.WorkBackoff)
 	most := min(cmp.Or(o.MaxBackoff, max(d, 10*time.Minute)), 12*time.Hour)
 	for ; attempt > 1 && d < most; attempt-- {
 		d *= 2
