@@ -144,16 +144,13 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 	})
 	require.NoFileExists(t, file)
 
-	done := make(chan result, 1)
-	go func() { done <- logd(t, "", "backup", "-address", addr, "-o", file, "-timeout", patience.String()) }()
-	time.Sleep(2 * backupPace) // the first attempt has failed by then
-	select {
-	case got := <-done:
-		t.Fatalf("it did not wait: %s", got.stderr)
-	default:
-	}
 	lis, err := net.Listen("tcp", addr)
 	require.NoError(t, err)
+	done := make(chan result, 1)
+	go func() { done <- logd(t, "", "backup", "-address", addr, "-o", file, "-timeout", patience.String()) }()
+	first, err := lis.Accept()
+	require.NoError(t, err)
+	require.NoError(t, first.Close()) // fails the first attempt
 	srv := grpc.NewServer()
 	nodev1.RegisterNodeServer(srv, &archivist{ends: end, stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
 		return s.Send(some(archived, 2, 5))
