@@ -144,7 +144,7 @@ ports {
 	require.Equal(t, 2*config.MiB, c.Log.SegmentSize)
 }
 
-func TestWhatIsNotThereIsTheOnlyProblem(t *testing.T) {
+func TestAMissingFileIsTheOnlyProblemReported(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "n.conf", minimal)
 	none := filepath.Join(dir, "none.hcl")

@@ -242,7 +242,7 @@ func TestValidateRegister(t *testing.T) {
 	}
 }
 
-func TestWhatIsWrongWithASourceIsSaidAtOnceAndAsItIs(t *testing.T) {
+func TestValidateReportsAllDiscoveryProblemsAtOnce(t *testing.T) {
 	c := config.DefaultProxy()
 	c.Discovery = []config.Discovery{
 		{Kind: "dns", Name: "a"},

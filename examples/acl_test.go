@@ -24,7 +24,7 @@ func TestTheShownRulesAreTheExamples(t *testing.T) {
 	}
 }
 
-func TestTheACLExampleIsWhatItSays(t *testing.T) {
+func TestTheACLExampleGrantsTheDocumentedRights(t *testing.T) {
 	_, err := config.LoadNode(config.From{Paths: []string{"hcl/node.hcl", "acl/acl.hcl"}})
 	require.NoError(t, err)
 	files := authz.Files{Policy: "acl/policy.csv"}

@@ -246,7 +246,7 @@ func TestBackupOfASilentNode(t *testing.T) {
 
 // Retention deletes the first records while the command asks for them. The backup then begins at the new
 // lowest offset, unless the user named an offset.
-func TestBackupBeginsWithWhatIsThere(t *testing.T) {
+func TestBackupRestartsAtTheNewLowestOffset(t *testing.T) {
 	for name, from := range map[string]string{"the lowest": "0", "an offset": "2"} {
 		t.Run(name, func(t *testing.T) {
 			a := &archivist{}

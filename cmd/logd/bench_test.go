@@ -65,7 +65,7 @@ func TestBench(t *testing.T) {
 	})
 }
 
-func TestBenchSaysWhatFailed(t *testing.T) {
+func TestBenchReportsFailures(t *testing.T) {
 	log, addr := startLog(t)
 	log.Limit = 3
 	got := logd(t, "", "bench", "produce", "-address", addr, "-n", "10", "-in-flight", "1")
@@ -92,7 +92,7 @@ func TestBenchSaysWhatFailed(t *testing.T) {
 }
 
 // A record's duration counts from when it was due, not from when a sender was free.
-func TestARecordIsDueWhateverWasSlow(t *testing.T) {
+func TestASlowAnswerDoesNotMoveARecordsDueTime(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		turn := &turns{load: &load{extent: extent{records: 3}, rate: 10}, start: time.Now()}
 		began := time.Now()

@@ -229,7 +229,7 @@ func TestDevShowsWholePaths(t *testing.T) {
 	require.NoError(t, <-done)
 }
 
-func TestDevRefusesWhatCannotBe(t *testing.T) {
+func TestDevRefusesInvalidFlags(t *testing.T) {
 	got := logd(t, "", "dev", "-nodes", "99")
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stderr, "99 nodes")

@@ -180,7 +180,7 @@ func TestInspectTellsOfDamage(t *testing.T) {
 	require.Equal(t, before, contents(t, home))
 }
 
-func TestInspectRefusesWhatIsNoStoppedNode(t *testing.T) {
+func TestInspectRequiresTheDirectoryOfAStoppedNode(t *testing.T) {
 	home := filepath.Join(t.TempDir(), "n1")
 	runNode(t, home, inspectedCluster, []string{}, func(*replica.Replica) {
 		for _, args := range [][]string{

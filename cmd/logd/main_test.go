@@ -75,7 +75,7 @@ func serve(t *testing.T, register func(*grpc.Server), opts ...grpc.ServerOption)
 	return lis.Addr().String()
 }
 
-func TestNobodyThere(t *testing.T) {
+func TestCommandsReportAnUnreachableAddress(t *testing.T) {
 	none := testutil.UnusedAddr(t)
 	for _, command := range []string{"produce", "consume", "servers"} {
 		got := logd(t, "x\n", command, "-address", none)
@@ -181,7 +181,7 @@ tls {
 }
 
 // validate reports every problem that would end a node at its start, all at once and with their locations.
-func TestValidateOpensWhatIsNamed(t *testing.T) {
+func TestValidateOpensTheConfiguredFiles(t *testing.T) {
 	ca := tlstest.NewCA(t, "prod")
 	own, client, others := ca.Files(t, tlsconf.RoleStorage, "n1"), ca.Files(t, tlsconf.RoleClient, "alice"), tlstest.NewCA(t, "prod").Files(t, tlsconf.RoleStorage, "n1")
 	old := ca.Sign(t, &x509.Certificate{

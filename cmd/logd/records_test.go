@@ -102,7 +102,7 @@ func TestProduceWithAKeyThatIsNoFile(t *testing.T) {
 	require.NotContains(t, logd(t, "", "produce", "-address", addr, "-key", f.Key, "-cert", f.Cert, "hello").stderr, hint)
 }
 
-func TestProduceReportsWhatIsInTheLog(t *testing.T) {
+func TestAFailedProduceReportsTheAcknowledgedRecords(t *testing.T) {
 	s, addr := startLog(t)
 	s.Limit = 3
 	got := logd(t, "a\nb\nc\nd\n", "produce", "-address", addr, "-window", "1", "-format", "json")

@@ -69,7 +69,7 @@ tls {
 
 // A policy with aligned columns works. A policy that allows less than it seems to is valid, and validate
 // warns of that.
-func TestWhatAPolicyDoesNotDo(t *testing.T) {
+func TestValidateWarnsOfAPolicyThatAllowsTooLittle(t *testing.T) {
 	file, _ := node(t, tlsconf.RoleStorage)
 	policy := filepath.Join(t.TempDir(), "policy.csv")
 	f, err := os.OpenFile(file, os.O_APPEND|os.O_WRONLY, 0)

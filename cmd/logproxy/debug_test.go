@@ -62,7 +62,7 @@ func TestDebug(t *testing.T) {
 	require.Equal(t, files, clitest.Archive(t, file), "it is left alone")
 }
 
-func TestDebugOfNobody(t *testing.T) {
+func TestDebugWritesNoFileIfTheProxyIsUnreachable(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "d.tar.gz")
 	got := logproxy(t, "debug", "-admin", testutil.UnusedAddr(t), "-o", file)
 	require.Equal(t, 1, got.code)

@@ -129,7 +129,7 @@ produce {
 	}
 }
 
-func TestValidateOpensWhatIsNamed(t *testing.T) {
+func TestValidateOpensTheConfiguredFiles(t *testing.T) {
 	ca := tlstest.NewCA(t, "prod")
 	own, node := ca.Files(t, tlsconf.RoleProxy, "p1"), ca.Files(t, tlsconf.RoleStorage, "n1")
 	dir := t.TempDir()

@@ -256,7 +256,7 @@ func TestExplainNamesTheAddress(t *testing.T) {
 }
 
 // Without certificates, a node hangs up, and an admin port speaks another protocol.
-func TestExplainKnowsWhatIsNoSidecar(t *testing.T) {
+func TestExplainRecognizesANodeAndAnAdminPort(t *testing.T) {
 	const preface = "connection error: desc = \"error reading server preface: "
 	node := status.Error(codes.Unavailable, preface+"EOF\"")
 	require.ErrorContains(t, cli.Explain(node), cli.NeedsTLS)
@@ -268,7 +268,7 @@ func TestExplainKnowsWhatIsNoSidecar(t *testing.T) {
 }
 
 // If a plaintext sidecar hangs up, the usual cause is certificates in the environment that are meant for nodes.
-func TestExplainKnowsWhoHangsUpOnTLS(t *testing.T) {
+func TestExplainSuggestsPlaintextIfTheServerHangsUpOnTLS(t *testing.T) {
 	lis := testutil.Listen(t)
 	ended := make(chan struct{}) // closed when the accept loop has ended
 	go func() {                  // closes every connection; the test waits for it
@@ -407,7 +407,7 @@ func TestAnEchoOfTheFirstSignalEndsNothing(t *testing.T) {
 const stopping = "LOGD_TEST_STOPPING"
 
 // Once a command is stopping, for whatever reason, the next signal ends it.
-func TestASignalEndsWhatStops(t *testing.T) {
+func TestASignalEndsAStoppingCommand(t *testing.T) {
 	if number, err := strconv.Atoi(os.Getenv(stopping)); err == nil {
 		if signal.Ignored(syscall.Signal(number)) {
 			fmt.Println("ignored") // it was inherited, as under nohup or in the background of a script

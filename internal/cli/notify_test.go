@@ -191,7 +191,7 @@ func TestNotifyTheWatchdog(t *testing.T) {
 }
 
 // The process runs even if the service manager is gone or of an unknown kind.
-func TestNotifyNobody(t *testing.T) {
+func TestNotifyToleratesAMissingManager(t *testing.T) {
 	for socket, complaints := range map[string]int{filepath.Join(t.TempDir(), "gone"): 1, "vsock:2:1": 0, "": 0} {
 		var errs testutil.Log
 		env := cli.Env{Stdout: io.Discard, Stderr: &errs, Environ: []string{"NOTIFY_SOCKET=" + socket}}

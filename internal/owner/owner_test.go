@@ -13,7 +13,7 @@ import (
 )
 
 // The service's user can read the files that root writes for it.
-func TestWhatRootWritesBelongsToTheDirectorysOwner(t *testing.T) {
+func TestFilesWrittenByRootBelongToTheDirectorysOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can write for others")
 	}

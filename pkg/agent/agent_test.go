@@ -308,7 +308,7 @@ func TestDrainHandsLeadershipOn(t *testing.T) {
 
 // Open reports each of these problems and leaves nothing open: a certificate with another name or for
 // another purpose, a directory in use, and a port in use.
-func TestOpenSaysWhatIsWrong(t *testing.T) {
+func TestOpenReportsWhyItFails(t *testing.T) {
 	w := newWorld(t)
 	first := w.start(w.config("n1", 1))
 	first.until("ready", isReady)

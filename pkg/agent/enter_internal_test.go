@@ -14,7 +14,7 @@ import (
 
 // A node that cannot join reports the leader's reason if it has one, rather than that another node knows
 // no leader.
-func TestWhatTellsMostIsSaid(t *testing.T) {
+func TestTheMostInformativeJoinRefusalIsPreferred(t *testing.T) {
 	reads := func(err interface{ GRPCStatus() *status.Status }) refusal {
 		return refusal{"n2", err.GRPCStatus().Err()}
 	}

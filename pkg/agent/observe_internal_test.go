@@ -19,7 +19,7 @@ type world struct {
 }
 
 // Each change in the cluster or the node causes the expected events, and no others.
-func TestWhatAChangeIsTold(t *testing.T) {
+func TestEachChangeCausesItsEvents(t *testing.T) {
 	peers := func(ps ...replica.Peer) []replica.Peer { return ps }
 	a, b := replica.Peer{ID: "a.1", Voter: true}, replica.Peer{ID: "b.2", Voter: true}
 	alive := membership.Member{ID: "b.2", Role: membership.RoleStorage, State: membership.Alive, GossipAddr: "127.0.0.2:8401"}
@@ -87,7 +87,7 @@ func TestWhatAChangeIsTold(t *testing.T) {
 }
 
 // The state that a node had before its observer started is not reported as a change.
-func TestWhatIsFoundAtTheStart(t *testing.T) {
+func TestTheInitialStateIsNotReportedAsAChange(t *testing.T) {
 	o := &observer{Agent: &Agent{id: "a.1", events: events.New()}}
 	o.look(replica.View{
 		ClusterID: "c", Term: 3, LeaderID: "a.1", Ready: true, State: replica.StateLeader, IsLeader: true,

@@ -78,7 +78,7 @@ func TestANodeServesWithoutItsZooKeeper(t *testing.T) {
 	n.drain()
 }
 
-func TestCheckOpensWhatRegisterNames(t *testing.T) {
+func TestCheckOpensTheFilesOfTheRegisterBlock(t *testing.T) {
 	w := newWorld(t)
 	c := registers(w.config("n1", 1), "127.0.0.1:1")
 	require.NoError(t, agent.Check(c))

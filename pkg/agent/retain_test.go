@@ -19,7 +19,7 @@ import (
 
 // A minute where a month was meant deletes records at once and for good. The log and the page report how
 // many. They do not report a change that deletes nothing.
-func TestAChangeOfRetainSaysWhatItDeletes(t *testing.T) {
+func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)
 	log := new(testutil.Log)

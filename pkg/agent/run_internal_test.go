@@ -11,7 +11,7 @@ import (
 )
 
 // The process ends even if a disk that hangs blocks a part of the node forever.
-func TestAFatalFaultDoesNotWaitForWhatHangs(t *testing.T) {
+func TestAFatalFaultEndsTheWaitForAHungGoroutine(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		fault := errors.New("the disk hangs")
 		hangs := make(chan struct{})

@@ -78,7 +78,7 @@ func TestRoles(t *testing.T) {
 	}
 }
 
-func TestProxySaysForWhom(t *testing.T) {
+func TestOnlyAProxyNamesAPrincipalAndItsDataCallsNeedOne(t *testing.T) {
 	a := authz.ByRole()
 	for _, m := range []string{"/log.v1.Log/Produce", "/node.v1.Node/Append", "/node.v1.Node/FetchStream"} {
 		require.False(t, canCall(a, role(tlsconf.RoleProxy), m), m)
@@ -97,7 +97,7 @@ func TestProxySaysForWhom(t *testing.T) {
 }
 
 // Methods that operate or change the cluster are audited. Frequent methods are not.
-func TestWhatChangesTheClusterIsAudited(t *testing.T) {
+func TestOnlyClusterOperationsAreAudited(t *testing.T) {
 	audited := map[string]bool{
 		"/node.v1.Node/Join": true, "/node.v1.Node/Promise": true,
 		"/node.v1.Node/TransferLeadership": true, "/node.v1.Node/RemovePeer": true,

@@ -160,7 +160,7 @@ p, gateway, *, join
 	}
 }
 
-func TestADenialSaysWhoMayNotWhat(t *testing.T) {
+func TestADenialNamesTheCallerAndTheReason(t *testing.T) {
 	a := open(t, "", "p, gateway, *, impersonate\np, lost, *, produce\n")
 	for want, call := range map[string]struct {
 		caller authz.Caller

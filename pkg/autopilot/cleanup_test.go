@@ -28,7 +28,7 @@ func look(s string) []server {
 	return servers
 }
 
-func TestWhoIsRemoved(t *testing.T) {
+func TestCleanupRemovesDeadServersOnlyWhenSafe(t *testing.T) {
 	const grace = 10 * time.Minute
 	type moment struct {
 		after   time.Duration
@@ -70,7 +70,7 @@ func TestWhoIsRemoved(t *testing.T) {
 
 // A server is dead if it is unhealthy, gossip does not see it alive, and it is silent. Only servers that meet
 // the first two conditions are asked.
-func TestWhoIsDead(t *testing.T) {
+func TestADeadServerIsUnhealthySilentAndNotAliveInGossip(t *testing.T) {
 	const id = "n1.00000001"
 	for name, tt := range map[string]struct {
 		gossip                lib.NodeStatus
@@ -109,7 +109,7 @@ func TestCleanupForgets(t *testing.T) {
 
 // A leader that stood still does not know what happened meanwhile, so the grace period of dead servers begins
 // again.
-func TestWhoSleptCountsAnew(t *testing.T) {
+func TestAPausedLeaderRestartsTheGracePeriod(t *testing.T) {
 	const grace = time.Minute
 	c, now := newCleanup(grace, 3), time.Unix(1, 0)
 	step := func(d time.Duration) []string {

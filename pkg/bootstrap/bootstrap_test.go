@@ -229,7 +229,7 @@ func TestGrantRefuses(t *testing.T) {
 }
 
 // Run reports problems that only an operator can solve, and keeps running, since they may be solved.
-func TestRunSaysWhatItWaitsFor(t *testing.T) {
+func TestRunReportsWhyItWaits(t *testing.T) {
 	refusing := asker(func(id string, _ bootstrap.Promise) error {
 		if id == "c" {
 			return &bootstrap.RefusedError{Peer: id, Err: &bootstrap.PromisedError{To: promise(u2, "0", "c", "d")}}
@@ -299,7 +299,7 @@ type changingPeers struct{ *testutil.List[bootstrap.Peer] }
 func (p changingPeers) Peers() []bootstrap.Peer { return p.Items() }
 
 // Once the problem is solved, no node needs a restart.
-func TestRunGoesOnWhenItIsMended(t *testing.T) {
+func TestRunContinuesOnceTheProblemIsSolved(t *testing.T) {
 	gossip := changingPeers{testutil.NewList[bootstrap.Peer]()}
 	cfg, r := begin(t, "a")
 	cfg.Peers = gossip
@@ -367,7 +367,7 @@ func TestRunEnds(t *testing.T) {
 
 // A node that begins alone needs no promise that could keep it from beginning a second cluster. So it first
 // waits for an answer from every configured address.
-func TestWhoBeginsAloneHearsFromAllFirst(t *testing.T) {
+func TestASingleNodeBootstrapsOnlyAfterAllAddressesAnswer(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		r := newRaft()
 		store, err := bootstrap.Open(newFS(t), dir)

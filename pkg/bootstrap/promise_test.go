@@ -146,7 +146,7 @@ func TestDamagedPromiseIsNotNone(t *testing.T) {
 	}
 }
 
-func TestPromisesNobodyMayMake(t *testing.T) {
+func TestInvalidPromisesAreRefused(t *testing.T) {
 	s, err := bootstrap.Open(newFS(t), dir)
 	require.NoError(t, err)
 	for name, p := range map[string]bootstrap.Promise{

@@ -231,7 +231,7 @@ func TestReloadIsDoneAtOnce(t *testing.T) {
 }
 
 // A key that others could read is loaded once its mode is corrected, although its content is unchanged.
-func TestWhatWasWrongIsNotInTheFiles(t *testing.T) {
+func TestAKeyIsLoadedOnceItsModeIsCorrected(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		w := watch(t)
 		before := w.serial()

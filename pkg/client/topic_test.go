@@ -122,7 +122,7 @@ func TestTopicsAreListedOverAllPages(t *testing.T) {
 	require.Len(t, all, 3)
 }
 
-func TestWhatATopicRefusesByItself(t *testing.T) {
+func TestTheClientChecksTopicArgumentsAndAnswers(t *testing.T) {
 	c := dialTopics(t, new(reborn))
 	_, err := c.Topic("a").Describe(t.Context())
 	require.ErrorAs(t, err, new(apierr.TopicNotFound), "only longer names exist")

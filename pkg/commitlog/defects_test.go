@@ -12,7 +12,7 @@ import (
 // Defect 1 of the prior art (docs/defects.md): acknowledged records were in a buffer of the
 // process, and the index kept the size that it had been grown to. After kill -9, records
 // were gone and the next offset was wrong.
-func TestDefect01KillLosesWhatAppendAnswered(t *testing.T) {
+func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
 	for name, end := range map[string]func(*memfs.FS) *memfs.FS{
 		"kill -9":    (*memfs.FS).Kill,
 		"power loss": func(fs *memfs.FS) *memfs.FS { return fs.Crash(1) },

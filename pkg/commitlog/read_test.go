@@ -11,7 +11,7 @@ import (
 
 // Between two entries with batches there may be any number without one, such as refused
 // ones. They hold no readable records, and a read takes no memory for them.
-func TestAReadIsBoundedWhateverLiesBetween(t *testing.T) {
+func TestAReadIsBoundedAcrossEntriesWithoutBatches(t *testing.T) {
 	l := open(t, commitlog.Options{FS: memfs.New(), Dir: dir, CacheBytes: 1})
 	refused := make([]byte, 16<<10)
 	var bs []commitlog.Applied

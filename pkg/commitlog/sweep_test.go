@@ -74,7 +74,7 @@ func TestSweepRemovesOneSegmentAtATime(t *testing.T) {
 }
 
 // The next process removes the files that this one has not swept.
-func TestOpenRemovesWhatWasNotSwept(t *testing.T) {
+func TestOpenRemovesUnsweptSegments(t *testing.T) {
 	fs := memfs.New()
 	l := open(t, small(fs))
 	es := entries(1, 60, 1, 100)

@@ -14,7 +14,7 @@ import (
 )
 
 // Nodes that have names elect a leader, and the proxy finds it, while no nameserver answers.
-func TestNobodyNeedsNameserversToGoOn(t *testing.T) {
+func TestFailoverWorksWhileNoNameserverAnswers(t *testing.T) {
 	s := dnstest.New(t)
 	c := start(t, devcluster.Options{
 		Nameserver: s.Dial,

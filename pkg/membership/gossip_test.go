@@ -255,7 +255,7 @@ func TestAProxyWithAnotherRetryJoinForgetsItsSnapshot(t *testing.T) {
 	require.False(t, remembersBlue(green.Addr()))
 }
 
-func TestRunJoinsWhoComesLater(t *testing.T) {
+func TestRunJoinsAMemberThatStartsLater(t *testing.T) {
 	lis, err := net.Listen("tcp", anyPort())
 	require.NoError(t, err)
 	later := lis.Addr().String()

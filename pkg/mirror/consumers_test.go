@@ -31,7 +31,7 @@ func giveUpNext(t *testing.T, q *client.Queue) {
 	require.NoError(t, err)
 }
 
-func TestAPlannedTakeoverLetsNoConsumerSkipWhatTheTargetDropped(t *testing.T) {
+func TestAPlannedTakeoverLetsNoConsumerSkipDroppedRecords(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 5)
 	billing := a.Topic("orders").Cursor("billing")

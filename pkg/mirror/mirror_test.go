@@ -187,7 +187,7 @@ func stall(t *testing.T, a, b *site) (m *Mirror, stop func() error) {
 	return m, stop
 }
 
-func TestAForcedTakeoverTearsNoBatchAndSaysWhatIsMissing(t *testing.T) {
+func TestAForcedTakeoverTearsNoBatchAndReportsMissingRecords(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("input", 1)
 	_, err := a.Topic("input").Cursor("job").Rewind(ctx, 0)

@@ -114,7 +114,7 @@ func TestTheWayBackNoticesOtherRecordsOfTheSameNumber(t *testing.T) {
 	require.ErrorContains(t, between(b, a).Follow(ctx), `topic "orders": the record at offset 2`)
 }
 
-func TestADeletedTopicShowsWhatItsCopyNeverGot(t *testing.T) {
+func TestADeletedTopicShowsItsLastCopiedAndLastSeenOffsets(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("orders", 2)
 	once(a, b)

@@ -415,7 +415,7 @@ func TestTheOldestOfTheSilentGivesWay(t *testing.T) {
 }
 
 // A client names a compression that the proxy does not know.
-func TestACompressionNobodyKnows(t *testing.T) {
+func TestAnUnknownCompressionIsRefused(t *testing.T) {
 	_, r := limited(t, func(*config.ProxyLimits) {})
 	c := http2test.Connect(t, r.Addr(), bound)
 	id := c.Call("/test.Play/Count", "grpc-encoding", "none-of-ours")

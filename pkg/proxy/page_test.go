@@ -32,7 +32,7 @@ func stream(t *testing.T, addr, path string, until func(kind, data string) bool)
 	return kinds
 }
 
-func TestPageSaysWhatCanBeDone(t *testing.T) {
+func TestPageShowsWhetherReadsAndWritesWork(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	p := run(t, conf(t, ca, n))
@@ -77,7 +77,7 @@ func TestPageSaysWhatCanBeDone(t *testing.T) {
 }
 
 // The page shows records if all its viewers may read them anyway.
-func TestTailIsShownWhereEverybodyMayRead(t *testing.T) {
+func TestTailIsShownByDefaultOnlyIfAllViewersMayRead(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	c := conf(t, ca, n)

@@ -173,7 +173,7 @@ func TestDeadlineReachesTheLeader(t *testing.T) {
 	}
 }
 
-func TestWhatNeverPassesThrough(t *testing.T) {
+func TestNodeAndGRPCServicesNeverPassThrough(t *testing.T) {
 	n, _, cc := through(t)
 	for method, want := range map[string]codes.Code{
 		nodev1.Node_Append_FullMethodName:             codes.PermissionDenied,

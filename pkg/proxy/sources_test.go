@@ -43,7 +43,7 @@ func TestANodeThatIsRegisteredInZooKeeper(t *testing.T) {
 	p.isReady(t)
 }
 
-func TestCheckOpensWhatDiscoveryNames(t *testing.T) {
+func TestCheckOpensTheFilesOfTheDiscoveryBlock(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
 	c := conf(t, ca, startNode(t, ca))
 	c.Discovery = []config.Discovery{{

@@ -15,7 +15,7 @@ import (
 
 // Raft reads 64 entries for one RPC, which may take a quarter of them; the others
 // are not read from disk again for the next one.
-func TestWhatWasReadFromDiskIsNotReadTwice(t *testing.T) {
+func TestEntriesAreNotReadFromDiskTwice(t *testing.T) {
 	var reads atomic.Int64 // of segments, which were made as .free
 	fs := faultfs.Wrap(memfs.New(), faultfs.When(faultfs.All(faultfs.Is(faultfs.Read), faultfs.Name("*.free")), func(faultfs.Op) (int, error) {
 		reads.Add(1)

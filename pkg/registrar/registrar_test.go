@@ -366,7 +366,7 @@ func TestAnAnswerThatIsLost(t *testing.T) {
 	})
 }
 
-func TestSomebodyRemovesTheMember(t *testing.T) {
+func TestARemovedMemberIsRegisteredAgain(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
 		k.SetReady(true)

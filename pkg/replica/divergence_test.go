@@ -355,7 +355,7 @@ func (n *node) noted() uint64 {
 
 // A leader that is in doubt about an entry which the voters have forgotten asks again at the next entry that it
 // announces. Nothing else would end its doubt.
-func TestADoubtThatNobodyRemembersEnds(t *testing.T) {
+func TestADoubtAboutAForgottenEntryEnds(t *testing.T) {
 	diverging(t, nil, func(s *sim) {
 		s.work(12 * time.Second)
 		l, liar := s.leader(), s.follower()

@@ -233,7 +233,7 @@ func TestExportAndImportKeepEveryRecordAtItsOffset(t *testing.T) {
 	}
 }
 
-func TestExportSaysWhatItCannotGive(t *testing.T) {
+func TestExportRefusesOffsetsOutsideTheLog(t *testing.T) {
 	t.Parallel()
 	fs, _, _ := survivor(t)
 	o := inspect(t, fs)

@@ -64,7 +64,7 @@ func inspect(t testing.TB, fs vfs.FS) *offline.Node {
 }
 
 // I21: inspecting a stopped node shows its data and changes none of it.
-func TestOfflineListsWhatThereIs(t *testing.T) {
+func TestOfflineListsTheDataAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	fs, id := stopped(t)
 	ops := fs.Ops()

@@ -31,7 +31,7 @@ func sequenced(p byte, epoch uint32, seq uint64, msgs ...string) replica.Batch {
 
 // I4: a window of five batches is sent again while the first copies are still passing through Raft. It is
 // appended once, and all copies get the same offsets.
-func TestRepeatsOfWhatIsInFlight(t *testing.T) {
+func TestRepeatedBatchesInFlightAreAppendedOnce(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
 	l := c.leader()

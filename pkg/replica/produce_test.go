@@ -234,7 +234,7 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 
 // I25: a transfer to a voter that is behind and away, tried again and again, leaves a leader
 // that takes records.
-func TestTransferToOneWhoIsAwayHarmsNobody(t *testing.T) {
+func TestTransferToAnAbsentVoterLeavesTheLeaderWorking(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
 	l := c.leader()
@@ -253,7 +253,7 @@ func TestTransferToOneWhoIsAwayHarmsNobody(t *testing.T) {
 }
 
 // A transfer without a target goes to a voter that answers, even if an absent voter has as much of the log.
-func TestTransferGoesToOneWhoAnswers(t *testing.T) {
+func TestTransferGoesToAVoterThatAnswers(t *testing.T) {
 	t.Parallel()
 	for i := range 2 {
 		c := boot(t, 3, nil)

@@ -172,7 +172,7 @@ func TestEntriesDoNotWaitForAnnouncements(t *testing.T) {
 
 // A leader dies while it stores an entry that a follower has acknowledged. The follower comes back on an older
 // disk, so no disk has the entry. These two of the three nodes still elect a leader.
-func TestWhatTheLeaderDidNotStoreBindsNobody(t *testing.T) {
+func TestAnEntryThatTheLeaderNeverStoredBlocksNoElection(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s, l := storing(t, 2*time.Second, 0)
 		f, away := s.followers()[0], s.followers()[1]
@@ -196,7 +196,7 @@ func TestWhatTheLeaderDidNotStoreBindsNobody(t *testing.T) {
 // A follower has acknowledged entries that its leader is still storing, and then finds the end of its log
 // damaged. It does not cut them off, since the leader will count them. Without the rule an acknowledged record
 // is on only one disk.
-func TestWhatALeaderIsStoringIsNotCutOff(t *testing.T) {
+func TestAFollowerKeepsEntriesThatItsLeaderIsStoring(t *testing.T) {
 	run := func(t *testing.T, off ...replica.Switch) (cut bool) {
 		testutil.Bubble(t, func(t *testing.T) {
 			s, l := storing(t, 2*time.Second, 0, off...)

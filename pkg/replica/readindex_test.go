@@ -423,7 +423,7 @@ func (n *node) openAgain() *replica.Replica {
 
 // A follower may already show a committed record that the leader has not applied yet. The read waits for that
 // record.
-func TestAReadSeesWhatAFollowerHasShown(t *testing.T) {
+func TestAReadSeesARecordThatAFollowerHasShown(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)
 	c.produce([16]byte{1}, 0, "first")

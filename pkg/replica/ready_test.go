@@ -82,7 +82,7 @@ func isReady(v replica.View) bool { return v.Ready }
 
 // When a node comes back, the leader repeats the call that the node missed, with the old commit index. That
 // does not make the node ready.
-func TestAFollowerIsReadyWithWhatWasCommittedAtItsStart(t *testing.T) {
+func TestAReadyFollowerHasAllRecordsCommittedBeforeItsStart(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		_, n, _, _, records := lag(t, &questions{})
 		n.start()

@@ -95,7 +95,7 @@ func TestADamagedLeaderStepsDownAndRepairs(t *testing.T) {
 
 // A follower needs an entry that is damaged on the leader. The leader keeps running, and the follower catches
 // up.
-func TestALeaderLacksWhatAFollowerNeeds(t *testing.T) {
+func TestAFollowerCatchesUpDespiteDamageOnTheLeader(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := filled(t, 20, small)
 		behind := s.followers()[0]
@@ -222,7 +222,7 @@ func (p firstStale) Entries(ctx context.Context, id string, first, last uint64, 
 
 // An old leader has damage in a tail that no other node got. It cuts the tail off only after the others have
 // shown that they do not have it.
-func TestAnEndThatNobodyCommittedIsCutOff(t *testing.T) {
+func TestADamagedUncommittedTailIsCutOff(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := filled(t, 50, small)
 		old := s.leader()

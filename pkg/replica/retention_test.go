@@ -251,7 +251,7 @@ func TestRetentionUnderTrouble(t *testing.T) {
 }
 
 // The retention settings can be changed, and changed back, while the log is in use.
-func TestWhatIsKeptChanges(t *testing.T) {
+func TestRetentionCanChangeWhileTheLogIsInUse(t *testing.T) {
 	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
 		fill := func() {
 			for range 150 {
@@ -429,7 +429,7 @@ func TestLowestIsNeverBeyondTheEnd(t *testing.T) {
 }
 
 // An operator tries one limit on a follower, and then corrects it to a milder one.
-func TestLossCountsFromWhatTheClusterKeeps(t *testing.T) {
+func TestLossCountsFromTheClustersRetention(t *testing.T) {
 	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
 		time.Sleep(time.Hour)
 		up := s.up()

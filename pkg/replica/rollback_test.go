@@ -46,7 +46,7 @@ func lostMemory(t *testing.T, off ...replica.Switch) (c *cluster, whole, old, la
 
 // A node that comes back on an older disk elects no leader that lacks entries which the node had acknowledged.
 // If all nodes start together and none leads yet, it waits for the one that has everything.
-func TestANodeFromThePastWaitsForWhatItHadAcknowledged(t *testing.T) {
+func TestARolledBackNodeElectsNoLeaderThatLacksItsEntries(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
 		old.start()
@@ -93,7 +93,7 @@ func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
 
 // The node remembers what it learnt about its past. The complete node stops again before the old one has
 // fetched anything, and no node leads until it is back.
-func TestANodeFromThePastKeepsWhatItWasTold(t *testing.T) {
+func TestARolledBackNodeRemembersItsLossAcrossARestart(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
 		old.start()
@@ -155,7 +155,7 @@ func TestAWholeClusterFromThePast(t *testing.T) {
 
 // The cluster loses records if the only node that has them is away for too long. That node reports the loss,
 // keeps the records, and does not start on its data again.
-func TestANodeKeepsWhatTheClusterLost(t *testing.T) {
+func TestANodeKeepsRecordsThatTheClusterLost(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
 		old.start()

@@ -193,7 +193,7 @@ func TestAProxyThatMayNotSpeakAnyMore(t *testing.T) {
 }
 
 // A submitted batch is acknowledged before its stream ends, so no appended batch is reported as refused.
-func TestWhatWasTakenIsAcknowledgedBeforeTheEnd(t *testing.T) {
+func TestSubmittedBatchesAreAcknowledgedBeforeADenial(t *testing.T) {
 	p := startPoliced(t, everybody)
 	p.hold()
 	s, err := p.proxyFor("p1", "bob").Append(ctxOf(t))

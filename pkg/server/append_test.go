@@ -155,7 +155,7 @@ func TestAppendEndsWithTheFirstRefusal(t *testing.T) {
 	}
 }
 
-func TestAppendRefusesWhatIsMalformed(t *testing.T) {
+func TestAppendRefusesMalformedBatches(t *testing.T) {
 	r := start(t)
 	for name, tc := range map[string]struct {
 		change func(*nodev1.AppendRequest)
@@ -197,7 +197,7 @@ func TestAppendTellsTheLargestRecord(t *testing.T) {
 	require.Equal(t, []string{"1000"}, md.Get("logd-max-record-size"))
 }
 
-func TestAppendBoundsWhatIsInFlight(t *testing.T) {
+func TestAppendLimitsBatchesInFlight(t *testing.T) {
 	r := start(t)
 	r.hold()
 	stream := r.append()

@@ -315,7 +315,7 @@ func (r removing) RemovePeerFrom(_ context.Context, id string, _ []replica.Peer)
 	return nil
 }
 
-func TestRemovalThatNobodyCouldCommitIsRefused(t *testing.T) {
+func TestARemovalThatLeavesNoLiveMajorityIsRefused(t *testing.T) {
 	const third, fourth = "n3.00000003", "n4.00000004"
 	var dead atomic.Pointer[string]
 	r := start(t, func(c *server.Config) {

@@ -123,7 +123,7 @@ func TestAStreamTakesOverWhenTheHoldBeforeItEnds(t *testing.T) {
 	require.Equal(t, billingMoved, call(stream.Recv()).refusal(t))
 }
 
-func TestACursorTellsWhatRetentionTook(t *testing.T) {
+func TestACursorReportsRecordsDeletedByRetention(t *testing.T) {
 	const records = 10
 	r := startTopics(t, onlyOrders, func(c *server.Config) { c.Rates.Consume = 1 })
 	for range records {

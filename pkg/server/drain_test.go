@@ -95,7 +95,7 @@ func TestDrain(t *testing.T) {
 	require.Equal(t, apierr.Draining{}, reasonOf(t, err))
 }
 
-func TestDrainCutsOffWhatDoesNotEnd(t *testing.T) {
+func TestDrainCutsOffOpenStreamsAtItsDeadline(t *testing.T) {
 	r := start(t)
 	r.hold()
 	stream := r.append()
@@ -122,7 +122,7 @@ func handled(t *testing.T, reg *prometheus.Registry, method, code string) float6
 	return testutil.Sum(t, reg, "grpc_server_handled_total", "grpc_method", method, "grpc_code", code)
 }
 
-func TestNewRefusesWhatCannotWork(t *testing.T) {
+func TestNewRefusesAnEmptyConfig(t *testing.T) {
 	_, err := server.New(server.Config{})
 	require.Error(t, err)
 }

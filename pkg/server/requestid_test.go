@@ -83,7 +83,7 @@ func TestAnEmptyRecordIsRepeated(t *testing.T) {
 }
 
 // A repeat counts as the same record if the first one is gone.
-func TestARepeatOfWhatIsGone(t *testing.T) {
+func TestARepeatOfADeletedRecordGetsItsOffset(t *testing.T) {
 	r := start(t)
 	_, err := r.client().Produce(asRequest(t, "1"), &logv1.ProduceRequest{})
 	require.NoError(t, err)

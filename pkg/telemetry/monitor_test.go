@@ -47,7 +47,7 @@ func next(t *testing.T, s *bufio.Scanner) string {
 	return s.Text()
 }
 
-func TestMonitorShowsWhatTheLogItselfDoesNot(t *testing.T) {
+func TestMonitorShowsLinesBelowTheLogLevel(t *testing.T) {
 	a, l, out := monitored(t, "text")
 	sub := l.Named("replica").With("node", "n1")
 	require.False(t, sub.IsDebug())
@@ -77,7 +77,7 @@ func TestMonitorShowsWhatTheLogItselfDoesNot(t *testing.T) {
 }
 
 // Logging never waits for a watcher, and the watcher learns how many lines it missed.
-func TestMonitorDropsWhatIsNotRead(t *testing.T) {
+func TestMonitorDropsLinesForASlowWatcher(t *testing.T) {
 	a, l, _ := monitored(t, "text")
 	lines, _ := watchLog(t, a, "log_level=debug")
 	require.Eventually(t, l.IsDebug, 20*time.Second, time.Millisecond)
@@ -142,7 +142,7 @@ func TestMonitorIsForThisMachineAndBounded(t *testing.T) {
 	require.Equal(t, 8, l.Watchers())
 }
 
-func TestNobodyWatchesALogOfAnotherKind(t *testing.T) {
+func TestMonitorIsNotServedForAPlainLogger(t *testing.T) {
 	a := startAdmin(t, telemetry.AdminOptions{Logger: hclog.New(&hclog.LoggerOptions{Output: io.Discard})})
 	code, _ := get(t, "http://"+a.Addr().String()+"/api/monitor", "")
 	require.Equal(t, http.StatusNotFound, code)

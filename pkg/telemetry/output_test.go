@@ -94,7 +94,7 @@ func (d *disk) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-func TestADiskThatWasFullIsToldWhatItLacks(t *testing.T) {
+func TestOutputReportsLinesLostToAFullDisk(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		d := &disk{room: len("one\ntw")}
 		out := telemetry.NewOutput(d)

@@ -50,7 +50,7 @@ type place struct {
 func (p place) String() string { return "node at " + p.Addr }
 
 // raft logs whole nodes, and JSON would show their fields.
-func TestJSONSpellsWhatHasAName(t *testing.T) {
+func TestStringersAreLoggedAsText(t *testing.T) {
 	for _, format := range []string{"json", "text"} {
 		var out bytes.Buffer
 		logger, err := telemetry.NewLogger(telemetry.LogOptions{Name: "logd", Level: "debug", Format: format, Output: &out})

@@ -97,7 +97,7 @@ func TestTracesByHTTP(t *testing.T) {
 }
 
 // If a collector accepts connections and never answers, spans are dropped and counted, and no caller waits.
-func TestSpansThatNobodyTakesAreDropped(t *testing.T) {
+func TestSpansAreDroppedIfTheCollectorHangs(t *testing.T) {
 	lis := testutil.Listen(t)
 	defer lis.Close()
 	reg := prometheus.NewRegistry()

@@ -229,7 +229,7 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 }
 
 // While one principal of a gateway is refused over and over, another produces undisturbed.
-func TestOneWhoIsRefusedDisturbsNobodyElse(t *testing.T) {
+func TestARefusedPrincipalDisturbsNoOtherPrincipal(t *testing.T) {
 	p := startPoliced(t)
 	alice, bob := p.conns("alice", 2)["gateway"], p.conns("bob", 3)["gateway"]
 	var refused, appended atomic.Int64

@@ -18,7 +18,7 @@ func records(numbers ...uint64) []*logv1.Record {
 }
 
 // Check must find the faults of a wrong log.
-func TestCheckFindsWhatIsWrong(t *testing.T) {
+func TestCheckFindsLossesDuplicatesAndGaps(t *testing.T) {
 	acked := map[uint64]uint64{7: 0, 3: 1, 5: 2}
 	for name, tc := range map[string]struct {
 		recs []*logv1.Record

@@ -41,7 +41,7 @@ func (s failingStream) RecvMsg(any) error { return s.err }
 
 // The outcome derived from an error decides what the log may hold. A mistake here hides a violation or reports
 // a false one.
-func TestWhatErrorsLeaveKnown(t *testing.T) {
+func TestTheRecorderDerivesOutcomesFromErrors(t *testing.T) {
 	for name, tc := range map[string]struct {
 		err  error
 		want history.Outcome

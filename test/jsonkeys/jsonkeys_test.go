@@ -126,7 +126,7 @@ func wrongs(key, typ string) (wrong []string) {
 	return wrong
 }
 
-func TestTheRuleFindsWhatIsWrong(t *testing.T) {
+func TestTheRuleFindsBadKeysAndTypes(t *testing.T) {
 	for field, want := range map[string]string{
 		"A int64 `json:\"stable_ms\"`":              "ms is said as seconds",
 		"A time.Duration `json:\"wait_seconds\"`":   "a duration is",

@@ -200,7 +200,7 @@ func descs(reg *prometheus.Registry) (all []desc) {
 	return all
 }
 
-func TestThePageListsWhatThereIs(t *testing.T) {
+func TestThePageListsEveryMetric(t *testing.T) {
 	families, _ := gather(t)
 	text, head, listed := readPage(t)
 	all := map[string]monitoring.Metric{}

@@ -30,7 +30,7 @@ func read(t *testing.T, path string) string {
 	return testutil.ReadFile(t, filepath.Join(repo, path))
 }
 
-func TestTheFilesAreWhatIsMade(t *testing.T) {
+func TestTheGeneratedFilesAreUpToDate(t *testing.T) {
 	files, err := monitoring.Files()
 	require.NoError(t, err)
 	for path, want := range files {
@@ -133,7 +133,7 @@ func TestEveryMetricAndLabelExists(t *testing.T) {
 }
 
 // An unknown name must be noticed, whatever its prefix.
-func TestWhatIsUnknownIsNoticed(t *testing.T) {
+func TestNamesInAnExpressionAreFoundWithAnyPrefix(t *testing.T) {
 	require.Equal(t, []string{"rate", "acme_total", "and"}, monitoring.Words(`rate(acme_total[5m]) and logd_x`))
 	require.Equal(t, []monitoring.Selector{{"logd_x", ""}, {"up", `{job="logd"}`}},
 		monitoring.Selectors(`sum by (job) (logd_x) > up{job="logd"} + logd_x`))

@@ -214,7 +214,7 @@ func TestACallIsFollowedToItsCommit(t *testing.T) {
 }
 
 // If the client does not ask for a trace and the servers start none themselves, nothing is recorded.
-func TestNothingIsRecordedThatNobodyAskedFor(t *testing.T) {
+func TestNoSpanIsRecordedUnlessATraceIsRequested(t *testing.T) {
 	r := receive(t)
 	c := start(t, r.url, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), bound)

@@ -184,7 +184,7 @@ func TestACrowdIsCut(t *testing.T) {
 	})
 }
 
-func TestWhatCannotBeLookedUpIsRefused(t *testing.T) {
+func TestNewRefusesAMissingNameOrAnInvalidPort(t *testing.T) {
 	for _, cfg := range []dns.Config{{}, {Name: "a"}, {Name: "a", Port: 65536}, {SRV: true}} {
 		_, err := dns.New(cfg)
 		require.Error(t, err)

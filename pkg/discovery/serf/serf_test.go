@@ -40,7 +40,7 @@ func TestConformance(t *testing.T) {
 	}.Run(t)
 }
 
-func TestWhoIsANode(t *testing.T) {
+func TestTheSourceListsAliveAndFailedStorageMembers(t *testing.T) {
 	mute := storage("mute", membership.Alive)
 	mute.RPCAddr = "" // not able to serve
 	g := newGossip()  // no members yet: the source sends nothing

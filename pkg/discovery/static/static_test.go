@@ -24,7 +24,7 @@ func TestConformance(t *testing.T) {
 	}.Run(t)
 }
 
-func TestWhatIsNoAddressIsRefused(t *testing.T) {
+func TestNewRefusesInvalidAddresses(t *testing.T) {
 	for _, bad := range []string{"", "host", ":8400", "host:", "::1:8400", "a:b:c"} {
 		_, err := static.New([]string{"good:8400", bad})
 		require.ErrorContains(t, err, `"`+bad+`"`)

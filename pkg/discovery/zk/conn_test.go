@@ -74,7 +74,7 @@ func dial(t testing.TB, cfg zk.Config) (*zk.Conn, error) {
 	return zk.Dial(ctx, cfg)
 }
 
-func TestWhatIsNoZooKeeperIsNotTakenForOne(t *testing.T) {
+func TestDialRefusesAServerThatIsNotZooKeeper(t *testing.T) {
 	for name, answer := range map[string]string{
 		"HTTP":           "HTTP/1.1 400 Bad Request\r\n\r\n",
 		"nothing":        "",
@@ -404,7 +404,7 @@ func FuzzMember(f *testing.F) {
 	})
 }
 
-func TestMembersAreWhatFinagleWrites(t *testing.T) {
+func TestMembersUseFinaglesFormat(t *testing.T) {
 	m, err := zk.NewMember("node1.example.net:8400")
 	require.NoError(t, err)
 	data, err := m.Data()

@@ -121,7 +121,7 @@ func next(t *testing.T, ms <-chan message, kind string) message {
 }
 
 // A node's name and messages are escaped everywhere on the page.
-func TestWhatComesFromOutsideIsNeverMarkup(t *testing.T) {
+func TestThePageEscapesNamesAndMessages(t *testing.T) {
 	log := events.New()
 	log.Addf("leader", events.Severity(`"><i>`), nasty, "%s", nasty)
 	_, s := serve(t, adminpage.Config{View: func() *adminpage.View { return view(nasty) }, Events: log, NoTail: nasty})

@@ -151,7 +151,7 @@ func (r *recorder) WriteHeader(code int)        { r.code = code }
 func (r *recorder) Write(b []byte) (int, error) { return r.body.Write(b) }
 func (r *recorder) Flush()                      {}
 
-func TestWhatCannotBeReadIsSaid(t *testing.T) {
+func TestTailReportsSkippedRecordsAndReadErrors(t *testing.T) {
 	var refused atomic.Bool
 	refused.Store(true)
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{

@@ -27,7 +27,7 @@ func made(edges map[string][]string) deptest.Graph {
 	return g
 }
 
-func TestEveryKindOfRuleFindsWhatBreaksIt(t *testing.T) {
+func TestEveryKindOfRuleFindsItsViolations(t *testing.T) {
 	g := made(map[string][]string{
 		"a":        {"b"},
 		"b":        {"c", "@lib/raft"},

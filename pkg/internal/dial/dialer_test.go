@@ -302,7 +302,7 @@ func TestTheNamesUsedLastAreRemembered(t *testing.T) {
 	})
 }
 
-func TestWhatIsNoNameIsNotLookedUp(t *testing.T) {
+func TestAnAddressWithoutAHostNameIsNotLookedUp(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		w := newWorld(t)
 		for _, address := range []string{"10.0.0.1:8400", "[::1]:8400", "[fe80::1%eth0]:8400", ":8400"} {

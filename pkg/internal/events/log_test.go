@@ -22,7 +22,7 @@ func texts(es []events.Event) (out []string) {
 	return out
 }
 
-func TestWhoResumesGetsTheRestAndIsToldWhatIsGone(t *testing.T) {
+func TestSinceReturnsLaterEventsAndCountsDroppedOnes(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		l := events.New()
 		add := func(n int) {
@@ -96,7 +96,7 @@ func TestAStormOfOneKindIsTwoEvents(t *testing.T) {
 	})
 }
 
-func TestNothingIsMissedByWhoTakesChangesFirst(t *testing.T) {
+func TestAReaderThatCallsChangesFirstMissesNoEvent(t *testing.T) {
 	l := events.New()
 	var wg sync.WaitGroup
 	const kinds = 100

@@ -98,7 +98,7 @@ func (refusing) ServerHandshake(net.Conn) (net.Conn, credentials.AuthInfo, error
 	return nil, nil, errors.New("no")
 }
 
-func TestCredentialsKeepWhoGotThrough(t *testing.T) {
+func TestOnlyASuccessfulHandshakeCountsAgainstTheLimit(t *testing.T) {
 	n := netlimit.NewNewest(8, nil)
 	lis := listen(t, n)
 	refused := 0

@@ -69,7 +69,7 @@ func TestCallsShareTheRoundThatHasNotBegun(t *testing.T) {
 }
 
 // A round ends when all of its calls have given up, and not before.
-func TestARoundIsForThoseWhoWait(t *testing.T) {
+func TestARoundEndsWhenAllItsCallsGiveUp(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := newScript()
 		g := rounds.New(s.run)

@@ -359,7 +359,7 @@ func TestANodeThatLetsDeadlinesPassIsToldOf(t *testing.T) {
 
 // After failures, only an answer counts in favour of a node. A call whose client did not wait
 // for it does not, and neither does another failure.
-func TestWhatIsAnAnswer(t *testing.T) {
+func TestOnlyAnAnswerCountsInFavourOfANode(t *testing.T) {
 	cut := func(*nodev1.FetchRequest) error { return forwardtest.ErrCut }
 	for name, tc := range map[string]struct {
 		onFetch         func(*nodev1.FetchRequest) error

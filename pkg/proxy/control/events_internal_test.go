@@ -10,7 +10,7 @@ import (
 )
 
 // A change produces the expected events and no others.
-func TestWhatAChangeIsTold(t *testing.T) {
+func TestEachChangeCausesItsEvents(t *testing.T) {
 	n := func(id string, edit ...func(*NodeStatus)) NodeStatus {
 		s := NodeStatus{ID: id, Addr: id + ":8400", Connection: "READY", Watched: true, Ready: true}
 		for _, e := range edit {

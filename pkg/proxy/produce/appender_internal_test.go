@@ -55,7 +55,7 @@ func TestNothingExpiresBehindABatchInTheMaking(t *testing.T) {
 
 // A leader that was idle for long is not late with a batch that is still being built. Otherwise
 // its stream would end and be opened again for nothing. (../DESIGN.md X22)
-func TestNobodyIsLateWithABatchInTheMaking(t *testing.T) {
+func TestAnIdleLeaderIsNotLateWithABatchBeingBuilt(t *testing.T) {
 	a := undriven(t, Config{})
 	a.lastAck = a.svc.now() - 2*int64(a.svc.cfg.AckTimeout)
 	s := &appendStream{a: a, began: a.lastAck, opened: true}

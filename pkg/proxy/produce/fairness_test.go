@@ -28,7 +28,7 @@ func leadBySyncing(t testing.TB, c *forwardtest.Cluster) {
 // most three times what it is alone. This is about the order of sending: in virtual time no
 // goroutine waits for a CPU. The p99 is about the sync under way and the client's own, each
 // with 64 KiB of the flood. (../DESIGN.md X17)
-func TestAFloodStarvesNobody(t *testing.T) {
+func TestAFloodDoesNotStarveALightClient(t *testing.T) {
 	for name, flood := range map[string]floodFunc{
 		"calls":                    floodCalls(32, 8000),
 		"calls with request ids":   floodCalls(64, 1000, "logd-request-id"),

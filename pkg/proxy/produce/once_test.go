@@ -89,7 +89,7 @@ func TestForgottenProducerWithAnUnknownOutcome(t *testing.T) {
 
 // A producer id that belongs to another principal is refused, whatever its numbers. That
 // happens when a proxy's certificate gets another name. The proxy takes a new id.
-func TestSomebodyElsesProducerID(t *testing.T) {
+func TestTheProxyReplacesAProducerIDOfAnotherPrincipal(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
 	p := forwardtest.NewProxy(t, c, nil)

@@ -166,7 +166,7 @@ func TestFairQueueDoesNotSaveUp(t *testing.T) {
 
 // A ProduceStream may outlive its appender. The next appender does not charge it for what the
 // first one served, so it shares evenly with the clients that were there first.
-func TestFairQueueForgivesWhatAnotherServed(t *testing.T) {
+func TestFairQueueIgnoresTheChargesOfAnEarlierQueue(t *testing.T) {
 	old, other := &client{}, &client{}
 	fill := func(q *fairQueue, c *client) {
 		for range 100 {
@@ -189,7 +189,7 @@ func TestFairQueueForgivesWhatAnotherServed(t *testing.T) {
 }
 
 // A batch takes at most about twice the memory that it counts, whatever its size.
-func TestBatchesFitWhatTheyHold(t *testing.T) {
+func TestABatchTakesAtMostAboutTwiceItsSize(t *testing.T) {
 	for size := 1; size <= 1<<20; size += 1 + size/3 {
 		rec := make([]byte, size)
 		b := batch{ops: []*op{{rec: rec, buf: mem.SliceBuffer(rec)}}, bytes: record.SizeInBatch(size), count: 1}

@@ -18,7 +18,7 @@ import (
 
 // A client that gives many records one request id is told so each time. That costs the clients
 // that share its stream neither time nor tokens of the budget for retries.
-func TestAReusedRequestIDHarmsNobody(t *testing.T) {
+func TestAReusedRequestIDDelaysNoOtherClient(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		c.Lead("a")

@@ -170,7 +170,7 @@ func TestAppendersAreBounded(t *testing.T) {
 	})
 }
 
-func TestCloseEndsWhatIsHeld(t *testing.T) {
+func TestCloseFailsHeldCallsAndStreams(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	p := forwardtest.NewProxy(t, c, nil)
 	got := forwardtest.ProduceAsync(t, p, "x")
@@ -204,7 +204,7 @@ func TestEndStreams(t *testing.T) {
 }
 
 // Records that are still held when streams are ended get the outcome that the proxy knows.
-func TestEndStreamsEndsWhatIsHeld(t *testing.T) {
+func TestEndStreamsGivesHeldRecordsTheirOutcome(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
 		p := forwardtest.NewProxy(t, c, nil)

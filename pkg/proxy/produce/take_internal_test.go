@@ -97,7 +97,7 @@ func TestLightClientsTakeTurns(t *testing.T) {
 }
 
 // If no client holds much, none is light, and two batches in flight are enough. (../DESIGN.md X16)
-func TestNobodyIsLightBesideLittle(t *testing.T) {
+func TestNoClientIsLightUnlessAnotherHoldsMuch(t *testing.T) {
 	a := undriven(t, Config{BatchBytes: 0})
 	heavy, light := newAddr(), newAddr()
 	a.queues(t, heavy, nil, 1)
@@ -110,7 +110,7 @@ func TestNobodyIsLightBesideLittle(t *testing.T) {
 }
 
 // A client that holds much does not become light by sending nothing for a while.
-func TestWhoWaitsForLongIsNotLight(t *testing.T) {
+func TestAHeavyClientDoesNotBecomeLightByWaiting(t *testing.T) {
 	a := undriven(t, Config{BatchBytes: 0})
 	first, last := newAddr(), newAddr()
 	a.queues(t, first, nil, 100)
@@ -127,7 +127,7 @@ func TestWhoWaitsForLongIsNotLight(t *testing.T) {
 }
 
 // However many light clients there are, a heavy one gets its share of half of each batch.
-func TestManyLightClientsStarveNobody(t *testing.T) {
+func TestManyLightClientsDoNotStarveAHeavyOne(t *testing.T) {
 	a := undriven(t, Config{BatchBytes: 0})
 	heavy, light := newAddr(), make([]addr, 100)
 	a.queues(t, heavy, nil, 1000)

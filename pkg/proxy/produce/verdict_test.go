@@ -75,7 +75,7 @@ func as(name string) context.Context {
 
 // A principal that may not produce is told so at once, each time. That costs other principals
 // neither time nor tokens of the budget for retries.
-func TestARefusedPrincipalHarmsNobody(t *testing.T) {
+func TestARefusedPrincipalDelaysNoOtherPrincipal(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p, r := withBob(t)
 		_, err := p.Produce(as("alice"), forwardtest.Request("x"))
@@ -147,7 +147,7 @@ func TestAllThatWaitsIsRefused(t *testing.T) {
 
 // If a principal may no longer produce, its open ProduceStream ends with that error. The
 // records before it are acknowledged.
-func TestAnOpenStreamOfOneWhoIsRefused(t *testing.T) {
+func TestAnOpenStreamEndsWhenItsPrincipalIsRefused(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p, r := withBob(t)
 		bob, err := p.ProduceStream(as("bob"))

@@ -8,7 +8,7 @@ import (
 )
 
 // A received message takes at most about twice the memory of its bytes, whatever its size.
-func TestBuffersFitWhatTheyHold(t *testing.T) {
+func TestAReceivedMessageTakesAtMostAboutTwiceItsSize(t *testing.T) {
 	for size := 1; size <= 1<<20; size += 1 + size/3 {
 		pieces := mem.BufferSlice{mem.SliceBuffer(make([]byte, size/2)), mem.SliceBuffer(make([]byte, size-size/2))}
 		var m Received

@@ -93,7 +93,7 @@ func TestFingerprintsOfTwoVersionsAreNotCompared(t *testing.T) {
 
 // A doubt ends when another leader's state at a later entry matches this node's. The node's own announcements
 // do not end it, nor does another node's for an earlier entry.
-func TestWhatEndsADoubt(t *testing.T) {
+func TestALaterMatchWithAnotherLeaderEndsADoubt(t *testing.T) {
 	const me, other = "n1.00000001", "n2.00000002"
 	d := New(Config{ID: me, Logger: hclog.NewNullLogger(), Metrics: NewMetrics(nil)})
 	said := func(index uint64, by string, announced uint64, known bool) bool {

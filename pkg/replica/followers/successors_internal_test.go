@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWhoCouldLeadBetter(t *testing.T) {
+func TestSuccessorsAreChosenByReachability(t *testing.T) {
 	type cannot map[string][]string
 	for name, tc := range map[string]struct {
 		voters int

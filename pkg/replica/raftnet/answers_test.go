@@ -7,7 +7,7 @@ import (
 )
 
 // A round counts only answers of its own term, to requests that started after it began.
-func TestWhoAnsweredARound(t *testing.T) {
+func TestARoundCountsOnlyFreshAnswersOfItsTerm(t *testing.T) {
 	s := NewAnswers()
 	before := s.started()
 	s.acknowledged("a", 3, before)

@@ -14,7 +14,7 @@ func settingsOf(n int64) *Settings {
 	return &Settings{Limits: Limits{Age: time.Duration(n), Bytes: n}, TopicAges: map[uint64]int64{TopicKey("audit"): n}}
 }
 
-func TestALeaderDeletesWhatAMajorityWould(t *testing.T) {
+func TestALeaderDeletesNoMoreThanAMajorityWould(t *testing.T) {
 	const silent, old = -1, -2
 	for name, c := range map[string]struct {
 		own    int64

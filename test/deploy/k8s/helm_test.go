@@ -107,7 +107,7 @@ func read(t *testing.T, path string, into any) {
 }
 
 // Helm shows the notes after an install, so they must render with all sets of values.
-func TestTheChartTellsWhatComesNext(t *testing.T) {
+func TestTheChartsNotesRenderWithAllValues(t *testing.T) {
 	for name, text := range values {
 		notes := helmNotes(t, text)
 		require.Contains(t, notes, "rollout status statefulset/logd", name)

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-func TestTheMirrorsPodHasWhatItsConfigurationNames(t *testing.T) {
+func TestTheMirrorsPodHasTheConfiguredFilesAndPort(t *testing.T) {
 	dir := filepath.Join(repo, "deploy/mirror")
 	text, err := kustomize(dir)
 	require.NoError(t, err)

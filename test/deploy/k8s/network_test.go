@@ -114,7 +114,7 @@ func TestNodesGoByTheNamesOfTheirPods(t *testing.T) {
 	require.Greater(t, n, 10)
 }
 
-func TestWhoIsJoinedIsThere(t *testing.T) {
+func TestEveryJoinAddressExists(t *testing.T) {
 	_, cluster := names(t, rendered(t, "overlays/production")) // what the sidecars use
 	for _, r := range renderings(t) {
 		inside, everywhere := names(t, r)

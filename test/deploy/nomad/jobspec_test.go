@@ -34,7 +34,7 @@ func parse(path string, vars ...string) (*api.Job, error) {
 }
 
 // The parser refuses an invalid job, and names the place of the error.
-func TestWhatIsWrittenWrongIsRefused(t *testing.T) {
+func TestAnInvalidJobIsRefused(t *testing.T) {
 	src, err := os.ReadFile(folder + "/logd.nomad.hcl")
 	require.NoError(t, err)
 	for old, wrong := range map[string]string{

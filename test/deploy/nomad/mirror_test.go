@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-func TestTheMirrorsJobHasWhatItsConfigurationNames(t *testing.T) {
+func TestTheMirrorsJobHasTheConfiguredFilesAndPort(t *testing.T) {
 	job, err := parse(folder+"/../mirror/mirror.nomad.hcl", "image=logd:dev")
 	require.NoError(t, err)
 	g := group(t, job)

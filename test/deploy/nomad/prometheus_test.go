@@ -8,7 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-func TestPrometheusScrapesWhatNomadKnows(t *testing.T) {
+func TestPrometheusScrapesTheServicesRegisteredInNomad(t *testing.T) {
 	g := group(t, jobs(t)["prometheus"])
 	task := g.Tasks[0]
 	require.Len(t, task.Templates, 1)

@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/test/deploy/program"
 )
 
-func TestCheckKnowsWhatTheProgramsTake(t *testing.T) {
+func TestCheckAcceptsOnlyValidCommandLines(t *testing.T) {
 	p, err := program.Build(t.TempDir())
 	require.NoError(t, err)
 	for _, tc := range []struct {

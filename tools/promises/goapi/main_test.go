@@ -38,7 +38,7 @@ func declare(t *testing.T, text string) map[string]*types.Package {
 	return packages
 }
 
-func TestWhatBreaksImporters(t *testing.T) {
+func TestCompareFindsChangesThatBreakImporters(t *testing.T) {
 	for _, test := range []struct{ change, to, broken string }{
 		{"func Dial(address string)", "func Dial(address string, more ...int)", "m/pkg/client: Dial: changed from"},
 		{"func Dial(address string) (*Client, error)", "", "m/pkg/client: Dial: removed"},
