@@ -77,7 +77,7 @@ func TestASocketsPathThatIsTooLong(t *testing.T) {
 	require.ErrorContains(t, c.Validate(), "at most 107 bytes, not 108")
 }
 
-// Who wonders which value counts is told, and where it comes from.
+// Each setting is reported with the value in force and the source of that value.
 func TestSettingsInForce(t *testing.T) {
 	file := write(t, t.TempDir(), "n.hcl", minimal+"log {\n  segment_size = \"1MiB\"\n}\n")
 	c, err := config.LoadNode(config.From{

@@ -143,7 +143,7 @@ func TestAgent(t *testing.T) {
 	require.Contains(t, seen.String(), "draining: node="+fact("Node ID"))
 	require.NotContains(t, seen.String(), "\n\n")
 	got = logd(t, "", "monitor", "-admin", fact("Admin"))
-	require.Equal(t, 1, got.code, "nobody is there")
+	require.Equal(t, 1, got.code, "the node has stopped")
 }
 
 func TestAgentRefuses(t *testing.T) {

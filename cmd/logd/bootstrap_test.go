@@ -47,7 +47,7 @@ func TestForgetMakesANewNode(t *testing.T) {
 	require.Contains(t, got.stderr, "nothing was changed")
 	require.Equal(t, before, contents(t, home))
 
-	require.Equal(t, 2, logd(t, uuid+"\n", "bootstrap", "forget", "-format", "json", home).code, "who would answer?")
+	require.Equal(t, 2, logd(t, uuid+"\n", "bootstrap", "forget", "-format", "json", home).code, "-format json cannot ask for confirmation")
 	require.Equal(t, before, contents(t, home))
 
 	lock, err := vfs.OS{}.Lock(filepath.Join(home, "lock"))
@@ -65,7 +65,7 @@ func TestForgetMakesANewNode(t *testing.T) {
 	require.False(t, ok)
 	next, err := datadir.LoadNodeID(vfs.OS{}, home, "n1")
 	require.NoError(t, err)
-	require.NotEqual(t, id, next, "nobody meets the old id again")
+	require.NotEqual(t, id, next, "the old id is not used again")
 	r, err := replica.Open(replica.Config{ID: next, FS: vfs.OS{}, Dir: filepath.Join(home, "raft")})
 	require.NoError(t, err)
 	require.Empty(t, r.View().ClusterID, "it is bound to nothing")

@@ -183,7 +183,7 @@ func TestInitOneMachineGrows(t *testing.T) {
 	// The first node loses its disk. With its new configuration, it joins the others.
 	copied := strings.Fields(made.Steps[1].Commands[0])
 	require.Equal(t, "cp", copied[0])
-	require.Equal(t, made.Steps[1], initIn(t, dir).Steps[1], "whoever copies all files again needs this one too")
+	require.Equal(t, made.Steps[1], initIn(t, dir).Steps[1], "an operator who copies all files again needs this step too")
 	text, err := os.ReadFile(copied[1])
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(copied[2], text, 0o600))

@@ -360,7 +360,7 @@ func TestRecoverAsksAndThenGoesOn(t *testing.T) {
 	notAListing := filepath.Join(t.TempDir(), "plan.json")
 	require.NoError(t, os.WriteFile(notAListing, []byte(got.stdout), 0o600))
 	require.Contains(t, logd(t, "", "recover", "-dry-run", "-compare", notAListing, home).stderr, "is not the output of")
-	require.Equal(t, 2, logd(t, id+"\n", "recover", "-format", "json", home).code, "who would answer?")
+	require.Equal(t, 2, logd(t, id+"\n", "recover", "-format", "json", home).code, "-format json cannot ask for confirmation")
 	got = logd(t, "no\n", "recover", "-compare", other, home)
 	require.Equal(t, 1, got.code)
 	require.Contains(t, got.stdout, "Another survivor has more")

@@ -180,7 +180,7 @@ func TestThePackageHasAPlaceToRemember(t *testing.T) {
 func TestValidateReadsTheEnvironment(t *testing.T) {
 	shipped := filepath.Join("..", "..", "deploy", "nomad", "logproxy.hcl")
 	environ := []string{"LOGPROXY_GOSSIP_RETRY_JOIN=10.0.0.1:8401"}
-	require.Equal(t, 1, logproxy(t, "validate", "-no-files", shipped).code, "it leaves whom to join to the environment")
+	require.Equal(t, 1, logproxy(t, "validate", "-no-files", shipped).code, "the file leaves the join addresses to the environment")
 	require.Equal(t, result{0, "Configuration is valid!\n", ""}, logproxyIn(t, environ, "validate", "-no-files", shipped))
 }
 

@@ -40,7 +40,7 @@ func TestAddressBookOutlivesAFullDisk(t *testing.T) {
 	disk.on = true
 	require.ErrorIs(t, b.learn(members), errFull)
 	require.Equal(t, "10.0.0.1:8400", b.address("n1.00000001"), "known all the same")
-	require.Empty(t, b.address("proxy.00000002"), "a proxy is nobody's peer")
+	require.Empty(t, b.address("proxy.00000002"), "a proxy is not a Raft peer")
 
 	disk.on = false
 	require.NoError(t, b.learn(members))

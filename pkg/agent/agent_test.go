@@ -136,7 +136,7 @@ func leaderOf(t *testing.T, nodes ...*node) (leader *node) {
 				return nil
 			}
 		}
-		return errors.New("nobody leads")
+		return errors.New("no node leads")
 	})
 	return leader
 }

@@ -279,14 +279,14 @@ func TestUnreached(t *testing.T) {
 
 func TestAnswered(t *testing.T) {
 	for err, want := range map[error]bool{
-		nil:                                   false,
-		errors.New("dial"):                    false,
-		context.DeadlineExceeded:              false,
-		status.Error(codes.Unavailable, "x"):  false,
-		apierr.Draining{}:                     true, // it is there
-		apierr.PermissionDenied{Why: "no"}:    true,
-		apierr.Unauthenticated{Why: "who?"}:   true,
-		status.Error(codes.Unimplemented, ""): true,
+		nil:                                        false,
+		errors.New("dial"):                         false,
+		context.DeadlineExceeded:                   false,
+		status.Error(codes.Unavailable, "x"):       false,
+		apierr.Draining{}:                          true, // it is there
+		apierr.PermissionDenied{Why: "no"}:         true,
+		apierr.Unauthenticated{Why: "no identity"}: true,
+		status.Error(codes.Unimplemented, ""):      true,
 	} {
 		require.Equal(t, want, apierr.Answered(err), "%v", err)
 	}

@@ -61,7 +61,7 @@ func TestRoles(t *testing.T) {
 		"a proxy joins":                       {tlsconf.RoleProxy, "/node.v1.Node/Join", false},
 		"a proxy promises":                    {tlsconf.RoleProxy, "/node.v1.Node/Promise", false},
 		"a proxy removes a peer":              {tlsconf.RoleProxy, "/node.v1.Node/RemovePeer", false},
-		"a proxy appends for nobody":          {tlsconf.RoleProxy, "/node.v1.Node/Append", false},
+		"a proxy appends without a principal": {tlsconf.RoleProxy, "/node.v1.Node/Append", false},
 		"a node produces":                     {tlsconf.RoleStorage, "/log.v1.Log/Produce", false},
 		"a node appends":                      {tlsconf.RoleStorage, "/node.v1.Node/Append", false},
 		"a node joins":                        {tlsconf.RoleStorage, "/node.v1.Node/Join", true},
@@ -71,7 +71,7 @@ func TestRoles(t *testing.T) {
 		"an admin produces":                   {tlsconf.RoleAdmin, "/log.v1.Log/Produce", true},
 		"an admin removes a peer":             {tlsconf.RoleAdmin, "/node.v1.Node/RemovePeer", true},
 		"a client asks for health":            {tlsconf.RoleClient, "/grpc.health.v1.Health/Check", true},
-		"an admin calls what nobody has ever": {tlsconf.RoleAdmin, "/log.v1.Log/Compact", false},
+		"an admin calls an unknown method":    {tlsconf.RoleAdmin, "/log.v1.Log/Compact", false},
 		"no role":                             {"", "/log.v1.Log/Produce", false},
 	} {
 		t.Run(name, func(t *testing.T) { require.Equal(t, tc.want, canCall(a, role(tc.role), tc.method)) })

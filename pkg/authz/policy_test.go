@@ -86,7 +86,7 @@ func TestTheBooksFilesWorkUnchanged(t *testing.T) {
 }
 
 func TestPolicy(t *testing.T) {
-	a := open(t, "", `# who may what
+	a := open(t, "", `# subject, object, action
 p, alice, *, produce
 p, bob, *, consume
 
@@ -115,14 +115,14 @@ p, gateway, *, join
 		"what is not":                             {named("client", "alice"), consume, false},
 		"the other way round":                     {named("client", "bob"), consume, true},
 		"and its other half":                      {named("client", "bob"), produce, false},
-		"nobody":                                  {named("client", "carol"), produce, false},
+		"a client without rules":                  {named("client", "carol"), produce, false},
 		"no name":                                 {named("client", ""), produce, false},
 		"a name with a comma":                     {named("client", "o'neil, pat"), consume, true},
 		"another case":                            {named("client", "Alice"), produce, false},
-		"servers for who only produces":           {named("client", "alice"), "/log.v1.Log/GetServers", true},
-		"servers for nobody":                      {named("client", "carol"), "/log.v1.Log/GetServers", false},
-		"offsets for who only produces":           {named("client", "alice"), "/log.v1.Log/GetOffsets", false},
-		"health for nobody":                       {named("client", "carol"), "/grpc.health.v1.Health/Check", true},
+		"servers for a producer":                  {named("client", "alice"), "/log.v1.Log/GetServers", true},
+		"servers for a client without rules":      {named("client", "carol"), "/log.v1.Log/GetServers", false},
+		"offsets for a producer":                  {named("client", "alice"), "/log.v1.Log/GetOffsets", false},
+		"health for a client without rules":       {named("client", "carol"), "/grpc.health.v1.Health/Check", true},
 		"alice through a proxy":                   {through("gateway", "alice"), "/node.v1.Node/Append", true},
 		"bob through a proxy":                     {through("gateway", "bob"), "/node.v1.Node/Append", false},
 		"bob reads through a proxy":               {through("gateway", "bob"), "/node.v1.Node/FetchStream", true},
@@ -241,7 +241,7 @@ func TestFilesThatDoNotLoad(t *testing.T) {
 		"a star within a name":            {"", "p, root, a*b, produce\n", `object "a*b"`},
 		"no object":                       {"", "p, root, , produce\n", `object ""`},
 		"a topic to join":                 {"", "p, root, orders, join\n", `object "orders"`},
-		"nobody":                          {"", "p, , *, produce\n", "the rule names no principal"},
+		"no subject":                      {"", "p, , *, produce\n", "the rule names no principal"},
 		"another kind of line":            {"", "x, root, *, produce\n", "policy.csv:1"},
 		"a rule of another kind":          {"", "p2, root, *, produce\n", "policy.csv:1"},
 		"no kind":                         {"", ", root, *, produce\n", "must begin with p or g"},

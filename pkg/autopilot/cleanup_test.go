@@ -36,8 +36,8 @@ func TestCleanupRemovesDeadServersOnlyWhenSafe(t *testing.T) {
 		remove  string
 	}
 	for name, moments := range map[string][]moment{
-		"nobody does its part": {{0, "VVV", ""}, {0, "VVd", ""}, {time.Hour, "VVd", ""}},
-		"another does":         {{0, "VVV", ""}, {0, "VVd", ""}, {time.Minute, "VVdn", ""}, {time.Minute, "VVdV", ""}, {8 * time.Minute, "VVdV", "n3"}},
+		"no voter replaces it": {{0, "VVV", ""}, {0, "VVd", ""}, {time.Hour, "VVd", ""}},
+		"a voter replaces it":  {{0, "VVV", ""}, {0, "VVd", ""}, {time.Minute, "VVdn", ""}, {time.Minute, "VVdV", ""}, {8 * time.Minute, "VVdV", "n3"}},
 		"it comes back in time": {
 			{0, "VVV", ""}, {0, "VVdV", ""}, {grace - 1, "VVdV", ""}, {0, "VVvV", ""}, {1, "VVdV", ""}, {grace - 1, "VVdV", ""}, {1, "VVdV", "n3"},
 		},
@@ -53,7 +53,7 @@ func TestCleanupRemovesDeadServersOnlyWhenSafe(t *testing.T) {
 		"never below the quorum":         {{0, "VV", ""}, {0, "Vd", ""}, {time.Hour, "VdV", ""}},
 		"two of five go at once":         {{0, "VVV", ""}, {0, "VddV", ""}, {0, "VddVV", ""}, {grace, "VddVV", "n2 n3"}},
 		"at most (n-1)/2":                {{0, "VVV", ""}, {0, "dddVVV", ""}, {grace, "dddVVV", "n1 n2"}, {0, "..dVVV", "n3"}},
-		"non-voters do nobody's part":    {{0, "VVVn", ""}, {0, "VVVx", ""}, {grace, "VVVx", "n4"}},
+		"non-voters need no replacement": {{0, "VVVn", ""}, {0, "VVVx", ""}, {grace, "VVVx", "n4"}},
 		"non-voters go where few remain": {{0, "Vx", ""}, {grace, "Vx", "n2"}},
 		"a removed one counts no more":   {{0, "VVV", ""}, {0, "ddVVVVV", ""}, {grace, "ddVVVVV", "n1 n2"}, {0, "..VVVVV", ""}},
 		"the longest dead first":         {{0, "VVVV", ""}, {0, "VVVd", ""}, {1, "VVdd", ""}, {0, "VVddVV", ""}, {grace, "VVddVV", "n4 n3"}},

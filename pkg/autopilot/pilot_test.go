@@ -251,7 +251,7 @@ func TestADeadServerIsReplaced(t *testing.T) {
 		g.set(func() { g.members = all; g.behind[idC] = true; g.silent[idB] = true })
 		require.NoError(t, g.leader.AddNonvoter(idC, idC, 0, time.Minute).Error())
 		g.rounds(idC, 30)
-		require.Equal(t, map[string]bool{idA: true, idB: true, idC: false}, g.peers(), "nobody does its part")
+		require.Equal(t, map[string]bool{idA: true, idB: true, idC: false}, g.peers(), "no voter replaces the dead one yet")
 
 		g.set(func() { g.behind[idC] = false })
 		testutil.Eventually(t, time.Minute, func() error {
@@ -318,7 +318,7 @@ func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 		require.Equal(t, voters, g.peers())
 		require.Positive(t, dead())
 		for _, s := range p.State().Servers {
-			require.Equal(t, s.ID == idB, s.LastContact < 0, "who never answered has no last contact, and none is not 0: %+v", s)
+			require.Equal(t, s.ID == idB, s.LastContact < 0, "the last contact is negative only for a server that never answered: %+v", s)
 		}
 		require.LessOrEqual(t, dead(), g.grace-time.Second)
 

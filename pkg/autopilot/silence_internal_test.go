@@ -18,7 +18,7 @@ func TestServerThatRefusesIsNotSilent(t *testing.T) {
 		silent bool
 	}{
 		"answers":          {nil, false},
-		"nobody there":     {errors.New("dial: connection refused"), true},
+		"not listening":    {errors.New("dial: connection refused"), true},
 		"no address":       {errors.New("dial: missing address"), true},
 		"too late":         {context.DeadlineExceeded, true},
 		"another answered": {errors.New("stats of n1.1: n1.2 answered"), true},

@@ -21,7 +21,7 @@ func places(t *testing.T, cs []balance.Candidate, skip func(string) bool) (ids [
 	for k := range keys {
 		i, ok := p.Pick(fmt.Sprint("customer-", k), skip)
 		if !ok {
-			t.Fatal("nobody was chosen")
+			t.Fatal("no candidate was chosen")
 		}
 		ids = append(ids, cs[i].ID())
 	}

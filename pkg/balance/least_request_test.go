@@ -34,7 +34,7 @@ func TestLeastRequestOfManyAvoidsTheMostLoaded(t *testing.T) {
 	p := seeded().Build(cs)
 	load(cs[2]).Store(7)
 	got := counts(t, p, 5, 1000, nil)
-	require.Zero(t, got[2], "it loses against whomever it is drawn with")
+	require.Zero(t, got[2], "the busiest candidate loses every draw")
 	require.Zero(t, counts(t, p, 5, 1000, func(id string) bool { return id == "n0" })[2])
 }
 

@@ -134,7 +134,7 @@ func TestOneNodeBootstrapsItself(t *testing.T) {
 // A promise is carried out after a restart whatever gossip says by then.
 func TestPromiseIsCarriedOutAfterARestart(t *testing.T) {
 	for name, peers := range map[string][]bootstrap.Peer{
-		"nobody seen": nil,
+		"none seen":   nil,
 		"others seen": {candidate("x"), candidate("y")},
 		"too many":    {candidate("b"), candidate("c"), candidate("d")},
 	} {

@@ -89,10 +89,10 @@ func TestNoServerIsInTwoClusters(t *testing.T) {
 func TestPlantedBugsAreFound(t *testing.T) {
 	const most = 400
 	for name, b := range map[string]bug{
-		"a crash takes the promise along":   losesPromise,
-		"no answer is taken for a promise":  believes,
-		"who forgot a promise keeps its id": forgetKeepsID,
-		"who lost all it had keeps its id":  wipeKeepsID,
+		"a crash takes the promise along":           losesPromise,
+		"no answer is taken for a promise":          believes,
+		"a node that forgot a promise keeps its id": forgetKeepsID,
+		"a node that lost its data keeps its id":    wipeKeepsID,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(most) {

@@ -163,7 +163,7 @@ func TestSetThatDoesNotLoad(t *testing.T) {
 		"another CA":         func(w *watchedFiles) { w.write(w.files.CA, read(w.t, tlstest.NewCA(w.t, "prod").CertFile)) },
 		"another holder":     func(w *watchedFiles) { w.put(w.ca.Files(w.t, tlsconf.RoleStorage, "n2")) },
 		"another role":       func(w *watchedFiles) { w.put(w.ca.Files(w.t, tlsconf.RoleClient, "n1")) },
-		"a key for everybody": func(w *watchedFiles) {
+		"a world-readable key": func(w *watchedFiles) {
 			w.put(w.ca.Files(w.t, tlsconf.RoleStorage, "n1"))
 			require.NoError(w.t, os.Chmod(w.files.Key, 0o644))
 		},

@@ -59,7 +59,7 @@ func TestProduceOnceEnds(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		for _, final := range []error{
 			apierr.Invalid{Field: "record"}, apierr.PermissionDenied{}, status.Error(codes.Unavailable, "tls: bad certificate"),
-			status.Error(codes.Internal, "who knows"), apierr.OutcomeUnknown{Topic: "t"},
+			status.Error(codes.Internal, "unknown failure"), apierr.OutcomeUnknown{Topic: "t"},
 		} {
 			var ids []string
 			_, err := answering(t, &ids, final).ProduceOnce(t.Context(), "a", record(0))

@@ -130,7 +130,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	require.Equal(t, codes.Unavailable, status.Code(echo(ctx, one)))
 	require.Positive(t, r.gauge(t, `logproxy_connections_refused_total{limit="all"}`))
 	for _, cc := range all {
-		require.NoError(t, echo(ctx, cc), "who is in stays in")
+		require.NoError(t, echo(ctx, cc), "open connections keep working")
 	}
 	require.NoError(t, one.Close()) // or it would try again, and take the place
 	require.NoError(t, all[0].Close())
@@ -149,7 +149,7 @@ func TestCallsAreBounded(t *testing.T) {
 	require.EqualValues(t, 3, r.gauge(t, "logproxy_calls"))
 	require.EqualValues(t, 1, r.gauge(t, `logproxy_calls_refused_total{limit="all"}`))
 	h, err := healthv1.NewHealthClient(b).Check(ctx, &healthv1.HealthCheckRequest{})
-	require.NoError(t, err, "who asks how the proxy is gets an answer")
+	require.NoError(t, err, "health checks are exempt from the limit")
 	require.Equal(t, healthv1.HealthCheckResponse_SERVING, h.Status)
 	require.NoError(t, first.CloseSend())
 	require.Error(t, first.RecvMsg(text("")))
@@ -201,7 +201,7 @@ func TestOneClientDoesNotTakeAll(t *testing.T) {
 	open(t, cc)
 	throttletest.RequireOverloaded(t, echo(ctx, cc))
 	require.EqualValues(t, 1, r.gauge(t, `logproxy_calls_refused_total{limit="client"}`))
-	require.Regexp(t, `access: call: method=\S+ code=ResourceExhausted took=\S+ principal=greedy\n`, out.String(), "no metric says who it is")
+	require.Regexp(t, `access: call: method=\S+ code=ResourceExhausted took=\S+ principal=greedy\n`, out.String(), "the log names the principal, since no metric does")
 	require.NoError(t, echo(ctx, testutil.Dial(t, r.Addr(), other)))
 }
 

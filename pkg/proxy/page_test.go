@@ -94,7 +94,7 @@ func TestTailIsShownByDefaultOnlyIfAllViewersMayRead(t *testing.T) {
 	c.Listener.Address = "127.0.0.1:0"
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
 	c.Listener.TLS.CAFile, c.Listener.TLS.CertFile, c.Listener.TLS.KeyFile = f.CA, f.Cert, f.Key
-	require.False(t, c.IsTailShown(), "TLS asks who somebody is")
+	require.False(t, c.IsTailShown(), "a TLS listener authenticates its callers")
 	p := run(t, c)
 	p.isReady(t)
 	code, body := get(t, p.AdminAddr(), "/api/tail")

@@ -333,11 +333,11 @@ func TestListenerWithTLS(t *testing.T) {
 		require.Equal(t, []string{name}, n.came(t).md["logd-original-principal"])
 	}
 	for what, creds := range map[string]credentials.TransportCredentials{
-		"a node":                      as(tlsconf.RoleStorage, "n1", ca),
-		"another proxy":               as(tlsconf.RoleProxy, "p2", ca),
-		"a client of another CA":      credentials.NewTLS(foreign(t)),
-		"nobody: plaintext":           nil,
-		"nobody: TLS, no certificate": credentials.NewTLS(&tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13}),
+		"a node":                         as(tlsconf.RoleStorage, "n1", ca),
+		"another proxy":                  as(tlsconf.RoleProxy, "p2", ca),
+		"a client of another CA":         credentials.NewTLS(foreign(t)),
+		"anonymous: plaintext":           nil,
+		"anonymous: TLS, no certificate": credentials.NewTLS(&tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13}),
 	} {
 		require.Equal(t, codes.Unavailable, status.Code(echo(creds)), what)
 	}

@@ -207,7 +207,7 @@ func situations() []situation {
 			ok:   func(t *testing.T, _ *node, o outcome) { require.Equal(t, []string{"none"}, o.Got) },
 		},
 		{
-			name: "a method nobody knows",
+			name: "an unknown method",
 			do:   exchange("/test.Play/Nope", nil),
 			ok: func(t *testing.T, n *node, o outcome) {
 				require.Equal(t, codes.Unimplemented, o.Code)

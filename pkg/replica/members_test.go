@@ -45,7 +45,7 @@ func TestNames(t *testing.T) {
 	}
 	again, err = datadir.LoadNodeID(fs, "data", "storage-1")
 	require.NoError(t, err)
-	require.Equal(t, id, again, "a disk that cannot be read makes nobody a new node")
+	require.Equal(t, id, again, "a read error does not change the node's id")
 }
 
 func TestANameBelongsToOneID(t *testing.T) {

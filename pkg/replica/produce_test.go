@@ -216,11 +216,11 @@ func TestTransferDrainsFirst(t *testing.T) {
 
 func TestTransferThatFailsSaysWhy(t *testing.T) {
 	t.Parallel()
-	t.Run("nobody else", func(t *testing.T) {
+	t.Run("no other voter", func(t *testing.T) {
 		t.Parallel()
 		require.ErrorIs(t, boot(t, 1, nil).leader().r.Transfer(context.Background(), ""), replica.ErrNoOtherVoter)
 	})
-	t.Run("one who is gone", func(t *testing.T) {
+	t.Run("the target is gone", func(t *testing.T) {
 		t.Parallel()
 		c := boot(t, 3, nil)
 		l := c.leader()

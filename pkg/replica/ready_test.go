@@ -100,7 +100,7 @@ func TestAFollowerAsksTheNextLeaderWhetherItIsReady(t *testing.T) {
 		n.start()
 		n.visible(records)
 		time.Sleep(time.Minute)
-		require.False(t, n.r.View().Ready, "nobody has answered it")
+		require.False(t, n.r.View().Ready, "no peer has answered the node")
 		require.Less(t, q.count(n.id, lead.id), 40, "it asks at a pace")
 		_ = lead.stop()
 		n.await("ready", isReady)

@@ -230,7 +230,7 @@ func TestADamagedUncommittedTailIsCutOff(t *testing.T) {
 		// Only full entries are proposed while another one is in flight.
 		last := old.r.Log().Last() + 3
 		for i := range 3 {
-			msg := fmt.Sprintf("nobody else has %d", i) + strings.Repeat(".", entry.FullBytes)
+			msg := fmt.Sprintf("uncommitted %d", i) + strings.Repeat(".", entry.FullBytes)
 			_, err := old.r.Submit(replica.Batch{Count: 1, Records: replica.Framed(msg), Timestamp: 1})
 			require.NoError(t, err)
 		}
@@ -253,7 +253,7 @@ func TestADamagedUncommittedTailIsCutOff(t *testing.T) {
 		s.check()
 		_, msgs := old.read()
 		for _, m := range msgs {
-			require.False(t, strings.HasPrefix(m, "nobody"), m)
+			require.False(t, strings.HasPrefix(m, "uncommitted"), m)
 		}
 		s.close()
 	})

@@ -337,7 +337,7 @@ func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 			defer cancel()
 			err := l.r.SetLowest(ctx, 40)
 			if off != nil {
-				require.ErrorIs(t, err, context.DeadlineExceeded, "stuck behind records that nobody takes")
+				require.ErrorIs(t, err, context.DeadlineExceeded, "stuck behind records that no follower takes")
 				d.close()
 				return
 			}

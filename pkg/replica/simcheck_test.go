@@ -81,7 +81,7 @@ func (o *oracle) made(n *simNode, m *machine.Machine, next uint64) {
 	}
 	switch at, ok := o.lasts[m.Applied]; {
 	case !ok:
-		o.violated("state machine safety", "%s restores a state at entry %d, which nobody applied", id, m.Applied)
+		o.violated("state machine safety", "%s restores a state at entry %d, which no node applied", id, m.Applied)
 	case at.digest != digest(m):
 		o.violated("state machine safety", "%s restores another state at entry %d than the others had", id, m.Applied)
 	case next != uint64(m.Next):

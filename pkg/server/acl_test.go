@@ -159,7 +159,7 @@ func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
 		_ = name
 	}
 	for name, s := range alice {
-		require.NoError(t, s.next(), "%s of alice, whom it is not about", name)
+		require.NoError(t, s.next(), "%s of alice, whose rights are unchanged", name)
 	}
 }
 

@@ -129,7 +129,7 @@ func TestJoin(t *testing.T) {
 	r.confirmWith(func(context.Context) (record.Position, error) {
 		return 0, &replica.NotLeaderError{LeaderID: otherID, Term: 5}
 	})
-	require.Equal(t, apierr.ReasonNotLeader, apierr.ReasonOf(join("n6", "n6.00000006", cluster)), "a deposed leader does not know who was removed")
+	require.Equal(t, apierr.ReasonNotLeader, apierr.ReasonOf(join("n6", "n6.00000006", cluster)), "a deposed leader does not know which nodes were removed")
 	r.confirmWith(nil)
 	r.mu.Lock()
 	r.fresh = []replica.Peer{{ID: "n6.00000006"}}

@@ -52,7 +52,7 @@ func TestAccessLog(t *testing.T) {
 	require.Len(t, log.With("access: call", "method=Produce", "code=OK", "took=", "principal=app"), 1)
 	_, err = r.proxy().Fetch(ctxOf(t), &nodev1.FetchRequest{Offset: 9})
 	require.Error(t, err)
-	require.Len(t, log.With("access: call", "method=Fetch", "code=OutOfRange", "principal=alice"), 1, "of whom a proxy speaks for")
+	require.Len(t, log.With("access: call", "method=Fetch", "code=OutOfRange", "principal=alice"), 1, "a proxied call is logged with its principal")
 	_, err = nodev1.NewNodeClient(r.dial(tlsconf.RoleClient, "app")).Join(ctxOf(t), &nodev1.JoinRequest{})
 	require.Error(t, err)
 	require.Len(t, log.With("access: call", "method=Join", "code=PermissionDenied", "principal=app"), 1)

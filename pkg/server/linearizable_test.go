@@ -152,7 +152,7 @@ func TestLinearizableReadRefused(t *testing.T) {
 			view: func(v *replica.View) { v.LeaderID = "" },
 			want: apierr.NotLeader{Term: 4},
 		},
-		"nobody can be asked": {want: apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}},
+		"the leader cannot be asked": {want: apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

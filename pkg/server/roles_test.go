@@ -127,11 +127,11 @@ func TestOnlyAProxySpeaksForOthers(t *testing.T) {
 	_, err = p.Stats(ctxOf(t), &nodev1.StatsRequest{})
 	require.NoError(t, err, "what a proxy asks for itself")
 	_, err = p.Fetch(ctxOf(t), &nodev1.FetchRequest{})
-	require.Equal(t, codes.PermissionDenied, status.Code(err), "a fetch for nobody")
+	require.Equal(t, codes.PermissionDenied, status.Code(err), "a fetch without a principal")
 	stream, err := p.Append(ctxOf(t))
 	require.NoError(t, err)
 	_, err = stream.Recv()
-	require.Equal(t, codes.PermissionDenied, status.Code(err), "an append for nobody")
+	require.Equal(t, codes.PermissionDenied, status.Code(err), "an append without a principal")
 }
 
 func TestOwnerIsPrincipalAndCertificate(t *testing.T) {

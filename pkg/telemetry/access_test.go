@@ -70,7 +70,7 @@ func BenchmarkAccessLogOff(b *testing.B) {
 
 func TestAccessLogOffCostsNothing(t *testing.T) {
 	a := telemetry.NewAccessLog(hclog.New(&hclog.LoggerOptions{Level: hclog.Info}))
-	require.False(t, a.IsEnabled(), "so that nobody gathers what a line needs")
+	require.False(t, a.IsEnabled(), "callers can skip building the line")
 	require.Zero(t, testing.AllocsPerRun(1000, func() {
 		if a.IsEnabled() {
 			a.Note(telemetry.Call{Method: "Produce", Principal: "alice"})

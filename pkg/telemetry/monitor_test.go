@@ -52,7 +52,7 @@ func TestMonitorShowsLinesBelowTheLogLevel(t *testing.T) {
 	sub := l.Named("replica").With("node", "n1")
 	require.False(t, sub.IsDebug())
 	all, stop := watchLog(t, a, "log_level=debug")
-	require.Eventually(t, sub.IsDebug, 20*time.Second, time.Millisecond, "who asks first whether a line is seen says it")
+	require.Eventually(t, sub.IsDebug, 20*time.Second, time.Millisecond, "IsDebug is true while a watcher wants debug lines")
 	raft, _ := watchLog(t, a, "log_level=trace&name=replica.raft&format=json")
 	require.Eventually(t, sub.IsTrace, 20*time.Second, time.Millisecond)
 
@@ -99,7 +99,7 @@ func TestMonitorDropsLinesForASlowWatcher(t *testing.T) {
 	select {
 	case <-done:
 	case <-time.After(60 * time.Second):
-		t.Fatal("the log waits for somebody who does not read")
+		t.Fatal("the log waits for a watcher that does not read")
 	}
 	l.Debug("the last")
 	got, dropped := 0, 0

@@ -57,7 +57,7 @@ func TestStringersAreLoggedAsText(t *testing.T) {
 		require.NoError(t, err)
 		args := []any{
 			"node", place{"10.0.0.1", true}, "state", http.StateActive, "took", 1500 * time.Millisecond,
-			"nobody", (*url.URL)(nil), "err", errors.New("gone"), "n", 7, "at", time.Unix(0, 0).UTC(),
+			"nil_url", (*url.URL)(nil), "err", errors.New("gone"), "n", 7, "at", time.Unix(0, 0).UTC(),
 		}
 		before := slices.Clone(args)
 		for _, log := range []func(string, ...any){

@@ -195,7 +195,7 @@ func TestServerRefuses(t *testing.T) {
 		})
 	}
 
-	t.Run("nobody allowed", func(t *testing.T) {
+	t.Run("no role allowed", func(t *testing.T) {
 		_, serverErr, _ := shake(t, node.Server(nil), raw(&good, nil))
 		require.ErrorAs(t, serverErr, &roleErr)
 		require.ErrorContains(t, serverErr, "allowed here: none")

@@ -28,7 +28,7 @@ func TestForeign(t *testing.T) {
 
 	nameless := ca.Sign(t, &x509.Certificate{})
 	_, _, err = tlsconf.Foreign(nameless)
-	require.NoError(t, err, "who it names is not our affair")
+	require.NoError(t, err, "a foreign certificate needs no name")
 
 	expired := ca.Sign(t, &x509.Certificate{NotBefore: time.Now().Add(-2 * time.Hour), NotAfter: time.Now().Add(-time.Hour)})
 	_, _, err = tlsconf.Foreign(expired)

@@ -139,7 +139,7 @@ func (e *expect) match(start commitlog.Start, last uint64) (*model, error) {
 	case e.before.start:
 		side = e.before
 	default:
-		return nil, fmt.Errorf("it starts at %+v, which nobody set", start)
+		return nil, fmt.Errorf("it starts at %+v, which no operation set", start)
 	}
 	if e.emptied && e.before.start != e.after.start {
 		if last != side.last() {

@@ -227,6 +227,6 @@ func TestRolesOnTheWire(t *testing.T) {
 	if err == nil { // TLS 1.3: the client learns of the refusal with its first read
 		sendUntilClosed(t, conn, []byte("x"))
 	}
-	_, err = produce(w.ctx, w.naive(), "nobody was disturbed")
+	_, err = produce(w.ctx, w.naive(), "the log still works")
 	require.NoError(t, err)
 }

@@ -169,7 +169,7 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 	for _, id := range append(two, one) {
 		require.Equal(t, 1, countLines(said, "a dead server leaves the configuration", "node="+id, "dead_for=", "healthy_voters="), id)
 	}
-	require.Equal(t, 3, countLines(said, "a dead server leaves the configuration"), "nobody else was removed")
+	require.Equal(t, 3, countLines(said, "a dead server leaves the configuration"), "no other server was removed")
 	tr.finish()
 }
 
@@ -200,7 +200,7 @@ func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 		return s.GetGossip() == "unknown" && s.GetDeadMs() > 3*grace.Milliseconds()
 	})
 	require.True(t, unknown.GetVoter())
-	require.Equal(t, before, w.peers(), "nobody does its part")
+	require.Equal(t, before, w.peers(), "no voter replaces the dead one yet")
 
 	w.join()
 	w.gone(withAll(before, w.peers()), dead)

@@ -188,7 +188,7 @@ func TestServedIsAsDirect(t *testing.T) {
 			},
 		},
 		{
-			name: "a method nobody knows", want: observations{"Unimplemented , 0 details"},
+			name: "an unknown method", want: observations{"Unimplemented , 0 details"},
 			do: func(ctx context.Context, _ logv1.LogClient, cc *grpc.ClientConn, s *observations) {
 				s.end(cc.Invoke(ctx, "/log.v1.Log/Nope", &emptypb.Empty{}, &emptypb.Empty{}))
 			},

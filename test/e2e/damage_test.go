@@ -169,7 +169,7 @@ func damageFollowers(tr *traffic) {
 // A leader whose disk corrupts a byte hands leadership on and repairs the damage. It never serves wrong data.
 func TestADamagedLeaderHandsOnAndIsRepaired(t *testing.T) {
 	w := startSmall(t)
-	const marker = "a record that nobody may change"
+	const marker = "a record that must never change"
 	off, err := produce(w.ctx, w.naive(), marker)
 	require.NoError(t, err)
 	filler := strings.Repeat("x", 200<<10)
@@ -203,7 +203,7 @@ func TestADamagedLeaderHandsOnAndIsRepaired(t *testing.T) {
 			refused = true
 		}
 		got, err := naive.Consume(w.ctx, &logv1.ConsumeRequest{Offset: off})
-		require.NoError(t, err, "through the proxy nobody sees it")
+		require.NoError(t, err, "the proxy hides the damage from clients")
 		require.Equal(t, marker, string(got.GetRecord().GetValue()))
 		if w.metric(l, "logd_replica_damages_total") == 0 {
 			return errors.New("not yet")

@@ -240,7 +240,7 @@ func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 func TestDefect09FlippedBitIsServed(t *testing.T) {
 	w := start(t)
 	conn := w.naive()
-	const marker = "a record that nobody may change"
+	const marker = "a record that must never change"
 	off, err := produce(w.ctx, conn, marker)
 	require.NoError(t, err)
 	for i := range 20 {

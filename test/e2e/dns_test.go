@@ -55,7 +55,7 @@ func TestNodesAreFoundByName(t *testing.T) {
 
 	w.until("the name is asked for", func() error {
 		if server.Asked() == 0 {
-			return errors.New("nobody has asked")
+			return errors.New("the nameserver has received no query")
 		}
 		return nil
 	})

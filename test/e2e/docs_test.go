@@ -121,7 +121,7 @@ func TestDocumentedCommandsAreRun(t *testing.T) {
 					continue
 				}
 				for _, line := range b.body {
-					require.NotRegexp(t, typed, line, "%s:%d: a command in a block that nobody runs", doc, b.line)
+					require.NotRegexp(t, typed, line, "%s:%d: a command in a block that no test runs", doc, b.line)
 				}
 				continue
 			}

@@ -48,7 +48,7 @@ func (d *disks) fill(n *harness.Node, leave int64) {
 	require.NoError(d.t, f.Close())
 }
 
-func (d *disks) other(n *harness.Node) string { return filepath.Join(n.DataDir, "somebody-elses") }
+func (d *disks) other(n *harness.Node) string { return filepath.Join(n.DataDir, "unrelated-file") }
 
 func (d *disks) free(n *harness.Node) { require.NoError(d.t, os.Remove(d.other(n))) }
 

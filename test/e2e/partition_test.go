@@ -37,7 +37,7 @@ func (w *world) leaderOtherThan(old *harness.Node) (leader *harness.Node) {
 				return nil
 			}
 		}
-		return errors.New("nobody else leads")
+		return errors.New("no other node leads")
 	})
 	return leader
 }
@@ -97,7 +97,7 @@ func TestSystemOneWayCut(t *testing.T) {
 		return nil
 	})
 	tr.more(300)
-	require.Equal(t, leader, w.leader(), "who cannot hear the leader does not depose it")
+	require.Equal(t, leader, w.leader(), "a follower that cannot hear the leader does not depose it")
 	h.undeafen(w.number(leader), w.number(follower))
 	tr.more(200)
 	for _, n := range w.Nodes {

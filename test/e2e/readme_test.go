@@ -131,7 +131,7 @@ func TestSystemReadmeIsRun(t *testing.T) {
 	known := map[string]bool{"make": true, "dev": true, "local": true, "credentials": true, "node": true, "sidecar": true, "operator": true}
 	found := blocks(t)
 	for place := range found {
-		require.True(t, known[place], "nobody runs `sh %s`", place)
+		require.True(t, known[place], "no test runs `sh %s`", place)
 	}
 	require.Len(t, found, len(known))
 

@@ -68,7 +68,7 @@ func TestEveryNodeIsReplaced(t *testing.T) {
 	t.Logf("longest wait %v", tr.LongestWait())
 	tr.finish()
 	require.Len(t, w.stats(w.leader()).GetPeers(), 3)
-	w.until("nobody waits for those who were removed", func() error {
+	w.until("the removed nodes are forgotten", func() error {
 		var st proxy.Status
 		text, err := harness.Get(w.ctx, "http://"+w.proxy.Admin+"/api/status")
 		if err == nil {

@@ -58,7 +58,7 @@ func (s *site) happen(what string) {
 		require.NoError(s.t, os.WriteFile(filepath.Join(data, "raft", "diverged"), []byte(mark), 0o600))
 		s.ledWithout(id) // it hands leadership on before it ends
 	default:
-		s.t.Fatalf("%s: nobody knows how to %s", s.doc, what)
+		s.t.Fatalf("%s: the test does not know how to %s", s.doc, what)
 	}
 }
 

@@ -67,7 +67,7 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 			require.InDelta(t, before, len(w.metrics(at.admin)), 40)
 		})
 	}
-	_, err := produce(w.ctx, w.naive(), "nobody was disturbed")
+	_, err := produce(w.ctx, w.naive(), "the log still works")
 	require.NoError(t, err)
 }
 
@@ -138,6 +138,6 @@ func TestMetadataOfStrangers(t *testing.T) {
 	_, err = nodev1.NewNodeClient(w.dial(f.Name, leader)).Join(w.ctx, &nodev1.JoinRequest{Id: w.stats(f).GetNodeId(), RpcAddr: "203.0.113.1:1"})
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprint(before), fmt.Sprint(w.stats(leader).GetPeers()))
-	_, err = produce(w.ctx, w.naive(), "nobody was disturbed")
+	_, err = produce(w.ctx, w.naive(), "the log still works")
 	require.NoError(t, err)
 }

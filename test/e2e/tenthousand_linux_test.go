@@ -310,7 +310,7 @@ func TestSystemTenThousandAtANode(t *testing.T) {
 		require.LessOrEqual(t, gauge("logd_connections_unknown"), 1024.0)
 		require.Less(t, files, before+float64(len(held))+1300)
 		tr.more(500)
-		require.Equal(t, term, w.stats(n).GetTerm(), "nobody stood for election")
+		require.Equal(t, term, w.stats(n).GetTerm(), "no node stood for election")
 		for _, c := range silent {
 			_ = c.Close()
 		}

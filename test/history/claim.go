@@ -188,7 +188,7 @@ func (c *check) orphans(places []int) {
 		off := c.log.Base + uint64(place)
 		switch i := whose[c.log.Records[place].Sum]; {
 		case i == noEvent:
-			c.broken(Stranger, nil, "the record at %d, %016x, was sent by nobody", off, c.log.Records[place].Sum)
+			c.broken(Stranger, nil, "the record at %d, %016x, was sent by no client", off, c.log.Records[place].Sum)
 		case c.h.Events[i].Outcome == Refused:
 			c.broken(NotSent, []int{int(i)}, "it was refused for certain, and is in the log at %d", off)
 		default:

@@ -151,7 +151,7 @@ func TestFilesThatAreNone(t *testing.T) {
 		"no JSON":             "{",
 		"no such operation":   `{"conn":{"name":"a"}}` + "\n" + `{"op":"delete","is":"ok"}`,
 		"no such outcome":     `{"conn":{"name":"a"}}` + "\n" + `{"op":"produce","is":"well"}`,
-		"nobody":              `{"op":"produce","is":"ok"}`,
+		"no connection":       `{"op":"produce","is":"ok"}`,
 		"a record of no log":  `{"rec":true,"sum":1}`,
 		"a stream below zero": `{"conn":{"name":"a"}}` + "\n" + `{"op":"open","is":"ok","stream":-1}`,
 	} {

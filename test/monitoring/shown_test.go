@@ -21,7 +21,7 @@ var notShown = map[string]string{
 	`logd_(commitlog_entries_total|replica_(last|state_agreed)_index)`:                             "entries of raft's; records and bytes are shown",
 	`logd_raft_((proposals|append_entries)_total|(commit|dispatch|fsm_apply_batch)_entries)`:       "entries of raft's; records and bytes are shown",
 	`logd_raft_(append_handle|fsm_apply|fsm_enqueue)_duration_seconds`:                             "parts of a duration that is shown",
-	`logd_raft_((became_(leader|follower)_total)|(election|vote_handle)_duration_seconds)`:         "who leads is shown, and who stands for it",
+	`logd_raft_((became_(leader|follower)_total)|(election|vote_handle)_duration_seconds)`:         "the leader and the candidacies are shown",
 	`logd_raft_(install_handle|install_rpc|checkpoint|fsm_restore)_duration_seconds`:               "seldom; how often is shown",
 	`logd_(raft_leader_checks_total|replica_read_index_calls)`:                                     "parts of linearizable reads, whose duration is shown",
 	`logd_(replica_(repairs|repaired_entries)|commitlog_scrub_passes)_total`:                       "what was repaired and read is shown",

@@ -156,7 +156,7 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 	}
 	require.NotEmpty(t, later)
 	for excused := range rightlyEmpty {
-		require.True(t, slices.ContainsFunc(expressions(), func(a asked) bool { return strings.Contains(a.expr, excused) }), "nobody asks for %s", excused)
+		require.True(t, slices.ContainsFunc(expressions(), func(a asked) bool { return strings.Contains(a.expr, excused) }), "no expression uses %s", excused)
 	}
 	total := len(wanting) + len(later)
 	p.until("every query has data", func() error { return p.lacking(wanting) })

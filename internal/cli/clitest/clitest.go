@@ -60,7 +60,7 @@ func format(t *testing.T, commands []cli.Command, formatless map[string]string) 
 		}
 		if fs.Lookup("format") == nil {
 			without[c.Name] = true
-			require.NotEmpty(t, formatless[c.Name], "%s: it lacks -format (cli.FormatFlag); or what is its answer, that programs have no use for it?", c.Name)
+			require.NotEmpty(t, formatless[c.Name], "%s: the command lacks -format; add it (cli.FormatFlag), or give the reason why programs do not need its output", c.Name)
 		}
 	}
 	for name := range formatless {

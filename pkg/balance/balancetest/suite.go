@@ -50,7 +50,7 @@ const bound = 30 * time.Second
 // Run runs the suite.
 func (s Suite) Run(t *testing.T) {
 	t.Run("has the name it is found by", s.name)
-	t.Run("nobody to choose from", func(t *testing.T) {
+	t.Run("picks nothing without candidates", func(t *testing.T) {
 		for _, c := range [][]balance.Candidate{nil, {}} {
 			for _, key := range keys {
 				_, ok := s.New().Build(c).Pick(key, nil)
@@ -58,17 +58,17 @@ func (s Suite) Run(t *testing.T) {
 			}
 		}
 	})
-	t.Run("everybody skipped", func(t *testing.T) {
+	t.Run("picks nothing if all candidates are skipped", func(t *testing.T) {
 		for _, key := range keys {
 			_, ok := s.New().Build(Candidates(4)).Pick(key, func(string) bool { return true })
 			require.False(t, ok)
 		}
 	})
 	t.Run("chooses one that is not skipped, whenever there is one", s.skips)
-	t.Run("leaves nobody out", s.everybody)
+	t.Run("chooses every candidate", s.everybody)
 	t.Run("a picker keeps to the list it was built from", s.changing)
 	t.Run("a picker is used by many while others are built and loads change", s.concurrent)
-	t.Run("nobody waits for another's pick", s.blocks)
+	t.Run("a pick does not wait for another pick", s.blocks)
 	t.Run("a pick allocates nothing", s.allocates)
 }
 
@@ -128,7 +128,7 @@ func (s Suite) skips(t *testing.T) {
 // everybody checks that each of several equal candidates is chosen, unless it is skipped.
 func (s Suite) everybody(t *testing.T) {
 	if s.Empty {
-		t.Skip("it chooses nobody")
+		t.Skip("the policy chooses no candidate")
 	}
 	for n := 1; n <= 5; n++ {
 		for refused := range n + 1 { // n: none is refused

@@ -66,7 +66,7 @@ func (s Suite) Run(t *testing.T) {
 		require.Equal(t, discovery.Set(slices.Clone(set)), set)
 		require.NoError(t, stop())
 	})
-	t.Run("stops while nobody receives", func(t *testing.T) {
+	t.Run("stops while its send is blocked", func(t *testing.T) {
 		_, stop := start(t, s.New(t))
 		require.NoError(t, stop())
 	})
@@ -75,7 +75,7 @@ func (s Suite) Run(t *testing.T) {
 		receive(t, up)
 		require.NoError(t, stop())
 	})
-	t.Run("the receiver owns what it got", func(t *testing.T) {
+	t.Run("the receiver owns the set it got", func(t *testing.T) {
 		src := s.New(t)
 		up, stop := start(t, src)
 		clear(receive(t, up))

@@ -198,7 +198,7 @@ func TestThePathIsWaitedFor(t *testing.T) {
 
 func TestTheLastGoodSetStays(t *testing.T) {
 	tests := map[string]struct{ trouble, end func(z *zoo) }{
-		"nobody is left":      {func(z *zoo) { z.set(map[string]string{}) }, func(*zoo) {}},
+		"no member is left":   {func(z *zoo) { z.set(map[string]string{}) }, func(*zoo) {}},
 		"the path is gone":    {func(z *zoo) { z.set(nil) }, func(*zoo) {}},
 		"all are broken":      {func(z *zoo) { z.set(map[string]string{"member_0000000000": "x", "member_0000000001": "y"}) }, func(*zoo) {}},
 		"the session expired": {func(z *zoo) { z.expire() }, func(*zoo) {}},

@@ -261,7 +261,7 @@ func TestCloseEndsStreams(t *testing.T) {
 	res, _ := get(t, s.URL+"/api/events")
 	require.Equal(t, http.StatusServiceUnavailable, res.StatusCode)
 	res, _ = get(t, s.URL)
-	require.Equal(t, http.StatusOK, res.StatusCode, "who draws up what is left may still look")
+	require.Equal(t, http.StatusOK, res.StatusCode, "the page itself is still served")
 }
 
 // Text has a contrast of at least 4.5 to 1 on both backgrounds, in both palettes (WCAG 2.2, 1.4.3).

@@ -146,7 +146,7 @@ var never = map[string]deptest.Never{
 			"github.com/hashicorp/raft/...", "github.com/hashicorp/raft-autopilot/...", "pkg/commitlog/...", "pkg/raftstore/...", "pkg/replica/...",
 			"pkg/agent/...", "pkg/server/...", "github.com/casbin/casbin/v3/...",
 		},
-		Why: "a sidecar holds no data, decides about nobody and must stay small",
+		Why: "a sidecar holds no data, authorizes no calls and must stay small",
 	},
 	"the data path does not know control": {
 		From: dataPath, To: []string{"pkg/proxy/control"},
@@ -216,7 +216,7 @@ var only = map[string]deptest.Only{
 	"memberlist":     {Library: "github.com/hashicorp/memberlist/...", By: []string{"pkg/membership/..."}, Why: "membership answers with values"},
 	"grpc-proxy":     {Library: "github.com/mwitkow/grpc-proxy/...", By: []string{"pkg/proxy"}, Why: "it passes through what the proxy does not know"},
 	"connect":        {Library: "connectrpc.com/connect/...", By: []string{"pkg/proxy/httpdoor"}, Why: "the services know gRPC only"},
-	"casbin":         {Library: "github.com/casbin/casbin/v3/...", By: []string{"pkg/authz"}, Why: "authz answers who may, and could ask another library"},
+	"casbin":         {Library: "github.com/casbin/casbin/v3/...", By: []string{"pkg/authz"}, Why: "authz makes the access decisions, and could use another library"},
 	"otel-sdk":       {Library: "go.opentelemetry.io/otel/sdk/...", By: []string{"pkg/telemetry"}, Why: "the others start spans, and do not know where they go"},
 	"otelgrpc":       {Library: "go.opentelemetry.io/contrib/...", By: []string{"pkg/telemetry"}, Why: "it has one place"},
 	"hcl":            {Library: "github.com/hashicorp/hcl/v2/...", By: []string{"config", "test/..."}, Why: "the others see the decoded structs"},

@@ -161,7 +161,7 @@ func TestStrikesAreForgotten(t *testing.T) {
 		c := netlimit.NewNewest(1, nil).Add(near)
 		defer c.Close()
 		for range 365 {
-			require.Equal(t, 1, c.Strike(), "who is slow once a day begins anew each day")
+			require.Equal(t, 1, c.Strike(), "a strike expires within a day")
 			time.Sleep(24 * time.Hour)
 		}
 		for i := range 40 {

@@ -82,7 +82,7 @@ func TestRatesChange(t *testing.T) {
 		require.NoError(t, th.Produce("a", 100*mib))
 		th.Set(throttle.Rates{Produce: mib, Consume: mib, Requests: 10})
 		begun := time.Now()
-		require.NoError(t, th.Produce("a", 4*mib), "what was before is not held against anybody")
+		require.NoError(t, th.Produce("a", 4*mib), "bytes from before the limit was set do not count")
 		require.Error(t, th.Produce("a", mib))
 		th.HasRead("a", 10*mib)
 		for range 10 {

@@ -186,13 +186,13 @@ func TestNodeOutOfTheTableIsLeft(t *testing.T) {
 func TestIdleTailHasHeaders(t *testing.T) {
 	for name, prepare := range map[string]func(c *forwardtest.Cluster){
 		"nothing to read": func(c *forwardtest.Cluster) { c.Lead("a") },
-		"nobody answers": func(c *forwardtest.Cluster) {
+		"no node answers": func(c *forwardtest.Cluster) {
 			c.Lead("a")
 			for _, n := range c.Nodes {
 				n.Freeze()
 			}
 		},
-		"nobody is there": func(*forwardtest.Cluster) {},
+		"no node is known": func(*forwardtest.Cluster) {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {

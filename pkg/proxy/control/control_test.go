@@ -94,7 +94,7 @@ func TestSituations(t *testing.T) {
 		{"a follower has lost the leader, and another has not", func(r *rig) {
 			r.nodes[1].says(func(v view) { v.LeaderId = "" })
 		}, id(0), []string{id(2)}},
-		{"as long as nobody leads, who knows of no leader is as good as any", func(r *rig) {
+		{"while no node leads, a node that knows no leader still serves reads", func(r *rig) {
 			r.nodes[0].says(func(v view) { v.LeaderId = "" })
 			r.nodes[1].says(func(v view) { v.LeaderId = "" })
 		}, "", []string{id(0), id(1), id(2)}},
@@ -102,7 +102,7 @@ func TestSituations(t *testing.T) {
 			r.nodes[1].says(func(v view) { v.LeaderId, v.Visible = "", 980 })
 			r.nodes[2].says(func(v view) { v.LeaderId, v.Visible = "", 990 })
 		}, id(0), []string{id(2)}},
-		{"a leader that nobody knows the address of", func(r *rig) {
+		{"a leader with an unknown address", func(r *rig) {
 			r.all(func(v view) { v.Term, v.LeaderId = 2, "n9.00000009" })
 		}, "", []string{id(0), id(1), id(2)}},
 		{"a node of another cluster", func(r *rig) {

@@ -217,7 +217,7 @@ func (r *rig) send(set []discovery.Node) {
 	select {
 	case r.voice <- set:
 	case <-time.After(bound):
-		r.t.Fatal("nobody takes the set")
+		r.t.Fatal("the control loop does not receive the set")
 	}
 }
 

@@ -32,7 +32,7 @@ func TestNotLeader(t *testing.T) {
 			return nil
 		})
 	})
-	t.Run("brings the address of a leader that nobody knew", func(t *testing.T) {
+	t.Run("brings the unknown address of a leader", func(t *testing.T) {
 		r := newRig(t, 3, nil)
 		only := func(v *nodev1.ClusterView) { v.Peers = v.Peers[:2] }
 		r.all(only)

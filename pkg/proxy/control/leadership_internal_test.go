@@ -20,7 +20,7 @@ func TestLeadership(t *testing.T) {
 		term   uint64
 		leader string // empty: hold
 	}{
-		{"nobody said anything", nil, 0, ""},
+		{"no node has reported", nil, 0, ""},
 		{"one says", []said{{"a", 3, "b"}}, 3, "b"},
 		{"the higher term wins", []said{{"a", 3, "b"}, {"c", 4, "c"}}, 4, "c"},
 		{"a lower term changes nothing", []said{{"c", 4, "c"}, {"a", 3, "b"}}, 4, "c"},
@@ -31,7 +31,7 @@ func TestLeadership(t *testing.T) {
 		{"a leader that gives up its term is believed", []said{{"a", 3, "b"}, {"b", 3, ""}}, 3, ""},
 		{"against the others", []said{{"a", 3, "b"}, {"b", 3, ""}, {"a", 3, "b"}, {"c", 3, "b"}}, 3, ""},
 		{"until it takes it back: it had spoken before it won", []said{{"a", 3, "b"}, {"b", 3, ""}, {"b", 3, "b"}}, 3, "b"},
-		{"a new term forgets who gave up", []said{{"a", 3, "b"}, {"b", 3, ""}, {"a", 4, "b"}}, 4, "b"},
+		{"a new term forgets that the leader gave up", []said{{"a", 3, "b"}, {"b", 3, ""}, {"a", 4, "b"}}, 4, "b"},
 		{"a nameless voice gives nothing up", []said{{"a", 3, "b"}, {"", 3, ""}}, 3, "b"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -63,7 +63,7 @@ func TestLastWordsDoNotBringANodeBack(t *testing.T) {
 
 	l.connection(b, connectivity.TransientFailure)
 	l.viewed(b, view("c", "other", 1))
-	require.Empty(t, look().OtherID, "nobody answers")
+	require.Empty(t, look().OtherID, "no node answers")
 	require.Empty(t, holder.Load().OtherID)
 	require.Empty(t, look().Nodes[1].Problem)
 }

@@ -106,7 +106,7 @@ func TestALoneCallIsSentByItsOwn(t *testing.T) {
 		case <-a.work:
 			require.True(t, woken, "the sender is woken")
 		default:
-			require.False(t, woken, "nobody wakes the sender")
+			require.False(t, woken, "the sender is not woken")
 		}
 	}
 	a.idle, a.stream = true, s // as when the sender sleeps

@@ -49,7 +49,7 @@ func TestAReusedRequestIDDelaysNoOtherClient(t *testing.T) {
 		}
 		wg.Wait()
 		require.Len(t, c.Values(), calls)
-		require.Zero(t, time.Since(begun), "somebody waited")
+		require.Zero(t, time.Since(begun), "a call waited")
 		require.Zero(t, p.Metric("append_retries_total"))
 		p.Stop()
 		c.Nodes["a"].Stop()

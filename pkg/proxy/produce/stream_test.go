@@ -150,7 +150,7 @@ func TestAppendersAreBounded(t *testing.T) {
 			cfg.Relay.Principal = func(ctx context.Context) (string, error) {
 				v := metadata.ValueFromIncomingContext(ctx, "who")
 				if len(v) == 0 {
-					return "", apierr.Unauthenticated{Why: "nobody"}
+					return "", apierr.Unauthenticated{Why: "no identity"}
 				}
 				return v[0], nil
 			}

@@ -89,7 +89,7 @@ func TestARefusedPrincipalDelaysNoOtherPrincipal(t *testing.T) {
 			_, err = p.Produce(as("alice"), forwardtest.Request("x"))
 			require.NoError(t, err)
 		}
-		require.Zero(t, time.Since(begun), "somebody waited")
+		require.Zero(t, time.Since(begun), "a call waited")
 		require.Zero(t, p.Metric("append_retries_total"))
 		require.Zero(t, p.Metric("holds_total"))
 		require.LessOrEqual(t, c.Nodes["a"].Streams, 1+300, "a stream a call of bob's, and one of alice's")

@@ -46,8 +46,8 @@ func TestPickReader(t *testing.T) {
 		{"the leader by policy", lead, []route.Upstream{f1, f2}, balance.Leader{}, nil, []string{"lead"}},
 		{"the leader without a policy", lead, []route.Upstream{f1, f2}, nil, nil, []string{"lead"}},
 		{"a follower while there is no leader", nil, []route.Upstream{f1}, balance.NewRoundRobin(), nil, []string{"f1"}},
-		{"nobody when all are skipped", lead, []route.Upstream{f1, f2}, balance.NewRoundRobin(), skipping("f1", "f2", "lead"), nil},
-		{"nobody when there is nobody", nil, nil, balance.NewRoundRobin(), nil, nil},
+		{"no node when all are skipped", lead, []route.Upstream{f1, f2}, balance.NewRoundRobin(), skipping("f1", "f2", "lead"), nil},
+		{"no node when none is known", nil, nil, balance.NewRoundRobin(), nil, nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tab := route.New(route.Spec{Leader: c.leader, Followers: c.followers, Policy: c.policy})

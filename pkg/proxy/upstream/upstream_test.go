@@ -231,7 +231,7 @@ func TestCallsAreCounted(t *testing.T) {
 	require.EqualValues(t, 1, n.InFlight())
 	b()
 	require.EqualValues(t, 0, n.InFlight())
-	require.Zero(t, n.Answers(), "nobody has said so")
+	require.Zero(t, n.Answers(), "Answered has not been called")
 	n.Answered()
 	require.EqualValues(t, 1, n.Answers())
 }

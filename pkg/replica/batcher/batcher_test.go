@@ -169,7 +169,7 @@ func TestALoneRecordHardlyWaits(t *testing.T) {
 	for _, takes := range []time.Duration{800 * time.Microsecond, 4 * time.Millisecond, 100 * time.Millisecond} {
 		batching(t, takes, func(t *testing.T, b *Batcher, s *slowCommit) {
 			require.Equal(t, takes, produceOne(t, b, "first"), "nothing to wait for")
-			require.Equal(t, takes, produceOne(t, b, "second"), "all who were answered are there")
+			require.Equal(t, takes, produceOne(t, b, "second"), "every answered producer has sent again")
 			var crowd sync.WaitGroup
 			crowd.Go(func() { produceOne(t, b, "ahead") })
 			synctest.Wait() // it is in flight, so that the others share the next entry

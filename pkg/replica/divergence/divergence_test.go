@@ -24,7 +24,7 @@ func TestRule(t *testing.T) {
 		"one other agrees":                          {[]string{"me", "b", "c"}, map[string]answer{"b": is(own)}, rulingInnocent, 2},
 		"the others agree with each other":          {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": is(x)}, rulingGuilty, 2},
 		"one other differs, one is silent":          {[]string{"me", "b", "c"}, map[string]answer{"b": is(x)}, rulingWait, 0},
-		"nobody has answered":                       {[]string{"me", "b", "c"}, nil, rulingWait, 0},
+		"no peer has answered":                      {[]string{"me", "b", "c"}, nil, rulingWait, 0},
 		"all three differ":                          {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": is(y)}, rulingNoMajority, 0},
 		"one differs, one does not remember":        {[]string{"me", "b", "c"}, map[string]answer{"b": is(x), "c": vague}, rulingUndecided, 0},
 		"one agrees, one does not remember":         {[]string{"me", "b", "c"}, map[string]answer{"b": is(own), "c": vague}, rulingInnocent, 2},

@@ -36,7 +36,7 @@ func TestNeverCommitted(t *testing.T) {
 		"one has it":                                   {5, three, []witness{said("b", 6, "l"), said("c", 6, "")}, false},
 		"one was not heard":                            {5, three, []witness{said("b", 6, "l")}, false},
 		"one is damaged itself":                        {5, three, []witness{said("b", 6, "l"), said("c", 6, "li")}, false},
-		"nobody was heard":                             {5, three, nil, false},
+		"no peer was heard":                            {5, three, nil, false},
 		"we are alone":                                 {5, []string{"a"}, nil, false},
 		"of two: we alone may have removed the other":  {5, two, []witness{said("b", 6, "l")}, false},
 		"of four: two that lack it":                    {5, four, []witness{said("b", 6, "l"), said("c", 6, "l")}, false},

@@ -152,7 +152,7 @@ func TestClocksAgree(t *testing.T) {
 	}{
 		"alone":                            {[]string{self}, nil, true},
 		"not a voter, and no voters":       {nil, nil, false},
-		"nobody has said anything":         {three, nil, false},
+		"no peer has reported":             {three, nil, false},
 		"one of two agrees":                {three, map[string]said{b: {ahead: 2 * time.Second}}, true},
 		"a second behind":                  {three, map[string]said{b: {ahead: -time.Second}}, true},
 		"both are off":                     {three, map[string]said{b: {ahead: 2 * time.Minute}, c: {ahead: -2 * time.Minute}}, false},

@@ -83,7 +83,7 @@ func commands(t *testing.T) (lines []string) {
 		if info == "yaml kubernetes" { // TestThePagesPolicyLetsTracesOut has it
 			continue
 		}
-		require.Equal(t, "sh kubernetes", info, "a block that nobody runs")
+		require.Equal(t, "sh kubernetes", info, "a block that no test runs")
 		lines = append(lines, strings.Split(body, "\n")...)
 	}
 	return lines

@@ -62,7 +62,7 @@ func TestServicesReachTheirPods(t *testing.T) {
 					for _, port := range s.Spec.Ports {
 						target, ok := p.port(port.TargetPort.StrVal)
 						require.True(t, ok, "%s has no port %s", p.name, port.TargetPort.StrVal)
-						require.Equal(t, port.Port, target.ContainerPort, "one number for everybody")
+						require.Equal(t, port.Port, target.ContainerPort, "the service and the container use the same port")
 						protocol := port.Protocol
 						if protocol == "" {
 							protocol = corev1.ProtocolTCP

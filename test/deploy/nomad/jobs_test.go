@@ -35,7 +35,7 @@ var shipped = sync.OnceValues(func() (map[string]*api.Job, error) {
 		}
 		vars, ok := variables[name]
 		if !ok {
-			return nil, fmt.Errorf("nobody knows the variables of %s", file)
+			return nil, fmt.Errorf("the test has no variables for %s", file)
 		}
 		if all[name], err = parse(file, vars...); err != nil {
 			return nil, err

@@ -64,7 +64,7 @@ func TestThePagesCommands(t *testing.T) {
 	require.Equal(t, 1, len(parts)%2, "a fence is open")
 	for i := 1; i < len(parts); i += 2 {
 		info, body, _ := strings.Cut(parts[i], "\n")
-		require.Equal(t, "sh nomad", info, "a block that nobody runs")
+		require.Equal(t, "sh nomad", info, "a block that no test runs")
 		for line := range strings.SplitSeq(body, "\n") {
 			n++
 			words := strings.Fields(line)

@@ -40,7 +40,7 @@ var All = []Plant{
 	{"an offset is acknowledged to two", history.SameOffset, sameOffset},
 	{"two sends of one content are acknowledged at one offset", history.SameOffset, sameOffsetAndContent},
 	{"what was not sent is in the log", history.NotSent, notSent},
-	{"a record that nobody sent", history.Stranger, stranger},
+	{"a record that no client sent", history.Stranger, stranger},
 	{"acknowledged before the other was sent, and after it in the log", history.RealTime, inversion},
 	{"read before it was sent", history.RealTime, prophecy},
 	{"a linearizable read misses what was acknowledged", history.Linearizable, staleLinear},

@@ -81,7 +81,7 @@ func (s *Server) Set(name, data string) {
 	s.nodes[name].data = []byte(data)
 }
 
-// Lock forbids everybody to read a znode and to remove its children.
+// Lock forbids all clients to read a znode and to remove its children.
 func (s *Server) Lock(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
