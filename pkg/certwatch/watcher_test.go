@@ -154,7 +154,7 @@ func TestFilesBehindALinkThatIsSwapped(t *testing.T) {
 
 // If a set of files does not load, the previous set stays in use, and the failure is reported once.
 func TestSetThatDoesNotLoad(t *testing.T) {
-	for name, spoil := range map[string]func(w *watchedFiles){
+	for name, breakFiles := range map[string]func(w *watchedFiles){
 		"gone":               func(w *watchedFiles) { require.NoError(w.t, os.Remove(w.files.Cert)) },
 		"empty":              func(w *watchedFiles) { w.write(w.files.CA, nil) },
 		"half a certificate": func(w *watchedFiles) { b := read(w.t, w.files.Cert); w.write(w.files.Cert, b[:len(b)/2]) },
@@ -183,7 +183,7 @@ func TestSetThatDoesNotLoad(t *testing.T) {
 				w := watch(t)
 				before := w.serial()
 				good := w.ca.Files(t, tlsconf.RoleStorage, "n1")
-				spoil(w)
+				breakFiles(w)
 				w.later()
 				w.later()
 				require.Equal(t, before, w.serial())

@@ -224,7 +224,7 @@ func TestAWrongSkipPointerIsCaught(t *testing.T) {
 
 // I15: a link that is wrong under a good checksum is damage, and never another answer.
 func TestAWrongLinkIsDamage(t *testing.T) {
-	for name, spoil := range map[string]func(l *topicLog, b *commitlog.Applied){
+	for name, breakLink := range map[string]func(l *topicLog, b *commitlog.Applied){
 		"another topic":    func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = l.heads[2].End },
 		"a batch left out": func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = end(l.of(1)[0]) },
 		"itself":           func(_ *topicLog, b *commitlog.Applied) { b.Link.Previous = end(*b) },
@@ -237,7 +237,7 @@ func TestAWrongLinkIsDamage(t *testing.T) {
 			l := switched(t, small(memfs.New()), 8)
 			e, bs := l.compose(1)
 			wrong := bs[0]
-			spoil(l, &wrong)
+			breakLink(l, &wrong)
 			require.NoError(t, l.Append([]commitlog.Entry{e}))
 			require.NoError(t, l.Publish([]commitlog.Applied{wrong}))
 			l.write(1, 1, 1, 1, 1)

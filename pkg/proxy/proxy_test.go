@@ -99,9 +99,9 @@ func TestCertificatesThatDoNotFit(t *testing.T) {
 		return config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
 	}
 	for _, c := range []struct {
-		name  string
-		spoil func(*config.Proxy)
-		says  string
+		name         string
+		misconfigure func(*config.Proxy)
+		says         string
 	}{
 		{"a client's", func(c *config.Proxy) { c.Upstream.TLS = files(ca.Files(t, tlsconf.RoleClient, "app")) }, "role client"},
 		{"a node's", func(c *config.Proxy) { c.Upstream.TLS = files(ca.Files(t, tlsconf.RoleStorage, "n2")) }, "role storage"},
@@ -115,7 +115,7 @@ func TestCertificatesThatDoNotFit(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cfg := conf(t, ca, n)
-			c.spoil(&cfg)
+			c.misconfigure(&cfg)
 			_, err := proxy.Open(cfg, proxy.Deps{})
 			require.ErrorContains(t, err, c.says)
 		})

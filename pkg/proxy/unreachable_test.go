@@ -28,7 +28,7 @@ func TestAProxySaysWhyItCannotConnect(t *testing.T) {
 	}
 	both := filepath.Join(t.TempDir(), "ca.pem")
 	require.NoError(t, os.WriteFile(both, bundle, 0o600))
-	for says, spoil := range map[string]func(*config.Proxy){
+	for says, misconfigure := range map[string]func(*config.Proxy){
 		"connection refused": func(c *config.Proxy) { c.Discovery[0].Nodes = []string{"127.0.0.1:1"} },
 		"unknown authority":  func(c *config.Proxy) { c.Upstream.TLS = stranger },
 		"the node refuses the proxy": func(c *config.Proxy) {
@@ -39,7 +39,7 @@ func TestAProxySaysWhyItCannotConnect(t *testing.T) {
 		t.Run(says, func(t *testing.T) {
 			var log testutil.Log
 			c := conf(t, ca, n)
-			spoil(&c)
+			misconfigure(&c)
 			r := runWith(t, c, proxy.Deps{Logger: hclog.New(&hclog.LoggerOptions{Output: &log})})
 			testutil.Eventually(t, bound, func() error {
 				if _, body := get(t, r.AdminAddr(), "/readyz"); !strings.Contains(body, says) || !strings.Contains(body, c.Discovery[0].Nodes[0]) {

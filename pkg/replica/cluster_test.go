@@ -28,7 +28,7 @@ func TestReplicates(t *testing.T) {
 		require.Equal(t, replica.Result{FirstOffset: record.Offset(i * 3), Count: 3, Position: record.Position(i*3 + 3)}, res)
 	}
 	for _, n := range c.up() {
-		n.visible(60)
+		n.awaitNext(60)
 		lowest, msgs := n.read()
 		require.Zero(t, lowest)
 		require.Equal(t, numbered(0, 60), msgs)
@@ -89,7 +89,7 @@ func TestLeaderDiesMidProduce(t *testing.T) {
 	}
 	old.start()
 	for _, n := range c.up() {
-		n.visible(6)
+		n.awaitNext(6)
 		_, msgs := n.read()
 		require.Equal(t, append([]string{"first"}, numbered(1, 6)...), msgs)
 	}
@@ -114,7 +114,7 @@ func TestRestartFromTheNewestCheckpoint(t *testing.T) {
 		require.NoError(t, n.stop())
 		n.start()
 		c.leader()
-		n.visible(30)
+		n.awaitNext(30)
 		_, msgs := n.read()
 		require.Equal(t, numbered(0, 30), msgs)
 		require.Greater(t, n.r.Stats().AppliedIndex, commit)
@@ -170,13 +170,13 @@ func TestLaggingAndNewNodeCatchUpAfterRetention(t *testing.T) {
 	require.NoError(t, c.leader().r.SetLowest(context.Background(), 30))
 	put(5)
 	for _, n := range c.up() {
-		n.visible(uint64(next))
+		n.awaitNext(uint64(next))
 		c.eventually(func() bool { return n.r.Log().Start().Index > 0 }, "%s: start of the log moves", n.id)
 		require.Equal(t, uint64(30), n.r.Log().Lowest())
 	}
 
 	lagging.start()
-	lagging.visible(uint64(next))
+	lagging.awaitNext(uint64(next))
 	lowest, msgs := lagging.read()
 	require.Equal(t, uint64(30), lowest)
 	require.Equal(t, numbered(30, next), msgs)
@@ -187,7 +187,7 @@ func TestLaggingAndNewNodeCatchUpAfterRetention(t *testing.T) {
 	require.NoError(t, fresh.r.Bind(testCluster))
 	require.NoError(t, c.leader().r.AddNonvoter(context.Background(), fresh.id))
 	put(3)
-	fresh.visible(uint64(next))
+	fresh.awaitNext(uint64(next))
 	lowest, msgs = fresh.read()
 	require.Equal(t, uint64(30), lowest)
 	require.Equal(t, numbered(30, next), msgs)
@@ -199,7 +199,7 @@ func TestLaggingAndNewNodeCatchUpAfterRetention(t *testing.T) {
 		require.NoError(t, n.stop())
 		n.start()
 		put(1)
-		n.visible(uint64(next))
+		n.awaitNext(uint64(next))
 		lowest, msgs = n.read()
 		require.Equal(t, uint64(30), lowest)
 		require.Equal(t, numbered(30, next), msgs)

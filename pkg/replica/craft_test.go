@@ -124,18 +124,18 @@ func TestCommitIsClamped(t *testing.T) {
 			resp, err = p.appendEntries(n.id, 3, 4, 2, 10) // entries 5 to 10 differ on the new leader
 			require.NoError(t, err)
 			require.True(t, resp.Success)
-			n.visible(3)
+			n.awaitNext(3)
 			if off == nil {
 				require.Equal(t, uint64(4), n.r.Stats().CommitIndex)
 				resp, err = p.appendEntries(n.id, 3, 4, 2, 10, entries(5, 10, 3, "good")...)
 				require.NoError(t, err)
 				require.True(t, resp.Success)
-				n.visible(9)
+				n.awaitNext(9)
 				_, msgs := n.read()
 				require.Equal(t, []string{"stale 2", "stale 3", "stale 4", "good 5", "good 6", "good 7", "good 8", "good 9", "good 10"}, msgs)
 				return
 			}
-			n.visible(9)
+			n.awaitNext(9)
 			_, msgs := n.read()
 			require.Contains(t, msgs, "stale 10", "this is what the clamp prevents")
 		})
@@ -214,7 +214,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 			}
 			require.NoError(t, err)
 			require.True(t, resp.Success)
-			n.visible(7)
+			n.awaitNext(7)
 			lowest, msgs := n.read()
 			require.Equal(t, uint64(5), lowest)
 			require.Equal(t, []string{fmt.Sprint("new ", meta.Index+1), fmt.Sprint("new ", meta.Index+2)}, msgs)
@@ -240,7 +240,7 @@ func TestInstallAgainstTheCommitIndexIsFatal(t *testing.T) {
 	last := meta.Index + 5
 	_, err := p.appendEntries(n.id, 3, 1, 1, last, entries(2, last, 3, "committed")...)
 	require.NoError(t, err)
-	n.visible(last - 1)
+	n.awaitNext(last - 1)
 	_, err = p.appendEntries(n.id, 4, 0, 0, 0)
 	require.NoError(t, err)
 	_, err = p.install(n.id, 4, meta, 4, state)
@@ -369,5 +369,5 @@ func TestStrangerMayLead(t *testing.T) {
 	resp, err := p.appendEntries(n.id, 7, 1, 1, 2, entries(2, 2, 7, "a")...)
 	require.NoError(t, err)
 	require.True(t, resp.Success)
-	n.visible(1)
+	n.awaitNext(1)
 }

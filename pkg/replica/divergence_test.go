@@ -364,7 +364,7 @@ func TestADoubtAboutAForgottenEntryEnds(t *testing.T) {
 			if n == l {
 				continue
 			}
-			n.visible(l.r.Log().Visible())
+			n.awaitNext(l.r.Log().Visible())
 			require.NoError(t, n.r.Checkpoint()) // it restarts from here, without its earlier fingerprints
 			require.NoError(t, n.stop())
 			n.start()

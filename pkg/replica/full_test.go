@@ -130,7 +130,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 		}
 		c.equal() // first, since a node that installs a checkpoint briefly shows fewer records
 		for _, x := range c.up() {
-			x.visible(170)
+			x.awaitNext(170)
 			lowest, msgs := x.read()
 			require.Equal(t, numbered(int(lowest), 170), msgs, x.id)
 			select {
@@ -147,7 +147,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 		}
 		c.equal()
 		for _, x := range c.up() {
-			x.visible(170)
+			x.awaitNext(170)
 			lowest, msgs := x.read()
 			require.Equal(t, numbered(int(lowest), 170), msgs, x.id)
 		}

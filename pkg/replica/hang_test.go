@@ -32,7 +32,7 @@ func TestAHungWriteEndsTheNode(t *testing.T) {
 	n := c.node(id)
 	n.start()
 	c.produce([16]byte{1}, 0, "before")
-	n.visible(1)
+	n.awaitNext(1)
 	n.await("ready", func(v replica.View) bool { return v.Ready })
 	c.eventually(func() bool { // a node that has just started is no candidate at first
 		for _, x := range c.up() {

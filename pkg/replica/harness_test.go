@@ -93,7 +93,7 @@ func (c *cluster) bootSettled(n int) {
 	c.t.Helper()
 	c.boot(n)
 	c.produce([16]byte{1}, 0, numbered(0, 10)...)
-	c.visible(10)
+	c.awaitNext(10)
 	time.Sleep(5 * time.Second)
 }
 
@@ -322,8 +322,8 @@ func (n *node) await(what string, ok func(replica.View) bool) {
 	}
 }
 
-// visible waits until n shows every record below off.
-func (n *node) visible(off uint64) {
+// awaitNext waits until n shows every record below off.
+func (n *node) awaitNext(off uint64) {
 	n.c.t.Helper()
 	if off == 0 {
 		return
@@ -388,11 +388,11 @@ func (c *cluster) eventually(ok func() bool, msg string, args ...any) {
 	require.Eventually(c.t, ok, testPatience, 2*time.Millisecond, append([]any{msg}, args...)...)
 }
 
-// visible waits until all running nodes show every record below off.
-func (c *cluster) visible(off uint64) {
+// awaitNext waits until all running nodes show every record below off.
+func (c *cluster) awaitNext(off uint64) {
 	c.t.Helper()
 	for _, n := range c.up() {
-		n.visible(off)
+		n.awaitNext(off)
 	}
 }
 
@@ -400,7 +400,7 @@ func (c *cluster) visible(off uint64) {
 func (c *cluster) checkpoint(off uint64) {
 	c.t.Helper()
 	for _, n := range c.up() {
-		n.visible(off)
+		n.awaitNext(off)
 		require.NoError(c.t, n.r.Checkpoint())
 	}
 }
@@ -409,7 +409,7 @@ func (c *cluster) checkpoint(off uint64) {
 func (c *cluster) requireNumbered(count int) {
 	c.t.Helper()
 	for _, n := range c.up() {
-		n.visible(uint64(count))
+		n.awaitNext(uint64(count))
 		_, msgs := n.read()
 		require.Equal(c.t, numbered(0, count), msgs, n.id)
 	}

@@ -106,7 +106,7 @@ func TestAnyHungOperationEndsTheNode(t *testing.T) {
 			n.start()
 			c.equal()
 			for _, x := range c.up() {
-				x.visible(150)
+				x.awaitNext(150)
 				_, msgs := x.read()
 				require.Subset(t, msgs, numbered(0, 150), x.id)
 			}

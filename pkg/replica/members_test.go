@@ -75,7 +75,7 @@ func TestANameBelongsToOneID(t *testing.T) {
 	require.NoError(t, fresh.r.Bind(testCluster))
 	require.NoError(t, l.r.AddNonvoter(ctx, fresh.id))
 	c.produce([16]byte{1}, 0, "a")
-	fresh.visible(1)
+	fresh.awaitNext(1)
 	fresh.await("peers", func(v replica.View) bool {
 		for _, p := range v.Peers {
 			if p == (replica.Peer{ID: fresh.id}) {

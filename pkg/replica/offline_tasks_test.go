@@ -37,7 +37,7 @@ func survivor(t testing.TB) (fs *memfs.FS, id string, want []string) {
 	for i := range 40 {
 		c.produce([16]byte{1}, uint64(i*3), numbered(i*3, i*3+3)...)
 	}
-	c.visible(120)
+	c.awaitNext(120)
 	for _, id := range ids {
 		require.NoError(t, c.node(id).stop())
 	}
@@ -80,7 +80,7 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 
 	recoverNode(t, fs)
 	c, n := alone(t, fs, id)
-	n.visible(120)
+	n.awaitNext(120)
 	_, got := n.read()
 	require.Equal(t, want, got)
 	require.Equal(t, otherCluster, n.r.View().ClusterID)
@@ -94,7 +94,7 @@ func TestRecoverMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 		j.start()
 		require.NoError(t, j.r.Bind(otherCluster))
 		require.NoError(t, n.r.AddNonvoter(t.Context(), j.id))
-		j.visible(121)
+		j.awaitNext(121)
 		require.NoError(t, n.r.AddVoter(t.Context(), j.id))
 		j.await("ready", func(v replica.View) bool { return v.Ready })
 	}
@@ -150,7 +150,7 @@ func TestRecoverSurvivesACrashAnywhere(t *testing.T) {
 			require.NoError(t, o.Close())
 			if n%8 == 0 && seed == 0 {
 				_, node := alone(t, crashed, id)
-				node.visible(120)
+				node.awaitNext(120)
 				_, got := node.read()
 				require.Equal(t, want, got)
 				require.NoError(t, node.stop())
@@ -211,7 +211,7 @@ func TestExportAndImportKeepEveryRecordAtItsOffset(t *testing.T) {
 			require.Empty(t, v.Findings)
 			require.NoError(t, o.Close())
 			c, n := alone(t, made, im.NodeID)
-			n.visible(tc.next)
+			n.awaitNext(tc.next)
 			lowest, got := n.read()
 			require.Equal(t, tc.first, lowest)
 			require.Equal(t, len(want[tc.first:tc.next]), len(got))
@@ -225,7 +225,7 @@ func TestExportAndImportKeepEveryRecordAtItsOffset(t *testing.T) {
 			j.start()
 			require.NoError(t, j.r.Bind(otherCluster))
 			require.NoError(t, n.r.AddNonvoter(t.Context(), j.id))
-			j.visible(tc.next + 1)
+			j.awaitNext(tc.next + 1)
 			jl, jgot := j.read()
 			require.Equal(t, tc.first, jl)
 			require.Equal(t, append(got[:len(got):len(got)], "next"), jgot)

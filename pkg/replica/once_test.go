@@ -209,7 +209,7 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 	h.repeat(c.leader(), "after the records were given up")
 
 	lagging.start()
-	lagging.visible(c.leader().r.Log().Visible())
+	lagging.awaitNext(c.leader().r.Log().Visible())
 	require.Greater(t, lagging.r.Log().Start().Offset, h.keyedAt, "it got a checkpoint")
 	lagging.await("ready", func(v replica.View) bool { return v.Ready })
 	require.NoError(t, c.leader().r.Transfer(ctx, lagging.id))

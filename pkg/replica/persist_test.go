@@ -37,7 +37,7 @@ func away(t *testing.T, down time.Duration, cut bool, off ...replica.Switch) (to
 		} else {
 			n.start()
 		}
-		n.visible(next)
+		n.awaitNext(next)
 		took = time.Since(back)
 		// Neither stepping down nor closing waits for absent followers.
 		for _, x := range c.up() {

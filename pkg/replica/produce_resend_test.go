@@ -47,7 +47,7 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 	}()
 	defer release()
 	other := c.others(l)[0]
-	other.visible(2)
+	other.awaitNext(2)
 
 	lead := func(from, to *node) {
 		c.eventually(func() bool { return to.r.TakeOver(from.r) }, "%s leads", to.id)

@@ -261,7 +261,7 @@ func TestTransferGoesToAVoterThatAnswers(t *testing.T) {
 		c.produce([16]byte{1}, 0, "all have it")
 		others := c.others(l)
 		for _, n := range others {
-			n.visible(l.r.Log().Visible())
+			n.awaitNext(l.r.Log().Visible())
 		}
 		require.NoError(t, others[i].stop())
 		require.NoError(t, l.r.Transfer(context.Background(), ""))

@@ -36,7 +36,7 @@ func TestALeaderThatOthersCannotConnectToHandsOver(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		require.Equal(t, term, others[0].r.View().Term, "one handover is enough")
 		c.heal()
-		old.visible(2)
+		old.awaitNext(2)
 	})
 }
 

@@ -149,7 +149,7 @@ func slowLeader(t *testing.T, off ...replica.Switch) (*cluster, *node, *gate) {
 		if l == n1 {
 			c.produce([16]byte{1}, 1, "second")
 			for _, n := range c.up() {
-				n.visible(2) // from here on they answer every AppendEntries with success
+				n.awaitNext(2) // from here on they answer every AppendEntries with success
 			}
 			return c, n1, g
 		}
@@ -309,7 +309,7 @@ func TestNonVotersConfirmNoRead(t *testing.T) {
 			n.start()
 			require.NoError(t, n.r.Bind(testCluster))
 			require.NoError(t, l.r.AddNonvoter(context.Background(), id))
-			n.visible(1)
+			n.awaitNext(1)
 		}
 		at, err := l.r.ReadIndex(context.Background())
 		require.NoError(t, err)
@@ -433,7 +433,7 @@ func TestAReadSeesARecordThatAFollowerHasShown(t *testing.T) {
 	p, err := l.r.Submit(one("second"))
 	require.NoError(t, err)
 	for _, n := range c.others(l) {
-		n.visible(2)
+		n.awaitNext(2)
 	}
 	require.Equal(t, uint64(1), l.r.Log().Visible())
 	bounded, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)

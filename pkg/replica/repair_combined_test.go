@@ -28,7 +28,7 @@ func TestANodeFromThePastWaitsForARepairingVoter(t *testing.T) {
 			old.start()
 			late.start()
 			require.Equal(t, whole, c.leader(), delay)
-			old.visible(40)
+			old.awaitNext(40)
 		})
 	}
 }
@@ -162,7 +162,7 @@ func TestANodeFromBeforeAPromotionAsksARepairingVoter(t *testing.T) {
 			time.Sleep(delay)
 			old.start()
 			late.start()
-			c.leader().visible(40)
+			c.leader().awaitNext(40)
 		})
 	}
 }
@@ -194,7 +194,7 @@ func TestALeaderFromThePastWaitsForARepairingVoter(t *testing.T) {
 			_ = late.stop()
 			before := old.fs.Kill()
 			c.produce([16]byte{1}, 10, numbered(10, 40)...)
-			whole.visible(40)
+			whole.awaitNext(40)
 			_ = old.stop()
 			_ = whole.stop()
 			old.fs = before
@@ -203,7 +203,7 @@ func TestALeaderFromThePastWaitsForARepairingVoter(t *testing.T) {
 			time.Sleep(delay)
 			old.start()
 			late.start()
-			c.leader().visible(40)
+			c.leader().awaitNext(40)
 		})
 	}
 }

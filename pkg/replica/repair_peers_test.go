@@ -108,7 +108,7 @@ func TestAFollowerCatchesUpDespiteDamageOnTheLeader(t *testing.T) {
 		require.NoError(t, err)
 		l.flipAt(e.Data, false)
 		behind.start()
-		behind.visible(l.r.Log().Visible())
+		behind.awaitNext(l.r.Log().Visible())
 		l.provoke()
 		l.awaitRepair()
 		s.check()

@@ -231,7 +231,7 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 		}
 		want := c.leader().raw()
 		for _, n := range c.up() {
-			n.visible(c.leader().r.Log().Visible())
+			n.awaitNext(c.leader().r.Log().Visible())
 			_, msgs := n.read()
 			seen := map[string]bool{}
 			for off, m := range msgs {

@@ -52,7 +52,7 @@ func TestAnOldTailIsReplaced(t *testing.T) {
 		for i := range byte(16) { // too much for one RPC
 			c.produce([16]byte{20 + i}, 0, string(make([]byte, 1<<20-100)))
 		}
-		old.visible(26)
+		old.awaitNext(26)
 		time.Sleep(5 * time.Second)
 		replaced := func() bool {
 			e, err := old.r.Log().Entry(common + 1)
@@ -70,7 +70,7 @@ func TestAnOldLogIsReplacedByACheckpoint(t *testing.T) {
 		c.boot(3)
 		c.produce([16]byte{1}, 0, numbered(0, 10)...)
 		whole := c.leader()
-		c.visible(10)
+		c.awaitNext(10)
 		rest := c.others(whole)
 		old, late := rest[0], rest[1]
 		time.Sleep(5 * time.Second)
@@ -79,14 +79,14 @@ func TestAnOldLogIsReplacedByACheckpoint(t *testing.T) {
 			c.produce([16]byte{1}, uint64(i), numbered(i, i+1)...)
 			synctest.Wait() // a checkpoint is taken before the next record, if one is due
 		}
-		late.visible(60)
+		late.awaitNext(60)
 		require.NoError(t, whole.r.SetLowest(t.Context(), 50))
 		c.eventually(func() bool { return whole.r.Log().Start().Index > last }, "the leader's log begins later")
 		_ = late.stop()
 		for i := 60; i < 90; i++ {
 			c.produce([16]byte{1}, uint64(i), numbered(i, i+1)...)
 		}
-		old.visible(90)
+		old.awaitNext(90)
 		time.Sleep(5 * time.Second)
 		c.goesBackAndGetsSome(net, old, before, whole, late, func() bool { return old.r.Log().Start().Index > last })
 	})

@@ -126,7 +126,7 @@ func TestAMajorityOfDisksIsLow(t *testing.T) {
 		d.settle()
 		put()
 		f[1].start()
-		f[1].visible(uint64(next))
+		f[1].awaitNext(uint64(next))
 
 		require.Equal(t, term, l.r.View().Term, "Raft did not suffer")
 
@@ -192,7 +192,7 @@ func TestALowLeaderHandsOver(t *testing.T) {
 		for i := range 10 {
 			d.produce(p, uint64(1+i), fmt.Sprintf("record %d", 1+i))
 		}
-		l.visible(11)
+		l.awaitNext(11)
 		time.Sleep(time.Minute)
 		require.Equal(t, next.id, d.leader().id)
 		require.Equal(t, term+1, next.r.View().Term)
@@ -297,7 +297,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 			require.Zero(t, full())
 			require.GreaterOrEqual(t, refusals, 2)
 			for _, n := range d.up() {
-				n.visible(uint64(next))
+				n.awaitNext(uint64(next))
 				require.LessOrEqual(t, d.quota[n.id].Used(), int64(diskBytes-diskReserve/2), n.id)
 			}
 			d.equal()
@@ -318,7 +318,7 @@ func TestRetentionGetsPastTheRecordsInFlight(t *testing.T) {
 			}
 			l, f := d.leader(), d.followers()
 			for _, n := range f {
-				n.visible(40)
+				n.awaitNext(40)
 				d.partition(n)
 			}
 			var pending []*replica.Pending
@@ -364,7 +364,7 @@ func TestABareNodeFallsBehindAndCatchesUp(t *testing.T) {
 		d.produce(p, 0, "record 0")
 		l, f := d.leader(), d.followers()
 		n, term := f[0], l.r.View().Term
-		n.visible(1)
+		n.awaitNext(1)
 		d.leave(n, diskReserve/4)
 		d.settle()
 		next := 1
@@ -378,7 +378,7 @@ func TestABareNodeFallsBehindAndCatchesUp(t *testing.T) {
 
 		d.leave(n, diskBytes/2)
 		begin := time.Now()
-		n.visible(uint64(next))
+		n.awaitNext(uint64(next))
 		require.False(t, n.r.Stats().RefusesRecords)
 		took := time.Since(begin)
 		t.Logf("caught up after %v", took)
@@ -406,7 +406,7 @@ func TestALowNodeLivesOnRetention(t *testing.T) {
 		}
 		put(60)
 		n := d.followers()[0]
-		n.visible(uint64(next))
+		n.awaitNext(uint64(next))
 		d.leave(n, diskReserve*7/8)
 		d.settle()
 		// Between two segments the node may briefly lack space. It continues with the next ones.

@@ -24,7 +24,7 @@ func lostMemory(t *testing.T, off ...replica.Switch) (c *cluster, whole, old, la
 	c.produce(p, 0, numbered(0, 10)...)
 	whole = c.leader()
 	for _, n := range c.up() {
-		n.visible(10)
+		n.awaitNext(10)
 		if n != whole && late == nil {
 			late = n
 		} else if n != whole {
@@ -37,7 +37,7 @@ func lostMemory(t *testing.T, off ...replica.Switch) (c *cluster, whole, old, la
 	for i := range 3 {
 		c.produce(p, uint64(10+i*10), numbered(10+i*10, 20+i*10)...)
 	}
-	old.visible(40)
+	old.awaitNext(40)
 	_ = old.stop()
 	_ = whole.stop()
 	old.fs = before
@@ -69,8 +69,8 @@ func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
 			for _, n := range []*node{whole, old, late} {
 				n.start()
 			}
-			old.visible(40)
-			late.visible(40)
+			old.awaitNext(40)
+			late.awaitNext(40)
 			time.Sleep(5 * time.Second) // late learns how far old's log reaches
 			_ = late.stop()
 			c.produce([16]byte{1}, 40, numbered(40, 50)...)
@@ -122,7 +122,7 @@ func TestAWholeClusterFromThePast(t *testing.T) {
 		for i := range 3 {
 			c.produce(p, uint64(i*10), numbered(i*10, i*10+10)...)
 			for _, n := range c.up() {
-				n.visible(uint64(i*10 + 10))
+				n.awaitNext(uint64(i*10 + 10))
 			}
 			time.Sleep(time.Second)
 			before = append(before, c.node(nodeID(i+1)).fs.Kill())
@@ -145,10 +145,10 @@ func TestAWholeClusterFromThePast(t *testing.T) {
 		for _, n := range c.nodes {
 			n.start()
 		}
-		c.leader().visible(30)
+		c.leader().awaitNext(30)
 		res := c.produce([16]byte{2}, 0, "after")
 		require.EqualValues(t, uint64(30), res.FirstOffset)
-		c.visible(31)
+		c.awaitNext(31)
 		c.close()
 	})
 }
@@ -205,7 +205,7 @@ func TestFrontiersBesideAnOlderVersion(t *testing.T) {
 			c.leader()
 			n.start()
 			c.off = nil
-			n.visible(uint64(i + 1))
+			n.awaitNext(uint64(i + 1))
 		}
 		c.close()
 	})
@@ -231,7 +231,7 @@ func TestADamagedFileOfFrontiers(t *testing.T) {
 				require.NoError(t, damage(n.fs, "data/acknowledged"))
 				n.start()
 				c.produce([16]byte{1}, 1, "second")
-				n.visible(2)
+				n.awaitNext(2)
 				c.close()
 			})
 		})

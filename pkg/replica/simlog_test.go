@@ -104,8 +104,8 @@ func (o *oracle) storing(n *simNode, logs []*raft.Log) {
 			return
 		}
 		if s.state == raft.Leader {
-			if who, ok := o.leaders[l.Term]; ok && who != id {
-				o.violated("election safety", "%s appends in term %d, which %s leads", id, l.Term, who)
+			if leader, ok := o.leaders[l.Term]; ok && leader != id {
+				o.violated("election safety", "%s appends in term %d, which %s leads", id, l.Term, leader)
 			}
 		}
 		o.stored(id, l, prev.term)

@@ -39,7 +39,7 @@ func interruptedInstall(t *testing.T, split, lastOf3 uint64) (*cluster, []*node)
 			send(4, 1, entries(split, 80, 4, "stale")) // a cut ends its segment
 		} else {
 			send(1, 20, entries(2, 20, 3, "good"))
-			n.visible(19)
+			n.awaitNext(19)
 			require.NoError(t, n.r.Checkpoint())
 			var err error
 			in, _, err = n.r.Store().Checkpoint(20)
@@ -88,7 +88,7 @@ func TestAStaleTailThatOutlivesAnInstallIsNeverCommitted(t *testing.T) {
 						nodes[1].start()
 						nodes[2].start()
 						c.produce([16]byte{1}, 0, "later")
-						n.visible(lastOf3 + 1)
+						n.awaitNext(lastOf3 + 1)
 						var want []string
 						for i := uint64(21); i <= lastOf3+1; i++ {
 							want = append(want, fmt.Sprint("good ", i))

@@ -27,7 +27,7 @@ func TestAnEntryOfANewerVersionStopsTheNode(t *testing.T) {
 			known := entries(2, 4, 2, "known")
 			_, err := p.appendEntries(n.id, 2, 1, 1, 4, known...)
 			require.NoError(t, err)
-			n.visible(3)
+			n.awaitNext(3)
 			unknown := &raft.Log{Index: 5, Term: 2, Type: raft.LogCommand, Data: payload}
 			later := entries(6, 7, 2, "later")
 			for run := range 3 {

@@ -124,8 +124,8 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 		c.boot(2)
 		old, late := c.node(nodeID(1)), c.node(nodeID(2))
 		c.produce([16]byte{1}, 0, numbered(0, 10)...)
-		old.visible(10)
-		late.visible(10)
+		old.awaitNext(10)
+		late.awaitNext(10)
 		time.Sleep(2 * time.Second)
 		before := old.fs.Kill()
 
@@ -133,7 +133,7 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 		whole.start()
 		require.NoError(t, whole.r.Bind(testCluster))
 		require.NoError(t, c.leader().r.AddVoter(t.Context(), whole.id))
-		whole.visible(10)
+		whole.awaitNext(10)
 		for _, n := range []*node{old, whole} { // heartbeats arrive
 			net.lose(n, late, func(rpc []byte) bool { return bytes.Contains(rpc, []byte("record ")) })
 		}
@@ -142,8 +142,8 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 			whole.await("leads", func(v replica.View) bool { return v.IsLeader })
 		}
 		c.produce([16]byte{1}, 10, numbered(10, 40)...)
-		old.visible(40)
-		whole.visible(40)
+		old.awaitNext(40)
+		whole.awaitNext(40)
 		time.Sleep(2 * time.Second)
 		_ = late.stop()
 		_ = old.stop()
@@ -157,7 +157,7 @@ func TestANodeFromBeforeAVoterJoined(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.requireNoLeader()
 		whole.start()
-		c.visible(40)
+		c.awaitNext(40)
 		c.close()
 	})
 }
@@ -169,13 +169,13 @@ func TestTermsThatAreFarAhead(t *testing.T) {
 		testutil.Bubble(t, func(t *testing.T) {
 			c := boot(t, 3, nil)
 			c.produce([16]byte{1}, 0, numbered(0, 10)...)
-			c.visible(10)
+			c.awaitNext(10)
 			far := c.leader()
 			rest := c.others(far)
 			late, whole := rest[0], rest[1]
 			_ = late.stop()
 			c.produce([16]byte{1}, 10, numbered(10, 20)...)
-			whole.visible(20)
+			whole.awaitNext(20)
 			_ = whole.stop()
 			_ = far.stop()
 			s, err := raftstore.Open(raftstore.Options{FS: far.fs, Dir: "data", SegmentBytes: 1 << 20, Logger: hclog.NewNullLogger()})

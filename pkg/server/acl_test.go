@@ -67,7 +67,7 @@ func requireDenied(t *testing.T, err error, parts ...string) {
 	}
 }
 
-const everybody = "p, alice, *, produce\np, alice, *, consume\np, bob, *, produce\np, bob, *, consume\np, p1, *, impersonate\n"
+const aliceAndBob = "p, alice, *, produce\np, alice, *, consume\np, bob, *, produce\np, bob, *, consume\np, p1, *, impersonate\n"
 
 func TestAPolicyDecides(t *testing.T) {
 	p := startPoliced(t, "p, alice, *, produce\np, bob, *, consume\np, p1, *, impersonate\n")
@@ -94,7 +94,7 @@ func TestAPolicyDecides(t *testing.T) {
 
 // The rights of open streams are checked again after a reload, and only then.
 func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
-	p := startPoliced(t, everybody)
+	p := startPoliced(t, aliceAndBob)
 	p.put("one")
 	type stream struct {
 		// next returns nil if the stream goes on, that is, if it gets an answer about another record.
@@ -145,7 +145,7 @@ func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
 		for name, s := range bob {
 			require.NoError(t, s.next(), name)
 		}
-		p.reload(everybody + "p, carol, *, produce\n") // changes nothing for them
+		p.reload(aliceAndBob + "p, carol, *, produce\n") // changes nothing for them
 	}
 	p.reload("p, alice, *, produce\np, alice, *, consume\np, p1, *, impersonate\n")
 	for name, s := range bob {
@@ -165,7 +165,7 @@ func TestStreamsEndWhenTheirCallerMayNotGoOn(t *testing.T) {
 
 // A read that has waited returns no record that arrived after its caller lost the right.
 func TestAReadThatWaitsIsDecidedAgain(t *testing.T) {
-	p := startPoliced(t, everybody)
+	p := startPoliced(t, aliceAndBob)
 	p.follow()                 // a follower waits; a leader would answer that there is no such position
 	got := make(chan error, 1) // 1: the result
 	go func() {
@@ -180,7 +180,7 @@ func TestAReadThatWaitsIsDecidedAgain(t *testing.T) {
 
 // Streams also end when their proxy loses the right to impersonate.
 func TestAProxyThatMayNotSpeakAnyMore(t *testing.T) {
-	p := startPoliced(t, everybody)
+	p := startPoliced(t, aliceAndBob)
 	s, err := p.proxyFor("p1", "alice").FetchStream(ctxOf(t), &nodev1.FetchRequest{HeartbeatMs: 10})
 	require.NoError(t, err)
 	_, err = s.Recv()
@@ -194,7 +194,7 @@ func TestAProxyThatMayNotSpeakAnyMore(t *testing.T) {
 
 // A submitted batch is acknowledged before its stream ends, so no appended batch is reported as refused.
 func TestSubmittedBatchesAreAcknowledgedBeforeADenial(t *testing.T) {
-	p := startPoliced(t, everybody)
+	p := startPoliced(t, aliceAndBob)
 	p.hold()
 	s, err := p.proxyFor("p1", "bob").Append(ctxOf(t))
 	require.NoError(t, err)
@@ -218,7 +218,7 @@ func TestSubmittedBatchesAreAcknowledgedBeforeADenial(t *testing.T) {
 
 // The stream of a reader that does not read also ends, and soon.
 func TestAStuckReaderIsCutOff(t *testing.T) {
-	p := startPoliced(t, everybody) // with a send timeout of half a minute
+	p := startPoliced(t, aliceAndBob) // with a send timeout of half a minute
 	for range 64 {
 		p.put(strings.Repeat("x", 64<<10))
 	}
@@ -288,7 +288,7 @@ func TestAuditIsBounded(t *testing.T) {
 // Calls and streams that arrive during a reload are decided by the old rules or by the new ones. A stream
 // that the new rules refuse does not go on under the old ones.
 func TestCallsRaceReloads(t *testing.T) {
-	p := startPoliced(t, everybody)
+	p := startPoliced(t, aliceAndBob)
 	p.put("one")
 	ctx, cancel := context.WithCancel(ctxOf(t))
 	var wg sync.WaitGroup
@@ -308,7 +308,7 @@ func TestCallsRaceReloads(t *testing.T) {
 		})
 	}
 	for i := range 60 {
-		p.reload(everybody + fmt.Sprintf("p, u%d, *, consume\n", i))
+		p.reload(aliceAndBob + fmt.Sprintf("p, u%d, *, consume\n", i))
 		p.put("more")
 		p.reload("p, alice, *, consume\n")
 	}

@@ -341,8 +341,8 @@ func TestARemovalThatLeavesNoLiveMajorityIsRefused(t *testing.T) {
 	require.Empty(t, r.removed)
 	require.NoError(t, remove(fourth), "it has no vote")
 	require.NoError(t, remove(third))
-	nobody := ""
-	dead.Store(&nobody)
+	noNode := ""
+	dead.Store(&noNode)
 	require.NoError(t, remove(otherID))
 	// With four voters, removing a live one while another is dead leaves two of three.
 	dead.Store(&died)

@@ -53,7 +53,7 @@ func TestEachCallNeedsItsPartOfConsumeOnItsTopic(t *testing.T) {
 }
 
 func TestOnlyTheLeaderAnswersForConsumers(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.set(func(v *replica.View) { v.LeaderID, v.IsLeader = otherID, false })
 	calls := consumerCalls(r, r.proxy())
 	calls["any"] = []error{call(r.alice.ListCursors(r.ctx, &logv1.ListConsumersRequest{})).err}

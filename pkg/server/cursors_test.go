@@ -80,7 +80,7 @@ func TestTheLifeOfACursor(t *testing.T) {
 }
 
 func TestFieldsThatDoNotGoWithACursor(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	for req, field := range map[*logv1.TopicConsumeRequest]string{
 		{Cursor: "c", Offset: 1}: "offset", {Cursor: "c", TopicId: 1}: "topic_id", {Cursor: "c", Done: "x"}: "done",
 		{Cursor: "c", WaitMs: math.MaxUint32}: "wait_ms",

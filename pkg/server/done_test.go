@@ -27,7 +27,7 @@ func groupFinishing(done string) []*nodev1.Part {
 }
 
 func TestAnInputHasOneOutput(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a", "b", "c")
 	got := call(r.alice.Receive(r.ctx, mail(3, 0))).ok(t).Deliveries
 	already := apierr.AlreadyDone{Topic: "orders", Name: "mail"}
@@ -74,7 +74,7 @@ func TestADoneFailsOnlyItsGroup(t *testing.T) {
 
 // I32 of replica: a refusal for a reused request id leaves the input open, so the advice to take a new id loses nothing.
 func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a", "b", "c")
 	got := call(r.alice.Receive(r.ctx, mail(3, 0))).ok(t).Deliveries
 	done := call(r.alice.Consume(r.ctx, billing(""))).ok(t).Done
@@ -98,7 +98,7 @@ func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 
 // I32 of replica, for a proxy's batch: the other records may be in the same batch, and the other groups go on.
 func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a", "b")
 	got := call(r.alice.Receive(r.ctx, mail(2, 0))).ok(t).Deliveries
 	keyed := func(topic, value, done string) *nodev1.Part {
@@ -120,7 +120,7 @@ func TestAReusedRequestIDInABatchFinishesNoInput(t *testing.T) {
 
 // I32 of replica: another leader gives the request id to other records after the check, and before the batch is queued.
 func TestARequestIDThatIsReusedAfterItsCheckFinishesNoInput(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a")
 	key, output := record.Key{1}, partOf("out", "B")
 	output.RequestKey, output.Done = key[:], call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt
@@ -137,7 +137,7 @@ func TestARequestIDThatIsReusedAfterItsCheckFinishesNoInput(t *testing.T) {
 
 // The answer to a refused group is lost, and its output is appended elsewhere before the proxy sends it again.
 func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a")
 	output, other := partOf("out", "A"), partOf("out", "A")
 	output.RequestKey, other.RequestKey = []byte("a key of 16 byte"), []byte("a key of 16 byte")
@@ -153,7 +153,7 @@ func TestAResentBatchSucceedsOnlyWithItsInputFinished(t *testing.T) {
 
 // I32 of replica: the other record is in flight, so the log cannot tell yet whether the id is free.
 func TestARequestIDUnderWayFinishesNoInput(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a")
 	output := finishing("out", "B", call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Receipt)
 	r.hold()
@@ -174,7 +174,7 @@ func TestARequestIDUnderWayFinishesNoInput(t *testing.T) {
 
 func TestAConsumerEnablesTopicsAndADoneDoesNot(t *testing.T) {
 	const done = "orders~billing~1~1~c"
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("default", "a")
 	require.Equal(t, billingMoved, call(r.alice.Produce(r.ctx, finishing("out", "v", done))).refusal(t))
 	require.Equal(t, billingMoved, r.commit(done).refusal(t))

@@ -60,7 +60,7 @@ func TestWaitingCallsAndHoldsEnd(t *testing.T) {
 			tail := call(r.alice.ConsumeStream(r.ctx, billing(""))).ok(t)
 			call(tail.Header()).ok(t)
 
-			r.reload(staff + everybody) // this change ends nothing
+			r.reload(staff + aliceAndBob) // this change ends nothing
 			end(r)
 			require.Eventually(t, func() bool { return len(ended) == 2 }, testBound, time.Millisecond)
 			for i, err := range []error{<-ended, <-ended, call(hold.Recv()).err, call(standby.Recv()).err, call(tail.Recv()).err} {

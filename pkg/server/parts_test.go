@@ -29,7 +29,7 @@ func TestProduceBatchAppendsAllOrNothing(t *testing.T) {
 }
 
 func TestARequestIDCoversAllRecordsOfABatch(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("a", "0")
 	ctx, first := asRequest(t, "1"), []string{"a", "1"}
 	req := batchOf(first, []string{"b", "2", "3"})
@@ -55,7 +55,7 @@ func TestARequestIDCoversAllRecordsOfABatch(t *testing.T) {
 
 // A proxy sends a batch again, after one of its topics was deleted and written anew.
 func TestAResentBatchIsNotComparedWithANewTopic(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	a, b := partOf("a", "A"), partOf("b", "B")
 	a.RequestKey, b.Joined = []byte("a key of 16 byte"), true
 	stream := call(r.proxy().Append(r.ctx)).ok(t)
@@ -68,7 +68,7 @@ func TestAResentBatchIsNotComparedWithANewTopic(t *testing.T) {
 }
 
 func TestARequestIDForDefaultIsTheSameInBothServices(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a", "b")
 	ctx, req := asRequest(t, "1"), recordAt("default", "v", 0)
 	require.Zero(t, call(r.alice.Produce(ctx, req)).ok(t).Offset)
@@ -106,7 +106,7 @@ func TestProduceStreamAppendsNothingBehindARefusal(t *testing.T) {
 }
 
 func TestATopicDeletedUnderAStreamLeavesLaterOutcomesUnknown(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a")
 	r.hold()
 	remove := sync.OnceValue(func() error { return r.real.DeleteTopic(r.ctx, "orders", 0) })

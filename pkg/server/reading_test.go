@@ -17,7 +17,7 @@ import (
 )
 
 func TestAnOldProxyCountsInOffsetsOfDefault(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	p := r.proxy()
 	r.fill("default", "0")
 	tail := call(p.FetchStream(r.ctx, &nodev1.FetchRequest{HeartbeatMs: 30_000})).ok(t)
@@ -77,7 +77,7 @@ func TestFetchTopicBringsPositions(t *testing.T) {
 }
 
 func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.fill("orders", "a")
 	p := r.proxy()
 	answers := func(want error) {
@@ -105,7 +105,7 @@ func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
 
 func TestAFollowerWaitsForTheLeadersChangesOfTopics(t *testing.T) {
 	says := make(chan server.ReadPoint)
-	r := startTopics(t, everybody, func(c *server.Config) {
+	r := startTopics(t, aliceAndBob, func(c *server.Config) {
 		c.ReadIndex = func(context.Context, string) (server.ReadPoint, error) { return <-says, nil }
 	})
 	r.fill("orders", "a")
@@ -142,7 +142,7 @@ func TestAFollowerWaitsForTheLeadersChangesOfTopics(t *testing.T) {
 }
 
 func TestAStreamEndsWithItsTopicOrItsRight(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	p := r.proxy()
 	next := map[string][]func() error{}
 	for _, topic := range []string{"orders", "orders.gone", "audit", "default"} {

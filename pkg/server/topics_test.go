@@ -36,7 +36,7 @@ func (r *topicRig) listed(c logv1.TopicsClient, req *logv1.ListTopicsRequest) (n
 }
 
 func TestTopicsAreCreatedSetListedAndDeleted(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	create := &logv1.CreateTopicRequest{Topic: "orders", RetainSeconds: 3600}
 	requireDenied(t, call(r.alice.CreateTopic(r.ctx, create)).err, "retain_seconds")
 	made := call(r.root.CreateTopic(r.ctx, create)).ok(t)
@@ -109,7 +109,7 @@ func TestOnlyAFirstUseEnablesTopics(t *testing.T) {
 }
 
 func TestALimitIsNamed(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	for verdict, limit := range map[machine.Verdict]string{
 		machine.TooMany: "max", machine.TooFast: "creations_per_minute", machine.StateFull: "state", machine.ShareFull: "share",
 	} {
@@ -121,7 +121,7 @@ func TestALimitIsNamed(t *testing.T) {
 }
 
 func TestAFollowerSendsAFirstUseToTheLeader(t *testing.T) {
-	r := startTopics(t, everybody)
+	r := startTopics(t, aliceAndBob)
 	r.real.SetTopicLimits(replica.TopicLimits{NoCreate: true}) // only the leader's setting counts
 	r.follow()
 	want := apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 4}
@@ -156,7 +156,7 @@ func TestNoAnswerRevealsAForbiddenTopic(t *testing.T) {
 	require.Equal(t, []string{"orders"}, r.listed(r.alice, &logv1.ListTopicsRequest{Limit: 1}))
 	require.Nil(t, call(lee.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})).ok(t).HoldsMost)
 
-	r.reload(staff + everybody)
+	r.reload(staff + aliceAndBob)
 	early := call(p.Append(r.ctx)).ok(t) // it opens while alice may see the topic
 	call(early.Header()).ok(t)
 	r.reload(staff + onlyOrders)
@@ -172,7 +172,7 @@ func TestNoAnswerRevealsAForbiddenTopic(t *testing.T) {
 }
 
 func TestTopicsHasHealthAndRates(t *testing.T) {
-	r := startTopics(t, everybody, func(c *server.Config) { c.Rates = throttle.Rates{Produce: 1, Consume: 1} })
+	r := startTopics(t, aliceAndBob, func(c *server.Config) { c.Rates = throttle.Rates{Produce: 1, Consume: 1} })
 	health := healthv1.NewHealthClient(r.dial(tlsconf.RoleClient, "probe"))
 	call(health.Check(r.ctx, &healthv1.HealthCheckRequest{Service: "log.v1.Topics"})).ok(t)
 	large := batchOf([]string{"orders", strings.Repeat("x", 1000<<10)})

@@ -51,7 +51,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 
 	tr := w.load()
 	tr.more(500)
-	everybody := func(has, speaks map[string]int, members int) {
+	awaitKeyring := func(has, speaks map[string]int, members int) {
 		t.Helper()
 		w.until("the keyring", func() error {
 			for _, k := range w.keyring("list") {
@@ -62,7 +62,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 			return nil
 		})
 	}
-	everybody(map[string]int{oldID: 5}, map[string]int{oldID: 5}, 5)
+	awaitKeyring(map[string]int{oldID: 5}, map[string]int{oldID: 5}, 5)
 	restart := func(p *harness.Process) {
 		t.Helper()
 		require.NoError(t, p.Stop(w.ctx))
@@ -77,33 +77,33 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 
 	// The proxy comes back with the old key alone, and would be cut off.
 	restart(second.Process)
-	everybody(map[string]int{oldID: 5, newID: 4}, map[string]int{oldID: 5}, 5)
+	awaitKeyring(map[string]int{oldID: 5, newID: 4}, map[string]int{oldID: 5}, 5)
 	require.Contains(t, w.keyringRefused("use", newID), "only 4 of 5 members have key "+newID)
 	// With both keys configured, it is fine.
 	replaceFile(t, keyFile, oldText+newText)
 	restart(second.Process)
 	restart(w.follower().Process) // it remembers
-	everybody(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 5}, 5)
+	awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 5}, 5)
 
 	w.undisturbed(func() {
 		w.keyring("use", newID)
 		tr.more(500)
-		everybody(map[string]int{oldID: 5, newID: 5}, map[string]int{newID: 5}, 5)
+		awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{newID: 5}, 5)
 	})
 	restart(w.follower().Process)
 	restart(second.Process) // which encrypts with the old key again, and is understood
-	everybody(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 1, newID: 4}, 5)
+	awaitKeyring(map[string]int{oldID: 5, newID: 5}, map[string]int{oldID: 1, newID: 4}, 5)
 	require.Contains(t, w.keyringRefused("remove", oldID), "1 of 5 members encrypt with key "+oldID)
 	replaceFile(t, keyFile, newText)
 	w.undisturbed(func() {
 		w.keyring("use", newID)
 		w.keyring("remove", oldFile)
 		tr.more(500)
-		everybody(map[string]int{newID: 5}, map[string]int{newID: 5}, 5)
+		awaitKeyring(map[string]int{newID: 5}, map[string]int{newID: 5}, 5)
 	})
 	restart(w.follower().Process) // whose configuration has the old key only
 	restart(second.Process)
-	everybody(map[string]int{newID: 5}, map[string]int{newID: 5}, 5)
+	awaitKeyring(map[string]int{newID: 5}, map[string]int{newID: 5}, 5)
 	tr.more(500)
 	tr.finish()
 	for _, p := range w.Processes() {

@@ -55,22 +55,22 @@ func (c *check) order() {
 // moments has, for each place in the log, the latest known start at or before that place, and the event with
 // that start.
 type moments struct {
-	at   []int64
-	by   []int32
-	most int64
-	who  int32
+	at     []int64
+	by     []int32
+	most   int64
+	mostBy int32
 }
 
 func newMoments(places int) *moments {
-	return &moments{at: make([]int64, places), by: make([]int32, places), most: math.MinInt64, who: noEvent}
+	return &moments{at: make([]int64, places), by: make([]int32, places), most: math.MinInt64, mostBy: noEvent}
 }
 
 // note records a start at a place. Calls must come in the order of the places, once for each start.
 func (m *moments) note(place int, start int64, event int32) {
 	if start > m.most {
-		m.most, m.who = start, event
+		m.most, m.mostBy = start, event
 	}
-	m.at[place], m.by[place] = m.most, m.who
+	m.at[place], m.by[place] = m.most, m.mostBy
 }
 
 // after returns the event with the latest start up to place, and whether it started after end.

@@ -239,7 +239,7 @@ var labels = map[string]string{
 
 func TestNamesFollowTheRules(t *testing.T) {
 	all, scraped := gather(t)
-	for who, families := range scraped {
+	for process, families := range scraped {
 		var text bytes.Buffer
 		for _, f := range families {
 			_, err := expfmt.MetricFamilyToText(&text, f)
@@ -249,7 +249,7 @@ func TestNamesFollowTheRules(t *testing.T) {
 		require.NoError(t, err)
 		for _, p := range problems {
 			if !strings.HasPrefix(p.Metric, "go_") && !strings.HasPrefix(p.Metric, "process_") { // the library's
-				t.Errorf("%s: %s: %s", who, p.Metric, p.Text)
+				t.Errorf("%s: %s: %s", process, p.Metric, p.Text)
 			}
 		}
 	}

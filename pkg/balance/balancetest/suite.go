@@ -65,7 +65,7 @@ func (s Suite) Run(t *testing.T) {
 		}
 	})
 	t.Run("chooses one that is not skipped, whenever there is one", s.skips)
-	t.Run("chooses every candidate", s.everybody)
+	t.Run("chooses every candidate", s.choosesAll)
 	t.Run("a picker keeps to the list it was built from", s.changing)
 	t.Run("a picker is used by many while others are built and loads change", s.concurrent)
 	t.Run("a pick does not wait for another pick", s.blocks)
@@ -125,8 +125,8 @@ func (s Suite) skips(t *testing.T) {
 	}
 }
 
-// everybody checks that each of several equal candidates is chosen, unless it is skipped.
-func (s Suite) everybody(t *testing.T) {
+// choosesAll checks that each of several equal candidates is chosen, unless it is skipped.
+func (s Suite) choosesAll(t *testing.T) {
 	if s.Empty {
 		t.Skip("the policy chooses no candidate")
 	}

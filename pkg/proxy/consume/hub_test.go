@@ -73,23 +73,23 @@ func TestTailsOfOthersAreApart(t *testing.T) {
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 		cfg.Consume.StallTimeout = unhurried
 		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-			return metadata.ValueFromIncomingContext(ctx, "who")[0], nil
+			return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
 		}
 	})
-	for _, md := range [][]string{{"who", "x"}, {"who", "y"}, {"who", "y", "logd-routing-key", "k"}} {
+	for _, md := range [][]string{{"test-principal", "x"}, {"test-principal", "y"}, {"test-principal", "y", "logd-routing-key", "k"}} {
 		for range 2 {
 			forwardtest.Expect(t, tailFrom(t, p, forwardtest.Context(t, 20*time.Second, md...), 0), 0, 5)
 		}
 	}
 	asked, now := fetched(c)
 	require.Equal(t, []int{3, 3}, []int{asked, now})
-	var who []string
+	var principals []string
 	for _, n := range c.Nodes {
 		for _, md := range n.Metadata {
-			who = append(who, md["logd-original-principal"]...)
+			principals = append(principals, md["logd-original-principal"]...)
 		}
 	}
-	require.ElementsMatch(t, []string{"x", "y", "y"}, who)
+	require.ElementsMatch(t, []string{"x", "y", "y"}, principals)
 }
 
 // Tails at different places have different fetches. They share one as soon as they are at the

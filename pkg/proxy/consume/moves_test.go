@@ -18,11 +18,11 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// byWho takes the principal from metadata, so that some streams share a fetch and others do
+// principalFromMetadata takes the principal from metadata, so that some streams share a fetch and others do
 // not.
-func byWho(cfg *forward.Config) {
+func principalFromMetadata(cfg *forward.Config) {
 	cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-		return metadata.ValueFromIncomingContext(ctx, "who")[0], nil
+		return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
 	}
 }
 
@@ -38,12 +38,12 @@ func TestThousandMoves(t *testing.T) {
 		c := forwardtest.NewCluster(t, ids...)
 		c.Lead("a")
 		c.Fill(10)
-		p := forwardtest.NewProxy(t, c, byWho)
+		p := forwardtest.NewProxy(t, c, principalFromMetadata)
 		defer p.Stop()
 		var streams []stream
 		for i := range 10 { // four share a fetch, two another, four have their own
-			who := []string{"x", "x", "x", "x", "y", "y", "1", "2", "3", "4"}[i]
-			s := tailFrom(t, p, forwardtest.Context(t, 24*time.Hour, "who", who), uint64(i))
+			principal := []string{"x", "x", "x", "x", "y", "y", "1", "2", "3", "4"}[i]
+			s := tailFrom(t, p, forwardtest.Context(t, 24*time.Hour, "test-principal", principal), uint64(i))
 			forwardtest.Expect(t, s, i, 10-i)
 			streams = append(streams, s)
 		}

@@ -19,10 +19,10 @@ func TestTailsSpreadAgain(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
 		c.Lead("a")
 		c.Fill(1)
-		p := forwardtest.NewProxy(t, c, byWho)
+		p := forwardtest.NewProxy(t, c, principalFromMetadata)
 		defer p.Stop()
 		for i := range tails {
-			s := tailFrom(t, p, forwardtest.Context(t, time.Hour, "who", strconv.Itoa(i)), 0)
+			s := tailFrom(t, p, forwardtest.Context(t, time.Hour, "test-principal", strconv.Itoa(i)), 0)
 			forwardtest.Expect(t, s, 0, 1)
 		}
 		spread := func(over ...string) {

@@ -49,7 +49,7 @@ func spreading(t *testing.T, n int, policy string, followers ...string) (c *forw
 	publish(followers...)
 	p = forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-			if v := metadata.ValueFromIncomingContext(ctx, "who"); len(v) > 0 {
+			if v := metadata.ValueFromIncomingContext(ctx, "test-principal"); len(v) > 0 {
 				return v[0], nil
 			}
 			return "local", nil
@@ -119,7 +119,7 @@ func consume(t *testing.T, p *forwardtest.Proxy, n int, md func(i int) []string)
 func tails(t *testing.T, p *forwardtest.Proxy, n int, md func(i int) []string) {
 	t.Helper()
 	for i := range n {
-		kv := []string{"who", "tail-" + strconv.Itoa(i)}
+		kv := []string{"test-principal", "tail-" + strconv.Itoa(i)}
 		if md != nil {
 			kv = append(kv, md(i)...)
 		}
@@ -299,7 +299,7 @@ func TestLeastRequestCountsStreamsAsOpenCalls(t *testing.T) {
 		publish("b")
 		var open []context.CancelFunc
 		for i := range 10 {
-			ctx, cancel := context.WithCancel(forwardtest.Context(t, time.Minute, "who", "more-"+strconv.Itoa(i)))
+			ctx, cancel := context.WithCancel(forwardtest.Context(t, time.Minute, "test-principal", "more-"+strconv.Itoa(i)))
 			open = append(open, cancel)
 			s, err := p.ConsumeStream(ctx, &logv1.ConsumeRequest{Offset: 50})
 			require.NoError(t, err)

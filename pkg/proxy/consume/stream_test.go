@@ -129,13 +129,13 @@ func TestConsumeStreamSpreadsAndReleases(t *testing.T) {
 		c.Fill(3)
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 			cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-				return metadata.ValueFromIncomingContext(ctx, "who")[0], nil // streams of one would share a fetch
+				return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil // streams of one would share a fetch
 			}
 		})
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		for i := range 4 {
-			s, err := p.ConsumeStream(metadata.AppendToOutgoingContext(ctx, "who", strconv.Itoa(i)), &logv1.ConsumeRequest{})
+			s, err := p.ConsumeStream(metadata.AppendToOutgoingContext(ctx, "test-principal", strconv.Itoa(i)), &logv1.ConsumeRequest{})
 			require.NoError(t, err)
 			forwardtest.Expect(t, s, 0, 3)
 		}

@@ -186,10 +186,10 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 	// The records of each client are in its order.
 	last := map[string]int{}
 	for _, v := range c.Values() {
-		var who, n int
-		_, err := fmt.Sscanf(v[1:], "%d-%d", &who, &n)
+		var clientID, n int
+		_, err := fmt.Sscanf(v[1:], "%d-%d", &clientID, &n)
 		require.NoError(t, err)
-		key := v[:1] + strconv.Itoa(who)
+		key := v[:1] + strconv.Itoa(clientID)
 		require.Equal(t, last[key], n, key)
 		last[key]++
 	}

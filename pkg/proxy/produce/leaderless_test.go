@@ -27,12 +27,12 @@ func requireOrder(t *testing.T, c *forwardtest.Cluster) int {
 	next := map[string]int{}
 	vs := c.Values()
 	for _, v := range vs {
-		who, rest, _ := strings.Cut(v, "-")
+		clientID, rest, _ := strings.Cut(v, "-")
 		var n int
 		_, err := fmt.Sscanf(rest, "%d", &n)
 		require.NoError(t, err)
-		require.Equal(t, next[who], n, who)
-		next[who]++
+		require.Equal(t, next[clientID], n, clientID)
+		next[clientID]++
 	}
 	return len(vs)
 }

@@ -108,7 +108,7 @@ func TestAppendStreamsAreBudgeted(t *testing.T) {
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 			cfg.Relay.HoldTimeout = time.Hour
 			cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-				return metadata.ValueFromIncomingContext(ctx, "who")[0], nil
+				return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
 			}
 		})
 		a := c.Nodes["a"]
@@ -123,7 +123,7 @@ func TestAppendStreamsAreBudgeted(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range principals {
 			wg.Go(func() {
-				ctx := metadata.AppendToOutgoingContext(context.Background(), "who", fmt.Sprint(i))
+				ctx := metadata.AppendToOutgoingContext(context.Background(), "test-principal", fmt.Sprint(i))
 				if _, err := p.Produce(ctx, forwardtest.Request("x")); err != nil {
 					t.Errorf("principal %d: %v", i, err)
 				}

@@ -158,12 +158,12 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 		if at, ok := heard.at[v]; ok {
 			require.EqualValues(t, at, offset, v)
 		}
-		who, rest, _ := strings.Cut(v, "-")
+		clientID, rest, _ := strings.Cut(v, "-")
 		num, _, _ := strings.Cut(rest, " ")
 		k, err := strconv.Atoi(num)
 		require.NoError(t, err)
-		require.Greater(t, k+1, last[who], "order of client %s", who)
-		last[who] = k + 1
+		require.Greater(t, k+1, last[clientID], "order of client %s", clientID)
+		last[clientID] = k + 1
 	}
 	for v, offset := range heard.at {
 		require.True(t, seen[v], "%s was acknowledged at %d and is lost", v, offset)

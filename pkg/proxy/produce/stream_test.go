@@ -148,7 +148,7 @@ func TestAppendersAreBounded(t *testing.T) {
 			cfg.Produce.MaxAppenders = 3
 			cfg.Produce.IdleTimeout = 300 * time.Millisecond
 			cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-				v := metadata.ValueFromIncomingContext(ctx, "who")
+				v := metadata.ValueFromIncomingContext(ctx, "test-principal")
 				if len(v) == 0 {
 					return "", apierr.Unauthenticated{Why: "no identity"}
 				}
@@ -156,13 +156,13 @@ func TestAppendersAreBounded(t *testing.T) {
 			}
 		})
 		for i := range 3 {
-			_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "who", strconv.Itoa(i)), forwardtest.Request("x"))
+			_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "test-principal", strconv.Itoa(i)), forwardtest.Request("x"))
 			require.NoError(t, err)
 		}
-		_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "who", "one too many"), forwardtest.Request("x"))
+		_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "test-principal", "one too many"), forwardtest.Request("x"))
 		forwardtest.RequireReason(t, apierr.ReasonOverloaded, err)
 		require.Eventually(t, func() bool {
-			_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "who", "later"), forwardtest.Request("x"))
+			_, err := p.Produce(forwardtest.Context(t, 10*time.Second, "test-principal", "later"), forwardtest.Request("x"))
 			return err == nil
 		}, 10*time.Second, 5*time.Millisecond)
 		_, err = p.Produce(forwardtest.Context(t, 10*time.Second), forwardtest.Request("x"))

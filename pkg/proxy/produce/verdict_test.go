@@ -64,13 +64,13 @@ func withBob(t *testing.T) (*forwardtest.Cluster, *forwardtest.Proxy, *refusals)
 	c.Nodes["a"].OnStream = r.stream
 	return c, forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 		cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-			return metadata.ValueFromIncomingContext(ctx, "who")[0], nil
+			return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
 		}
 	}), r
 }
 
 func as(name string) context.Context {
-	return metadata.AppendToOutgoingContext(context.Background(), "who", name)
+	return metadata.AppendToOutgoingContext(context.Background(), "test-principal", name)
 }
 
 // A principal that may not produce is told so at once, each time. That costs other principals

@@ -94,7 +94,7 @@ func await(t *testing.T, n *upstream.Node, want connectivity.State) {
 	}
 }
 
-func whoIs(t *testing.T, n *upstream.Node) string {
+func nodeIDOf(t *testing.T, n *upstream.Node) string {
 	t.Helper()
 	r, err := nodev1.NewNodeClient(n.Conn()).Stats(testutil.Context(t, 10*time.Second), &nodev1.StatsRequest{}, grpc.WaitForReady(true))
 	require.NoError(t, err)
@@ -142,13 +142,13 @@ func TestOneNodeAnID(t *testing.T) {
 	again, err := p.Ensure("n1.0000000a", addr1)
 	require.NoError(t, err)
 	require.Same(t, a, again)
-	require.Equal(t, "first", whoIs(t, a))
+	require.Equal(t, "first", nodeIDOf(t, a))
 
 	moved, err := p.Ensure("n1.0000000a", addr2)
 	require.NoError(t, err)
 	require.NotSame(t, a, moved)
 	require.Equal(t, addr2, moved.Addr())
-	require.Equal(t, "second", whoIs(t, moved))
+	require.Equal(t, "second", nodeIDOf(t, moved))
 	await(t, a, connectivity.Shutdown)
 }
 
@@ -171,7 +171,7 @@ func TestStreamsLeaveRoomForOtherCalls(t *testing.T) {
 			_, err = appends.Header()
 			require.NoError(t, err)
 		}
-		require.Equal(t, "n", whoIs(t, n))
+		require.Equal(t, "n", nodeIDOf(t, n))
 		require.Equal(t, 3, n.Conns())
 		cancel()
 		require.Eventually(t, func() bool { return n.Streams() == 0 }, 10*time.Second, time.Millisecond)
@@ -194,7 +194,7 @@ func TestLastingCallsLeaveRoomForOthers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	require.Equal(t, "n", whoIs(t, n))
+	require.Equal(t, "n", nodeIDOf(t, n))
 	close(srv.let)
 	for range cap(errs) {
 		require.NoError(t, <-errs)
@@ -277,7 +277,7 @@ func TestARestartedNodeIsReachedAgain(t *testing.T) {
 	p := pool(t, upstream.Config{})
 	n, err := p.Ensure("n.0000000a", addr)
 	require.NoError(t, err)
-	require.Equal(t, "before", whoIs(t, n))
+	require.Equal(t, "before", nodeIDOf(t, n))
 
 	stop()
 	await(t, n, connectivity.TransientFailure)
@@ -288,7 +288,7 @@ func TestARestartedNodeIsReachedAgain(t *testing.T) {
 	back := time.Now()
 	await(t, n, connectivity.Ready)
 	t.Logf("reached again %s after it listened", time.Since(back))
-	require.Equal(t, "after", whoIs(t, n))
+	require.Equal(t, "after", nodeIDOf(t, n))
 }
 
 func BenchmarkAcquire(b *testing.B) {

@@ -177,17 +177,17 @@ func (p pod) side() side { return side{p.namespace, p.meta.Labels} }
 // that has a policy for that direction.
 func allowed(t *testing.T, r rendering, from, to side, port int, protocol corev1.Protocol) bool {
 	t.Helper()
-	match := func(home string, peers []networkingv1.NetworkPolicyPeer, who side) bool {
+	match := func(home string, peers []networkingv1.NetworkPolicyPeer, endpoint side) bool {
 		return len(peers) == 0 || slices.ContainsFunc(peers, func(p networkingv1.NetworkPolicyPeer) bool {
 			require.Nil(t, p.IPBlock)
 			if p.NamespaceSelector == nil {
-				if who.namespace != home {
+				if endpoint.namespace != home {
 					return false
 				}
-			} else if !selects(t, p.NamespaceSelector, map[string]string{corev1.LabelMetadataName: who.namespace}) {
+			} else if !selects(t, p.NamespaceSelector, map[string]string{corev1.LabelMetadataName: endpoint.namespace}) {
 				return false
 			}
-			return p.PodSelector == nil || selects(t, p.PodSelector, who.labels)
+			return p.PodSelector == nil || selects(t, p.PodSelector, endpoint.labels)
 		})
 	}
 	through := func(ports []networkingv1.NetworkPolicyPort) bool {
@@ -199,10 +199,10 @@ func allowed(t *testing.T, r rendering, from, to side, port int, protocol corev1
 			return has == protocol && p.Port.IntValue() == port
 		})
 	}
-	governed := func(who side, direction networkingv1.PolicyType, ok func(networkingv1.NetworkPolicy) bool) bool {
+	governed := func(endpoint side, direction networkingv1.PolicyType, ok func(networkingv1.NetworkPolicy) bool) bool {
 		any, passes := false, false
 		for _, p := range of[*networkingv1.NetworkPolicy](r) {
-			if namespaceOf(r, p) == who.namespace && slices.Contains(p.Spec.PolicyTypes, direction) && selects(t, &p.Spec.PodSelector, who.labels) {
+			if namespaceOf(r, p) == endpoint.namespace && slices.Contains(p.Spec.PolicyTypes, direction) && selects(t, &p.Spec.PodSelector, endpoint.labels) {
 				any, passes = true, passes || ok(*p)
 			}
 		}
@@ -261,9 +261,9 @@ func TestNetworkPolicies(t *testing.T) {
 			}
 			can(true, prometheus, node, 8402, tcp, "Prometheus to node")
 			can(false, prometheus, node, 8400, tcp, "Prometheus to node")
-			for name, who := range map[string]side{"a stranger": stranger, "a neighbour": neighbour} {
+			for name, endpoint := range map[string]side{"a stranger": stranger, "a neighbour": neighbour} {
 				for _, port := range []int{8400, 8401, 8402} {
-					can(false, who, node, port, tcp, name+" to node")
+					can(false, endpoint, node, port, tcp, name+" to node")
 				}
 			}
 			if gateway, ok := proxies["gateway"]; ok {
