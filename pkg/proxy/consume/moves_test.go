@@ -192,7 +192,7 @@ func TestIdleTailHasHeaders(t *testing.T) {
 				n.Freeze()
 			}
 		},
-		"no node is known": func(*forwardtest.Cluster) {},
+		"no node leads": func(*forwardtest.Cluster) {},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
