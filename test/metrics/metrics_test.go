@@ -279,7 +279,7 @@ func TestNamesFollowTheRules(t *testing.T) {
 }
 
 // Dashboards and alerts must keep working: see docs/promises.md. The page lists the current metrics
-// (TestThePageListsWhatThereIs).
+// (TestThePageListsEveryMetric).
 func TestReleasedMetrics(t *testing.T) {
 	_, _, listed := readPage(t)
 	var lines []string
