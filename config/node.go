@@ -118,7 +118,7 @@ type Log struct {
 	MaxInFlight Size `hcl:"max_in_flight,optional"`
 
 	// Free disk space to keep. Produces get OVERLOADED while the leader or a majority has less. A node with
-	// less than half accepts no records. 0: four segments or 256 MiB, whichever is more, but at most a
+	// less than half accepts only 8 MiB more. 0: four segments or 256 MiB, whichever is more, but at most a
 	// quarter of the log's size plus free space.
 	Reserve Size `hcl:"reserve,optional"`
 	// Bytes per second to read in the background to find damage. 0: none.

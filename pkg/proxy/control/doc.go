@@ -11,7 +11,8 @@
 //     and gets no request. A node serves reads only after it has named its cluster on the present connection.
 //     Produces do not wait for that: every call names its cluster, and a node of another cluster refuses it.
 //   - The term of published tables never falls, and within a term the leader never changes to another node.
-//     Gossip affects neither: discovery supplies only addresses.
+//     The exception is a node that runs on an older copy of its disk (X2 in ../DESIGN.md).
+//     Gossip affects neither term nor leader: discovery supplies only addresses.
 //   - A table without a leader means that none is known or reachable, and produces are held. A wrong leader
 //     only costs time: the node refuses the call, and Raft commits nothing that it should not.
 //   - Ejection, and any other distrust, leaves at least one follower.
