@@ -1,5 +1,5 @@
-// Cursors and queues remember what consumers have done. The service Topics has their
-// methods. Their names follow the rules for those of topics, and count within one topic.
+// Cursors and queues store the progress of consumers. The service Topics has their methods.
+// Their names follow the rules for topic names, and are scoped to one topic.
 //
 // A cursor is a bookmark for a program that handles one record after the other. A queue
 // shares the records of a topic among workers. The first use creates either at the
@@ -33,8 +33,8 @@ type AckAction int32
 const (
 	// Means done.
 	AckAction_ACK_ACTION_UNSPECIFIED AckAction = 0
-	// The record is never delivered again. Any receipt of the record counts; the other
-	// actions need that of its current attempt.
+	// The record is never delivered again. This action accepts any receipt of the record. The
+	// other actions need the receipt of the current attempt.
 	AckAction_ACK_ACTION_DONE AckAction = 1
 	// The attempt has failed. After the last one the record becomes a dead letter.
 	AckAction_ACK_ACTION_RETRY AckAction = 2
@@ -332,8 +332,8 @@ type RewindCursorRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Topic  string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Cursor string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	// The next record to read, before or behind the cursor. Outside [lowest, next] of the
-	// topic the answer is OUT_OF_RANGE.
+	// The next record to read, before or after the cursor. An offset outside the topic's
+	// [lowest, next] gets OUT_OF_RANGE.
 	Offset        uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -481,14 +481,14 @@ func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
 // ListConsumersRequest asks for cursors or queues, sorted by topic and name.
 type ListConsumersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only those of this topic. Empty: of all topics on which the caller has any right.
+	// Filters by topic. Empty: all topics on which the caller has any right.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
-	// Only those with this name.
+	// Filters by name.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Only those behind the last one of the page before.
+	// The list starts after this topic and name, the last ones of the previous page.
 	AfterTopic string `protobuf:"bytes,3,opt,name=after_topic,json=afterTopic,proto3" json:"after_topic,omitempty"`
 	AfterName  string `protobuf:"bytes,4,opt,name=after_name,json=afterName,proto3" json:"after_name,omitempty"`
-	// At most 1,000, which 0 means too.
+	// At most 1,000; 0 means 1,000.
 	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -615,16 +615,16 @@ func (x *ListCursorsResponse) GetMore() bool {
 // QueueSettings are all set in an answer. In a request, an unset one stays as it is.
 type QueueSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long a worker has for a record: 100 ms to 12 h, at first 30 s.
+	// How long a worker has for a record: 100 ms to 12 h, by default 30 s.
 	LeaseMs *uint32 `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3,oneof" json:"lease_ms,omitempty"`
-	// After so many attempts a record goes to the topic <topic>.dead: 1 to 255, at first 5.
+	// After this many attempts a record goes to the topic <topic>.dead: 1 to 255, by default 5.
 	MaxAttempts *uint32 `protobuf:"varint,2,opt,name=max_attempts,json=maxAttempts,proto3,oneof" json:"max_attempts,omitempty"`
-	// Only the first so many open records are handed out: 1 to 10,000, at first 500. It
-	// cannot be lowered later.
+	// The queue delivers only the first max_in_flight unfinished records: 1 to 10,000, by
+	// default 500. It cannot be lowered later.
 	MaxInFlight *uint32 `protobuf:"varint,3,opt,name=max_in_flight,json=maxInFlight,proto3,oneof" json:"max_in_flight,omitempty"`
 	// A record with a key waits until all earlier records with that key are finished.
 	ByKey *bool `protobuf:"varint,4,opt,name=by_key,json=byKey,proto3,oneof" json:"by_key,omitempty"`
-	// The queue hands out nothing, and still takes acknowledgements.
+	// The queue delivers no records, but still accepts acknowledgements.
 	Paused        *bool `protobuf:"varint,5,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -708,7 +708,7 @@ type Queue struct {
 	// How many records are with workers, and how many calls of Receive wait.
 	InFlight uint32 `protobuf:"varint,7,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
 	Waiting  uint32 `protobuf:"varint,8,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// How many records ever became dead letters, and how many retention took unfinished.
+	// How many records ever became dead letters, and how many unfinished records retention deleted.
 	Dead          uint64 `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`
 	Skipped       uint64 `protobuf:"varint,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -819,9 +819,9 @@ type ReceiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
-	// Optional, at most 128 bytes. While the worker of this name holds records, it gets those
-	// again and no others, so a lost answer costs no attempt. One name is for one loop.
-	// Each principal has its own names.
+	// Optional, at most 128 bytes. While the named worker holds records, it gets the same
+	// records again and no others, so a lost answer costs no attempt. Give each receive loop
+	// its own name. Each principal has its own names.
 	Worker string `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
 	// At most 500; 0 means 1. An answer ends with the record that takes it over 1 MiB.
 	MaxRecords uint32 `protobuf:"varint,4,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
@@ -946,9 +946,9 @@ type Delivery struct {
 	Record *Record                `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
 	// For Ack, or as the `done` of a produce.
 	Receipt string `protobuf:"bytes,2,opt,name=receipt,proto3" json:"receipt,omitempty"`
-	// 1 for the first.
+	// The first attempt is 1.
 	Attempt uint32 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// What is left of the lease.
+	// The remaining time of the lease.
 	LeaseMs       uint32 `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1023,7 +1023,7 @@ type AckRequest struct {
 	DelayMs uint32 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// Retry and give up: the dead letter gets the first 1,024 bytes as a header.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Done only: lease up to so many further records, at most 500, which saves a call of
+	// Done only: lease up to this many further records, at most 500, which saves a call of
 	// Receive. Ack never waits for them. After an answer without any, call Receive.
 	NextRecords uint32 `protobuf:"varint,7,opt,name=next_records,json=nextRecords,proto3" json:"next_records,omitempty"`
 	// With next_records, as in ReceiveRequest: a name that still holds other records gets those
@@ -1187,7 +1187,7 @@ type SetQueueRequest struct {
 	Topic    string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue    string                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	Settings *QueueSettings         `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
-	// Create the queue if it does not exist. Otherwise the answer is QUEUE_NOT_FOUND.
+	// Create the queue if it does not exist. If false, a missing queue gets QUEUE_NOT_FOUND.
 	Create bool `protobuf:"varint,4,opt,name=create,proto3" json:"create,omitempty"`
 	// The first offset of a queue that this call creates. Unset: the lowest.
 	Offset        *uint64 `protobuf:"varint,5,opt,name=offset,proto3,oneof" json:"offset,omitempty"`

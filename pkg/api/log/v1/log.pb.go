@@ -32,11 +32,11 @@ const (
 type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Value []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	// Set by the log; what a client sends here is ignored.
+	// The log sets the offset and ignores the client's value.
 	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
-	// Zero. The number is kept for what the book means by it.
+	// Always zero. The field exists for compatibility with the book.
 	Term uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	// Zero. The number is kept for what the book means by it.
+	// Always zero. The field exists for compatibility with the book.
 	Type    uint32    `protobuf:"varint,4,opt,name=type,proto3" json:"type,omitempty"`
 	Key     []byte    `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
 	Headers []*Header `protobuf:"bytes,6,rep,name=headers,proto3" json:"headers,omitempty"`
@@ -268,8 +268,8 @@ func (x *ProduceResponse) GetOffset() uint64 {
 type ConsumeRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Offset uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
-	// Consume only: the answer reflects every record acknowledged, to anybody,
-	// before the call. It costs a round trip to the leader.
+	// Consume only: the answer reflects every record that the cluster acknowledged to any
+	// client before the call. It costs a round trip to the leader.
 	Linearizable  bool `protobuf:"varint,2,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -324,7 +324,7 @@ type ConsumeResponse struct {
 	Record *Record                `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
 	// Only with a cursor. Sending it back commits all records up to this one.
 	Done string `protobuf:"bytes,3,opt,name=done,proto3" json:"done,omitempty"`
-	// Only with a cursor: how many records before this one retention took unread.
+	// Only with a cursor: how many unread records before this one retention deleted.
 	Skipped       uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -523,7 +523,7 @@ func (x *Server) GetIsLeader() bool {
 
 type GetOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unix nanoseconds. When set, the answer's at_time is filled.
+	// Unix nanoseconds. If set, the answer includes at_time.
 	Time          *int64 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -572,8 +572,8 @@ type GetOffsetsResponse struct {
 	Lowest uint64 `protobuf:"varint,1,opt,name=lowest,proto3" json:"lowest,omitempty"`
 	// The offset the next record gets; [lowest, next) can be read.
 	Next uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
-	// The first offset whose batch was appended at or after the asked time; next
-	// when there is none.
+	// The first offset whose batch was appended at or after the requested time. It equals
+	// next if there is no such batch.
 	AtTime        *uint64 `protobuf:"varint,3,opt,name=at_time,json=atTime,proto3,oneof" json:"at_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -49,7 +49,7 @@ type LogClient interface {
 	ProduceStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProduceRequest, ProduceResponse], error)
 	// GetServers lists the servers a client may talk to.
 	GetServers(ctx context.Context, in *GetServersRequest, opts ...grpc.CallOption) (*GetServersResponse, error)
-	// GetOffsets tells where the log begins and ends, and where a time is in it.
+	// GetOffsets returns the log's lowest and next offsets, and the offset for a given time.
 	GetOffsets(ctx context.Context, in *GetOffsetsRequest, opts ...grpc.CallOption) (*GetOffsetsResponse, error)
 }
 
@@ -149,7 +149,7 @@ type LogServer interface {
 	ProduceStream(grpc.BidiStreamingServer[ProduceRequest, ProduceResponse]) error
 	// GetServers lists the servers a client may talk to.
 	GetServers(context.Context, *GetServersRequest) (*GetServersResponse, error)
-	// GetOffsets tells where the log begins and ends, and where a time is in it.
+	// GetOffsets returns the log's lowest and next offsets, and the offset for a given time.
 	GetOffsets(context.Context, *GetOffsetsRequest) (*GetOffsetsResponse, error)
 	mustEmbedUnimplementedLogServer()
 }

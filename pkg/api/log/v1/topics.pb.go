@@ -32,8 +32,8 @@ type TopicProduceRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Record *Record                `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
 	Topic  string                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
-	// If set, the record is appended only at this offset. Otherwise the answer is
-	// CONFLICT, with the topic's next offset.
+	// If set, the record is appended only at this offset. If the topic's next offset differs,
+	// the answer is CONFLICT and includes that offset.
 	ExpectedOffset *uint64 `protobuf:"varint,3,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
 	// The done of a cursor or the receipt of a queue. The record is appended and that input
 	// is finished in one step. If it was finished before, the answer is ALREADY_DONE.
@@ -100,8 +100,8 @@ func (x *TopicProduceRequest) GetDone() string {
 	return ""
 }
 
-// ProduceBatchRequest has 1 to 64 parts. Its records together, each counted with
-// 16 bytes more than it has, take at most 1 MiB.
+// ProduceBatchRequest has 1 to 64 parts. Its records may total 1 MiB, including 16 bytes of
+// overhead per record.
 type ProduceBatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Parts []*TopicRecords        `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
@@ -273,11 +273,11 @@ type TopicConsumeRequest struct {
 	// If not 0, the answer is TOPIC_NOT_FOUND unless the topic has this id. A
 	// consumer that resumes sends it, since the name may mean a new topic by then.
 	TopicId uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Read from where this cursor stands; offset and topic_id must be 0. The fields below need
-	// a cursor.
+	// Read from this cursor's offset; offset and topic_id must be 0. The fields below need a
+	// cursor.
 	Cursor string `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	// From an earlier answer: go on behind its record. Consume also commits up to that record,
-	// within about 100 ms. A stream never commits.
+	// The done of an earlier answer: reading continues after its record. Consume also commits
+	// up to that record, within about 100 ms. A stream never commits.
 	Done string `protobuf:"bytes,6,opt,name=done,proto3" json:"done,omitempty"`
 	// Consume only: how long to wait for a record, at most 5 minutes. If none comes, the answer
 	// has only done.
@@ -377,7 +377,7 @@ func (x *TopicConsumeRequest) GetExclusive() bool {
 
 type TopicOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unix nanoseconds. When set, the answer's at_time is filled.
+	// Unix nanoseconds. If set, the answer includes at_time.
 	Time          *int64 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
 	Topic         string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -433,8 +433,8 @@ type TopicOffsetsResponse struct {
 	// [lowest, next) can be read.
 	Lowest uint64 `protobuf:"varint,1,opt,name=lowest,proto3" json:"lowest,omitempty"`
 	Next   uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
-	// The first offset whose batch was appended at or after the asked time; next
-	// when there is none.
+	// The first offset whose batch was appended at or after the requested time. It equals
+	// next if there is no such batch.
 	AtTime        *uint64 `protobuf:"varint,3,opt,name=at_time,json=atTime,proto3,oneof" json:"at_time,omitempty"`
 	TopicId       uint64  `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -608,11 +608,11 @@ func (x *Topic) GetRetainSeconds() uint64 {
 
 type ListTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only names that begin with it.
+	// Lists only names with this prefix.
 	Prefix string `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Only names that sort behind it: the last name of the page before.
+	// The list starts after this name, the last one of the previous page.
 	After string `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
-	// At most 1,000, which 0 means too.
+	// At most 1,000; 0 means 1,000.
 	Limit         uint32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -883,7 +883,7 @@ func (x *DeleteTopicRequest) GetTopicId() uint64 {
 
 type DeleteTopicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of the topics that are left, the one with the most held_bytes.
+	// The remaining topic with the most held_bytes.
 	HoldsMost     *Topic `protobuf:"bytes,1,opt,name=holds_most,json=holdsMost,proto3" json:"holds_most,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -67,7 +67,7 @@ type TopicsClient interface {
 	// ConsumeStream reads from an offset on, and waits at the end of the topic. It
 	// ends with TOPIC_NOT_FOUND when the topic is deleted.
 	ConsumeStream(ctx context.Context, in *TopicConsumeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ConsumeResponse], error)
-	// GetOffsets tells where a topic begins and ends, and where a time is in it.
+	// GetOffsets returns a topic's lowest and next offsets, and the offset for a given time.
 	GetOffsets(ctx context.Context, in *TopicOffsetsRequest, opts ...grpc.CallOption) (*TopicOffsetsResponse, error)
 	// ListTopics lists, by name, the topics on which the caller has any right.
 	ListTopics(ctx context.Context, in *ListTopicsRequest, opts ...grpc.CallOption) (*ListTopicsResponse, error)
@@ -75,10 +75,10 @@ type TopicsClient interface {
 	CreateTopic(ctx context.Context, in *CreateTopicRequest, opts ...grpc.CallOption) (*Topic, error)
 	// SetTopic changes the settings of a topic.
 	SetTopic(ctx context.Context, in *SetTopicRequest, opts ...grpc.CallOption) (*Topic, error)
-	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic
-	// brings the name back, so that a forgotten producer does not.
+	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic can reuse
+	// the name, so that a forgotten producer does not create the topic again.
 	DeleteTopic(ctx context.Context, in *DeleteTopicRequest, opts ...grpc.CallOption) (*DeleteTopicResponse, error)
-	// Commit moves a cursor behind a record, and answers when that is durable. It never
+	// Commit moves a cursor past a record, and answers when that is durable. It never
 	// moves a cursor back.
 	Commit(ctx context.Context, in *CommitRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// RewindCursor puts a cursor at an offset, and creates it if need be. Its consumers get
@@ -86,23 +86,23 @@ type TopicsClient interface {
 	RewindCursor(ctx context.Context, in *RewindCursorRequest, opts ...grpc.CallOption) (*Cursor, error)
 	// ListCursors lists cursors with their lag.
 	ListCursors(ctx context.Context, in *ListConsumersRequest, opts ...grpc.CallOption) (*ListCursorsResponse, error)
-	// DeleteCursor deletes a cursor. A consumer that goes on creates it again.
+	// DeleteCursor deletes a cursor. A consumer that keeps reading creates it again.
 	DeleteCursor(ctx context.Context, in *DeleteCursorRequest, opts ...grpc.CallOption) (*DeleteCursorResponse, error)
 	// Receive leases records of a queue to the caller. A record is delivered again when its
 	// lease ends, or the leader changes, before it is finished.
 	Receive(ctx context.Context, in *ReceiveRequest, opts ...grpc.CallOption) (*ReceiveResponse, error)
-	// Ack says what became of received records, and answers when that is durable.
+	// Ack reports the outcome of received records, and answers when that is durable.
 	Ack(ctx context.Context, in *AckRequest, opts ...grpc.CallOption) (*AckResponse, error)
-	// AckStream is one Ack after the other, at less cost for each: it suits a worker that takes
-	// thousands of single records a second. A refusal ends the stream. A request without an
-	// answer may be repeated.
+	// AckStream handles a sequence of Ack requests at a lower cost per request. It suits a
+	// worker that takes thousands of single records a second. A refusal ends the stream. The
+	// caller may repeat a request that got no answer.
 	AckStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AckRequest, AckResponse], error)
 	// SetQueue creates a queue or changes its settings.
 	SetQueue(ctx context.Context, in *SetQueueRequest, opts ...grpc.CallOption) (*Queue, error)
 	// ListQueues lists queues with their lag.
 	ListQueues(ctx context.Context, in *ListConsumersRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error)
-	// DeleteQueue deletes a queue, but not its dead letters. A worker that goes on creates it
-	// again.
+	// DeleteQueue deletes a queue, but not its dead letters. A worker that keeps receiving
+	// creates the queue again.
 	DeleteQueue(ctx context.Context, in *DeleteQueueRequest, opts ...grpc.CallOption) (*DeleteQueueResponse, error)
 }
 
@@ -348,7 +348,7 @@ type TopicsServer interface {
 	// ConsumeStream reads from an offset on, and waits at the end of the topic. It
 	// ends with TOPIC_NOT_FOUND when the topic is deleted.
 	ConsumeStream(*TopicConsumeRequest, grpc.ServerStreamingServer[ConsumeResponse]) error
-	// GetOffsets tells where a topic begins and ends, and where a time is in it.
+	// GetOffsets returns a topic's lowest and next offsets, and the offset for a given time.
 	GetOffsets(context.Context, *TopicOffsetsRequest) (*TopicOffsetsResponse, error)
 	// ListTopics lists, by name, the topics on which the caller has any right.
 	ListTopics(context.Context, *ListTopicsRequest) (*ListTopicsResponse, error)
@@ -356,10 +356,10 @@ type TopicsServer interface {
 	CreateTopic(context.Context, *CreateTopicRequest) (*Topic, error)
 	// SetTopic changes the settings of a topic.
 	SetTopic(context.Context, *SetTopicRequest) (*Topic, error)
-	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic
-	// brings the name back, so that a forgotten producer does not.
+	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic can reuse
+	// the name, so that a forgotten producer does not create the topic again.
 	DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error)
-	// Commit moves a cursor behind a record, and answers when that is durable. It never
+	// Commit moves a cursor past a record, and answers when that is durable. It never
 	// moves a cursor back.
 	Commit(context.Context, *CommitRequest) (*CommitResponse, error)
 	// RewindCursor puts a cursor at an offset, and creates it if need be. Its consumers get
@@ -367,23 +367,23 @@ type TopicsServer interface {
 	RewindCursor(context.Context, *RewindCursorRequest) (*Cursor, error)
 	// ListCursors lists cursors with their lag.
 	ListCursors(context.Context, *ListConsumersRequest) (*ListCursorsResponse, error)
-	// DeleteCursor deletes a cursor. A consumer that goes on creates it again.
+	// DeleteCursor deletes a cursor. A consumer that keeps reading creates it again.
 	DeleteCursor(context.Context, *DeleteCursorRequest) (*DeleteCursorResponse, error)
 	// Receive leases records of a queue to the caller. A record is delivered again when its
 	// lease ends, or the leader changes, before it is finished.
 	Receive(context.Context, *ReceiveRequest) (*ReceiveResponse, error)
-	// Ack says what became of received records, and answers when that is durable.
+	// Ack reports the outcome of received records, and answers when that is durable.
 	Ack(context.Context, *AckRequest) (*AckResponse, error)
-	// AckStream is one Ack after the other, at less cost for each: it suits a worker that takes
-	// thousands of single records a second. A refusal ends the stream. A request without an
-	// answer may be repeated.
+	// AckStream handles a sequence of Ack requests at a lower cost per request. It suits a
+	// worker that takes thousands of single records a second. A refusal ends the stream. The
+	// caller may repeat a request that got no answer.
 	AckStream(grpc.BidiStreamingServer[AckRequest, AckResponse]) error
 	// SetQueue creates a queue or changes its settings.
 	SetQueue(context.Context, *SetQueueRequest) (*Queue, error)
 	// ListQueues lists queues with their lag.
 	ListQueues(context.Context, *ListConsumersRequest) (*ListQueuesResponse, error)
-	// DeleteQueue deletes a queue, but not its dead letters. A worker that goes on creates it
-	// again.
+	// DeleteQueue deletes a queue, but not its dead letters. A worker that keeps receiving
+	// creates the queue again.
 	DeleteQueue(context.Context, *DeleteQueueRequest) (*DeleteQueueResponse, error)
 	mustEmbedUnimplementedTopicsServer()
 }

@@ -1,5 +1,5 @@
-// What proxies, peers and the command line speak to a node. Naive clients never
-// need it: it is refused to role client, and a proxy never passes it through.
+// Proxies, peers and the command line call this service on a node. Naive clients never need
+// it: a node refuses it to the role client, and a proxy never forwards it.
 //
 // An offset numbers the records of a topic, a position those of the whole cluster.
 // min_position and visible are positions if the request sets `positions`. For other
@@ -45,8 +45,8 @@ type AppendRequest struct {
 	// The span that the batch belongs to, as in W3C's header of that name; empty when it is
 	// not traced.
 	Traceparent string `protobuf:"bytes,7,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
-	// At most 64, in place of records and request_key. count is the sum of their counts,
-	// and sequence numbers run over all of them, also over those that are refused.
+	// At most 64, in place of records and request_key. count is the sum of their counts.
+	// Sequence numbers cover all parts, including refused ones.
 	Parts         []*Part `protobuf:"bytes,8,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -138,8 +138,9 @@ func (x *AppendRequest) GetParts() []*Part {
 	return nil
 }
 
-// Part is records for one topic. A part and the joined parts behind it are a group,
-// which is appended as a whole or not at all. Each group is judged by itself.
+// Part holds records for one topic. A part and the joined parts after it form a group,
+// which is appended as a whole or not at all. The cluster accepts or refuses each group
+// independently.
 type Part struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -293,8 +294,8 @@ func (x *PartResult) GetError() []byte {
 
 type EnableTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The topics that the caller is about to write. If that would be refused, so is
-	// this call, and the cluster stays as it is.
+	// The topics that the caller is about to write. If the leader would refuse that write, it
+	// refuses this call and leaves the cluster unchanged.
 	Topics        []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -420,9 +421,9 @@ func (x *FinishRequest) GetAcks() [][]byte {
 
 type FinishResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each ack. Their records together end with the one that takes them over 1 MiB.
+	// One for each ack. The leader stops adding records once the answers hold over 1 MiB of them.
 	Answers []*FinishAnswer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	// How much of the log the leader shows, if an answer has records.
+	// The position up to which the leader's log is readable, if an answer has records.
 	Position      uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -599,10 +600,10 @@ type HoldCursorResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	Epoch   uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The first record to deliver, and how many before it retention took unread.
+	// The first record to deliver, and how many unread records before it retention deleted.
 	Offset  uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	Skipped uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	// How much of the log the leader shows.
+	// The position up to which the leader's log is readable.
 	Position      uint64 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -680,7 +681,8 @@ type AppendResponse struct {
 	Count         uint32                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	// The batch had been appended before, at first_offset.
 	Duplicate bool `protobuf:"varint,4,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
-	// A node that shows this position shows the batch. 0: it is first_offset + count.
+	// A node can serve the batch once its log is readable up to this position. 0 means
+	// first_offset + count.
 	Position uint64 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
 	// One for each part of the request. The refusal of a part does not end the stream.
 	Parts         []*PartResult `protobuf:"bytes,6,rep,name=parts,proto3" json:"parts,omitempty"`
@@ -767,8 +769,8 @@ type FetchRequest struct {
 	MinPosition uint64 `protobuf:"varint,2,opt,name=min_position,json=minPosition,proto3" json:"min_position,omitempty"`
 	// Soft limit of one response in bytes; at least one batch is sent. 0: 1 MiB.
 	MaxBytes uint32 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
-	// How long Fetch waits for min_position and for the offset to exist. FetchStream
-	// waits so long for min_position, and for an offset beyond the end. 0: 50 ms.
+	// How long Fetch waits for min_position and for the offset to exist. FetchStream waits
+	// this long for min_position, and for an offset beyond next. 0: 50 ms.
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// FetchStream only. 0: 250 ms.
 	HeartbeatMs uint32 `protobuf:"varint,5,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
@@ -890,7 +892,7 @@ func (x *FetchRequest) GetTopicId() uint64 {
 type FetchResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Batches []*Batch               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
-	// How much of the log this node shows.
+	// This node's log is readable up to here.
 	Visible uint64 `protobuf:"varint,2,opt,name=visible,proto3" json:"visible,omitempty"`
 	// The lowest offset that can be read. FetchTopic and FetchTopicStream leave it out.
 	Lowest uint64 `protobuf:"varint,3,opt,name=lowest,proto3" json:"lowest,omitempty"`
@@ -973,8 +975,8 @@ type Batch struct {
 	Count       uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// count times {uvarint length, log.v1.Record message without offset}.
 	Records []byte `protobuf:"bytes,3,opt,name=records,proto3" json:"records,omitempty"`
-	// When the leader took it, in unix nanoseconds: what retention and GetOffsets go
-	// by. Only for a backup.
+	// When the leader accepted the batch, in Unix nanoseconds. Retention and GetOffsets use
+	// this time. Only for a backup.
 	Timestamp int64 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	// The position of the first record. Unset: it equals first_offset.
 	Position      *uint64 `protobuf:"varint,5,opt,name=position,proto3,oneof" json:"position,omitempty"`
@@ -1109,8 +1111,8 @@ type BackupPlan struct {
 	End   uint64 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
 	// Sorted by name.
 	Topics []*BackupTopic `protobuf:"bytes,4,rep,name=topics,proto3" json:"topics,omitempty"`
-	// The cursors and queues of the topics, sorted, each as an export holds its progress. They
-	// are no newer than end. FetchBackup ignores this field and the next.
+	// The cursors and queues of the topics, sorted, each in the progress format of an export.
+	// They are no newer than end. FetchBackup ignores this field and the next.
 	Consumers [][]byte `protobuf:"bytes,5,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	// In the plan for one topic with a queue: the topic for its dead letters, without records.
 	DeadLetters   *BackupTopic `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
@@ -1592,10 +1594,10 @@ func (x *OffsetsResponse) GetTopicId() uint64 {
 
 type WatchClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The longest time without a view; 0: a few hundred milliseconds, whatever happens.
+	// The longest time between two views. 0: a few hundred milliseconds.
 	HeartbeatMs uint32 `protobuf:"varint,1,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
-	// With heartbeat_ms: how far visible may move before a view tells it, within a few
-	// hundred milliseconds. 0: the heartbeat tells it.
+	// With heartbeat_ms: when visible has moved this far, the node sends a view within a few
+	// hundred milliseconds. 0: a change of visible waits for the next heartbeat.
 	OffsetsStep   uint64 `protobuf:"varint,2,opt,name=offsets_step,json=offsetsStep,proto3" json:"offsets_step,omitempty"`
 	Positions     bool   `protobuf:"varint,3,opt,name=positions,proto3" json:"positions,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1663,9 +1665,9 @@ type ClusterView struct {
 	Peers    []*Peer `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty"`
 	Visible  uint64  `protobuf:"varint,5,opt,name=visible,proto3" json:"visible,omitempty"`
 	Lowest   uint64  `protobuf:"varint,6,opt,name=lowest,proto3" json:"lowest,omitempty"`
-	// The node that speaks.
+	// The node that sends this view.
 	NodeId string `protobuf:"bytes,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// It has caught up with a leader since it started.
+	// The node has caught up with a leader since it started.
 	Ready    bool `protobuf:"varint,8,opt,name=ready,proto3" json:"ready,omitempty"`
 	Draining bool `protobuf:"varint,9,opt,name=draining,proto3" json:"draining,omitempty"`
 	// The cluster has enabled topics.
@@ -2085,7 +2087,7 @@ type StatsResponse struct {
 	LastTerm     uint64 `protobuf:"varint,7,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
 	CommitIndex  uint64 `protobuf:"varint,8,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	AppliedIndex uint64 `protobuf:"varint,9,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	// Since the leader was last heard of; 0 on the leader, -1 for never.
+	// The time since the last contact with the leader; 0 on the leader, -1 for never.
 	LastContactMs int64  `protobuf:"varint,10,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"`
 	Visible       uint64 `protobuf:"varint,11,opt,name=visible,proto3" json:"visible,omitempty"`
 	Lowest        uint64 `protobuf:"varint,12,opt,name=lowest,proto3" json:"lowest,omitempty"`
@@ -2099,7 +2101,7 @@ type StatsResponse struct {
 	FirstIndex uint64  `protobuf:"varint,19,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
 	// Bytes that may still be written to the data directory.
 	DiskFreeBytes uint64 `protobuf:"varint,20,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	// The node is below its reserve of them, and takes no entries with records.
+	// Free disk space is below the reserve, so the node accepts no entries with records.
 	DiskLow bool `protobuf:"varint,21,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
 	// This node's clock, when it answered.
 	ClockUnixNano int64 `protobuf:"varint,22,opt,name=clock_unix_nano,json=clockUnixNano,proto3" json:"clock_unix_nano,omitempty"`
@@ -2107,16 +2109,17 @@ type StatsResponse struct {
 	DamagedEntries uint64 `protobuf:"varint,23,opt,name=damaged_entries,json=damagedEntries,proto3" json:"damaged_entries,omitempty"`
 	// How this node sees the servers while it leads.
 	Autopilot *Autopilot `protobuf:"bytes,24,opt,name=autopilot,proto3" json:"autopilot,omitempty"`
-	// Random, and another one each time the node is started: two processes with one
-	// id differ in it.
+	// A random value that changes with each start. It distinguishes two processes with the
+	// same node id.
 	Process string `protobuf:"bytes,25,opt,name=process,proto3" json:"process,omitempty"`
-	// How firmly this process holds the node's id. Missing: it is too old to tell.
+	// The strength of this process's claim to the node id. Older versions omit it.
 	Hold *Hold `protobuf:"bytes,26,opt,name=hold,proto3" json:"hold,omitempty"`
 	// The newest format of entries and checkpoints that this node reads. 0 means 1.
 	Format uint32 `protobuf:"varint,27,opt,name=format,proto3" json:"format,omitempty"`
-	// Missing: the node is too old to tell.
+	// Older versions omit it.
 	Retention *Retention `protobuf:"bytes,28,opt,name=retention,proto3" json:"retention,omitempty"`
-	// The `acknowledged` of docs/format.md, as nodes exchange it. It is there while Raft does not run, too.
+	// The `acknowledged` of docs/format.md, as nodes exchange it. It is set even while Raft
+	// is not running.
 	Frontiers     []byte `protobuf:"bytes,29,opt,name=frontiers,proto3" json:"frontiers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2417,18 +2420,18 @@ func (x *Retention) GetTopicAgeNanos() map[uint64]int64 {
 	return nil
 }
 
-// Hold decides which of two processes with one node id goes on: the one whose fields are
-// greater, the first that differs counting, and of two equal ones that whose process is
-// smaller. No field shrinks while a process runs.
+// Hold decides which of two processes with the same node id keeps running. They compare the
+// fields in order, and the greater value wins at the first difference. If all fields are
+// equal, the smaller StatsResponse.process wins. No field decreases while a process runs.
 type Hold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The newest term and committed entry that this process knows since it has caught up
-	// with a leader; 0 before, and on a node that is the only voter.
+	// The newest term and committed entry that this process knows. Both are 0 until it has
+	// caught up with a leader, and on a node that is the only voter.
 	Term  uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// The process answers at the address where the node was known, or nobody did there.
+	// This process answers at the node's known address, or no other process answered there.
 	Settled bool `protobuf:"varint,3,opt,name=settled,proto3" json:"settled,omitempty"`
-	// How long it runs, in tenths of a second.
+	// The uptime of the process, in tenths of a second.
 	Age           uint32 `protobuf:"varint,4,opt,name=age,proto3" json:"age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2492,12 +2495,12 @@ func (x *Hold) GetAge() uint32 {
 	return 0
 }
 
-// Autopilot is what a leader thinks of the servers in the configuration.
+// Autopilot is the leader's view of the health of the servers in the configuration.
 type Autopilot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// All of them are healthy.
 	Healthy bool `protobuf:"varint,1,opt,name=healthy,proto3" json:"healthy,omitempty"`
-	// So many voters may fail, and the cluster goes on.
+	// How many voters may fail without stopping the cluster.
 	FailureTolerance uint32          `protobuf:"varint,2,opt,name=failure_tolerance,json=failureTolerance,proto3" json:"failure_tolerance,omitempty"`
 	Servers          []*ServerHealth `protobuf:"bytes,3,rep,name=servers,proto3" json:"servers,omitempty"`
 	unknownFields    protoimpl.UnknownFields
@@ -2561,16 +2564,17 @@ type ServerHealth struct {
 	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Voter  bool                   `protobuf:"varint,2,opt,name=voter,proto3" json:"voter,omitempty"`
 	Leader bool                   `protobuf:"varint,3,opt,name=leader,proto3" json:"leader,omitempty"`
-	// What gossip says: alive, failed, unknown.
+	// The server's state in gossip: alive, failed, unknown.
 	Gossip  string `protobuf:"bytes,4,opt,name=gossip,proto3" json:"gossip,omitempty"`
 	Healthy bool   `protobuf:"varint,5,opt,name=healthy,proto3" json:"healthy,omitempty"`
-	// Since healthy changed.
+	// The time since healthy changed.
 	StableMs int64 `protobuf:"varint,6,opt,name=stable_ms,json=stableMs,proto3" json:"stable_ms,omitempty"`
-	// Since it last heard of the leader, by its own word; negative when it gave none.
+	// The time since the server's last contact with the leader, as the server reports it.
+	// Negative if it reported none.
 	LastContactMs int64  `protobuf:"varint,7,opt,name=last_contact_ms,json=lastContactMs,proto3" json:"last_contact_ms,omitempty"`
 	LastIndex     uint64 `protobuf:"varint,8,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	LastTerm      uint64 `protobuf:"varint,9,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
-	// Since it was found dead; 0: it is not.
+	// The time since the leader found the server dead; 0 if the server is not dead.
 	DeadMs        int64 `protobuf:"varint,10,opt,name=dead_ms,json=deadMs,proto3" json:"dead_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2729,12 +2733,12 @@ func (x *FetchEntriesRequest) GetLast() uint64 {
 	return 0
 }
 
-// FetchEntriesResponse holds entries that follow each other, at least one; the
-// first message may hold none, when this node has none of those asked for.
+// FetchEntriesResponse holds one or more consecutive entries. The first message may hold no
+// entries if this node has none of the requested ones.
 type FetchEntriesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Entries []*Entry               `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
-	// What this node knows to be committed, and the range of its log.
+	// This node's commit index, and the range of its log.
 	CommitIndex   uint64 `protobuf:"varint,2,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	FirstIndex    uint64 `protobuf:"varint,3,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
 	LastIndex     uint64 `protobuf:"varint,4,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
@@ -2935,7 +2939,7 @@ type FetchCheckpointResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Term  uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	// The offset after the last record it covers, and the payload bytes up to it.
+	// The position after the last record that the checkpoint covers, and the payload bytes up to it.
 	NextOffset uint64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
 	LogBytes   uint64 `protobuf:"varint,4,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
 	// As hashicorp/raft encodes it.
@@ -3064,9 +3068,9 @@ func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
 type ReadIndexResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	// The offset that has to be visible before the read may be answered.
+	// A node may answer the read once its log is readable up to this position.
 	Position uint64 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
-	// So many changes of topics, which take no position, have to be applied as well.
+	// The node must also have applied this many changes of topics, which take no position.
 	TopicChanges  uint64 `protobuf:"varint,3,opt,name=topic_changes,json=topicChanges,proto3" json:"topic_changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3492,7 +3496,7 @@ func (x *InstallKeyRequest) GetKey() []byte {
 type UseKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Go on although storage nodes are down, which may lack the key.
+	// Proceed even if storage nodes are down, which may lack the key.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3545,7 +3549,7 @@ func (x *UseKeyRequest) GetForce() bool {
 type RemoveKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Go on although storage nodes are down, which may encrypt with the key.
+	// Proceed even if storage nodes are down, which may encrypt with the key.
 	Force         bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3595,7 +3599,7 @@ func (x *RemoveKeyRequest) GetForce() bool {
 	return false
 }
 
-// Keyring is what the members of gossip have, all together.
+// Keyring summarises the keys of all gossip members.
 type Keyring struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Keys  []*GossipKey           `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
@@ -3666,8 +3670,8 @@ func (x *Keyring) GetDown() []string {
 	return nil
 }
 
-// GossipKey says how many members understand a key and how many encrypt with it.
-// The key itself is never told.
+// GossipKey counts the members that have a key and the members that encrypt with it. It
+// never contains the key itself.
 type GossipKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The beginning of the key's SHA-256 in hex.

@@ -1,5 +1,5 @@
-// What proxies, peers and the command line speak to a node. Naive clients never
-// need it: it is refused to role client, and a proxy never passes it through.
+// Proxies, peers and the command line call this service on a node. Naive clients never need
+// it: a node refuses it to the role client, and a proxy never forwards it.
 //
 // An offset numbers the records of a topic, a position those of the whole cluster.
 // min_position and visible are positions if the request sets `positions`. For other
@@ -65,38 +65,39 @@ type NodeClient interface {
 	// acknowledgement then have an unknown outcome unless the reason says
 	// otherwise, and may be sent again with the same sequence.
 	Append(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error)
-	// Fetch reads batches once, waiting a bounded time for the asked position.
+	// Fetch reads batches once, waiting a bounded time for the requested position.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
 	// FetchStream reads batches from an offset on, waits at the end of the log,
 	// and sends a message without batches when there has been nothing to send for
 	// heartbeat_ms.
 	FetchStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error)
-	// Offsets tells where this node's readable log begins and ends.
+	// Offsets returns the range that this node can read.
 	Offsets(ctx context.Context, in *OffsetsRequest, opts ...grpc.CallOption) (*OffsetsResponse, error)
-	// FetchTopic, FetchTopicStream and TopicOffsets are Fetch, FetchStream and Offsets
-	// for the topic that the request names, and always speak of positions. They are
-	// methods of their own because a node without topics would ignore the name.
+	// FetchTopic, FetchTopicStream and TopicOffsets are Fetch, FetchStream and Offsets for
+	// the topic that the request names, and always use positions. They are separate methods
+	// because a node without topics would ignore the name.
 	FetchTopic(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
 	FetchTopicStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error)
 	TopicOffsets(ctx context.Context, in *OffsetsRequest, opts ...grpc.CallOption) (*OffsetsResponse, error)
-	// EnableTopics has the leader switch the cluster to the formats of topics, for good.
+	// EnableTopics makes the leader switch the cluster permanently to the formats of topics.
 	// A proxy sends batches with parts only after this call has succeeded.
 	EnableTopics(ctx context.Context, in *EnableTopicsRequest, opts ...grpc.CallOption) (*EnableTopicsResponse, error)
-	// HoldCursor tells, in one message, where a stream of a cursor begins, and stays open as
-	// long as that stream may go on. It ends with CURSOR_MOVED, or when this node ceases to
-	// lead; the caller then asks the next leader, with done.
+	// HoldCursor sends one message with the offset at which a cursor's stream begins, and
+	// stays open as long as that stream may continue. It ends with CURSOR_MOVED, or when this
+	// node loses leadership. In the second case the caller asks the next leader and passes
+	// done.
 	HoldCursor(ctx context.Context, in *HoldCursorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldCursorResponse], error)
-	// Finish answers several calls of log.v1.Topics.Ack with the action done, each by itself.
+	// Finish answers several calls of log.v1.Topics.Ack with the action done, independently.
 	Finish(ctx context.Context, in *FinishRequest, opts ...grpc.CallOption) (*FinishResponse, error)
-	// PlanBackup fixes what a backup contains: the topics at one position, behind
-	// everything that was acknowledged before the call. It is refused unless the caller
-	// may consume each of them.
+	// PlanBackup determines the contents of a backup: the topics at one position, including
+	// everything that was acknowledged before the call. The caller needs the right to consume
+	// each of the topics.
 	PlanBackup(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (*BackupPlan, error)
 	// FetchBackup sends the records of a plan in the order of their positions, and ends.
 	// The node keeps no plan: to resume, the caller sends the part that it still lacks.
 	FetchBackup(ctx context.Context, in *FetchBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchBackupResponse], error)
-	// WatchCluster sends the cluster as this node sees it: at once, and again whenever
-	// anything but the offsets changes. The request says how often else.
+	// WatchCluster sends this node's view of the cluster at once, and again whenever anything
+	// except the offsets changes. The request sets how often the node sends it otherwise.
 	WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterView], error)
 	// Join asks the leader to take a storage node into the Raft group, first as a
 	// non-voter. The id's name must be the name in the caller's certificate.
@@ -104,34 +105,34 @@ type NodeClient interface {
 	// Promise asks a node without state to bind itself to one cluster uuid and
 	// first configuration, for ever. It answers when the promise is on disk.
 	Promise(ctx context.Context, in *PromiseRequest, opts ...grpc.CallOption) (*PromiseResponse, error)
-	// Stats tells how this node's Raft and log stand.
+	// Stats returns the state of this node's Raft and log.
 	Stats(ctx context.Context, in *StatsRequest, opts ...grpc.CallOption) (*StatsResponse, error)
-	// FetchEntries streams entries of this node's log as they are stored, verified,
-	// for a peer whose own are damaged. It is answered from the disk, without a
-	// leader and before Raft runs; it ends where this node's log does, or its own
-	// damage begins.
+	// FetchEntries streams verified entries of this node's log, as stored, to a peer whose
+	// entries are damaged. The node reads them from disk, so the call works without a leader
+	// and before Raft runs. The stream stops at the end of this node's log or at a damaged
+	// entry.
 	FetchEntries(ctx context.Context, in *FetchEntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchEntriesResponse], error)
-	// FetchCheckpoint gives the newest checkpoint at or below an entry, for a peer
-	// that has none left that it can read.
+	// FetchCheckpoint returns the newest checkpoint at or below an entry, for a peer that has
+	// no readable checkpoint.
 	FetchCheckpoint(ctx context.Context, in *FetchCheckpointRequest, opts ...grpc.CallOption) (*FetchCheckpointResponse, error)
-	// ReadIndex tells, on the leader, up to where a read that begins now has to
-	// see: whatever was acknowledged before the call lies below the position.
+	// ReadIndex asks the leader for the position that a linearizable read must wait for.
+	// Every record acknowledged before the call lies below that position.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
-	// CompareHash tells a peer's hash of the state machine at an announced entry
-	// and asks for this node's. A node whose own differs begins to ask as well.
+	// CompareHash sends the caller's hash of the state machine at an announced entry and
+	// returns this node's hash. If they differ, this node starts to ask its peers too.
 	CompareHash(ctx context.Context, in *CompareHashRequest, opts ...grpc.CallOption) (*CompareHashResponse, error)
-	// TransferLeadership drains this leader and hands leadership on.
+	// TransferLeadership drains this leader and transfers leadership.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
 	// RemovePeer takes a node out of the Raft group.
 	RemovePeer(ctx context.Context, in *RemovePeerRequest, opts ...grpc.CallOption) (*RemovePeerResponse, error)
-	// ListKeys asks all members of gossip, by way of this node, for their keys.
+	// ListKeys makes this node ask all gossip members for their keys.
 	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*Keyring, error)
-	// InstallKey gives all members a key, which they understand from then on. Again,
-	// it gives it to those that have not got it.
+	// InstallKey gives all members a key that they can then decrypt with. A repeated call
+	// installs the key on the members that still lack it.
 	InstallKey(ctx context.Context, in *InstallKeyRequest, opts ...grpc.CallOption) (*Keyring, error)
-	// UseKey has all members encrypt with a key that every one of them has.
+	// UseKey makes all members encrypt with a key. Every member must already have the key.
 	UseKey(ctx context.Context, in *UseKeyRequest, opts ...grpc.CallOption) (*Keyring, error)
-	// RemoveKey has all members forget a key that none of them encrypts with.
+	// RemoveKey removes a key from all members. No member may still encrypt with it.
 	RemoveKey(ctx context.Context, in *RemoveKeyRequest, opts ...grpc.CallOption) (*Keyring, error)
 }
 
@@ -470,38 +471,39 @@ type NodeServer interface {
 	// acknowledgement then have an unknown outcome unless the reason says
 	// otherwise, and may be sent again with the same sequence.
 	Append(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error
-	// Fetch reads batches once, waiting a bounded time for the asked position.
+	// Fetch reads batches once, waiting a bounded time for the requested position.
 	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)
 	// FetchStream reads batches from an offset on, waits at the end of the log,
 	// and sends a message without batches when there has been nothing to send for
 	// heartbeat_ms.
 	FetchStream(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error
-	// Offsets tells where this node's readable log begins and ends.
+	// Offsets returns the range that this node can read.
 	Offsets(context.Context, *OffsetsRequest) (*OffsetsResponse, error)
-	// FetchTopic, FetchTopicStream and TopicOffsets are Fetch, FetchStream and Offsets
-	// for the topic that the request names, and always speak of positions. They are
-	// methods of their own because a node without topics would ignore the name.
+	// FetchTopic, FetchTopicStream and TopicOffsets are Fetch, FetchStream and Offsets for
+	// the topic that the request names, and always use positions. They are separate methods
+	// because a node without topics would ignore the name.
 	FetchTopic(context.Context, *FetchRequest) (*FetchResponse, error)
 	FetchTopicStream(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error
 	TopicOffsets(context.Context, *OffsetsRequest) (*OffsetsResponse, error)
-	// EnableTopics has the leader switch the cluster to the formats of topics, for good.
+	// EnableTopics makes the leader switch the cluster permanently to the formats of topics.
 	// A proxy sends batches with parts only after this call has succeeded.
 	EnableTopics(context.Context, *EnableTopicsRequest) (*EnableTopicsResponse, error)
-	// HoldCursor tells, in one message, where a stream of a cursor begins, and stays open as
-	// long as that stream may go on. It ends with CURSOR_MOVED, or when this node ceases to
-	// lead; the caller then asks the next leader, with done.
+	// HoldCursor sends one message with the offset at which a cursor's stream begins, and
+	// stays open as long as that stream may continue. It ends with CURSOR_MOVED, or when this
+	// node loses leadership. In the second case the caller asks the next leader and passes
+	// done.
 	HoldCursor(*HoldCursorRequest, grpc.ServerStreamingServer[HoldCursorResponse]) error
-	// Finish answers several calls of log.v1.Topics.Ack with the action done, each by itself.
+	// Finish answers several calls of log.v1.Topics.Ack with the action done, independently.
 	Finish(context.Context, *FinishRequest) (*FinishResponse, error)
-	// PlanBackup fixes what a backup contains: the topics at one position, behind
-	// everything that was acknowledged before the call. It is refused unless the caller
-	// may consume each of them.
+	// PlanBackup determines the contents of a backup: the topics at one position, including
+	// everything that was acknowledged before the call. The caller needs the right to consume
+	// each of the topics.
 	PlanBackup(context.Context, *PlanBackupRequest) (*BackupPlan, error)
 	// FetchBackup sends the records of a plan in the order of their positions, and ends.
 	// The node keeps no plan: to resume, the caller sends the part that it still lacks.
 	FetchBackup(*FetchBackupRequest, grpc.ServerStreamingServer[FetchBackupResponse]) error
-	// WatchCluster sends the cluster as this node sees it: at once, and again whenever
-	// anything but the offsets changes. The request says how often else.
+	// WatchCluster sends this node's view of the cluster at once, and again whenever anything
+	// except the offsets changes. The request sets how often the node sends it otherwise.
 	WatchCluster(*WatchClusterRequest, grpc.ServerStreamingServer[ClusterView]) error
 	// Join asks the leader to take a storage node into the Raft group, first as a
 	// non-voter. The id's name must be the name in the caller's certificate.
@@ -509,34 +511,34 @@ type NodeServer interface {
 	// Promise asks a node without state to bind itself to one cluster uuid and
 	// first configuration, for ever. It answers when the promise is on disk.
 	Promise(context.Context, *PromiseRequest) (*PromiseResponse, error)
-	// Stats tells how this node's Raft and log stand.
+	// Stats returns the state of this node's Raft and log.
 	Stats(context.Context, *StatsRequest) (*StatsResponse, error)
-	// FetchEntries streams entries of this node's log as they are stored, verified,
-	// for a peer whose own are damaged. It is answered from the disk, without a
-	// leader and before Raft runs; it ends where this node's log does, or its own
-	// damage begins.
+	// FetchEntries streams verified entries of this node's log, as stored, to a peer whose
+	// entries are damaged. The node reads them from disk, so the call works without a leader
+	// and before Raft runs. The stream stops at the end of this node's log or at a damaged
+	// entry.
 	FetchEntries(*FetchEntriesRequest, grpc.ServerStreamingServer[FetchEntriesResponse]) error
-	// FetchCheckpoint gives the newest checkpoint at or below an entry, for a peer
-	// that has none left that it can read.
+	// FetchCheckpoint returns the newest checkpoint at or below an entry, for a peer that has
+	// no readable checkpoint.
 	FetchCheckpoint(context.Context, *FetchCheckpointRequest) (*FetchCheckpointResponse, error)
-	// ReadIndex tells, on the leader, up to where a read that begins now has to
-	// see: whatever was acknowledged before the call lies below the position.
+	// ReadIndex asks the leader for the position that a linearizable read must wait for.
+	// Every record acknowledged before the call lies below that position.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
-	// CompareHash tells a peer's hash of the state machine at an announced entry
-	// and asks for this node's. A node whose own differs begins to ask as well.
+	// CompareHash sends the caller's hash of the state machine at an announced entry and
+	// returns this node's hash. If they differ, this node starts to ask its peers too.
 	CompareHash(context.Context, *CompareHashRequest) (*CompareHashResponse, error)
-	// TransferLeadership drains this leader and hands leadership on.
+	// TransferLeadership drains this leader and transfers leadership.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
 	// RemovePeer takes a node out of the Raft group.
 	RemovePeer(context.Context, *RemovePeerRequest) (*RemovePeerResponse, error)
-	// ListKeys asks all members of gossip, by way of this node, for their keys.
+	// ListKeys makes this node ask all gossip members for their keys.
 	ListKeys(context.Context, *ListKeysRequest) (*Keyring, error)
-	// InstallKey gives all members a key, which they understand from then on. Again,
-	// it gives it to those that have not got it.
+	// InstallKey gives all members a key that they can then decrypt with. A repeated call
+	// installs the key on the members that still lack it.
 	InstallKey(context.Context, *InstallKeyRequest) (*Keyring, error)
-	// UseKey has all members encrypt with a key that every one of them has.
+	// UseKey makes all members encrypt with a key. Every member must already have the key.
 	UseKey(context.Context, *UseKeyRequest) (*Keyring, error)
-	// RemoveKey has all members forget a key that none of them encrypts with.
+	// RemoveKey removes a key from all members. No member may still encrypt with it.
 	RemoveKey(context.Context, *RemoveKeyRequest) (*Keyring, error)
 	mustEmbedUnimplementedNodeServer()
 }
