@@ -10,8 +10,8 @@ maintainer: The logd authors <maintainers@logd.invalid>
 homepage: https://github.com/logd-io/logd
 license: Apache-2.0
 description: |-
-  local door to a logd cluster
-  logproxy stands beside a program, speaks plain gRPC on localhost, and hides
+  local proxy for a logd cluster
+  logproxy runs beside a program, speaks plain gRPC on localhost, and hides
   the cluster: it finds the leader for produces, spreads reads over the
   followers, and turns a failover into a pause.
 depends: [adduser]

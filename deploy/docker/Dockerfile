@@ -1,5 +1,5 @@
-# Both programs and nothing else: no shell, no user database, nobody's files. They are
-# static, so make builds them first, and nothing is fetched:
+# The image contains only the two static programs: no shell, no user database and no
+# third-party files. make builds the programs first, and the image build downloads nothing:
 #
 #   make images
 #
@@ -9,13 +9,13 @@
 # The demo's client (examples/client), an image of its own: --target client.
 FROM scratch AS client
 COPY bin/image/client /usr/local/bin/client
-# Secrets come as volumes, and those mounted here for the first time take over the
-# owner of the folder.
+# Secrets come as volumes. A new volume that is mounted here inherits the owner of this
+# folder.
 COPY --chown=65532:65532 deploy/docker/empty /etc/logd/tls
 USER 65532:65532
 ENTRYPOINT ["/usr/local/bin/client"]
 LABEL org.opencontainers.image.title="logd-client" \
-      org.opencontainers.image.description="A naive client of logd: a load that counts" \
+      org.opencontainers.image.description="A naive client of logd that produces and counts records" \
       org.opencontainers.image.source="https://github.com/logd-io/logd" \
       org.opencontainers.image.licenses="Apache-2.0"
 

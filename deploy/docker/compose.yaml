@@ -1,12 +1,12 @@
-# Three nodes, a gateway proxy and a client that makes load and counts, for
-# docker-compose 1.29 or later. ./up makes the images, the certificates and the gossip
-# key first; docs/ops/docker.md tells the rest.
+# Three nodes, a gateway proxy and a client that produces and counts records, for
+# docker-compose 1.29 or later. ./up first creates the images, the certificates and the
+# gossip key. See docs/ops/docker.md.
 
 x-hardened: &hardened
   restart: unless-stopped
   stop_grace_period: 45s # longer than drain_timeout
-  # The image's user is 65532, owner of the volumes. Nothing is written but what is in
-  # a node's volume, so not even /tmp is there.
+  # The image's user is 65532, which owns the volumes. The programs write only to a node's
+  # volume, so the containers have no /tmp.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -19,7 +19,7 @@ x-node: &node
   command: [logd, agent, -config, /etc/logd/config/node.hcl]
   mem_limit: 512m
   networks: [cluster]
-  # Healthy is a node that can serve. Not being so for a while is no reason to kill it.
+  # A node is healthy when it can serve. Do not kill a node because it is unhealthy for a while.
   healthcheck:
     test: [CMD, logd, wait, -timeout, "0"]
     interval: 5s
@@ -51,7 +51,7 @@ services:
     environment: { LOGPROXY_GOSSIP_ADVERTISE_ADDRESS: gateway }
     volumes: ["gateway-tls:/etc/logd/tls:ro", "./config:/etc/logd/config:ro"]
     networks: [cluster, clients]
-    # Set and empty, the variables mean any free port.
+    # A variable that is set but empty selects any free port.
     ports: ["127.0.0.1:${LOGD_GATEWAY_PORT-8410}:8410", "127.0.0.1:${LOGD_GATEWAY_ADMIN_PORT-8412}:8412"]
     healthcheck:
       test: [CMD, logproxy, wait, -timeout, "0"]
@@ -60,7 +60,7 @@ services:
       retries: 3
       start_period: 60s
 
-  # A naive client: it reaches the gateway alone. `docker-compose logs -f demo`.
+  # A naive client, which can reach only the gateway. Watch it with `docker-compose logs -f demo`.
   demo:
     <<: *hardened
     image: ${LOGD_CLIENT_IMAGE:-logd-client:dev}
@@ -85,7 +85,7 @@ services:
     volumes: ["client-tls:/etc/logd/tls:ro"]
     networks: [clients]
 
-  # And as an operator, with a certificate of role admin, beside the nodes:
+  # The command line, as an operator with an admin certificate on the nodes' network:
   # docker-compose run --rm -T operator logd members
   operator:
     <<: *hardened
@@ -101,14 +101,14 @@ services:
     networks: [cluster]
 
 networks:
-  cluster: { internal: true } # there is no way out, and none in but through the gateway
+  cluster: { internal: true } # no outbound traffic; inbound traffic goes through the gateway
   clients: {}
 
 volumes:
   node1: {}
   node2: {}
   node3: {}
-  # What each may know, and no more. The CA's key is in none of them.
+  # Each service gets only its own secrets. No volume holds the CA's key.
   node1-tls: {}
   node2-tls: {}
   node3-tls: {}

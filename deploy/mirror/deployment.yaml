@@ -44,7 +44,7 @@ spec:
               port: mirror-admin
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # the target could take over
+          readinessProbe: # passes while the target could take over
             httpGet:
               path: /readyz
               port: mirror-admin

@@ -2,8 +2,8 @@
 #
 #   nomad job run -var image=<registry>/logd:<tag> app.nomad.hcl
 #
-# Certificate, key and the rest are in the Nomad variable nomad/jobs/tail, as
-# docs/ops/nomad.md puts them there.
+# The Nomad variable nomad/jobs/tail holds the certificate and the other secrets.
+# docs/ops/nomad.md shows how to set it.
 
 variable "image" {
   type        = string
@@ -23,7 +23,7 @@ job "tail" {
   group "app" {
     count = 2
 
-    # One loopback for all of the group, and not the host's.
+    # The group's tasks share a loopback interface, separate from the host's.
     network {
       mode = "bridge"
       port "gossip" { to = 8411 }
@@ -75,7 +75,7 @@ job "tail" {
         sidecar = true
       }
 
-      # SIGTERM drains; longer than drain_timeout.
+      # SIGTERM starts a drain, so kill_timeout is longer than drain_timeout.
       kill_signal  = "SIGTERM"
       kill_timeout = "45s"
 
@@ -89,7 +89,7 @@ job "tail" {
       }
 
       env {
-        # Where other members reach it, from outside the group's network.
+        # The address at which other members reach the proxy from outside the group's network.
         LOGPROXY_GOSSIP_ADVERTISE_ADDRESS = "${NOMAD_ADDR_gossip}"
         GOMEMLIMIT                        = "230MiB" # nine tenths of memory
       }
@@ -132,7 +132,7 @@ job "tail" {
         EOT
       }
 
-      # A proxy reads it when it starts; `logd keyring` changes it in those that run.
+      # A proxy reads the key at startup. `logd keyring` changes the keys of running proxies.
       template {
         destination = "secrets/gossip.key"
         perms       = "0600"
@@ -144,7 +144,7 @@ job "tail" {
         EOT
       }
 
-      # Whom to join at the start; gossip itself knows better from then on.
+      # The addresses to join at startup. After that, gossip tracks the members.
       template {
         destination = "local/join.env"
         env         = true
@@ -160,8 +160,8 @@ job "tail" {
       }
     }
 
-    # The program starts when the log can be used: a sidecar that runs need not be
-    # ready yet.
+    # This task delays the program until the log is usable, because a running sidecar may
+    # not be ready yet.
     task "wait" {
       driver = "docker"
       user   = "65532:65532"
@@ -186,11 +186,11 @@ job "tail" {
       }
     }
 
-    # Yours. It talks to 127.0.0.1:8410 and needs nothing of ours.
+    # Replace this task with your program. It talks to 127.0.0.1:8410 and needs no logd code.
     task "tail" {
       driver = "docker"
       user   = "65532:65532"
-      leader = true # when it ends, so does the sidecar, and it is stopped first
+      leader = true # Nomad stops this task first, and stops the sidecar when this task ends
 
       kill_signal  = "SIGTERM"
       kill_timeout = "30s"

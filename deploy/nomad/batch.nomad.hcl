@@ -1,10 +1,10 @@
-# Work that ends: it reads the log as it stands now and is done, and with it the
-# sidecar and the job.
+# A batch job that reads the existing records and exits. Nomad then stops the sidecar, and
+# the job completes.
 #
 #   nomad job run -var image=<registry>/logd:<tag> batch.nomad.hcl
 #
-# Certificate, key and CA are in the Nomad variable nomad/jobs/export, as
-# docs/ops/nomad.md puts them there.
+# The Nomad variable nomad/jobs/export holds the certificate, the key and the CA.
+# docs/ops/nomad.md shows how to set it.
 
 variable "image" {
   type        = string
@@ -15,7 +15,7 @@ job "export" {
   type = "batch"
 
   group "export" {
-    # One loopback for all of the group, and not the host's.
+    # The group's tasks share a loopback interface, separate from the host's.
     network {
       mode = "bridge"
     }
@@ -43,7 +43,7 @@ job "export" {
         sidecar = true
       }
 
-      # SIGTERM drains; longer than drain_timeout.
+      # SIGTERM starts a drain, so kill_timeout is longer than drain_timeout.
       kill_signal  = "SIGTERM"
       kill_timeout = "45s"
 
@@ -104,8 +104,8 @@ job "export" {
       }
     }
 
-    # The program starts when the log can be used: a sidecar that runs need not be
-    # ready yet.
+    # This task delays the program until the log is usable, because a running sidecar may
+    # not be ready yet.
     task "wait" {
       driver = "docker"
       user   = "65532:65532"
@@ -130,7 +130,7 @@ job "export" {
       }
     }
 
-    # Yours. It talks to 127.0.0.1:8410 and needs nothing of ours.
+    # Replace this task with your program. It talks to 127.0.0.1:8410 and needs no logd code.
     task "export" {
       driver = "docker"
       user   = "65532:65532"

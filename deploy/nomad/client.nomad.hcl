@@ -1,4 +1,4 @@
-# What every Nomad client that may run these jobs has in its own configuration.
+# Add these settings to every Nomad client that may run these jobs.
 client {
   enabled = true
 

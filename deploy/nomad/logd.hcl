@@ -1,5 +1,5 @@
-# Shared by the allocations of logd.nomad.hcl. Name, address and whom to join are in
-# the environment of each; the files in /secrets are rendered by Nomad.
+# The allocations of logd.nomad.hcl share this file. Each gets its name, its address and the
+# addresses to join from its environment. Nomad renders the files in /secrets.
 
 cluster          = "nomad"
 data_dir         = "/var/lib/logd/data"

@@ -2,9 +2,9 @@
 #
 #   nomad job run -var image=<registry>/logd:<tag> -var 'join=["10.0.0.1:8401","10.0.0.2:8401","10.0.0.3:8401"]' logd.nomad.hcl
 #
-# The hosts' clients are configured as in client.nomad.hcl. A node is called as its
-# host's client is; its certificate, key and the rest are in the Nomad variable
-# nomad/jobs/logd, as docs/ops/nomad.md puts them there.
+# Configure the hosts' Nomad clients as in client.nomad.hcl. A node takes the name of its
+# Nomad client. The Nomad variable nomad/jobs/logd holds the certificates and the other
+# secrets. docs/ops/nomad.md shows how to set it.
 
 variable "image" {
   type        = string
@@ -19,8 +19,8 @@ variable "join" {
 job "logd" {
   type = "service"
 
-  # One at a time, and the next only when this one is ready again: with three
-  # nodes, a second one missing would stop the log.
+  # Nomad updates one node at a time and waits until it is ready, because the log stops when
+  # two of three nodes are down.
   update {
     max_parallel      = 1
     canary            = 0 # a canary would need a fourth host, and be a fourth node
@@ -28,7 +28,7 @@ job "logd" {
     min_healthy_time  = "10s"
     healthy_deadline  = "10m"
     progress_deadline = "0"
-    auto_revert       = false # a node that did not come up needs a look, not an older one
+    auto_revert       = false # an operator should examine a failed node before any downgrade
   }
 
   group "node" {
@@ -53,8 +53,8 @@ job "logd" {
       source = "logd-data"
     }
 
-    # A host that is out of reach keeps its node: the others go on without it, and
-    # it catches up.
+    # Nomad does not replace the node of an unreachable host. The other nodes continue
+    # without it, and it catches up later.
     disconnect {
       lost_after = "24h"
       replace    = false
@@ -93,7 +93,7 @@ job "logd" {
         timeout  = "2s"
       }
 
-      # Alive, whether or not there is a quorum: only this restarts a node.
+      # This liveness check passes even without a quorum. No other check restarts a node.
       check {
         name     = "alive"
         type     = "http"
@@ -103,7 +103,7 @@ job "logd" {
 
         check_restart {
           limit = 6
-          grace = "10m" # opening takes as long as the log's tail needs
+          grace = "10m" # the time to open the log depends on the size of its tail
         }
       }
     }
@@ -119,7 +119,8 @@ job "logd" {
       driver = "docker"
       user   = "65532:65532"
 
-      # SIGTERM drains and hands leadership on; longer than drain_timeout.
+      # On SIGTERM the node drains and transfers leadership, so kill_timeout is longer than
+      # drain_timeout.
       kill_signal  = "SIGTERM"
       kill_timeout = "45s"
 
@@ -146,7 +147,7 @@ job "logd" {
         change_mode = "restart"
       }
 
-      # Certificates are read again on SIGHUP, and without a restart.
+      # The node reloads its certificates on SIGHUP, without a restart.
       template {
         destination   = "secrets/ca.pem"
         perms         = "0644"
@@ -179,7 +180,7 @@ job "logd" {
         EOT
       }
 
-      # A running node's keys are changed with `logd keyring`; the file is for its start.
+      # A node reads this file at startup. `logd keyring` changes the keys of running nodes.
       template {
         destination = "secrets/gossip.key"
         perms       = "0600"

@@ -1,10 +1,10 @@
-# The logproxy of app.nomad.hcl and of system.nomad.hcl. Whom it joins and its address in gossip are in
-# its environment; the files in /secrets are rendered by Nomad.
+# The logproxy of app.nomad.hcl and system.nomad.hcl. It gets its gossip address and the
+# addresses to join from its environment. Nomad renders the files in /secrets.
 
 cluster = "nomad"
 
 listener {
-  address = "127.0.0.1:8410" # in app, the group's tasks share it; in system, those of the host
+  address = "127.0.0.1:8410" # shared by the group's tasks (app) or by the host's programs (system)
 }
 
 gossip {
@@ -24,7 +24,7 @@ upstream {
 }
 
 limits {
-  memory = "160MiB" # refused above it; GOMEMLIMIT is higher, the task's memory higher still
+  memory = "160MiB" # the proxy refuses calls above this; keep it below GOMEMLIMIT and the task's memory
 }
 
 produce {

@@ -13,7 +13,7 @@ job "prometheus" {
   group "prometheus" {
     count = 1
 
-    # Its data goes with the allocation where it can.
+    # Nomad keeps the data with the allocation if it can.
     ephemeral_disk {
       size    = 5000
       sticky  = true
@@ -53,7 +53,7 @@ job "prometheus" {
         ]
       }
 
-      # Read again, with the new targets, when nodes and proxies come and go.
+      # Prometheus reloads this file when the set of nodes and proxies changes.
       template {
         destination   = "local/prometheus.yml"
         data          = file("prometheus.yml.tmpl")

@@ -1,10 +1,10 @@
-# One logproxy a host, for programs that Nomad does not run, or that share the host's
+# One logproxy per host, for programs that Nomad does not run, or that share the host's
 # network: they talk to 127.0.0.1:8410. All of them are one principal.
 #
 #   nomad job run -var image=<registry>/logd:<tag> system.nomad.hcl
 #
-# Certificate, key and the rest are in the Nomad variable nomad/jobs/logproxy, as
-# docs/ops/nomad.md puts them there.
+# The Nomad variable nomad/jobs/logproxy holds the certificate and the other secrets.
+# docs/ops/nomad.md shows how to set it.
 
 variable "image" {
   type        = string
@@ -14,7 +14,8 @@ variable "image" {
 job "logproxy" {
   type = "system"
 
-  # A host after the other: produces of its programs fail while its proxy is away.
+  # Nomad updates one host at a time, because a host's programs cannot produce while its
+  # proxy is down.
   update {
     max_parallel     = 1
     health_check     = "checks"
@@ -67,7 +68,7 @@ job "logproxy" {
       driver = "docker"
       user   = "65532:65532"
 
-      # SIGTERM drains; longer than drain_timeout.
+      # SIGTERM starts a drain, so kill_timeout is longer than drain_timeout.
       kill_signal  = "SIGTERM"
       kill_timeout = "45s"
 
@@ -124,7 +125,7 @@ job "logproxy" {
         EOT
       }
 
-      # A proxy reads it when it starts; `logd keyring` changes it in those that run.
+      # A proxy reads the key at startup. `logd keyring` changes the keys of running proxies.
       template {
         destination = "secrets/gossip.key"
         perms       = "0600"
@@ -136,7 +137,7 @@ job "logproxy" {
         EOT
       }
 
-      # Whom to join at the start; gossip itself knows better from then on.
+      # The addresses to join at startup. After that, gossip tracks the members.
       template {
         destination = "local/join.env"
         env         = true

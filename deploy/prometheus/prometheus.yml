@@ -1,7 +1,6 @@
-# Scrapes nodes and proxies. Their admin ports need no client certificate for
-# /metrics; a proxy's binds loopback unless admin.address says otherwise.
-# Rules and dashboards go by the names of the jobs, and tell clusters apart by
-# the label cluster.
+# Scrapes nodes and proxies. Their admin ports need no client certificate for /metrics. A
+# proxy's admin port binds to loopback unless admin.address says otherwise. Rules and
+# dashboards rely on the job names, and distinguish clusters by the label cluster.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

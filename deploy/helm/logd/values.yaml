@@ -1,4 +1,4 @@
-# values.schema.json says what each may be; a value that it does not know is refused.
+# values.schema.json defines the allowed values. Helm refuses a key that the schema lacks.
 
 image:
   repository: logd
@@ -6,34 +6,35 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The first part of every identity: spiffe://<clusterName>/storage/<pod>. Of two
-# clusters in one Kubernetes each has its own: their proxies are told apart by it.
+# The first part of every identity: spiffe://<clusterName>/storage/<pod>. Give each logd
+# cluster in a Kubernetes cluster its own name, because the name also distinguishes their
+# proxies.
 clusterName: k8s
 
 nodes:
-  replicas: 3 # odd: 3 survive the loss of one, 5 of two
+  replicas: 3 # an odd number: 3 nodes tolerate one failure, 5 tolerate two
   cpu: 500m
-  memoryMiB: 1024 # the limit; the programs begin to save at nine tenths of it
+  memoryMiB: 1024 # the memory limit; GOMEMLIMIT is 90% of it
   storage:
     size: 10Gi
     class: "" # the cluster's default
-  spread: required # of machines: required, preferred or none
+  spread: required # one node per machine: required, preferred or none
   nodeSelector: {}
   tolerations: []
   priorityClassName: ""
 
 settings:
   heartbeatTimeout: 1s # 300ms on local disks
-  drainTimeoutSeconds: 30 # a pod has half as long again, and at least 15 s more
+  drainTimeoutSeconds: 30 # the pod's grace period is 50% longer, and at least 15 s longer
   logLevel: info
-  retain: # without both, everything is kept
+  retain: # if neither is set, the cluster keeps all records
     age: "" # 168h
     size: "" # 7GiB; well below nodes.storage.size
   # More HCL for every node, read after the rest: docs/ops/configuration.md has all settings.
   extra: ""
 
-# A casbin policy: who may produce, consume, join and speak for others. Without
-# one, roles alone decide.
+# A casbin policy that grants principals the rights to produce, consume, join and
+# impersonate. Without a policy, roles alone decide.
 acl:
   policy: ""
 
@@ -41,24 +42,24 @@ gossip:
   secretName: logd-gossip # has gossip.key, made by `logd keygen`
 
 tls:
-  # Made by hand with `logd tls`: ca.pem, and <pod>.pem and <pod>-key.pem of each.
+  # Create this Secret with `logd tls`: ca.pem, and <pod>.pem and <pod>-key.pem for each pod.
   secretName: logd-tls
   certManager:
     enabled: false # true: cert-manager makes and renews them
     duration: 2160h
     renewBefore: 720h
-    # Another's issuer; without a name, the chart makes a CA of its own.
+    # An existing issuer. If the name is empty, the chart creates its own CA.
     issuer:
       name: ""
       kind: Issuer
 
-# A proxy for clients that cannot have one beside them.
+# A proxy for clients that cannot run a sidecar.
 gateway:
   enabled: false
   replicas: 2
   cpu: 500m
   memoryMiB: 1024
-  # ca.crt, tls.crt and tls.key, of role proxy; with cert-manager it is made.
+  # Holds ca.crt, tls.crt and tls.key for the role proxy. If enabled, cert-manager creates it.
   tlsSecretName: logd-gateway-tls
 
 networkPolicy:
@@ -69,4 +70,4 @@ networkPolicy:
 monitoring:
   enabled: false
   interval: 15s
-  labels: {} # what your Prometheus selects by
+  labels: {} # the labels that your Prometheus selects

@@ -1,6 +1,6 @@
-# Who reaches a node, and whom it reaches: the others, pods that say they use the
-# log (logd.io/client and logd.io/cluster, in any namespace), and Prometheus. The kubelet's
-# probes come from the pod's own machine, which a policy does not keep out.
+# Limits a node's traffic. It admits the other nodes, Prometheus, and pods in any namespace
+# with the labels logd.io/client and logd.io/cluster. The kubelet's probes come from the
+# pod's own machine, which a policy does not block.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,5 +1,5 @@
-# A drain of the cluster's machines takes one node at a time, and waits while a
-# node is not ready. One that is not ready itself may go.
+# Draining machines evicts one logd node at a time, and waits while a node is not ready.
+# Kubernetes may always evict a node that is not ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

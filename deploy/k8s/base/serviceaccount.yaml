@@ -1,4 +1,4 @@
-# A node asks nothing of Kubernetes: no token, no role.
+# A node never calls the Kubernetes API, so it needs no token or role.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,5 +1,6 @@
-# Headless: gives each pod the name that stands in its certificate and that it
-# advertises. Nodes find each other by these names, and proxies their first node.
+# This headless Service gives each pod the DNS name that it advertises and has in its
+# certificate. Nodes use these names to find each other, and proxies use them to find their
+# first node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -29,8 +30,8 @@ spec:
       port: 8402
       targetPort: admin
 ---
-# Any node that is ready, for operators and for clients that follow the leader by
-# themselves. Others talk to a logproxy.
+# This Service leads to any ready node. It is for operators and for clients that follow the
+# leader themselves. Other clients use a logproxy.
 apiVersion: v1
 kind: Service
 metadata:

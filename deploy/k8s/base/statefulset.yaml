@@ -5,13 +5,13 @@ metadata:
 spec:
   serviceName: logd
   replicas: 3
-  # All start at once: none is ready before they have found each other. A rolling
-  # update still takes one after the other, each ready before the next goes.
+  # All pods start at once, because they must find each other to become ready. A rolling
+  # update still replaces one pod at a time and waits until it is ready.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
   minReadySeconds: 5
-  # The volumes are the log.
+  # Keep the volumes, because they hold the log.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -30,7 +30,7 @@ spec:
         kubectl.kubernetes.io/default-container: logd
     spec:
       serviceAccountName: logd
-      # Longer than drain_timeout: SIGTERM drains and hands leadership on, and no
+      # Longer than drain_timeout: SIGTERM drains and transfers leadership, so no
       # preStop hook is needed.
       terminationGracePeriodSeconds: 45
       enableServiceLinks: false
@@ -66,8 +66,8 @@ spec:
                   fieldPath: metadata.namespace
             - name: LOGD_NAME
               value: $(POD_NAME)
-            # A name, not an address: it stays when the pod is made anew. With the
-            # namespace, because proxies in others dial it too.
+            # The DNS name, unlike the IP address, stays the same when the pod is recreated.
+            # It includes the namespace, because proxies in other namespaces dial it too.
             - name: LOGD_ADVERTISE_ADDR
               value: $(POD_NAME).logd.$(POD_NAMESPACE).svc
             - name: LOGD_TLS_CERT_FILE
@@ -86,20 +86,20 @@ spec:
               protocol: UDP
             - name: admin
               containerPort: 8402
-          startupProbe: # opening takes as long as the log's tail needs
+          startupProbe: # the time to open the log depends on the size of its tail
             httpGet:
               path: /healthz
               port: admin
             periodSeconds: 2
             failureThreshold: 300
-          livenessProbe: # alive, whether or not there is a quorum
+          livenessProbe: # passes even without a quorum
             httpGet:
               path: /healthz
               port: admin
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # has caught up, votes, and does not refuse records
+          readinessProbe: # the node has caught up, votes and accepts records
             httpGet:
               path: /readyz?voter
               port: admin
@@ -125,7 +125,7 @@ spec:
             - name: gossip
               mountPath: /etc/logd/gossip
               readOnly: true
-            # Not by subPath: files that are mounted so never change.
+            # Do not use subPath: Kubernetes never updates files that are mounted that way.
             - name: tls
               mountPath: /etc/logd/tls
               readOnly: true

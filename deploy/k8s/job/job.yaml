@@ -1,5 +1,5 @@
-# Work that ends: it reads the log as it stands now and is done. The sidecar is
-# stopped when the program has ended, and the Job completes.
+# A batch job that reads the existing records and exits. Kubernetes then stops the sidecar,
+# and the Job completes.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -18,7 +18,7 @@ spec:
         kubectl.kubernetes.io/default-container: export
     spec:
       restartPolicy: Never
-      # The program's end, and then the proxy's drain_timeout of 30s.
+      # Covers the program's shutdown and then the proxy's drain_timeout of 30s.
       terminationGracePeriodSeconds: 90
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -46,7 +46,7 @@ spec:
               port: proxy-admin
             periodSeconds: 1
             failureThreshold: 300
-          livenessProbe: # alive, whether or not the cluster is
+          livenessProbe: # passes even while the cluster is down
             httpGet:
               path: /healthz
               port: proxy-admin
@@ -73,7 +73,7 @@ spec:
               readOnly: true
       containers:
         - name: export
-          image: logd:dev # yours; it needs nothing of ours
+          image: logd:dev # replace with your image, which needs no logd code
           command: [logd, consume, -from, earliest, -format, json]
           resources:
             requests:

@@ -4,8 +4,8 @@ listener {
   address = "127.0.0.1:8410" # the pod's containers share it
 }
 
-# A job comes and goes too soon for gossip, and need not have its key. These nodes
-# tell of the others.
+# A job is too short-lived for gossip, so it needs no gossip key. The proxy learns the other
+# nodes from the ones listed here.
 discovery "static" {
   nodes = ["logd-0.logd.logd.svc:8400", "logd-1.logd.logd.svc:8400", "logd-2.logd.logd.svc:8400"]
 }
@@ -23,7 +23,7 @@ upstream {
 }
 
 limits {
-  memory = "160MiB" # refused above it; GOMEMLIMIT is higher, the container's limit higher still
+  memory = "160MiB" # the proxy refuses calls above this; keep it below GOMEMLIMIT and the container's limit
 }
 
 produce {

@@ -25,7 +25,7 @@ spec:
         prometheus.io/port: "8412"
         kubectl.kubernetes.io/default-container: tail
     spec:
-      # One period for all of the pod: what the program takes to end, and then the
+      # The whole pod shares one grace period. It covers the program's shutdown and then the
       # proxy's drain_timeout of 30s.
       terminationGracePeriodSeconds: 90
       enableServiceLinks: false
@@ -64,7 +64,7 @@ spec:
               port: proxy-admin
             periodSeconds: 1
             failureThreshold: 300
-          livenessProbe: # alive, whether or not the cluster is
+          livenessProbe: # passes even while the cluster is down
             httpGet:
               path: /healthz
               port: proxy-admin
@@ -91,7 +91,7 @@ spec:
               readOnly: true
       containers:
         - name: tail
-          image: logd:dev # yours; it needs nothing of ours
+          image: logd:dev # replace with your image, which needs no logd code
           command: [logd, consume, -follow]
           resources:
             requests:

@@ -22,7 +22,7 @@ upstream {
 }
 
 limits {
-  memory = "160MiB" # refused above it; GOMEMLIMIT is higher, the container's limit higher still
+  memory = "160MiB" # the proxy refuses calls above this; keep it below GOMEMLIMIT and the container's limit
 }
 
 produce {

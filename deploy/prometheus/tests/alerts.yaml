@@ -1,5 +1,6 @@
-# Unit tests of ../rules.yaml, for `promtool test rules`. Each alert has one that is
-# named for it: nothing fires at first, then it does, and what else may is listed.
+# Unit tests of ../rules.yaml, for `promtool test rules`. Each alert has a test with its
+# name. The test checks that no alert fires at first and that this alert fires later. It
+# lists any other alerts that fire.
 rule_files: [../rules.yaml]
 evaluation_interval: 1m
 
@@ -110,8 +111,9 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdLeaderFlaps"}', value: 1}
 
-  # Each of five is restarted, and the lead goes to the one that is next each time: the
-  # last sees five changes, of which its own, and starts at none again.
+  # Five nodes restart in turn, and leadership always moves to the node that restarts next.
+  # The last node counts five changes, including its own, before the restart resets its
+  # counter.
   - name: LogdLeaderFlaps, and not for a roll of five
     interval: 1m
     input_series:
@@ -158,7 +160,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdLeaderUnreached"}', value: 1}
 
-  # A node that catches up within ten minutes is not told of.
+  # A node that catches up within ten minutes raises no alert.
   - name: LogdFollowerLags
     interval: 1m
     input_series:
@@ -254,8 +256,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdOverloaded"}', value: 1}
 
-  # Damage that is repaired is no alarm.
-  # A port that is knocked at, and a burst, are no alarm.
+  # Failed handshakes and a single burst raise no alert.
   - name: LogdConnectionsRefused
     interval: 1m
     input_series:
@@ -438,7 +439,7 @@ tests:
       - {series: 'logd_consumer_lag_seconds{cluster="c",job="logd",instance="n2",topic="orders",kind="cursor",consumer="billing"}', values: '0+60x60'}
       - {series: 'logd_consumers_max_lag_seconds{cluster="c",job="logd",instance="n1"}', values: '0+60x30 1x30'}
       - {series: 'logd_consumers_max_lag_seconds{cluster="c",job="logd",instance="n2"}', values: '0+60x60'}
-      # Only a node that is behind sees this one lag.
+      # Only a node that is behind sees this queue lag.
       - {series: 'logd_consumer_lag_seconds{cluster="c",job="logd",instance="n1",topic="orders",kind="queue",consumer="mail"}', values: '1x60'}
       - {series: 'logd_consumer_lag_seconds{cluster="c",job="logd",instance="n2",topic="orders",kind="queue",consumer="mail"}', values: '0+60x60'}
     promql_expr_test:
@@ -638,7 +639,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdGossipUnhealthy"}', value: 1}
 
-  # Packets that are lost for a while are no news.
+  # Brief packet loss raises no alert.
   - name: LogdGossipWithoutUDP
     interval: 1m
     input_series:
@@ -696,7 +697,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogproxyDown"}', value: 1}
 
-  # No node is in its table any more.
+  # The proxy's table has no node left.
   - name: LogproxyNotReady
     interval: 1m
     input_series:
@@ -745,7 +746,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogproxyNoLeader"}', value: 1}
 
-  # One election is no alarm.
+  # One election raises no alert.
   - name: LogproxyHolds
     interval: 1m
     input_series:
@@ -834,7 +835,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogproxyUpstreamUnhealthy"}', value: 1}
 
-  # A burst is no alarm.
+  # A burst raises no alert.
   - name: LogproxyFollowerLags
     interval: 1m
     input_series:

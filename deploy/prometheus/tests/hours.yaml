@@ -1,5 +1,5 @@
-# Unit tests of ../rules.yaml as in alerts.yaml, of what takes hours, so evaluated
-# more seldom.
+# Unit tests like alerts.yaml, for alerts that take hours to fire. They use a longer
+# evaluation interval.
 rule_files: [../rules.yaml]
 evaluation_interval: 5m
 
@@ -21,7 +21,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdDiskLowSoon"}', value: 1}
 
-  # A rolling upgrade has six hours.
+  # A rolling upgrade may take six hours.
   - name: LogdVersionsDiffer
     interval: 1m
     input_series:
@@ -38,7 +38,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdVersionsDiffer"}', value: 1}
 
-  # Two in a hundred. OutOfRange is the caller's own.
+  # 2% of the calls fail. OutOfRange is the caller's mistake and does not count.
   - name: LogproxyErrorsBurnFast
     interval: 1m
     input_series:
@@ -55,7 +55,7 @@ tests:
           - {labels: '{alertname="LogproxyErrorsBurnFast"}', value: 1}
           - {labels: '{alertname="LogproxyErrorsBurnSlowly"}', value: 1}
 
-  # Eight in a thousand.
+  # 0.8% of the calls fail.
   - name: LogproxyErrorsBurnSlowly
     interval: 1m
     input_series:
@@ -82,8 +82,8 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 60m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 400m, exp_samples: []}
 
-  # One client is past its own rates, calls and streams, at a proxy and at a node; p2 has
-  # nobody like it, and is out of room for three calls in a hundred after two hours.
+  # One client exceeds its rate limits with calls and streams, at a proxy and at a node. p2
+  # has no such client, but after two hours it lacks capacity for 3% of its calls.
   - name: LogproxyErrorsBurnFast, and not for a client that is past its rate
     interval: 1m
     input_series:

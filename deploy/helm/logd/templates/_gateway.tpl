@@ -31,7 +31,7 @@ limits {
   memory = "{{ div (mul 5 (int .Values.gateway.memoryMiB)) 8 }}MiB"
 }
 
-drain_delay   = "5s" # until the Service has noticed that the pod goes
+drain_delay   = "5s" # gives the Service time to notice that the pod is stopping
 drain_timeout = "{{ .Values.settings.drainTimeoutSeconds }}s"
 log_level     = {{ .Values.settings.logLevel | quote }}
 log_format    = "json"

@@ -31,7 +31,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- range $i := until (int .Values.nodes.replicas) }}{{ if $i }}, {{ end }}"{{ $name }}-{{ $i }}.{{ $name }}:8401"{{ end }}
 {{- end }}
 
-{{- /* Longer than drain_timeout, and by more than the drain_delay of 5s of the gateway. */ -}}
+{{- /* The grace period exceeds drain_timeout plus the gateway's drain_delay of 5s. */ -}}
 {{- define "logd.grace" -}}
 {{- $drain := int .Values.settings.drainTimeoutSeconds }}{{ add $drain (max 15 (div $drain 2)) }}
 {{- end }}

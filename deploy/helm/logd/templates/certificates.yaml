@@ -23,9 +23,9 @@ spec:
   commonName: logd CA {{ .Values.clusterName }}
   uris: ["spiffe://{{ .Values.clusterName }}"]
   secretName: {{ $name }}-ca
-  # It is made anew after two thirds of its time, and keeps its key: what the old one
-  # signed is signed by the new one, too. Without Never, cert-manager 1.18 and later
-  # take another key, and nodes that have only one of the two refuse each other.
+  # cert-manager renews the CA after two thirds of its lifetime and keeps its key, so
+  # existing certificates stay valid. Without Never, cert-manager 1.18 and later create a
+  # new key, and nodes that trust different keys refuse each other.
   duration: 87600h
   privateKey:
     algorithm: ECDSA

@@ -72,14 +72,14 @@ spec:
               port: proxy-admin
             periodSeconds: 1
             failureThreshold: 60
-          livenessProbe: # alive, whether or not the cluster is
+          livenessProbe: # passes even while the cluster is down
             httpGet:
               path: /healthz
               port: proxy-admin
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # knows the cluster
+          readinessProbe: # passes once the proxy knows the cluster
             httpGet:
               path: /readyz
               port: proxy-admin
@@ -116,7 +116,7 @@ spec:
             secretName: {{ .Values.gateway.tlsSecretName }}
             defaultMode: 0440
 ---
-# A connection stays with one proxy; new ones go to those that are ready.
+# A connection stays with one proxy. New connections go to ready proxies.
 apiVersion: v1
 kind: Service
 metadata:

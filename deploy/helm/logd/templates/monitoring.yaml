@@ -18,7 +18,7 @@ spec:
     - port: admin
       path: /metrics
       interval: {{ .Values.monitoring.interval }}
-      # The names that rules and dashboards go by.
+      # The rules and dashboards rely on these labels.
       relabelings:
         - targetLabel: job
           replacement: logd
@@ -47,7 +47,7 @@ spec:
     - port: proxy-admin
       path: /metrics
       interval: {{ .Values.monitoring.interval }}
-      # The names that rules and dashboards go by.
+      # The rules and dashboards rely on these labels.
       relabelings:
         - targetLabel: job
           replacement: logproxy

@@ -1,6 +1,6 @@
 {{- if .Values.networkPolicy.enabled }}
-# Who reaches a node, and whom it reaches: the others, pods that say they use the
-# log (logd.io/client and logd.io/cluster, in any namespace), and Prometheus.
+# Limits a node's traffic. It admits the other nodes, Prometheus, and pods in any namespace
+# with the labels logd.io/client and logd.io/cluster.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

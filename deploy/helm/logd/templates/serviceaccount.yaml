@@ -1,4 +1,4 @@
-# The programs ask nothing of Kubernetes: no token, no role.
+# The programs never call the Kubernetes API, so they need no token or role.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,5 +1,5 @@
-# Headless: gives each pod the name that stands in its certificate and that it
-# advertises.
+# This headless Service gives each pod the DNS name that it advertises and has in its
+# certificate.
 apiVersion: v1
 kind: Service
 metadata:
@@ -30,8 +30,8 @@ spec:
       port: 8402
       targetPort: admin
 ---
-# Any node that is ready, for operators and for clients that follow the leader by
-# themselves.
+# This Service leads to any ready node. It is for operators and for clients that follow the
+# leader themselves.
 apiVersion: v1
 kind: Service
 metadata:

@@ -14,13 +14,13 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.nodes.replicas }}
-  # All start at once: none is ready before they have found each other. A rolling
-  # update still takes one after the other, each ready before the next goes.
+  # All pods start at once, because they must find each other to become ready. A rolling
+  # update still replaces one pod at a time and waits until it is ready.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
   minReadySeconds: 5
-  # The volumes are the log.
+  # Keep the volumes, because they hold the log.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -34,8 +34,8 @@ spec:
         app.kubernetes.io/part-of: logd
       annotations:
         kubectl.kubernetes.io/default-container: logd
-        # What only a restart reads: a change of it rolls the pods. A policy is read
-        # again where it is.
+        # A node reads these settings only at startup, so a change rolls the pods. The
+        # checksum omits the policy, which a running node reloads.
         checksum/config: {{ omit (include (print $.Template.BasePath "/configmap.yaml") . | fromYaml).data "policy.csv" | toJson | sha256sum }}
     spec:
       serviceAccountName: {{ $name }}
@@ -97,7 +97,7 @@ spec:
                   fieldPath: metadata.namespace
             - name: LOGD_NAME
               value: $(POD_NAME)
-            # A name, not an address: it stays when the pod is made anew.
+            # The DNS name, unlike the IP address, stays the same when the pod is recreated.
             - name: LOGD_ADVERTISE_ADDR
               value: $(POD_NAME).{{ $name }}.$(POD_NAMESPACE).svc
             - name: LOGD_TLS_CERT_FILE
@@ -116,20 +116,20 @@ spec:
               protocol: UDP
             - name: admin
               containerPort: 8402
-          startupProbe: # opening takes as long as the log's tail needs
+          startupProbe: # the time to open the log depends on the size of its tail
             httpGet:
               path: /healthz
               port: admin
             periodSeconds: 2
             failureThreshold: 300
-          livenessProbe: # alive, whether or not there is a quorum
+          livenessProbe: # passes even without a quorum
             httpGet:
               path: /healthz
               port: admin
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # has caught up, votes, and does not refuse records
+          readinessProbe: # the node has caught up, votes and accepts records
             httpGet:
               path: /readyz?voter
               port: admin
@@ -152,7 +152,7 @@ spec:
             - name: gossip
               mountPath: /etc/logd/gossip
               readOnly: true
-            # Not by subPath: files that are mounted so never change.
+            # Do not use subPath: Kubernetes never updates files that are mounted that way.
             - name: tls
               mountPath: /etc/logd/tls
               readOnly: true

@@ -1,8 +1,8 @@
-# What cert-manager makes: a CA for the cluster, and from it a certificate for each
-# node and for the gateway. The name of a holder is in the URI; cert-manager puts
-# new ones in place in time, and the programs read them again by themselves.
+# cert-manager creates a CA for the cluster and issues a certificate for each node and for
+# the gateway. The URI contains the holder's name. cert-manager renews the certificates
+# before they expire, and the programs reload them automatically.
 #
-# dnsNames have the namespace: kustomization.yaml keeps it right.
+# dnsNames include the namespace, which kustomization.yaml sets.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -19,9 +19,9 @@ spec:
   commonName: logd CA k8s
   uris: [spiffe://k8s]
   secretName: logd-ca
-  # It is made anew after two thirds of its time, and keeps its key: what the old one
-  # signed is signed by the new one, too. Without Never, cert-manager 1.18 and later
-  # take another key, and nodes that have only one of the two refuse each other.
+  # cert-manager renews the CA after two thirds of its lifetime and keeps its key, so
+  # existing certificates stay valid. Without Never, cert-manager 1.18 and later create a
+  # new key, and nodes that trust different keys refuse each other.
   duration: 87600h
   privateKey:
     algorithm: ECDSA

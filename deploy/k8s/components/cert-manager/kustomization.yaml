@@ -31,7 +31,7 @@ patches:
                   items:
                     - {key: tls.crt, path: logd-2.pem}
                     - {key: tls.key, path: logd-2-key.pem}
-# The namespace of the overlay, as the headless Service has it.
+# Copies the overlay's namespace from the headless Service.
 replacements:
   - source:
       kind: Service

@@ -74,14 +74,14 @@ spec:
               port: proxy-admin
             periodSeconds: 1
             failureThreshold: 60
-          livenessProbe: # alive, whether or not the cluster is
+          livenessProbe: # passes even while the cluster is down
             httpGet:
               path: /healthz
               port: proxy-admin
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          readinessProbe: # knows the cluster
+          readinessProbe: # passes once the proxy knows the cluster
             httpGet:
               path: /readyz
               port: proxy-admin

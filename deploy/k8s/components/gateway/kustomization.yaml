@@ -1,5 +1,5 @@
-# A logproxy for clients that cannot have one of their own beside them. Clients
-# show it a certificate, and it speaks for them (impersonate).
+# A logproxy for clients that cannot run a sidecar. Clients present a certificate, and the
+# proxy calls the nodes on their behalf (impersonate).
 #
 # Needs the Secret logd-gossip of the cluster, and logd-gateway-tls: ca.crt,
 # tls.crt and tls.key of role proxy. The component cert-manager makes the second.

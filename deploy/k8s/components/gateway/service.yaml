@@ -1,4 +1,4 @@
-# A connection stays with one proxy; new ones go to those that are ready.
+# A connection stays with one proxy. New connections go to ready proxies.
 apiVersion: v1
 kind: Service
 metadata:

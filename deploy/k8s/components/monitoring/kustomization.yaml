@@ -1,5 +1,5 @@
-# For the Prometheus operator (monitoring.coreos.com): who is scraped, and the
-# rules. Another component or overlay adds groups of rules to the PrometheusRule.
+# Scrape targets and rules for the Prometheus operator (monitoring.coreos.com). Another
+# component or overlay can add groups of rules to the PrometheusRule.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

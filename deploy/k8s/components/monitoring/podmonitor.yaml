@@ -14,7 +14,7 @@ spec:
     - port: proxy-admin
       path: /metrics
       interval: 15s
-      # The names that rules and dashboards go by.
+      # The rules and dashboards rely on these labels.
       relabelings:
         - targetLabel: job
           replacement: logproxy

@@ -1,4 +1,4 @@
-# The nodes, by the headless Service: those that are not ready too.
+# Scrapes the nodes through the headless Service, which includes nodes that are not ready.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -12,7 +12,7 @@ spec:
     - port: admin
       path: /metrics
       interval: 15s
-      # The names that rules and dashboards go by.
+      # The rules and dashboards rely on these labels.
       relabelings:
         - targetLabel: job
           replacement: logd

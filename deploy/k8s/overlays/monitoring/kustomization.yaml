@@ -1,6 +1,6 @@
 # kubectl apply -k deploy/k8s/overlays/monitoring
 #
-# As cert-manager, and the Prometheus operator scrapes it and has the rules.
+# The cert-manager overlay, plus scrape targets and rules for the Prometheus operator.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: logd

@@ -1,7 +1,7 @@
 # kubectl apply -k deploy/k8s/overlays/production
 #
-# Three nodes on machines of their own, in zones of their own where there are as
-# many, and a gateway. Set your image and your storage class here.
+# Three nodes and a gateway. The nodes run on separate machines, and in separate zones if
+# there are enough. Set your image and your storage class here.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: logd
@@ -14,7 +14,8 @@ images:
   - name: logd
     newName: registry.example.net/logd
     newTag: v0.1.0
-# Added to base's, and read after it, in the order of their names.
+# Adds a file to the base configuration. A node reads the files in name order, so this one
+# comes last.
 configMapGenerator:
   - name: logd
     behavior: merge

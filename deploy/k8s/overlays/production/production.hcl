@@ -1,5 +1,5 @@
-# What goes, oldest first; without this everything is kept until produces are
-# refused for want of space.
+# Retention deletes the oldest records first. Without this block the cluster keeps all
+# records, and refuses produces when disk space runs out.
 retain {
   age  = "168h"
   size = "70GiB"
