@@ -1,4 +1,4 @@
-# On every node beside the rest: who may do what.
+# Add this block to the configuration of every node to enable access control.
 acl {
   policy = "/etc/logd/policy.csv"
   # model = "/etc/logd/model.conf" # a casbin model of your own

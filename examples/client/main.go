@@ -36,14 +36,14 @@ import (
 func main() { os.Exit(run()) }
 
 func run() int {
-	address := flag.String("address", or(os.Getenv("LOGD_ADDR"), "127.0.0.1:8410"), "of a proxy. LOGD_ADDR")
-	producers := flag.Int("producers", 8, "records under way at a time")
-	rate := flag.Int("rate", 200, "records a second")
+	address := flag.String("address", or(os.Getenv("LOGD_ADDR"), "127.0.0.1:8410"), "the address of a proxy; LOGD_ADDR sets the default")
+	producers := flag.Int("producers", 8, "the number of concurrent producers")
+	rate := flag.Int("rate", 200, "records per second")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	if *producers < 1 || *rate < 1 {
-		fmt.Fprintln(os.Stderr, "client: -producers and -rate: at least 1")
+		fmt.Fprintln(os.Stderr, "client: -producers and -rate must be at least 1")
 		return 2
 	}
 	if err := load(ctx, *address, *producers, *rate); err != nil {
@@ -73,7 +73,7 @@ func transport() (credentials.TransportCredentials, error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(ca) {
-		return nil, fmt.Errorf("%s: no certificate in it", file)
+		return nil, fmt.Errorf("%s contains no certificate", file)
 	}
 	cert, err := tls.LoadX509KeyPair(os.Getenv("LOGD_CERT"), os.Getenv("LOGD_KEY"))
 	if err != nil {
@@ -82,7 +82,7 @@ func transport() (credentials.TransportCredentials, error) {
 	return credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, Certificates: []tls.Certificate{cert}}), nil
 }
 
-// loader makes the load and counts.
+// loader produces records, reads them back and counts them.
 type loader struct {
 	log logv1.LogClient
 	run string // distinguishes its records from those of other clients and earlier runs
@@ -153,7 +153,7 @@ func load(ctx context.Context, address string, producers, rate int) error {
 	missing := l.acked.Load() - min(l.read.Load(), l.acked.Load())
 	fmt.Printf("%v  lost %d  twice %d  out of turn %d\n", l, missing, l.twice.Load(), l.late.Load())
 	if missing > 0 || l.twice.Load() > 0 || l.late.Load() > 0 {
-		return fmt.Errorf("the log of run %s is not what was acknowledged", l.run)
+		return fmt.Errorf("the log of run %s differs from the acknowledged records", l.run)
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (l *loader) produce(ctx, life context.Context, p int, every time.Duration) 
 				break
 			}
 			if !pause(life, again) {
-				fmt.Fprintf(os.Stderr, "client: %s has no outcome: %v\n", value, err)
+				fmt.Fprintf(os.Stderr, "client: the outcome of %s is unknown: %v\n", value, err)
 				return
 			}
 		}
@@ -236,7 +236,7 @@ func (l *loader) tail(ctx context.Context, from uint64, producers int) {
 				break
 			}
 			if got := res.GetRecord().GetOffset(); got != from {
-				fmt.Fprintf(os.Stderr, "client: offset %d came where %d should\n", got, from)
+				fmt.Fprintf(os.Stderr, "client: got offset %d, expected %d\n", got, from)
 				l.late.Add(1)
 			}
 			from = res.GetRecord().GetOffset() + 1

@@ -1,5 +1,5 @@
-# Not a configuration: what `logd validate examples/hcl/broken.hcl` makes of it
-# is the point. It has three mistakes, and all three are reported.
+# This file has three deliberate mistakes. Run `logd validate examples/hcl/broken.hcl` to
+# see how it reports all three.
 
 data_dir         = "/var/lib/logd/data"
 bootstrap_expect = 3

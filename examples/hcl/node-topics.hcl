@@ -1,7 +1,7 @@
 # A node whose operator decides which topics exist. Without these blocks, any
 # client that may write to a name creates the topic with its first record.
 
-name    = "node1" # that of the certificate: spiffe://example/storage/node1
+name    = "node1" # the name in the certificate: spiffe://example/storage/node1
 cluster = "example"
 
 data_dir         = "/var/lib/logd/data"

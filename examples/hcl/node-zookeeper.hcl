@@ -1,13 +1,13 @@
-# Node 1 of three, as in cluster/node1.hcl, that registers itself in ZooKeeper too, for
-# proxies with discovery "zookeeper" and for what else reads Finagle's serversets. If
-# ZooKeeper fails, the node serves as ever.
+# Node 1 of three, as in cluster/node1.hcl. It also registers in ZooKeeper, for proxies with
+# discovery "zookeeper" and other readers of Finagle's serversets. The node keeps serving if
+# ZooKeeper fails.
 
 name    = "node1"
 cluster = "example"
 
 data_dir         = "/var/lib/logd/data"
 bind_addr        = "0.0.0.0"
-advertise_addr   = "node1.example.net" # and so it is registered
+advertise_addr   = "node1.example.net" # the node registers this address
 bootstrap_expect = 3
 retry_join       = ["node1.example.net:8401", "node2.example.net:8401", "node3.example.net:8401"]
 
@@ -17,7 +17,7 @@ register "zookeeper" {
   servers = ["zk1.example.net:2181", "zk2.example.net:2181", "zk3.example.net:2181"]
   path    = "/discovery/prod/logd"
 
-  # Only this user changes or removes what the node makes, and everybody reads it.
+  # Only this user may change or remove the node's znodes. All users may read them.
   user          = "logd"
   password_file = "/etc/logd/zookeeper.password"
 

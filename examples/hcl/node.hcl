@@ -3,9 +3,9 @@
 # Make its certificates and its gossip key first:
 #   logd tls ca create        and   logd tls cert create -role storage -name node1
 #   logd keygen
-# Everything that is not said here has a default; docs/ops/configuration.md has them.
+# All other settings have defaults, which docs/ops/configuration.md lists.
 
-name    = "node1" # that of the certificate: spiffe://example/storage/node1
+name    = "node1" # the name in the certificate: spiffe://example/storage/node1
 cluster = "example"
 
 data_dir         = "/var/lib/logd/data"

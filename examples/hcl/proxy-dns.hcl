@@ -1,5 +1,6 @@
-# A sidecar that finds the nodes by a name, as Kubernetes has one for a headless Service.
-# It takes no part in gossip. If the name is not found, the nodes that are known stay.
+# A sidecar that finds the nodes by a DNS name, such as that of a headless Service in
+# Kubernetes. It takes no part in gossip. If the lookup fails, the proxy keeps the nodes
+# that it knows.
 
 name    = "proxy1"
 cluster = "example"
@@ -11,9 +12,9 @@ listener {
 discovery "dns" {
   name     = "logd.default.svc"
   port     = 8400
-  interval = "10s" # records' time to live is not known to the proxy
+  interval = "10s" # the proxy does not see the TTL of DNS records
 
-  # Or by SRV records, which say ports too:
+  # Or use SRV records, which include the ports:
   #
   #   name = "_rpc._tcp.logd.default.svc"
   #   srv  = true

@@ -1,6 +1,6 @@
-# A gateway: one proxy for many programs on other machines. They come with certificates
-# of role client, and each is to the nodes who its certificate says; a policy on the nodes
-# (examples/acl) has to let this proxy speak for them: p, gateway, *, impersonate.
+# A gateway: one proxy for many programs on other machines. Each program presents a
+# certificate of role client, which names its principal. A policy on the nodes
+# (examples/acl) must let this proxy act on their behalf: p, gateway, *, impersonate.
 
 name    = "gateway"
 cluster = "example"
@@ -27,7 +27,7 @@ gossip {
 }
 
 admin {
-  address = "0.0.0.0:8412" # from elsewhere: /metrics, /healthz and /readyz only
+  address = "0.0.0.0:8412" # other machines get only /metrics, /healthz and /readyz
 }
 
 upstream {
@@ -39,7 +39,7 @@ upstream {
 }
 
 limits {
-  produce_rate = "32MiB" # a second, of each client
+  produce_rate = "32MiB" # per second and client
 }
 
-drain_delay = "5s" # until the balancer before it has noticed that it goes
+drain_delay = "5s" # gives the load balancer time to notice that the proxy is stopping

@@ -1,5 +1,5 @@
-# A sidecar that takes no part in gossip: it is told the nodes, and follows
-# leadership through them alone.
+# A sidecar that takes no part in gossip. This file lists the nodes, and the proxy learns
+# the leader from them.
 
 name    = "proxy1"
 cluster = "example"

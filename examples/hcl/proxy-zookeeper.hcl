@@ -1,6 +1,7 @@
-# A sidecar that finds the nodes in ZooKeeper: below path are members as Finagle's
-# serversets have them, which the nodes' register "zookeeper" writes, or anything else
-# that does. It takes no part in gossip. If ZooKeeper fails, the nodes that are known stay.
+# A sidecar that finds the nodes in ZooKeeper. It reads the members below path in Finagle's
+# serverset format. Nodes with register "zookeeper" write them, and so can other programs.
+# The proxy takes no part in gossip. If ZooKeeper fails, the proxy keeps the nodes that it
+# knows.
 
 name    = "proxy1"
 cluster = "example"
@@ -13,8 +14,8 @@ discovery "zookeeper" {
   servers = ["zk1.example.net:2181", "zk2.example.net:2181", "zk3.example.net:2181"]
   path    = "/discovery/prod/logd"
 
-  # For a path that not everybody may read, and over TLS, which ZooKeeper has on a port of
-  # its own (secureClientPort):
+  # Add these settings for a path with restricted read access, and for TLS, which ZooKeeper
+  # serves on a separate port (secureClientPort):
   #
   #   user          = "logproxy"
   #   password_file = "/etc/logproxy/zookeeper.password"

@@ -1,7 +1,7 @@
 # A sidecar: plaintext on loopback for the program beside it, mutual TLS to the
 # nodes of examples/hcl/cluster. `logproxy agent -config proxy.hcl`.
 
-name    = "proxy1" # that of the certificate: spiffe://example/proxy/proxy1
+name    = "proxy1" # the name in the certificate: spiffe://example/proxy/proxy1
 cluster = "example"
 
 listener {
@@ -39,14 +39,14 @@ produce {
   max_held_bytes = "64MiB"
 }
 
-limits { # what clients can make it hold
+limits { # the resources that clients may use
   max_calls = 10000 # open at a time, streams included
   memory    = "1GiB"
 }
 
 consume {
-  # Which follower is read: "round_robin", "least_request" (the less busy of two),
-  # "consistent_hash" (the same for the same logd-routing-key), or "leader" (none).
+  # Selects the follower for a read: "round_robin", "least_request" (the less busy of two),
+  # "consistent_hash" (one follower per logd-routing-key), or "leader" (no follower).
   balance = "round_robin"
-  max_lag = 100000 # records behind, and a follower is passed over; 0: never
+  max_lag = 100000 # the proxy skips a follower that lags by more records; 0: no limit
 }

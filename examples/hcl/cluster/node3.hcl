@@ -34,13 +34,13 @@ raft {
 log {
   segment_size    = "64MiB"
   cache_size      = "16MiB"
-  max_record_size = "1020KiB" # key and headers included; this is the most there can be
-  reserve         = "1GiB"    # of the disk, kept free: produces are refused before it is full
-  scrub_rate      = "4MiB"    # a second, read in the background to find damage; 0: never
+  max_record_size = "1020KiB" # includes key and headers; this is the highest allowed value
+  reserve         = "1GiB"    # disk space to keep free; the node refuses produces below it
+  scrub_rate      = "4MiB"    # bytes per second of background reads that look for damage; 0: off
 }
 
-# What goes, oldest first; without this everything is kept. Say the same on every
-# node: the one that leads decides.
+# Retention deletes the oldest records first. Without this block the cluster keeps all
+# records. Use the same values on every node, because the leader's values apply.
 retain {
   age  = "168h"  # since the leader took a record; paused while clocks disagree
   size = "50GiB" # of segment files on the leader's disk
