@@ -1,5 +1,5 @@
-// Keeps the page as the process has it. All text gets there by textContent: what a node
-// is called, or a record holds, is never markup.
+// Keeps the page in sync with the process. The script inserts all text as plain text, so
+// the browser never parses a node's name or a record's contents as markup.
 
 const $ = (id) => document.getElementById(id);
 
@@ -7,7 +7,7 @@ const eventsMost = 50;
 const recordsMost = 40;
 
 function set(node, text) {
-  if (node.textContent !== text) node.textContent = text; // what stays is not read out again
+  if (node.textContent !== text) node.textContent = text; // so that screen readers do not repeat unchanged text
 }
 
 function dress(node, classes) {
@@ -21,7 +21,7 @@ function element(tag, classes, text) {
   return node;
 }
 
-// list gives parent one child an item, in their order, and keeps those it has.
+// list gives parent one child per item, in order, and reuses existing children.
 function list(parent, items, keyOf, make, fill) {
   const have = new Map();
   for (const child of parent.children) have.set(child.dataset.key, child);
@@ -166,7 +166,7 @@ function skipped(count) {
     count += Number(top.dataset.skipped);
     top.remove();
   }
-  const node = aside(`${count} more records came than are shown`);
+  const node = aside(`${count} more records are not shown`);
   node.dataset.skipped = count;
   first($('tail'), node, recordsMost);
 }
@@ -181,7 +181,7 @@ let paused = false;
 
 function say(text) {
   if ($('link').textContent === text) return;
-  // Only a change of state is worth being read out, not the seconds that pass.
+  // Screen readers should announce a change of state, but not each tick of the clock.
   $('link').setAttribute('aria-live', text.startsWith('Live') && $('link').textContent.startsWith('Live') ? 'off' : 'polite');
   $('link').textContent = text;
 }
@@ -193,7 +193,7 @@ function open(url, handlers, lost) {
   }
   source.onerror = () => {
     lost();
-    if (source.readyState === EventSource.CLOSED) later(); // refused: it does not come back by itself
+    if (source.readyState === EventSource.CLOSED) later(); // EventSource does not reconnect after a refusal
   };
   sources.push(source);
 }
@@ -207,7 +207,7 @@ function start() {
   open(`api/events?page=1&after=${last}`, {
     page: view,
     event: happened,
-    gone: (g) => first($('events'), aside(`${g.count} events are forgotten already`), eventsMost),
+    gone: (g) => first($('events'), aside(`${g.count} events are no longer available`), eventsMost),
     end: lost,
   }, lost);
   if ($('tail')) {
@@ -243,7 +243,7 @@ $('pause').addEventListener('click', () => {
     start();
   }
 });
-// One who only went back and forth gets the page as it was, without its streams.
+// The back/forward cache restores the page without its streams, so reopen them.
 addEventListener('pageshow', (e) => { if (e.persisted && !paused) start(); });
 addEventListener('pagehide', stop);
 start();
