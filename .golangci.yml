@@ -1,5 +1,5 @@
-# A short list. Each linter is here for a kind of mistake that this code cannot
-# afford, or for a rule of its own that a reader should not have to remember.
+# The list is short on purpose. Each linter catches a costly kind of mistake, or enforces a
+# project rule so that a reader need not remember it.
 version: "2"
 
 run:
@@ -12,16 +12,16 @@ linters:
     - errcheck         # an ignored error on the write path is a lost record
     - govet            # copied locks, lost cancels, printf verbs
     - staticcheck      # bugs and dead ends of every kind
-    - ineffassign      # mostly an err that nobody looked at
+    - ineffassign      # mostly an unchecked err
     - unused           # delete before you generalise
     - errorlint        # errors are wrapped, so == and type assertions miss them
     - nilerr           # returning nil where there was an error
     - bodyclose        # a leaked body is a leaked connection
     - containedctx     # a context is a parameter, never a field
     - gochecknoinits   # twenty nodes share a process: no init
-    - depguard         # which package may know which library
-    - forbidigo        # exits, prints and sleeps outside their places
-    - godox            # no unfinished thought is committed
+    - depguard         # which package may import which library
+    - forbidigo        # exits, prints and sleeps in library code
+    - godox            # markers of unfinished work
     - misspell
     - unconvert
     - nolintlint       # an exception names its linter and says why
@@ -29,11 +29,11 @@ linters:
   settings:
     errcheck:
       exclude-functions:
-        # Output to a person: there is nobody to tell when it fails.
+        # These print messages for a person, so the program has nowhere to report a failure.
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
-        # Nothing was written that their Close could lose.
+        # Closing these cannot lose written data.
         - (*google.golang.org/grpc.ClientConn).Close
         - (net.Conn).Close
         - (net.Listener).Close
@@ -54,25 +54,25 @@ linters:
           list-mode: lax
           deny:
             - { pkg: "math/rand$", desc: "math/rand/v2" }
-            - { pkg: io/ioutil, desc: "os and io have it" }
-            - { pkg: github.com/pkg/errors, desc: "errors and fmt have it" }
+            - { pkg: io/ioutil, desc: "use os or io" }
+            - { pkg: github.com/pkg/errors, desc: "use errors or fmt" }
             - { pkg: github.com/golang/protobuf, desc: "google.golang.org/protobuf" }
             - { pkg: github.com/boltdb/bolt, desc: "not used here" }
         no-standard-log:
           list-mode: lax
           files:
-            - "!**/pkg/membership/**" # serf and memberlist take no other
+            - "!**/pkg/membership/**" # serf and memberlist accept no other logger
             - "!**/pkg/telemetry/**" # net/http's ErrorLog
             - "!$test"
           deny:
-            - { pkg: "log$", desc: "hclog is the log, passed in" }
+            - { pkg: "log$", desc: "use the hclog logger that the caller passes in" }
         raft-behind-replica:
           list-mode: lax
           files:
             - "!**/pkg/replica/**"
             - "!**/pkg/raftstore/**"
             - "!**/pkg/autopilot/**"
-            - "!**/test/crash/**" # it is a raftstore's caller
+            - "!**/test/crash/**" # it calls raftstore
           deny:
             - { pkg: github.com/hashicorp/raft, desc: "raft's types stay in replica, raftstore and autopilot" }
         serf-behind-membership:
@@ -89,13 +89,13 @@ linters:
             - "!**/pkg/apierr/**"
             - "!**/pkg/api/**"
             - "!**/pkg/server/**"
-            # What comes through a proxy may be a transport's status, without a reason.
+            # A proxy may receive a transport's status, which has no reason.
             - "!**/pkg/proxy/**"
-            # It counts and logs calls by code, and decides nothing.
+            # telemetry uses the code only to count and log calls.
             - "!**/pkg/telemetry/**"
             - "!**/test/**"
           deny:
-            - { pkg: google.golang.org/grpc/codes, desc: "the reason decides, not the code: apierr" }
+            - { pkg: google.golang.org/grpc/codes, desc: "branch on the reason from apierr, not on the code" }
         no-test-libraries:
           list-mode: lax
           files:
@@ -117,18 +117,18 @@ linters:
   exclusions:
     generated: strict
     rules:
-      # testing/synctest makes Sleep and After exact in tests; the others are
-      # programs and what drives them.
+      # testing/synctest makes Sleep and After exact in tests. The other exceptions are for
+      # programs and test drivers.
       - { path: "_test\\.go$|test/[a-z]+\\.go$", linters: [forbidigo], text: "time\\." }
       - { path: "^test/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print|`print|time\\." }
       - { path: "^(cmd|examples)/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print" }
       - { path: "^internal/cli/", linters: [forbidigo], text: "fmt\\.Print" }
-      # What is deferred was only read, or synced before: nothing is left to lose.
+      # A deferred Close loses no data: the file is only read, or already synced.
       - { linters: [errcheck], source: "^\\s*defer .*\\.Close\\(\\)" }
-      # A test that closes what it only read from has nothing to check.
+      # A test need not check Close after it has only read.
       - { path: "_test\\.go$|^test/", linters: [errcheck], text: "Close" }
       - { path: "_test\\.go$", linters: [containedctx, nilerr] }
-      # Deprecated, and promised: older grpcurl asks for it.
+      # v1alpha reflection is deprecated but promised, because older versions of grpcurl use it.
       - { linters: [staticcheck], text: "SA1019.*reflection.*v1alpha" }
 
 formatters:

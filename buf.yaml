@@ -12,8 +12,8 @@ lint:
     - RPC_REQUEST_RESPONSE_UNIQUE
     - RPC_REQUEST_STANDARD_NAME
     - RPC_RESPONSE_STANDARD_NAME
-# Against the last release (make promises): FILE is what keeps the wire, the names in JSON
-# and the code that others have generated.
+# make promises compares with the last release. The FILE rules protect the wire format, the
+# JSON names and the code that users have generated.
 breaking:
   use:
     - FILE

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# peers.sh <folder>: puts the programs nginx and haproxy into the folder, which
-# start those of this machine where it has them. Where it has not, Debian's
-# packages are unpacked there and not installed: that needs no root, and no
-# service is started that nobody asked for.
+# peers.sh <folder> makes nginx and haproxy available in the folder. It uses the machine's
+# own programs if they are installed. Otherwise it unpacks Debian's packages into the
+# folder, which needs no root and starts no service.
 set -euo pipefail
 mkdir -p "$1"
 folder=$(cd "$1" && pwd)
@@ -20,7 +19,7 @@ done
 ((${#missing[@]})) || exit 0
 
 if ! command -v apt-get >/dev/null; then
-	echo "missing: ${missing[*]}; this is no Debian, so install them yourself, or name only the other targets with -targets" >&2
+	echo "missing: ${missing[*]}; this machine does not run Debian, so install them yourself, or name only the other targets with -targets" >&2
 	exit 1
 fi
 
@@ -33,7 +32,7 @@ download() {
 }
 if ! download; then
 	if ((EUID != 0)); then
-		echo "${missing[*]} cannot be had: is apt-get update to be run as root?" >&2
+		echo "cannot download ${missing[*]}: try apt-get update as root" >&2
 		exit 1
 	fi
 	apt-get -q update

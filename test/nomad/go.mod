@@ -2,14 +2,15 @@ module github.com/logd-io/logd/test/nomad
 
 go 1.26.0
 
-// For the parser, jobspec2, and nothing else of it. v1.6.3 is under MPL-2.0, as its LICENSE
-// says; from v1.7.0 on Nomad is under a licence that is not an open-source one and is not
-// to be used. Newer ones of v1.6 the module proxy does not hand out. `make
-// supply-check` looks at the licences of all that is here.
+// This module uses only Nomad's parser, jobspec2. v1.6.3 is under MPL-2.0, as its LICENSE
+// says. Do not use v1.7.0 or later, whose licence is not open source. The module proxy
+// serves no newer v1.6 release. `make supply-check` checks the licences of all these
+// dependencies.
 require github.com/hashicorp/nomad v1.6.3
 
-// The types that it parses into, which are under MPL-2.0 still, as new as in test/deploy: the
-// parser goes by them, and so knows of blocks that are newer than itself.
+// The parser fills these types, which remain under MPL-2.0. The version is the same as in
+// test/deploy. The types define the blocks, so the parser also accepts blocks that are
+// newer than itself.
 require github.com/hashicorp/nomad/api v0.0.0-20261016150620-df630b26e78a
 
 require (

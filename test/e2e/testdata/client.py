@@ -27,7 +27,7 @@ def message(name):
 
 
 def stub(channel, method):
-    """What generated code would make of a method."""
+    """Returns the stub that generated code would provide for a method."""
     service, name = method.rsplit("/", 1)
     m = pool.FindServiceByName(service).FindMethodByName(name)
     proto = m.containing_service.file.serialized_pb
@@ -141,7 +141,7 @@ def run(channel, name):
     code, _ = refused(lambda: next(idle))
     check(code == grpc.StatusCode.DEADLINE_EXCEEDED, code)
 
-    # What is refused says why, in the details.
+    # A refusal has its reason in the details.
     code, reasons = refused(lambda: consume(ConsumeRequest(offset=end + 10**6), timeout=30))
     check(code == grpc.StatusCode.OUT_OF_RANGE, code)
     check(int(reasons["OFFSET_OUT_OF_RANGE"]["next"]) >= end, reasons)
