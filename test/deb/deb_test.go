@@ -128,7 +128,7 @@ func TestSystemDebLifecycle(t *testing.T) {
 	}
 
 	out := r.run("dpkg", "--install", "logd_1.2.3.deb", "logproxy_1.2.3.deb")
-	require.Contains(t, out, "logd: it is not started before it has certificates")
+	require.Contains(t, out, "logd: the service is not started, because it needs certificates first")
 	require.Equal(t, strings.Repeat("--system daemon-reload\n", 2), told(), "nothing is enabled, and nothing started")
 	require.Equal(t, `700 logd:logd /var/lib/logd
 700 logproxy:logproxy /var/lib/logproxy
@@ -160,7 +160,7 @@ func TestSystemDebLifecycle(t *testing.T) {
 	r.sh("echo 'log_level = \"warn\"' >>/etc/logd/logd.hcl")
 	edited := r.sh("cat /etc/logd/logd.hcl")
 	out = r.run("dpkg", "--install", "logd_1.2.4.deb", "logproxy_1.2.4.deb")
-	require.Contains(t, out, "logd: version 1.2.3 goes on running")
+	require.Contains(t, out, "logd: version 1.2.3 is still running")
 	for _, verb := range []string{"stop", "restart", "disable"} {
 		require.NotContains(t, told(), verb, "an upgrade leaves the node running")
 	}
@@ -176,8 +176,8 @@ func TestSystemDebLifecycle(t *testing.T) {
 	r.sh("touch /var/lib/logproxy/cluster")
 	out = r.run("dpkg", "--purge", "logd", "logproxy")
 	r.fails("test", "-e", "/var/lib/logproxy")
-	require.Contains(t, out, "/var/lib/logd has records in it and stays")
-	require.Contains(t, out, "what is left in /etc/logd was not put there by the package")
+	require.Contains(t, out, "keeping /var/lib/logd, which has records")
+	require.Contains(t, out, "keeping /etc/logd, which has files that the package did not install")
 	r.fails("test", "-e", "/etc/logd/logd.hcl")
 	r.run("test", "-d", "/var/lib/logd/data")
 	r.run("test", "-e", "/etc/logd/tls/node1-key.pem")
