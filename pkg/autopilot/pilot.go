@@ -165,6 +165,10 @@ func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, quiet *si
 		if errors.Is(err, replica.ErrPeersChanged) {
 			return // the next round decides again
 		}
+		if err != nil && (errors.Is(err, replica.ErrOutcomeUnknown) || ctx.Err() != nil) {
+			p.cfg.Logger.Warn("a dead server may have been removed", "node", id, "err", err)
+			return
+		}
 		if err != nil {
 			p.cfg.Logger.Error("a dead server could not be removed", "node", id, "err", err)
 			return

@@ -21,7 +21,7 @@ type contested struct {
 	Replica
 	peers      []replica.Peer
 	byOperator string
-	refusals   int // the number of removals that fail first
+	failures   []error // the results of the first removals
 }
 
 func (c *contested) Peers() []replica.Peer { return slices.Clone(c.peers) }
@@ -31,9 +31,10 @@ func (c *contested) RemovePeerFrom(_ context.Context, id string, peers []replica
 	if !slices.Equal(peers, c.peers) {
 		return replica.ErrPeersChanged
 	}
-	if c.refusals > 0 {
-		c.refusals--
-		return replica.ErrDraining
+	if len(c.failures) > 0 {
+		err := c.failures[0]
+		c.failures = c.failures[1:]
+		return err
 	}
 	c.drop(id)
 	return nil
@@ -46,17 +47,18 @@ func (c *contested) drop(id string) {
 func TestCleanupKeepsMinQuorumBesideAnotherRemoval(t *testing.T) {
 	for name, tc := range map[string]struct {
 		healthy, dead, byOperator string // each letter is a voter
-		rounds, refusals          int
+		rounds                    int
+		failures                  []error
 		want                      string
 	}{
-		"too few would be left":   {"abc", "x", "c", 2, 0, "abx"},
-		"the next round retries":  {"abcd", "x", "d", 2, 0, "abc"},
-		"one round removes twice": {"abcde", "xy", "", 1, 0, "abcde"},
-		"a removal fails once":    {"abc", "x", "", 2, 1, "abc"},
+		"too few would be left":   {"abc", "x", "c", 2, nil, "abx"},
+		"the next round retries":  {"abcd", "x", "d", 2, nil, "abc"},
+		"one round removes twice": {"abcde", "xy", "", 1, nil, "abcde"},
+		"a removal fails twice":   {"abc", "x", "", 3, []error{replica.ErrDraining, replica.ErrOutcomeUnknown}, "abc"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				c, log := &contested{byOperator: tc.byOperator, refusals: tc.refusals}, new(testutil.Log)
+				c, log := &contested{byOperator: tc.byOperator, failures: tc.failures}, new(testutil.Log)
 				p := New(Config{Replica: c, Grace: time.Second, MinQuorum: 3, Logger: hclog.New(&hclog.LoggerOptions{Output: log})})
 				dead := newCleanup(p.cfg.Grace, p.cfg.MinQuorum)
 				st := &lib.State{Servers: map[raft.ServerID]*lib.ServerState{}}
@@ -77,7 +79,10 @@ func TestCleanupKeepsMinQuorumBesideAnotherRemoval(t *testing.T) {
 				}
 				require.Equal(t, tc.want, left)
 				require.Len(t, log.With("a dead server leaves"), len(tc.healthy+tc.dead)-len(left+tc.byOperator))
-				require.Len(t, log.With("could not be removed"), tc.refusals)
+				if tc.failures != nil {
+					require.Len(t, log.With("could not be removed"), 1)
+					require.Len(t, log.With("may have been removed"), 1)
+				}
 			})
 		})
 	}
