@@ -153,7 +153,7 @@ func (q *readCall) look(ctx context.Context) error {
 	case !errors.Is(err, catalog.ErrNotFound):
 		return err
 	case q.id != 0:
-		return apierr.TopicNotFound{Topic: q.name, Why: fmt.Sprintf("the one with id %d was deleted", q.id)}
+		return apierr.TopicNotFound{Topic: q.name, Why: fmt.Sprintf("the one with id %d was deleted, or never existed", q.id)}
 	}
 	return apierr.TopicNotFound{Topic: q.name}
 }

@@ -243,7 +243,7 @@ func (w *world) retire(ctx context.Context, n *harness.Node) error {
 			if _, err := admin.TransferLeadership(ctx, &nodev1.TransferLeadershipRequest{}); err != nil {
 				return err
 			}
-			return errors.New("leadership was just handed on")
+			return errors.New("leadership was just handed over")
 		}
 		_, err = admin.RemovePeer(ctx, &nodev1.RemovePeerRequest{Id: own.GetNodeId()})
 		return err

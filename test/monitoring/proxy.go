@@ -56,7 +56,7 @@ func Proxy() Dashboard {
 				query{`sum(logproxy_forward_tails{@})`, "streams"},
 				query{`sum(logproxy_forward_tails_sharing{@})`, "sharing"},
 				query{`sum(logproxy_forward_tail_fetches{@})`, "fetches"}),
-			graph("Resumes", "none", "Per interval: fetches that resumed, fell silent or failed to resume, and reads retried.",
+			graph("Resumes", "none", "Per interval: fetches that resumed, stalled or failed to resume, and reads retried.",
 				query{`sum(increase(logproxy_forward_stream_resumes_total{@}[$__rate_interval]))`, "resumed"},
 				query{`sum(increase(logproxy_forward_stream_stalls_total{@}[$__rate_interval]))`, "silent"},
 				query{`sum(increase(logproxy_forward_read_retries_total{@}[$__rate_interval]))`, "reads tried again"},

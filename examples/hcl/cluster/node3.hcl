@@ -40,7 +40,7 @@ log {
 }
 
 # Retention deletes the oldest records first. Without this block the cluster keeps all
-# records. Use the same values on every node, because the leader's values apply.
+# records. Use the same values on every node: the leader deletes only what a majority would.
 retain {
   age  = "168h"  # since the leader took a record; paused while clocks disagree
   size = "50GiB" # of segment files on the leader's disk

@@ -2101,7 +2101,7 @@ type StatsResponse struct {
 	FirstIndex uint64  `protobuf:"varint,19,opt,name=first_index,json=firstIndex,proto3" json:"first_index,omitempty"`
 	// Bytes that may still be written to the data directory.
 	DiskFreeBytes uint64 `protobuf:"varint,20,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
-	// Free disk space is below the reserve, so the node accepts no entries with records.
+	// Free disk space is below the reserve. A leader then refuses produces; a follower takes records down to half the reserve.
 	DiskLow bool `protobuf:"varint,21,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`
 	// This node's clock, when it answered.
 	ClockUnixNano int64 `protobuf:"varint,22,opt,name=clock_unix_nano,json=clockUnixNano,proto3" json:"clock_unix_nano,omitempty"`
