@@ -34,7 +34,7 @@ func settings(v reflect.Value, path string, from origins) (all []Setting) {
 		case kind == "block":
 			all = append(all, settings(f, path, from)...)
 		case kind == "optional":
-			s := Setting{Path: path, Value: inForce(f), From: from[path].where}
+			s := Setting{Path: path, Value: formatValue(f), From: from[path].where}
 			if isSecret(name) && s.Value != `""` {
 				s.Value = "(secret)"
 			}
@@ -45,8 +45,8 @@ func settings(v reflect.Value, path string, from origins) (all []Setting) {
 	return all
 }
 
-// inForce returns a value as it would be written in a file.
-func inForce(v reflect.Value) string {
+// formatValue returns a value as it would be written in a file.
+func formatValue(v reflect.Value) string {
 	switch x := v.Interface().(type) {
 	case string:
 		return fmt.Sprintf("%q", x)

@@ -14,8 +14,8 @@ const (
 	proxyPrefix = "LOGPROXY_"
 )
 
-// ofCommands lists the variables of commands, which are not settings.
-var ofCommands = []string{"LOGD_ADDR", "LOGD_ADMIN_ADDR", "LOGD_CACERT", "LOGD_CERT", "LOGD_KEY"}
+// commandVariables lists the variables of commands, which are not settings.
+var commandVariables = []string{"LOGD_ADDR", "LOGD_ADMIN_ADDR", "LOGD_CACERT", "LOGD_CERT", "LOGD_KEY"}
 
 // variable returns the name of the variable for a setting.
 func variable(prefix, path string) string {
@@ -50,7 +50,7 @@ func typos(environ []string, prefix string, settings reflect.Value) (found []Typ
 	for _, f := range leaves(settings, "") {
 		names = append(names, variable(prefix, f.path))
 	}
-	for _, name := range ofCommands {
+	for _, name := range commandVariables {
 		if strings.HasPrefix(name, prefix) {
 			names = append(names, name)
 		}

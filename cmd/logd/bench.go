@@ -116,7 +116,7 @@ bench produce -stream -in-flight 1024`,
 
 // runBench runs work on new connections, shows its progress, and prints the result. of says what the latencies
 // measure.
-func runBench(ctx context.Context, env cli.Env, connect *cli.Connect, connections int, format cli.Format, of string,
+func runBench(ctx context.Context, env cli.Env, connect *cli.Connect, connections int, format cli.Format, latencyLabel string,
 	work func(context.Context, []*client.Client, *measure),
 ) error {
 	conns, err := dialAll(ctx, connect, connections)
@@ -128,7 +128,7 @@ func runBench(ctx context.Context, env cli.Env, connect *cli.Connect, connection
 	progress := cli.ShowProgress(env, m.line)
 	work(ctx, conns, m)
 	progress.Stop()
-	return m.report(env, format, of)
+	return m.report(env, format, latencyLabel)
 }
 
 func benchConsumeCommand() cli.Command {
@@ -163,12 +163,12 @@ bench consume -follow -for 1m`,
 				if err != nil {
 					return err
 				}
-				of := ""
+				latencyLabel := ""
 				if *follow {
-					of = "a record since the leader took it"
+					latencyLabel = "a record since the leader took it"
 				}
 				read := benchRead{extent: *much, topics: names, from: at, follow: *follow, timeout: connect.Timeout}
-				return runBench(ctx, env, connect, *readers, *format, of, read.consume)
+				return runBench(ctx, env, connect, *readers, *format, latencyLabel, read.consume)
 			}
 		},
 	}

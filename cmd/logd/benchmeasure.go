@@ -19,8 +19,8 @@ const (
 	digits   = 3 // significant ones
 )
 
-// givingUp is how many calls may fail before the first success.
-const givingUp = 100
+// maxInitialFailures is how many calls may fail before the first success.
+const maxInitialFailures = 100
 
 // measure collects the results of a benchmark. It is safe for concurrent use.
 type measure struct {
@@ -41,7 +41,7 @@ func newMeasure() *measure {
 }
 
 // done counts a record of size bytes, which began at since, or a failure.
-func (m *measure) done(since time.Time, size int, err error) {
+func (m *measure) done(startTime time.Time, size int, err error) {
 	now := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -52,7 +52,7 @@ func (m *measure) done(since time.Time, size int, err error) {
 		}
 		return
 	}
-	took := min(max(now.Sub(since), shortest), longest)
+	took := min(max(now.Sub(startTime), shortest), longest)
 	_ = m.times.RecordValue(took.Microseconds()) // cannot fail, since it is in range
 	m.records++
 	m.bytes += uint64(size)
@@ -72,7 +72,7 @@ func (m *measure) count(size int) {
 func (m *measure) isHopeless() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.records == 0 && m.failed >= givingUp
+	return m.records == 0 && m.failed >= maxInitialFailures
 }
 
 // line returns the text for the progress.
@@ -152,9 +152,9 @@ func (m *measure) bars() []bar {
 
 // report writes the result. of describes the measured duration, if there is one. It returns an
 // error if a record failed.
-func (m *measure) report(env cli.Env, format cli.Format, of string) error {
+func (m *measure) report(env cli.Env, format cli.Format, latencyLabel string) error {
 	s := m.summary()
-	if err := s.write(env, format, of); err != nil {
+	if err := s.write(env, format, latencyLabel); err != nil {
 		return err
 	}
 	if s.Failed > 0 {
@@ -163,7 +163,7 @@ func (m *measure) report(env cli.Env, format cli.Format, of string) error {
 	return nil
 }
 
-func (s summary) write(env cli.Env, format cli.Format, of string) error {
+func (s summary) write(env cli.Env, format cli.Format, latencyLabel string) error {
 	if format == cli.JSON {
 		return cli.WriteJSON(env.Stdout, s)
 	}
@@ -178,7 +178,7 @@ func (s summary) write(env cli.Env, format cli.Format, of string) error {
 		cells = append(cells, short(s.Latency[name]))
 	}
 	rows.Add(cells...)
-	if _, err := fmt.Fprintf(env.Stdout, "\nHow long %s:\n\n", of); err != nil {
+	if _, err := fmt.Fprintf(env.Stdout, "\nHow long %s:\n\n", latencyLabel); err != nil {
 		return err
 	}
 	if err := rows.Write(env.Stdout); err != nil {

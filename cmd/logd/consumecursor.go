@@ -120,7 +120,7 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 		return err
 	}
 	if n, err := p.env.Stdout.Write(line); err != nil {
-		takeBack(p.env.Stdout, n)
+		removePartialLine(p.env.Stdout, n)
 		return err
 	}
 	p.written.Store(new(res.GetDone()))
@@ -130,9 +130,9 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	return nil
 }
 
-// takeBack removes the last n bytes written to w, if they are the end of a file. Otherwise the next run would
+// removePartialLine removes the last n bytes written to w, if they are the end of a file. Otherwise the next run would
 // append its first line to that part of a line, and commit a record that no line shows.
-func takeBack(w io.Writer, n int) {
+func removePartialLine(w io.Writer, n int) {
 	f, ok := w.(*os.File)
 	if !ok || n == 0 {
 		return

@@ -35,7 +35,7 @@ func keyring(fs *flag.FlagSet, env cli.Env, args int, call func(context.Context,
 		defer c.Close()
 		ring, err := call(ctx, nodev1.NewNodeClient(c.Conn()), given)
 		if err != nil {
-			return withoutTLS(connect, err)
+			return addTLSAdvice(connect, err)
 		}
 		return showKeyring(env.Stdout, ring, *format)
 	}

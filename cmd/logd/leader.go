@@ -38,8 +38,8 @@ func tryLeader(ctx context.Context, connect *cli.Connect, view *nodev1.ClusterVi
 	return fmt.Errorf("%s knows no leader; a majority of the nodes must be up, and a removed node hears from no leader: %w", view.GetNodeId(), apierr.NotLeader{Term: view.GetTerm()})
 }
 
-// inConfiguration returns an error that lists the configuration if id is not in it.
-func inConfiguration(view *nodev1.ClusterView, id string) error {
+// checkInConfiguration returns an error that lists the configuration if id is not in it.
+func checkInConfiguration(view *nodev1.ClusterView, id string) error {
 	var ids []string
 	for _, p := range view.GetPeers() {
 		ids = append(ids, p.GetId())

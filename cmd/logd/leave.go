@@ -47,8 +47,8 @@ On a terminal, it names the node and waits 5 seconds, unless you set -address or
 	}
 }
 
-// regretFor is how long the user can still stop the command.
-const regretFor = 5 * time.Second
+// leaveDelay is how long the user can still stop the command.
+const leaveDelay = 5 * time.Second
 
 // announceLeave names the node at the default address and gives the user time to interrupt. It
 // does not ask a question, since a script on a terminal would wait forever.
@@ -59,8 +59,8 @@ func announceLeave(ctx context.Context, env cli.Env, connect *cli.Connect) error
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(env.Stderr, "%s, at %s, leaves its cluster for good in %s. Press Ctrl-C to keep it.\n", view.GetNodeId(), connect.Address, regretFor)
-	if wait.Sleep(ctx, regretFor) != nil {
+	fmt.Fprintf(env.Stderr, "%s, at %s, leaves its cluster for good in %s. Press Ctrl-C to keep it.\n", view.GetNodeId(), connect.Address, leaveDelay)
+	if wait.Sleep(ctx, leaveDelay) != nil {
 		return errors.New("interrupted: nothing was changed")
 	}
 	return nil
@@ -69,7 +69,7 @@ func announceLeave(ctx context.Context, env cli.Env, connect *cli.Connect) error
 func leave(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Format) error {
 	return onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error {
 		id := view.GetNodeId()
-		if err := inConfiguration(view, id); err != nil {
+		if err := checkInConfiguration(view, id); err != nil {
 			return err
 		}
 		voters, votes := 0, false

@@ -81,7 +81,7 @@ func firstView(ctx context.Context, connect *cli.Connect) (*nodev1.ClusterView, 
 	defer c.Close()
 	watch, err := nodev1.NewNodeClient(c.Conn()).WatchCluster(ctx, &nodev1.WatchClusterRequest{})
 	if err != nil {
-		return nil, withoutTLS(connect, err)
+		return nil, addTLSAdvice(connect, err)
 	}
 	view, err := watch.Recv()
 	switch cli.Code(err) {
@@ -89,14 +89,14 @@ func firstView(ctx context.Context, connect *cli.Connect) (*nodev1.ClusterView, 
 		return nil, fmt.Errorf("%w; this needs a certificate of role admin, and the -address of a node (port 8400), not of a sidecar", err)
 	}
 	if err != nil {
-		return nil, withoutTLS(connect, err)
+		return nil, addTLSAdvice(connect, err)
 	}
 	return view, nil
 }
 
-// withoutTLS adds advice to an error if the command has no certificates, which is the likely
+// addTLSAdvice adds advice to an error if the command has no certificates, which is the likely
 // reason.
-func withoutTLS(connect *cli.Connect, err error) error {
+func addTLSAdvice(connect *cli.Connect, err error) error {
 	if connect.CACert != "" {
 		return err
 	}

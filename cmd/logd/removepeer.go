@@ -41,7 +41,7 @@ type removeResult struct {
 
 func removePeer(ctx context.Context, env cli.Env, connect *cli.Connect, id string, format cli.Format) error {
 	return onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error {
-		if err := inConfiguration(view, id); err != nil {
+		if err := checkInConfiguration(view, id); err != nil {
 			return err
 		}
 		if _, err := leader.RemovePeer(ctx, &nodev1.RemovePeerRequest{Id: id}); err != nil {

@@ -43,11 +43,11 @@ func transferLeader(ctx context.Context, env cli.Env, connect *cli.Connect, id s
 	var next string
 	err := onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error {
 		if id != "" {
-			if err := inConfiguration(view, id); err != nil {
+			if err := checkInConfiguration(view, id); err != nil {
 				return err
 			}
 		}
-		if err := reached(ctx, connect, leader); err != nil {
+		if err := checkReachable(ctx, connect, leader); err != nil {
 			return &unreachedError{leader: view.GetLeaderId(), err: err}
 		}
 		resp, err := leader.TransferLeadership(ctx, &nodev1.TransferLeadershipRequest{TargetId: id})
@@ -76,8 +76,8 @@ func (e *unreachedError) Error() string {
 
 func (e *unreachedError) Unwrap() error { return e.err }
 
-// reached returns an error if the node does not answer. It leaves enough time for another way.
-func reached(ctx context.Context, connect *cli.Connect, node nodev1.NodeClient) error {
+// checkReachable returns an error if the node does not answer. It leaves enough time for another way.
+func checkReachable(ctx context.Context, connect *cli.Connect, node nodev1.NodeClient) error {
 	ctx, cancel := context.WithTimeout(ctx, connect.Timeout/3)
 	defer cancel()
 	_, err := node.Stats(ctx, &nodev1.StatsRequest{})

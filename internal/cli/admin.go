@@ -34,10 +34,10 @@ type Admin struct {
 // AdminFlags adds the flags -admin, -ca-cert, -cert and -key. -admin defaults to the environment
 // variable named by variable, or else to address. what names the kind of process, such as "node", and
 // program is the program that it runs.
-func AdminFlags(fs *flag.FlagSet, env Env, program, what, variable, address string) *AdminConnect {
+func AdminFlags(fs *flag.FlagSet, env Env, program, processKind, envVar, defaultAddress string) *AdminConnect {
 	c := &AdminConnect{Program: program, Command: fs.Name()}
-	fs.StringVar(&c.Address, "admin", cmp.Or(env.Getenv(variable), address),
-		"`host:port` of the "+what+"'s admin server. You can also set "+variable+". Default: "+address)
+	fs.StringVar(&c.Address, "admin", cmp.Or(env.Getenv(envVar), defaultAddress),
+		"`host:port` of the "+processKind+"'s admin server. You can also set "+envVar+". Default: "+defaultAddress)
 	c.flags(fs, env, "You need it only for an admin server that speaks TLS")
 	return c
 }
@@ -211,7 +211,7 @@ func (a *Admin) WaitReady(ctx context.Context) error {
 
 // stream returns the body of an answer that has no time limit. The caller closes it. An answer with one of the
 // status codes in explained becomes an error with the server's text.
-func (a *Admin) stream(ctx context.Context, path string, explained ...int) (io.ReadCloser, error) {
+func (a *Admin) stream(ctx context.Context, path string, codesWithText ...int) (io.ReadCloser, error) {
 	endless := a.client
 	endless.Timeout = 0
 	res, err := a.ask(ctx, &endless, http.MethodGet, path)
@@ -222,7 +222,7 @@ func (a *Admin) stream(ctx context.Context, path string, explained ...int) (io.R
 		return res.Body, nil
 	}
 	defer res.Body.Close()
-	if !slices.Contains(explained, res.StatusCode) {
+	if !slices.Contains(codesWithText, res.StatusCode) {
 		return nil, a.unexpected(res.StatusCode)
 	}
 	body, _ := io.ReadAll(io.LimitReader(res.Body, maxAdminBody)) // even a part of the text helps

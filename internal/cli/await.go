@@ -25,7 +25,7 @@ type Resolver interface {
 // AwaitHost blocks until host, which a setting names, has an address: a name is often published
 // some time after its process has started. It reports the reason to say and to the service
 // manager, at once, when it changes, and now and then. It returns an error only if ctx ends.
-func AwaitHost(ctx context.Context, env Env, with Resolver, setting, host string, say func(msg string, args ...any)) error {
+func AwaitHost(ctx context.Context, env Env, resolver Resolver, setting, host string, logWarning func(msg string, args ...any)) error {
 	if host == "" || net.ParseIP(host) != nil {
 		return nil
 	}
@@ -35,7 +35,7 @@ func AwaitHost(ctx context.Context, env Env, with Resolver, setting, host string
 	var toldAt time.Time
 	for {
 		looking, cancel := context.WithTimeout(ctx, lookIn)
-		_, err := with.LookupHost(looking, host)
+		_, err := resolver.LookupHost(looking, host)
 		cancel()
 		if err == nil {
 			return nil
@@ -54,7 +54,7 @@ func AwaitHost(ctx context.Context, env Env, with Resolver, setting, host string
 				quiet = min(2*quiet, sayMax)
 			}
 			told, toldAt = err.Error(), now
-			say("not started yet: a host name does not resolve; trying again", "setting", setting, "name", host, "err", err)
+			logWarning("not started yet: a host name does not resolve; trying again", "setting", setting, "name", host, "err", err)
 		}
 		_ = wait.Sleep(ctx, pause) // the next round sees that ctx has ended
 		pause = min(2*pause, lookMax)

@@ -32,8 +32,8 @@ type Connect struct {
 type Certs struct{ CACert, Cert, Key string }
 
 // flags adds -ca-cert, -cert and -key. without explains what happens if there are none.
-func (c *Certs) flags(fs *flag.FlagSet, env Env, without string) {
-	fs.StringVar(&c.CACert, "ca-cert", env.Getenv("LOGD_CACERT"), "`file` with the cluster's CA certificates. You can also set LOGD_CACERT.\n"+without)
+func (c *Certs) flags(fs *flag.FlagSet, env Env, noCertsHelp string) {
+	fs.StringVar(&c.CACert, "ca-cert", env.Getenv("LOGD_CACERT"), "`file` with the cluster's CA certificates. You can also set LOGD_CACERT.\n"+noCertsHelp)
 	fs.StringVar(&c.Cert, "cert", env.Getenv("LOGD_CERT"), "`file` with your certificate. You can also set LOGD_CERT")
 	fs.StringVar(&c.Key, "key", env.Getenv("LOGD_KEY"), "`file` with the key of your certificate. You can also set LOGD_KEY")
 }

@@ -22,11 +22,11 @@ import (
 // DebugCommand collects everything that a process reports in one archive. program and version are
 // those of the command. what is the process, such as "node", and adminFlags returns its admin
 // server.
-func DebugCommand(program, version, what string, adminFlags func(*flag.FlagSet, Env) *AdminConnect) Command {
+func DebugCommand(program, version, processKind string, adminFlags func(*flag.FlagSet, Env) *AdminConnect) Command {
 	return Command{
 		Name:     "debug",
-		Synopsis: "Collect diagnostics of a " + what,
-		Long: `Watches a running ` + what + ` for a while and collects what it reports in one
+		Synopsis: "Collect diagnostics of a " + processKind,
+		Long: `Watches a running ` + processKind + ` for a while and collects what it reports in one
 archive, to find out what is wrong with it:
 
   about.json         which process, when and which version; what is missing, and why
@@ -149,8 +149,8 @@ func (g debugSummary) text() string {
 // belong to the end.
 func (d *debugRun) gather(ctx context.Context) {
 	whole := context.WithoutCancel(ctx) // for single questions, which are not interrupted
-	ask := func(file, of string) {
-		d.save(file, func(w io.Writer) error { return d.a.copy(whole, w, of, d.a.client.Timeout) })
+	ask := func(file, urlPath string) {
+		d.save(file, func(w io.Writer) error { return d.a.copy(whole, w, urlPath, d.a.client.Timeout) })
 	}
 	ask("readyz.txt", "/readyz")
 	watch, cancel := context.WithTimeout(ctx, d.length)
@@ -173,15 +173,15 @@ func (d *debugRun) gather(ctx context.Context) {
 
 // sample calls take at each multiple of every that is below length, until ctx ends. If it is late, it skips
 // to the newest multiple that is due. It never skips the first or the last.
-func sample(ctx context.Context, length, every time.Duration, take func(at time.Duration)) {
-	began, last := time.Now(), (length - 1).Truncate(every)
-	timer := time.NewTimer(every)
+func sample(ctx context.Context, length, interval time.Duration, take func(at time.Duration)) {
+	began, last := time.Now(), (length - 1).Truncate(interval)
+	timer := time.NewTimer(interval)
 	defer timer.Stop()
-	for at := time.Duration(0); ; at = min(time.Since(began).Truncate(every), last) {
+	for at := time.Duration(0); ; at = min(time.Since(began).Truncate(interval), last) {
 		if take(at); at == last {
 			return
 		}
-		timer.Reset(at + every - time.Since(began))
+		timer.Reset(at + interval - time.Since(began))
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
@@ -255,19 +255,19 @@ func (d *debugRun) events(ctx context.Context, w io.Writer) error {
 }
 
 // copy writes an answer of the admin server to w. It fails if that takes longer than within.
-func (a *Admin) copy(ctx context.Context, w io.Writer, of string, within time.Duration) error {
+func (a *Admin) copy(ctx context.Context, w io.Writer, urlPath string, timeout time.Duration) error {
 	client := a.client
-	client.Timeout = within
-	res, err := a.ask(ctx, &client, http.MethodGet, of)
+	client.Timeout = timeout
+	res, err := a.ask(ctx, &client, http.MethodGet, urlPath)
 	if err != nil {
 		return err
 	}
 	defer res.Body.Close()
 	switch {
-	case res.StatusCode == http.StatusOK, of == "/readyz" && res.StatusCode == http.StatusServiceUnavailable:
+	case res.StatusCode == http.StatusOK, urlPath == "/readyz" && res.StatusCode == http.StatusServiceUnavailable:
 		_, err := io.Copy(w, res.Body)
 		return err
-	case res.StatusCode == http.StatusNotFound && strings.HasPrefix(of, "/debug/pprof/"):
+	case res.StatusCode == http.StatusNotFound && strings.HasPrefix(urlPath, "/debug/pprof/"):
 		return errors.New("it is not served without admin { pprof = true }")
 	}
 	return a.unexpected(res.StatusCode)

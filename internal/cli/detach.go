@@ -9,11 +9,11 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// lastLines is how long a process that ends waits until its last lines are written.
-const lastLines = 2 * time.Second
+// flushTimeout is how long a process that ends waits until its last lines are written.
+const flushTimeout = 2 * time.Second
 
 // detach returns env with outputs that never block the command and whose readers may end before
-// it. The returned function writes the remaining lines, for at most lastLines.
+// it. The returned function writes the remaining lines, for at most flushTimeout.
 func detach(env Env) (Env, func()) {
 	SurviveClosedPipes()
 	same := isSameFile(env.Stdout, env.Stderr)
@@ -27,7 +27,7 @@ func detach(env Env) (Env, func()) {
 	}
 	env.Stdout, env.Stderr = stdout, stderr
 	return env, func() {
-		ctx, cancel := context.WithTimeout(context.Background(), lastLines)
+		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 		defer cancel()
 		stdout.Close(ctx)
 		stderr.Close(ctx)

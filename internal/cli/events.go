@@ -14,12 +14,12 @@ const maxAdminEvent = 1 << 20
 
 // Events passes the server-sent events of /api/events to take. It blocks until ctx ends, take
 // fails, or the process announces its end.
-func (a *Admin) Events(ctx context.Context, take func(kind string, data []byte) error) error {
-	return a.events(ctx, "", take)
+func (a *Admin) Events(ctx context.Context, onEvent func(kind string, data []byte) error) error {
+	return a.events(ctx, "", onEvent)
 }
 
 // events is Events with a query.
-func (a *Admin) events(ctx context.Context, query string, take func(kind string, data []byte) error) error {
+func (a *Admin) events(ctx context.Context, query string, onEvent func(kind string, data []byte) error) error {
 	body, err := a.stream(ctx, "/api/events"+query, http.StatusServiceUnavailable)
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (a *Admin) events(ctx context.Context, query string, take func(kind string,
 				return nil
 			}
 		case "data":
-			if err := take(kind, value); err != nil {
+			if err := onEvent(kind, value); err != nil {
 				return err
 			}
 		}

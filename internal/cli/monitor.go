@@ -10,10 +10,10 @@ import (
 )
 
 // MonitorCommand shows the log of a process. adminFlags returns its admin server.
-func MonitorCommand(what string, adminFlags func(*flag.FlagSet, Env) *AdminConnect) Command {
+func MonitorCommand(processKind string, adminFlags func(*flag.FlagSet, Env) *AdminConnect) Command {
 	return Command{
 		Name:     "monitor",
-		Synopsis: "Show the log of a running " + what + " at any level",
+		Synopsis: "Show the log of a running " + processKind + " at any level",
 		Long: `Shows new lines of the log until you stop it or the process ends. The level applies
 only here: the process's own log keeps its level. If lines come faster than they can
 be shown, some are dropped, and a line says how many.`,

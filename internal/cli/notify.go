@@ -193,12 +193,12 @@ func watchdogEvery(env Env) time.Duration {
 
 // watchdog sends a sign of life at intervals, if the service manager expects that. It calls look
 // before each one, which must return.
-func (n *notifier) watchdog(period time.Duration, look func()) (stop func()) {
+func (n *notifier) watchdog(period time.Duration, checkAlive func()) (stop func()) {
 	if n.write == nil || period == 0 {
 		return func() {}
 	}
 	return every(period, func() {
-		look()
+		checkAlive()
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		n.send("WATCHDOG=1")

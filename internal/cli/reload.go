@@ -18,12 +18,12 @@ type reloadResult struct {
 
 // ReloadCommand makes a process read its configuration again. adminFlags returns its admin
 // server, and takes lists the settings that it can change, such as "log_level".
-func ReloadCommand(what, takes string, adminFlags func(*flag.FlagSet, Env) *AdminConnect) Command {
+func ReloadCommand(processKind, liveSettings string, adminFlags func(*flag.FlagSet, Env) *AdminConnect) Command {
 	return Command{
 		Name:     "reload",
-		Synopsis: "Make the " + what + " read its configuration again",
-		Long: `Does the same as SIGHUP, but shows the result. The ` + what + ` reads its configuration again,
-as at its start, and applies ` + takes + `. If something
+		Synopsis: "Make the " + processKind + " read its configuration again",
+		Long: `Does the same as SIGHUP, but shows the result. The ` + processKind + ` reads its configuration again,
+as at its start, and applies ` + liveSettings + `. If something
 does not load, or if another setting has changed, it applies nothing. The command shows
 which settings have changed, and any warnings. If nothing could be applied, it shows why
 and ends with 1.
