@@ -73,7 +73,8 @@ func asFatal(err error) error {
 	return err
 }
 
-// agentService opens the node with conf and returns it as a service. A reload reads from again.
+// agentService opens the node with conf and returns it as a service. A reload reads the same configuration sources
+// again.
 func agentService(ctx context.Context, from config.From, conf config.Node, build telemetry.Build, env cli.Env) (cli.Service, error) {
 	load := func() (config.Node, error) { return config.LoadNode(from) }
 	a, err := openAgent(ctx, conf, load, build, env)

@@ -12,14 +12,14 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// autopilotState is the leader's opinion of the servers.
+// autopilotState is the health of the servers as the leader sees it.
 type autopilotState struct {
 	Healthy          bool           `json:"healthy"`
 	FailureTolerance uint32         `json:"failure_tolerance"`
 	Servers          []serverHealth `json:"servers"`
 }
 
-// serverHealth is the leader's opinion of one server.
+// serverHealth is the health of one server as the leader sees it.
 type serverHealth struct {
 	ID          string   `json:"id"`
 	Voter       bool     `json:"voter"`
@@ -60,7 +60,7 @@ func showAutopilot(ctx context.Context, env cli.Env, connect *cli.Connect, forma
 		if err != nil {
 			return err
 		}
-		if resp.GetAutopilot() == nil { // it no longer leads, or has not checked yet
+		if resp.GetAutopilot() == nil { // the node is no longer the leader, or has not checked the servers yet
 			return fmt.Errorf("the leader has not checked the servers yet: %w", apierr.NotLeader{Term: view.GetTerm()})
 		}
 		st := stateOf(resp.GetAutopilot())

@@ -69,13 +69,13 @@ type backup struct {
 
 	source  backupSource
 	plan    *nodev1.BackupPlan
-	topics  []export.Topic // the records that the file has in the end
+	topics  []export.Topic // the topics and offset ranges of the finished file
 	header  export.Header
-	records uint64          // how many records that is
+	records uint64          // the number of records in those ranges
 	out     *export.Writer  // nil before the first answer of a stream
 	written atomic.Uint64   // records
 	passed  record.Position // the position up to which the node has sent the records
-	has     uint64          // how far a node that is behind has got
+	has     uint64          // the highest position that the node has reported while it was behind
 }
 
 func (b *backup) run(ctx context.Context, env cli.Env, file string) error {
@@ -124,9 +124,9 @@ func (b *backup) copy(ctx context.Context, w io.Writer) error {
 // progress returns a number that grows while the backup, or its node, advances.
 func (b *backup) progress() uint64 { return b.written.Load() + uint64(b.passed) + b.has }
 
-// isTransient returns whether err may go away on retry, as after a restart, an election, or while
-// our output is read slowly. An invalid certificate stays invalid. If the node is behind,
-// isTransient also notes how far it has got.
+// isTransient returns whether err may go away on retry, as it does after a restart, an election, or a slow read of the
+// command's output. A certificate error is not transient. If the node is behind, isTransient also stores the node's
+// position in b.has.
 func (b *backup) isTransient(err error) bool {
 	info, _ := apierr.From(err)
 	switch info.Reason {
@@ -141,8 +141,8 @@ func (b *backup) isTransient(err error) bool {
 	return !apierr.Answered(err) && !client.RefusedByTLS(err)
 }
 
-// try continues the backup. Until the first record, it asks for the range of the log again each
-// time.
+// try makes one attempt to continue the backup. Until the file's header is written, each attempt asks the node for a
+// new plan.
 func (b *backup) try(ctx context.Context, w io.Writer) (transient bool, err error) {
 	if b.out == nil {
 		if transient, err := b.makePlan(ctx); err != nil {
@@ -152,7 +152,7 @@ func (b *backup) try(ctx context.Context, w io.Writer) (transient bool, err erro
 	return b.stream(ctx, w)
 }
 
-// makePlan fixes the topics, offsets, cursors and queues of the backup.
+// makePlan asks the node which topics, offsets, cursors and queues the backup will contain.
 func (b *backup) makePlan(ctx context.Context) (transient bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, b.patience)
 	defer cancel()
@@ -184,7 +184,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 	}
 }
 
-// backupHeader returns the header of a file with those topics of the plan.
+// backupHeader returns the header of a backup file that contains the given topics and the plan's consumers.
 func backupHeader(plan *nodev1.BackupPlan, topics []export.Topic) (_ export.Header, err error) {
 	consumers := make([]entry.Progress, len(plan.GetConsumers()))
 	for i, b := range plan.GetConsumers() {
@@ -221,14 +221,14 @@ func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err e
 	for heard := time.Now(); b.out == nil || b.written.Load() < b.records; {
 		silence := time.AfterFunc(b.patience, func() { cancel(fmt.Errorf("the node has sent nothing for %v", b.patience)) })
 		resp, err := s.Recv()
-		silence.Stop() // writing to w does not count
+		silence.Stop() // the time spent writing to w does not count towards the timeout
 		switch {
 		case ctx.Err() != nil:
 			return false, context.Cause(ctx)
 		case errors.Is(err, io.EOF):
 			return false, io.ErrUnexpectedEOF // records of the plan are missing
 		case isDeleted(err):
-			// Before the first record a new plan serves as well, unless the user asked for a certain offset.
+			// If nothing is written yet, the backup can start again with a new plan, unless the user set -from.
 			return b.out == nil && b.from == 0, fmt.Errorf("records were deleted before the backup read them; run it again: %w", err)
 		case err != nil:
 			return b.isTransient(err), err
@@ -247,7 +247,7 @@ func (b *backup) stream(ctx context.Context, w io.Writer) (transient bool, err e
 	return false, nil
 }
 
-// isDeleted returns whether retention, or the deletion of a topic, has taken records of the plan.
+// isDeleted returns whether err says that retention, or the deletion of a topic, has removed records of the plan.
 func isDeleted(err error) bool {
 	reason := apierr.ReasonOf(err)
 	return reason == apierr.ReasonOutOfRange || reason == apierr.ReasonTopicNotFound

@@ -25,7 +25,7 @@ type backupStream interface {
 	Recv() (*nodev1.FetchBackupResponse, error)
 }
 
-// topicSource is a node that knows topics.
+// topicSource is a node whose version supports topics.
 type topicSource struct {
 	node   nodev1.NodeClient
 	waitMs uint32 // how long the node may take to catch up
@@ -42,8 +42,9 @@ func (s topicSource) fetch(ctx context.Context, plan *nodev1.BackupPlan) (backup
 // logSource is a node of a version without topics. Its positions are the offsets of "default".
 type logSource topicSource
 
-// plan asks for an offset that cannot exist: the node checks the end of the log with the leader
-// before it refuses that. The plan gets its cluster from the first answer of the stream.
+// plan finds the range of the log by fetching an offset that cannot exist. The node confirms the end of the log with
+// the leader, and then returns the range in its error. The plan has no cluster id yet: logStream.Recv sets it from the
+// first response.
 func (s logSource) plan(ctx context.Context, topic string) (*nodev1.BackupPlan, error) {
 	_, err := s.node.Fetch(ctx, &nodev1.FetchRequest{Offset: math.MaxUint64, Linearizable: true, WaitMs: s.waitMs})
 	info, _ := apierr.From(err)

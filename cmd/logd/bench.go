@@ -32,7 +32,7 @@ type benchTopics struct {
 	count int
 }
 
-// maxBenchTopics is more than a cluster can have.
+// maxBenchTopics is the limit of -topics. It is more topics than a cluster can hold.
 const maxBenchTopics = 100_000
 
 func benchTopicFlags(fs *flag.FlagSet) *benchTopics {
@@ -114,8 +114,8 @@ bench produce -stream -in-flight 1024`,
 	}
 }
 
-// runBench runs work on new connections, shows its progress, and prints the result. of says what the latencies
-// measure.
+// runBench runs a benchmark on new connections, shows its progress, and prints the result. latencyLabel describes what
+// the latencies measure.
 func runBench(ctx context.Context, env cli.Env, connect *cli.Connect, connections int, format cli.Format, latencyLabel string,
 	work func(context.Context, []*client.Client, *measure),
 ) error {
@@ -208,12 +208,13 @@ func (e extent) limited(ctx context.Context) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, 10*time.Second)
 }
 
-// spreadStreams calls do for as many streams as give each connection and each topic one, and waits.
+// spreadStreams runs the callback concurrently, once per stream, and waits for all calls. It uses just enough streams
+// for every connection and every topic to have at least one.
 func spreadStreams(conns []*client.Client, topics []topicName, do func(*client.Topic)) {
 	spread(max(len(conns), len(topics)), func(i int) { do(topics[i%len(topics)].on(conns[i%len(conns)])) })
 }
 
-// spread calls do for 0 to n-1 at the same time, and waits.
+// spread runs do(0) to do(n-1) concurrently, and waits for all of them.
 func spread(n int, do func(i int)) {
 	var all sync.WaitGroup
 	for i := range n {

@@ -16,10 +16,10 @@ import (
 const (
 	shortest = time.Microsecond
 	longest  = 10 * time.Minute
-	digits   = 3 // significant ones
+	digits   = 3 // significant digits
 )
 
-// maxInitialFailures is how many calls may fail before the first success.
+// maxInitialFailures is the number of failed calls after which a benchmark gives up, if no call has succeeded.
 const maxInitialFailures = 100
 
 // measure collects the results of a benchmark. It is safe for concurrent use.
@@ -40,7 +40,8 @@ func newMeasure() *measure {
 	return &measure{start: now, last: now, times: hdrhistogram.New(shortest.Microseconds(), longest.Microseconds(), digits)}
 }
 
-// done counts a record of size bytes, which began at since, or a failure.
+// done counts a failure if err is set. Otherwise it counts one record with its size in bytes and its latency, measured
+// from startTime.
 func (m *measure) done(startTime time.Time, size int, err error) {
 	now := time.Now()
 	m.mu.Lock()
@@ -68,7 +69,7 @@ func (m *measure) count(size int) {
 	m.last = time.Now()
 }
 
-// isHopeless returns whether there were only failures.
+// isHopeless returns whether at least maxInitialFailures calls have failed and none has succeeded.
 func (m *measure) isHopeless() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -94,7 +95,7 @@ func (m *measure) quantile(q float64) time.Duration {
 	return time.Duration(m.times.ValueAtQuantile(q)) * time.Microsecond
 }
 
-// summary is the result for programs.
+// summary is the result of a benchmark, as -format json writes it.
 type summary struct {
 	Records        uint64             `json:"records"`
 	Failed         uint64             `json:"failed"`
@@ -105,7 +106,8 @@ type summary struct {
 	Histogram      []bar              `json:"histogram,omitempty"`
 }
 
-// bar counts the records with a duration below its bound, but not below that of the bar before.
+// bar is one bucket of the latency histogram. It counts the records whose latency is at least the previous bar's
+// Below, and less than its own.
 type bar struct {
 	Below float64 `json:"below_seconds"`
 	Count int64   `json:"count"`
@@ -143,15 +145,15 @@ func (m *measure) bars() []bar {
 	}
 	for _, b := range m.times.Distribution() {
 		if b.Count > 0 {
-			// The histogram stores the lowest of values that it does not distinguish.
+			// The histogram merges close values into one bucket; b.From is the lowest value of the bucket.
 			out[max(0, bits.Len64(uint64(b.From))-low)].Count += b.Count
 		}
 	}
 	return out
 }
 
-// report writes the result. of describes the measured duration, if there is one. It returns an
-// error if a record failed.
+// report prints the result, and returns an error if any record failed. latencyLabel describes what the latencies
+// measure, if there are any.
 func (m *measure) report(env cli.Env, format cli.Format, latencyLabel string) error {
 	s := m.summary()
 	if err := s.write(env, format, latencyLabel); err != nil {

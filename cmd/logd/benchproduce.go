@@ -65,7 +65,7 @@ func (l *load) produce(ctx context.Context, conns []*client.Client, m *measure) 
 	ctx, cancel := l.limited(ctx)
 	defer cancel()
 	value := make([]byte, l.size)
-	_, _ = rand.Read(value) // never fails; random data hardly compresses, as the worst case does
+	_, _ = rand.Read(value) // never fails; random data is the worst case for compression
 	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	for i, b := range value { // use letters, since people may look at the records in the log
 		value[i] = letters[int(b)%len(letters)]
@@ -94,7 +94,7 @@ func (l *load) sendCalls(ctx context.Context, c *client.Client, record *logv1.Re
 	}
 }
 
-// sendStream sends records on one stream with its share of the records in flight.
+// sendStream sends records on one stream. The streams divide the limit of records in flight equally.
 func (l *load) sendStream(ctx context.Context, topic *client.Topic, record *logv1.Record, t *turns, m *measure) {
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()

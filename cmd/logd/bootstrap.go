@@ -54,8 +54,9 @@ type forgetResult struct {
 	Servers []string `json:"servers"` // the node ids in the promise, including this node's old one
 }
 
-// forget removes the promise in the data directory dir of fsys, which o has locked. If it is
-// interrupted, the node completes it at its next start.
+// forget removes the node's bootstrap promise, which commits it to one new cluster, from the data directory dir. The
+// offline node o holds the directory's lock. If forget is interrupted, the node finishes the removal at its next
+// start.
 func forget(env cli.Env, fsys vfs.FS, dir string, o *offline.Node, yes bool, format cli.Format) error {
 	store, err := bootstrap.Open(fsys, dir)
 	if err != nil {

@@ -115,7 +115,7 @@ func readOne(ctx context.Context, topic *client.Topic, timeout time.Duration, of
 func consume(ctx context.Context, topic *client.Topic, timeout time.Duration, at start, follow bool, limit uint64, show func(*logv1.Record) error) error {
 	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	topic, err := topic.Pin(asking) // the offsets below are of this topic, not of a later one with its name
+	topic, err := topic.Pin(asking) // so that the offsets below are never used on a recreated topic of the same name
 	if err != nil {
 		return err
 	}

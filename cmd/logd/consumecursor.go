@@ -23,20 +23,20 @@ import (
 // commitPace is the time between two commits of consume -cursor.
 const commitPace = 200 * time.Millisecond
 
-// cursorPrinter is consume -cursor. One goroutine writes the records of a stream, each at once and
-// without a buffer, and another commits the last one written.
+// cursorPrinter implements consume -cursor. One goroutine writes each record of a stream to stdout without buffering.
+// Another goroutine periodically commits the cursor up to the last written record.
 type cursorPrinter struct {
 	env               cli.Env
 	connect           *cli.Connect
 	name              record.Consumer
 	style             lineStyle
 	follow, exclusive bool
-	limit             uint64 // of records; 0: none
+	limit             uint64 // the maximum number of records to print; 0: no limit
 
 	cursor    *client.Cursor
 	end       uint64                 // the offset at which to stop
-	written   atomic.Pointer[string] // the done of the last record written
-	committed *string                // the value of written at the last commit
+	written   atomic.Pointer[string] // the commit token (ConsumeResponse.Done) of the last record written
+	committed *string                // the value of p.written at the last commit
 	syncErr   error
 
 	writing sync.Mutex
@@ -60,7 +60,7 @@ func (p *cursorPrinter) run(ctx context.Context) error {
 	return p.stream(ctx)
 }
 
-// findEnd sets p.end, and returns whether there may be records to print. It creates the cursor.
+// findEnd sets p.end, and returns whether there may be records to print. It creates the cursor if it is missing.
 func (p *cursorPrinter) findEnd(ctx context.Context) (hasWork bool, err error) {
 	err = p.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
 		topic := leader.Topic(p.name.Topic)
@@ -130,8 +130,9 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	return nil
 }
 
-// removePartialLine removes the last n bytes written to w, if they are the end of a file. Otherwise the next run would
-// append its first line to that part of a line, and commit a record that no line shows.
+// removePartialLine removes the n bytes that a failed write has left in w, if w is a file that ends with them. If they
+// stayed, the next run would append its first line to the partial line, and so commit a record that has no intact line
+// in the file.
 func removePartialLine(w io.Writer, n int) {
 	f, ok := w.(*os.File)
 	if !ok || n == 0 {
@@ -139,7 +140,7 @@ func removePartialLine(w io.Writer, n int) {
 	}
 	end, err := f.Seek(0, io.SeekCurrent)
 	if info, failed := f.Stat(); err == nil && failed == nil && info.Size() == end && f.Truncate(end-int64(n)) == nil {
-		_, _ = f.Seek(-int64(n), io.SeekCurrent) // for the next command that the shell gives this file
+		_, _ = f.Seek(-int64(n), io.SeekCurrent) // the shell may pass the same open file to its next command
 	}
 }
 
@@ -176,8 +177,8 @@ func (p *cursorPrinter) checkEnd(ctx context.Context) error {
 	})
 }
 
-// commitLast waits for the line that is being written, and commits it. It commits the lines before it first,
-// since a full pipe may block that write until the user ends the process.
+// commitLast commits twice: first the lines that are already written, and then, once its write has finished, the line
+// in progress. The first commit is needed because a full pipe may block that write until the user kills the process.
 func (p *cursorPrinter) commitLast(ctx context.Context) error {
 	if err := p.commitInTime(ctx); err != nil {
 		return err
@@ -193,7 +194,7 @@ func (p *cursorPrinter) commitInTime(ctx context.Context) error {
 	return p.commit(ctx)
 }
 
-// commit moves the cursor behind the records that are written.
+// commit advances the cursor past the records that have been written.
 func (p *cursorPrinter) commit(ctx context.Context) error {
 	done := p.written.Load()
 	if done == p.committed {

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// checkConsumer returns a usage error unless the command line has given both names, and they are valid.
+// checkConsumer returns a usage error if the name of the topic or of the consumer is missing or invalid.
 func checkConsumer(c record.Consumer) error {
 	if c.Topic == "" {
 		return cli.Usagef("give the %s's topic with -topic", c.Kind())
@@ -23,7 +23,8 @@ func checkConsumer(c record.Consumer) error {
 	return nil
 }
 
-// consumerCall is a command about the one cursor or queue that -topic and the argument name.
+// consumerCall is one run of a command that acts on a single cursor or queue. -topic and the command's argument
+// identify that cursor or queue.
 type consumerCall struct {
 	record.Consumer
 	env     cli.Env
@@ -37,7 +38,8 @@ var (
 	aQueue  = record.Consumer{Queue: true}
 )
 
-// consumerAction adds the flags of a consumerCall, and returns the action that checks the names and calls do.
+// consumerAction adds the flags of a consumerCall. The returned action checks the names of the topic and the consumer,
+// and then runs the callback.
 func consumerAction(fs *flag.FlagSet, env cli.Env, kind record.Consumer, do func(context.Context, *consumerCall) error) cli.Action {
 	c := &consumerCall{kind, env, cli.ConnectFlags(fs, env, cli.Sidecar), cli.FormatFlag(fs)}
 	topic := topicFlag(fs, "`topic` of the "+c.Kind())
@@ -56,7 +58,7 @@ func consumerAction(fs *flag.FlagSet, env cli.Env, kind record.Consumer, do func
 // title returns the consumer's name for the first line of an answer.
 func (c *consumerCall) title() string { return c.Name + " of topic " + c.Topic }
 
-// atLeader calls do with the consumer's topic, at a proxy or the leader.
+// atLeader runs the callback with a client for the consumer's topic, connected to a proxy or the leader.
 func (c *consumerCall) atLeader(ctx context.Context, do func(context.Context, *client.Topic) error) error {
 	return c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error { return do(ctx, leader.Topic(c.Topic)) })
 }
@@ -113,7 +115,7 @@ type shownConsumer struct {
 // lagFigures is the JSON for the unfinished records of a cursor or a queue.
 type lagFigures struct {
 	Lag     uint64  `json:"lag_records"`
-	Seconds float64 `json:"lag_seconds"` // the age of the oldest
+	Seconds float64 `json:"lag_seconds"` // the age of the oldest unfinished record
 }
 
 func shownLag(records, ms uint64) lagFigures { return lagFigures{records, float64(ms) / 1000} }
@@ -141,7 +143,8 @@ func listConsumerNames(ctx context.Context, connect *cli.Connect, topic string) 
 	return consumerNames{cli.Names(cursors), cli.Names(queues)}, err
 }
 
-// text returns a line for each kind that has names. Each line begins with a line break.
+// text returns one line that lists the cursors and one that lists the queues, and omits an empty list. Each line
+// begins with a line break.
 func (n consumerNames) text() (text string) {
 	if len(n.Cursors) > 0 {
 		text += "\n    Cursors that go with it: " + strings.Join(n.Cursors, ", ")

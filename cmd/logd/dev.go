@@ -86,7 +86,7 @@ func dev(ctx context.Context, env cli.Env, opt devcluster.Options) (err error) {
 		return err
 	}
 	defer func() {
-		cli.Unguard() // the reason may be a key or a closed terminal
+		cli.Unguard() // a key press or a closed terminal may have caused the stop, and not SIGINT or SIGTERM
 		fmt.Fprintln(env.Stdout, "==> Stopping; another signal ends it at once")
 		err = errors.Join(err, c.Close())
 	}()
@@ -177,8 +177,8 @@ func keyboard(env cli.Env) (keys <-chan byte, restore func(), err error) {
 	return readKeys(stdin), func() { _ = term.Restore(fd, state) }, nil
 }
 
-// readKeys reads until the input ends. It is never joined, since the read of a terminal cannot be
-// interrupted: it ends with the process.
+// readKeys starts a goroutine that sends each byte of r to the returned channel until the input ends. The caller does
+// not wait for the goroutine, since a read from a terminal cannot be interrupted; it ends with the process.
 func readKeys(r io.Reader) <-chan byte {
 	keys := make(chan byte) // unbuffered: a key is read after the one before it was handled
 	go func() {
@@ -209,7 +209,7 @@ func (r crlfWriter) Write(p []byte) (int, error) {
 
 const keysHelp = "k kill the leader   r revive and reconnect   p partition the leader   q quit"
 
-// console carries out what the keys ask for.
+// console handles key presses: it kills, partitions and revives nodes of the cluster.
 type console struct {
 	out     io.Writer
 	cluster *devcluster.Cluster
@@ -293,7 +293,7 @@ func (d *console) revive() {
 	fmt.Fprintf(d.out, "==> %s\n", d.standing())
 }
 
-// standing returns a text that says which nodes can take part.
+// standing returns a text that says how many nodes are running and connected, and whether they are a majority.
 func (d *console) standing() string {
 	var up []string
 	for _, n := range d.cluster.Nodes() {

@@ -234,8 +234,8 @@ func (i *initResult) text() string {
 	return b.String()
 }
 
-// report returns what was made and what to do next, with paths below dir. With -in-place, users
-// start the programs in other terminals, so the paths are absolute.
+// report returns the files that were made and the user's next steps. The printed paths begin with dir. With -in-place
+// they are absolute, because users start the programs in other terminals.
 func (c *clusterFiles) report(dir string, asked, made []string) *initResult {
 	i := &initResult{Cluster: c.Cluster, Dir: dir, DNSName: c.DNSName, Machines: []initMachine{}, Made: made, Warnings: []string{}}
 	if i.Made == nil {
@@ -290,8 +290,8 @@ func (c *clusterFiles) report(dir string, asked, made []string) *initResult {
 	return i
 }
 
-// nearProxy returns the option for commands that use the first proxy among the machines in asked.
-// The option is empty if the proxy has the default address. ok is false if there is no proxy.
+// nearProxy returns the -address option that reaches the first proxy on the named machines, or on any machine if none
+// is named. The option is empty if the proxy has the default address. ok is false if there is no proxy.
 func (c *clusterFiles) nearProxy(asked []string) (option string, ok bool) {
 	for _, m := range c.Machines {
 		if !m.Proxy || len(asked) > 0 && !slices.Contains(asked, m.Name) {

@@ -36,8 +36,8 @@ const (
 // common lists the files that are made once, in this order.
 var common = []string{gossipFile, modelFile, rulesFile, caDir, adminName}
 
-// joining returns the path of the new configuration for a node that began alone, for when others
-// join it.
+// joining returns the path of the replacement configuration that the node of a single-node cluster needs once more
+// nodes are added. See makeJoining.
 func joining(m machine) string { return filepath.Join(m.Name, "logd.hcl.new") }
 
 // clusterModel is authz.DefaultModel, extended by names that end in *.
@@ -146,7 +146,7 @@ func hclTemplate(text string) *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{"q": hclString}).Parse(text))
 }
 
-// hclString returns s as a string in HCL without templates.
+// hclString quotes s as an HCL string, and escapes HCL's template sequences.
 func hclString(s string) string {
 	return strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strconv.Quote(s))
 }
@@ -158,8 +158,7 @@ type clusterFiles struct {
 	caKey string
 }
 
-// make makes one of the plan's paths, completely or not at all. It leaves an existing path as it
-// is.
+// make atomically creates one file or directory of the plan. It leaves an existing one unchanged.
 func (c *clusterFiles) make(path string) error {
 	target := filepath.Join(c.dir, path)
 	if _, err := os.Lstat(target); !errors.Is(err, fs.ErrNotExist) {
@@ -203,7 +202,7 @@ func (c *clusterFiles) make(path string) error {
 	return fsys.SyncDir(filepath.Dir(target))
 }
 
-// fill writes the content of the directory path into dir.
+// fill writes the files of one of the plan's directories, named by path, into the temporary directory dir.
 func (c *clusterFiles) fill(path, dir string) error {
 	switch path {
 	case caDir:
@@ -308,8 +307,8 @@ func (c *clusterFiles) settings(m machine, program string) settings {
 	return s
 }
 
-// join returns retry_join for a program: all nodes except the one on the same machine, if the
-// program is a node.
+// join returns the value of retry_join for a program on machine m. A proxy gets all nodes, and a node gets all nodes
+// except itself.
 func (c *clusterFiles) join(m machine, program string) string {
 	var addrs []string
 	for _, n := range c.nodes() {
@@ -391,9 +390,9 @@ func (c *clusterFiles) fillProxy(m machine, dir string) error {
 // alone.
 var expects = regexp.MustCompile(`(?m)^([ \t]*#.*\n)?bootstrap_expect *= *1\b.*$`)
 
-// makeJoining writes a new configuration for a node that began alone, with which it joins the
-// others. With the old one, the node would begin a second cluster if it lost its data. All other
-// settings stay.
+// makeJoining writes a new configuration for a node that bootstrapped the cluster alone. It replaces bootstrap_expect
+// with a retry_join of the other nodes, and keeps all other settings. With the old configuration, the node would
+// bootstrap a second cluster if it lost its data.
 func (c *clusterFiles) makeJoining(m machine, target string) error {
 	text, err := os.ReadFile(filepath.Join(c.dir, m.Name, "logd", "logd.hcl"))
 	if errors.Is(err, fs.ErrNotExist) {

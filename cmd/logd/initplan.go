@@ -25,10 +25,10 @@ import (
 // planFile is the file with the plan in a cluster's directory.
 const planFile = "cluster.json"
 
-// The ports of a machine, relative to its first one.
+// firstPort is the default for a machine's first port. proxyPort is relative to the machine's first port.
 const (
 	firstPort = 8400
-	proxyPort = 10 // a proxy's ports: for clients, gossip and admin
+	proxyPort = 10 // the first of a proxy's three ports: for clients, gossip and admin
 )
 
 // plan lists the machines of a cluster and the files that are still missing. It is written before
@@ -45,11 +45,11 @@ type plan struct {
 
 // machine runs a node, a proxy, or both.
 type machine struct {
-	Name  string `json:"name"` // name in certificates and of its directory
+	Name  string `json:"name"` // used in the machine's certificates, and as the name of its directory
 	Host  string `json:"host"`
 	Port  int    `json:"port"` // the first of its ports
 	Node  bool   `json:"node"`
-	First bool   `json:"first"` // it begins the cluster, together with the other first nodes
+	First bool   `json:"first"` // the node is one of the nodes that bootstrap the cluster
 	Proxy bool   `json:"proxy"`
 }
 
@@ -64,7 +64,7 @@ func (m machine) programs() (dirs []string) {
 	return dirs
 }
 
-// address returns the host with one of the machine's ports.
+// address returns the machine's host:port. The argument is relative to the machine's first port.
 func (m machine) address(port int) string { return net.JoinHostPort(m.Host, strconv.Itoa(m.Port+port)) }
 
 // readPlan returns the plan in a directory. ok is false if there is none.
@@ -154,7 +154,8 @@ func (p *plan) expect(m machine) (n int) {
 	return n
 }
 
-// place returns the machine with the address of a. It adds a to the plan if there is none.
+// place returns the plan's machine that has the same host and port as the given one. If there is none, it names the
+// given machine and adds it to the plan.
 func (p *plan) place(a machine, kind string) (*machine, error) {
 	for i := range p.Machines {
 		m := &p.Machines[i]

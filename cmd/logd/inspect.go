@@ -32,7 +32,8 @@ func openOffline(args []string) (*offline.Node, error) {
 	return o, err
 }
 
-// notData returns an error that dir is no data directory. It names one nearby, if there is one.
+// notData returns an error saying that dir is not a data directory. If dir/data or the parent of dir is one, the error
+// suggests it.
 func notData(dir string) error {
 	err := fmt.Errorf("%s is not the data directory of a node: it contains no %s", dir, raftDir)
 	for _, near := range []string{filepath.Join(dir, "data"), filepath.Dir(filepath.Clean(dir))} {
@@ -62,8 +63,8 @@ type (
 		Offsets     []inspectedOffsets `json:"offset_files"`
 		Checkpoints []inspectedCkpt    `json:"checkpoints"`
 		Damage      []inspectedDamage  `json:"damage"`
-		// Topics is absent until the cluster enables them. From then on, the numbers in Start, Offsets and
-		// Checkpoints are positions.
+		// Topics is absent until the cluster enables topics. From then on, the record numbers in Start, Offsets and
+		// Checkpoints are positions in the whole log, although their JSON keys say "offset".
 		Topics      []inspectedTopic `json:"topics,omitempty"`
 		Consumers   []savedConsumer  `json:"consumers,omitempty"`
 		TopicsError string           `json:"topics_error,omitempty"`
@@ -203,7 +204,7 @@ func positionWord(hasTopics bool) string {
 	return "Offset"
 }
 
-// nextColumn returns the heading for the end of the whole log.
+// nextColumn returns the heading of the table column that shows the next position of the whole log.
 func nextColumn(hasTopics bool) string { return "NEXT " + strings.ToUpper(positionWord(hasTopics)) }
 
 func servers(c *raftstore.CheckpointInfo) []string { return peerNames(raftstore.PeersOf(c.Config)) }
@@ -221,7 +222,7 @@ func peerNames(peers []raftstore.Peer) []string {
 
 func segmentID(id uint64) string { return fmt.Sprintf("%016x", id) }
 
-// damages returns the findings as they are shown.
+// damages converts the findings of v to their output form.
 func damages(v *offline.Verdict) []inspectedDamage {
 	out := []inspectedDamage{}
 	for _, f := range v.Findings {

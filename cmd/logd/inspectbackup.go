@@ -19,7 +19,7 @@ func isFile(path string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// isBackup reports whether path stands for a file or a pipe, and so for no data directory.
+// isBackup reports whether path names a backup (a file, a pipe, or "-" for stdin) rather than a data directory.
 func isBackup(path string) bool {
 	info, err := os.Stat(path)
 	return path == "-" || err == nil && !info.IsDir()

@@ -46,7 +46,7 @@ func savedConsumersLine(all []entry.Progress) string {
 	return fmt.Sprintf("    Cursors and queues in the file: %d.\n", len(all))
 }
 
-// dumpedMark is what an entry tells a cursor or a queue.
+// dumpedMark is the output form of a mark: the part of an entry that updates the progress of a cursor or a queue.
 type dumpedMark struct {
 	Verdict string        `json:"verdict"`
 	Action  string        `json:"action"`

@@ -160,7 +160,7 @@ func (d *dump) run(ctx context.Context, o *offline.Node) error {
 			return errEnough
 		}
 		shown, past := d.shape(e)
-		if past && d.topic == record.DefaultTopic { // any other name may return, and begin at 0 again
+		if past && d.topic == record.DefaultTopic { // any other topic may be recreated later, and start at offset 0 again
 			return errEnough
 		}
 		if d.topic != "" && len(shown.Batches)+len(shown.Marks) == 0 {

@@ -74,7 +74,7 @@ func inspectImport(ctx context.Context, env cli.Env, file string, im offline.Imp
 		return err
 	}
 	defer in.Close()
-	if f, ok := in.(*os.File); ok && isFile(file) { // unlike a pipe it can be read twice, so check it before making anything
+	if f, ok := in.(*os.File); ok && isFile(file) { // a file, unlike a pipe, can be read twice: verify it before creating anything
 		if _, _, err := export.Check(f); err != nil {
 			return fmt.Errorf("%s: %w", file, err)
 		}

@@ -59,7 +59,7 @@ func inspectList(env cli.Env, o *offline.Node, dir string, format cli.Format) er
 	return nil
 }
 
-// scrubFacts returns how far the node's own search for damage was when the node stopped.
+// scrubFacts returns the progress of the scrub, the node's background search for damage, when the node stopped.
 func scrubFacts(n *inspectedScrub) []cli.Fact {
 	at := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	passes, pass, damaged := "-", "-", "-"

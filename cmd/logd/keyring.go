@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/membership"
 )
 
-// needs ends the help of every keyring command.
+// needs is the last paragraph in the help of every keyring command.
 const needs = `It asks a node, which asks all members of gossip. Use any node, but make only one change at a
 time. The command needs a certificate of role admin.`
 

@@ -11,8 +11,9 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// onLeader calls do with the leader and the cluster as the node in connect sees them. If there is
-// no leader, or if another node leads by then, it tries again until connect's timeout.
+// onLeader asks the node at connect.Address for its view of the cluster, and runs the callback with that view and a
+// client for the leader. If there is no leader, or the leader has changed meanwhile, it tries again until
+// connect.Timeout has passed.
 func onLeader(ctx context.Context, connect *cli.Connect, do func(context.Context, *nodev1.ClusterView, nodev1.NodeClient) error) error {
 	return connect.UntilLed(ctx, func(ctx context.Context) error {
 		view, err := clusterView(ctx, connect)
@@ -38,7 +39,8 @@ func tryLeader(ctx context.Context, connect *cli.Connect, view *nodev1.ClusterVi
 	return fmt.Errorf("%s knows no leader; a majority of the nodes must be up, and a removed node hears from no leader: %w", view.GetNodeId(), apierr.NotLeader{Term: view.GetTerm()})
 }
 
-// checkInConfiguration returns an error that lists the configuration if id is not in it.
+// checkInConfiguration returns an error if the node id is not in the Raft configuration. The error lists the ids that
+// the configuration has.
 func checkInConfiguration(view *nodev1.ClusterView, id string) error {
 	var ids []string
 	for _, p := range view.GetPeers() {

@@ -80,7 +80,7 @@ type mirrorFlags struct {
 	env  cli.Env
 }
 
-// mirrorNeeds says which clusters a command cannot do without.
+// mirrorNeeds says which clusters a command requires.
 type mirrorNeeds int
 
 const (
@@ -88,7 +88,8 @@ const (
 	needsTarget
 )
 
-// bindMirror adds the flags for both clusters, and those for more settings.
+// bindMirror adds the flags for both clusters. It also adds a flag for each setting in the given map, which maps HCL
+// paths to usage texts.
 func bindMirror(fs *flag.FlagSet, env cli.Env, more map[string]string) *mirrorFlags {
 	f := &mirrorFlags{config.From{Environ: env.Environ}, env}
 	settings := map[string]string{"mirror.timeout": "`duration` after which a cluster without a leader counts as not answering. Default: 15s"}
@@ -103,13 +104,14 @@ func bindMirror(fs *flag.FlagSet, env cli.Env, more map[string]string) *mirrorFl
 	return f
 }
 
-// loadMirror loads a configuration, with the certificate of the environment for a cluster that has none.
+// loadMirror loads a mirror's configuration. A cluster without TLS settings uses the files named by LOGD_CACERT,
+// LOGD_CERT and LOGD_KEY.
 func loadMirror(from config.From) (config.MirrorFile, error) {
 	env := cli.Env{Environ: from.Environ}
 	return config.LoadMirror(from, config.TLS{CAFile: env.Getenv("LOGD_CACERT"), CertFile: env.Getenv("LOGD_CERT"), KeyFile: env.Getenv("LOGD_KEY")})
 }
 
-// mirrors describes the configuration of a mirror.
+// mirrors returns the checks that the validate command uses for a mirror's configuration.
 func mirrors() validate.Kind {
 	return validate.Kind{
 		Is:    config.IsMirror,
@@ -141,7 +143,7 @@ func (f *mirrorFlags) load(n mirrorNeeds) (config.MirrorFile, error) {
 	return conf, err
 }
 
-// action returns the action that calls do with the mirror of the flags.
+// action returns an action that opens the mirror configured by the flags, runs the callback, and closes the mirror.
 func (f *mirrorFlags) action(n mirrorNeeds, do func(context.Context, *mirror.Mirror, []string) error) cli.Action {
 	return func(ctx context.Context, args []string) error {
 		conf, err := f.load(n)

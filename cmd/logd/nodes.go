@@ -15,21 +15,21 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// peer is a storage node, as the asked node and the peer itself describe it.
+// peer describes a storage node. The first fields come from the node at -address.
 type peer struct {
 	ID      string `json:"id"`
 	Address string `json:"address,omitempty"`
 	Voter   bool   `json:"voter"`
 	Leader  bool   `json:"leader"`
 	// The fields below come from the peer itself. If it does not answer, Error says why.
-	State       string `json:"state"` // of its Raft, or "unreachable"
+	State       string `json:"state"` // the peer's Raft state, or "unreachable"
 	*selfReport        // nil if it is unreachable; then JSON has none of the fields
 	Error       string `json:"error,omitempty"`
-	// NewID is the id of the node at this address, if that is the same node with an empty data
-	// directory.
+	// NewID is set if the node at this address has the peer's name but another id, as after a restart with an empty
+	// data directory.
 	NewID string `json:"new_id,omitempty"`
 
-	hasTopics bool // its cluster has enabled them
+	hasTopics bool // the cluster has enabled topics
 }
 
 // selfReport is what a peer reports about itself.
@@ -94,8 +94,7 @@ func firstView(ctx context.Context, connect *cli.Connect) (*nodev1.ClusterView, 
 	return view, nil
 }
 
-// addTLSAdvice adds advice to an error if the command has no certificates, which is the likely
-// reason.
+// addTLSAdvice adds advice about TLS to err if the command has no certificates, since that is the likely cause.
 func addTLSAdvice(connect *cli.Connect, err error) error {
 	if connect.CACert != "" {
 		return err
@@ -123,7 +122,7 @@ func (p *peer) ask(ctx context.Context, connect *cli.Connect) {
 		return
 	}
 	lowest, next := stats.GetLowest(), stats.GetVisible()
-	if p.hasTopics { // these are positions, and the peer's view has the offsets
+	if p.hasTopics { // then Stats reports positions; the offsets of "default" are in the peer's cluster view
 		own := *connect
 		own.Address = p.Address
 		view, err := firstView(ctx, &own)
@@ -152,8 +151,9 @@ func (p *peer) stats(ctx context.Context, connect *cli.Connect) (*nodev1.StatsRe
 	return nodev1.NewNodeClient(c.Conn()).Stats(ctx, &nodev1.StatsRequest{})
 }
 
-// listPeers asks the peers for their state and prints it, with advice about peers with a problem. The table has a
-// command's own columns after the common ones. cells fills them for a peer that has answered.
+// listPeers asks the peers for their state and prints it, with advice about peers that have a problem. The caller adds
+// its own columns after the common ones: the columns callback returns their headings, and the cells callback returns
+// their values for a peer that has answered.
 func listPeers(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.Format,
 	columns func(all []peer) []string, cells func(all []peer, p peer) []any,
 ) error {
@@ -229,7 +229,7 @@ members -admin 127.0.0.1:8402`,
 	}
 }
 
-// gossipMembers shows the members as the node with the admin server sees them.
+// gossipMembers asks a node's admin server for the gossip members that the node knows, and prints them.
 func gossipMembers(ctx context.Context, env cli.Env, admin cli.AdminConnect, format cli.Format) error {
 	st, err := cli.ReadStatus[agent.Status](ctx, &admin)
 	if err != nil {

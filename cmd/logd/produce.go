@@ -82,8 +82,8 @@ func isSet(fs *flag.FlagSet, name string) (found bool) {
 	return found
 }
 
-// produce sends what read returns, until the input ends, a record fails or ctx ends. Then it
-// waits for the records in flight.
+// produce sends each line of the input as a record, until the input ends, a record fails or ctx ends. Then it waits
+// for the records in flight.
 func produce(ctx context.Context, env cli.Env, p *client.Producer, read reader, key []byte, grace time.Duration) error {
 	start := time.Now()
 	progress := cli.ShowProgress(env, func() string {
@@ -104,7 +104,7 @@ func produce(ctx context.Context, env cli.Env, p *client.Producer, read reader, 
 	if err == nil {
 		return closed
 	}
-	return err // closed is the same error, or a result of it
+	return err // an error from Close is the same error, or a result of it
 }
 
 // line is a line of input. A line with err is the last one.

@@ -13,7 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// produceAt reads the whole input into part, which has a condition, and appends it as one batch.
+// produceAt adds all lines of the input to part.Records, and appends them as one batch. The caller has set the part's
+// expected offset.
 func produceAt(ctx context.Context, c *client.Client, part *logv1.TopicRecords, read reader, key []byte, timeout time.Duration) (client.Acked, error) {
 	size := 0
 	err := sendLines(ctx, read, key, func(_ context.Context, r *logv1.Record) error {

@@ -117,8 +117,8 @@ queue set -topic orders -by-key=false mail`,
 	}
 }
 
-// settingsFlags adds the settings of a queue. Its result returns the settings given on the command line. The
-// leader checks their ranges.
+// settingsFlags adds the flags for a queue's settings. The returned function yields only the settings that were given
+// on the command line. The leader checks their ranges.
 func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 	lease := fs.Duration("lease", 0, "`duration` after which a silent worker loses its record, 100ms to 12h. A new queue has 30s")
 	attempts := fs.Int("max-attempts", 0, "`number` of attempts before a record becomes a dead letter, 1 to 255. A new queue has 5")
@@ -178,7 +178,7 @@ func (c *consumerCall) setQueue(ctx context.Context, title string, s *logv1.Queu
 	return c.showQueue(ctx, title, func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) { return t.Queue(c.Name).Set(ctx, s) })
 }
 
-// showQueue prints the queue that call returns.
+// showQueue runs the callback against a proxy or the leader, and prints the queue that the callback returns.
 func (c *consumerCall) showQueue(ctx context.Context, title string, call func(context.Context, *client.Topic) (*logv1.Queue, error)) error {
 	return c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
 		q, err := call(ctx, t)
@@ -223,7 +223,7 @@ queue redrive -topic orders -n 1 mail`,
 }
 
 func (c *consumerCall) redrive(ctx context.Context, limit uint64) error {
-	if _, err := c.connect.Queues(ctx, c.Topic); err != nil { // Redrive would wait for a wrong address
+	if _, err := c.connect.Queues(ctx, c.Topic); err != nil { // fail early: Redrive would keep retrying a wrong address
 		return err
 	}
 	leader, err := c.connect.DialLeader()

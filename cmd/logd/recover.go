@@ -107,7 +107,7 @@ type (
 		CommitKnown uint64 `json:"commit_known_index"`
 		NextOffset  uint64 `json:"next_offset"` // of the topic "default"
 		Position    uint64 `json:"position"`
-		Says        string `json:"says"` // has the most, of another cluster, diverged, damaged: why; or nothing
+		Says        string `json:"says"` // "has the most", "of another cluster", "diverged", "damaged: <why>" or ""
 	}
 )
 
@@ -161,8 +161,8 @@ func (r *rebuild) run(ctx context.Context, compare []string) error {
 	return err
 }
 
-// joinAdvice tells how other nodes join a node that is a cluster by itself. Empty nodes with bootstrap_expect may
-// find each other first.
+// joinAdvice explains how to add nodes to a single-node cluster. Empty nodes that still have bootstrap_expect could
+// find each other first, and bootstrap a second cluster.
 const joinAdvice = "    Remove bootstrap_expect from the other nodes, or they may begin a second cluster. Start them empty: they join this one.\n"
 
 // survivors reads the descriptions of the other survivors.
@@ -219,8 +219,9 @@ func examine(ctx context.Context, env cli.Env, dir string, o *offline.Node) (ins
 	return d, nil
 }
 
-// compareSurvivors describes the data of each survivor, self first. behind is true if another one may have more,
-// or has as much without damage. A whole survivor has the most only if no damaged one may be longer.
+// compareSurvivors describes the data of each survivor, beginning with this node. The bool is true if another survivor
+// may have more data, or is intact and has as much data while this node is damaged. An intact survivor is labelled
+// "has the most" only if no damaged survivor may have a longer log.
 func compareSurvivors(plan *datadir.Task, self inspection, others []inspection) (found []survivorShown, behind bool) {
 	best, hasUnknown := self, false
 	for _, d := range others {
@@ -285,7 +286,7 @@ func isMoreComplete(a, b *inspection) bool {
 	return x.LastTerm > y.LastTerm || x.LastTerm == y.LastTerm && x.Last > y.Last
 }
 
-// confirm asks for the node's id before a change that cannot be undone.
+// confirm makes the user type id, such as a node's id or a topic's name, before a change that cannot be undone.
 func confirm(env cli.Env, id string) error {
 	fmt.Fprintf(env.Stdout, "\nType %s to continue: ", id)
 	line, err := bufio.NewReader(env.Stdin).ReadString('\n')

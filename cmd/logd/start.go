@@ -15,7 +15,7 @@ type start struct{ startat.Start }
 // startUsage describes a flag that takes a start.
 const startUsage = "`earliest|latest|offset|time`; -5 means the last five records. A time is like 2006-01-02 or\n2006-01-02T15:04:05Z, or an age like 10m"
 
-// parseFrom returns the start that the -from of consume names.
+// parseFrom parses the -from flag of consume. The default is the beginning of the log or, with -follow, its end.
 func parseFrom(text string, follow bool) (start, error) {
 	if text == "" {
 		return start{startat.Start{FromEnd: follow}}, nil
@@ -31,7 +31,7 @@ func parseStart(flag, text string) (start, error) {
 	return start{at}, nil
 }
 
-// in returns the offset of s in a topic whose readable range is log.
+// in resolves s to an offset in the topic. The parameter log is the topic's range of readable offsets.
 func (s start) in(ctx context.Context, topic *client.Topic, log client.Offsets) (uint64, error) {
 	if ns := s.UnixNano(); ns != nil {
 		return topic.OffsetAt(ctx, time.Unix(0, *ns))

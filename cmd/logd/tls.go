@@ -165,8 +165,7 @@ func eachHost(list string, add func(host string) error) error {
 	return nil
 }
 
-// dnsName matches the names that clients compare with a host: labels, of which the first may be
-// *.
+// dnsName matches a DNS name for a certificate: labels separated by dots. The first label may be the wildcard *.
 var dnsName = regexp.MustCompile(`^(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*$`)
 
 // checkDNSName refuses a name that no client would ever match.

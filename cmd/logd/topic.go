@@ -119,14 +119,15 @@ topic delete -yes -format json orders`,
 	}
 }
 
-// topicCall is a command about the one topic that its argument names.
+// topicCall is one run of a command that acts on a single topic, named by the command's argument.
 type topicCall struct {
 	env     cli.Env
 	connect *cli.Connect
 	format  *cli.Format
 }
 
-// topicMethod is a call of the leader's, in the shape of a method expression.
+// topicMethod is a call that the leader must handle. Its signature fits a method expression such as
+// (*client.Topic).Describe.
 type topicMethod func(*client.Topic, context.Context) (*logv1.Topic, error)
 
 func topicFlags(fs *flag.FlagSet, env cli.Env, address string) topicCall {
@@ -173,7 +174,7 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 			return err
 		}
 	}
-	// The id protects a new topic that has taken the name while the user thought about it.
+	// Delete by id, in case the topic was deleted and recreated while the command waited for confirmation.
 	holder, err := c.call(ctx, args, func(named *client.Topic, ctx context.Context) (*logv1.Topic, error) {
 		return named.WithID(t.GetId()).Delete(ctx)
 	})
@@ -188,8 +189,8 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	return c.format.Answer(c.env.Stdout, out, text)
 }
 
-// topicName is the value of -topic. It is empty only without the flag, so that an unset variable
-// in a script does not send records to another topic.
+// topicName is the value of -topic. It is empty only if the flag is absent: Set refuses an empty value, so that an
+// unset variable in a script does not send records to another topic.
 type topicName string
 
 func topicFlag(fs *flag.FlagSet, usage string) *topicName {
@@ -209,7 +210,7 @@ func (n *topicName) Set(s string) error {
 	return record.CheckTopic(s)
 }
 
-// on returns the topic on a connection.
+// on returns c's handle for the named topic, or for the server's default topic if the name is empty.
 func (n *topicName) on(c *client.Client) *client.Topic {
 	if *n == "" {
 		return c.Log()

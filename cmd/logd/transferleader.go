@@ -76,7 +76,8 @@ func (e *unreachedError) Error() string {
 
 func (e *unreachedError) Unwrap() error { return e.err }
 
-// checkReachable returns an error if the node does not answer. It leaves enough time for another way.
+// checkReachable returns an error if the node does not answer within a third of the timeout. The short limit leaves
+// time for the fallback, passTransfer.
 func checkReachable(ctx context.Context, connect *cli.Connect, node nodev1.NodeClient) error {
 	ctx, cancel := context.WithTimeout(ctx, connect.Timeout/3)
 	defer cancel()

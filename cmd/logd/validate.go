@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/agent"
 )
 
-// nodes describes the configuration of this program.
+// nodes returns the help text and the checks that the validate command uses for a node's configuration.
 func nodes() validate.Kind {
 	return validate.Kind{
 		What: "node",
@@ -53,9 +53,9 @@ func check(from config.From, files bool) error {
 	return agent.Check(conf)
 }
 
-// checkDataDir refuses a data_dir from a variable with quotes, spaces or a line end, if a node
-// has its data in a directory whose name includes them. Older versions did not remove them from
-// the value, and this version would begin an empty log elsewhere.
+// checkDataDir returns an error if LOGD_DATA_DIR has quotes, spaces or a line end around its value, and a node's data
+// exists under that literal name. Older versions used the value as it is. This version strips those characters, and so
+// would start an empty log in another directory.
 func checkDataDir(conf config.Node) error {
 	dir := conf.DataDirInQuotes()
 	if dir == "" {

@@ -77,7 +77,7 @@ var (
 	errOutputClosed = errors.New("the standard output is closed")
 )
 
-// worker is logd work.
+// worker implements the command logd work.
 type worker struct {
 	connect *cli.Connect
 	name    record.Consumer
@@ -137,10 +137,11 @@ func (w *worker) run(ctx context.Context) error {
 	return nil
 }
 
-// untilSecondSignal returns a context that ends with the second signal. After killedTime more, conn is closed.
+// untilSecondSignal returns a context that ends at the second SIGINT or SIGTERM. It closes conn when killedTime has
+// passed since that signal.
 func (w *worker) untilSecondSignal(conn io.Closer) (_ context.Context, release func()) {
 	ctx, kill := context.WithCancelCause(context.Background())
-	signals := make(chan os.Signal, 2) // 2: both
+	signals := make(chan os.Signal, 2) // room for the first and the second signal
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
@@ -162,7 +163,8 @@ func (w *worker) untilSecondSignal(conn io.Closer) (_ context.Context, release f
 	}
 }
 
-// awaitFirstSignal takes a signal and any more within cli.EchoTime. It returns false if signals is closed first.
+// awaitFirstSignal waits for a signal, and then discards further signals for cli.EchoTime. It returns false if the
+// channel is closed before that time is over.
 func awaitFirstSignal(signals <-chan os.Signal) bool {
 	_, ok := <-signals
 	over := time.NewTimer(cli.EchoTime)
@@ -177,8 +179,8 @@ func awaitFirstSignal(signals <-chan os.Signal) bool {
 	return false
 }
 
-// handle runs the command for a record. While the command cannot be started, handle keeps the record and
-// tries again until stopping is closed: that is no fault of the record, and the next would fail as well.
+// handle runs the command for a record. If the command cannot be started, handle keeps the record and retries until
+// the stopping channel is closed. Such a failure is not the record's fault, and the next record would fail too.
 func (w *worker) handle(ctx context.Context, stopping <-chan struct{}, d *logv1.Delivery) error {
 	environ := recordEnviron(w.environ, w.name, d)
 	tick := time.NewTicker(time.Second)
@@ -200,7 +202,8 @@ func (w *worker) handle(ctx context.Context, stopping <-chan struct{}, d *logv1.
 	}
 }
 
-// report prints a problem after which the work goes on, unless it has just done so.
+// report prints an error that does not stop the worker. It prints the same error twice in a row only after sayAgain
+// has passed.
 func (w *worker) report(err error) {
 	if info, _ := apierr.From(err); info.Reason == apierr.ReasonNotLeader && info.Metadata[apierr.KeyAddress] != "" {
 		return // the next call goes to the leader

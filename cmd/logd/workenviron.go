@@ -13,12 +13,13 @@ import (
 
 const (
 	recordPrefix = "LOGD_RECORD_"
-	// maxVariable keeps the environment within the kernel's limits, so that no record keeps a command from starting.
+	// maxVariable is the largest value of a variable, in bytes. It keeps the environment within the kernel's limits,
+	// so that a large record cannot prevent the command from starting.
 	maxVariable = 32 << 10
 )
 
-// recordEnviron returns a copy of inherited with the variables that describe a delivery. A producer decides
-// only their values, never a name.
+// recordEnviron returns a copy of the inherited environment, plus the variables that describe a delivery. The record's
+// producer can influence only the values of variables, never their names.
 func recordEnviron(inherited []string, queue record.Consumer, d *logv1.Delivery) []string {
 	environ := slices.DeleteFunc(slices.Clone(inherited), func(v string) bool { return strings.HasPrefix(v, recordPrefix) })
 	var omitted []string

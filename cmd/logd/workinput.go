@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// wholeInput returns a standard input that holds all of value before the command starts. The command's children
-// can outlive logd work. If they read a pipe that logd work was still filling, they would take a part of the
-// value for all of it, and could finish the record with its receipt.
+// wholeInput returns a standard input that holds the record's complete value before the command starts. This matters
+// because the command's children can outlive logd work. If logd work died while it was filling a pipe, they would
+// mistake the truncated value for the complete one, and could use the receipt to mark the record as done.
 //
 // The input is a pipe if the value fits into one, and a file otherwise.
 func wholeInput(value []byte) (*os.File, error) {

@@ -25,7 +25,7 @@ type program struct {
 	stdout, stderr io.Writer     // shared by all runs
 }
 
-// check returns why the program cannot be started, as far as that shows without starting it.
+// check returns an error if it can detect, without running the program, that the program cannot be started.
 func (p *program) check() error {
 	path, err := exec.LookPath(p.args[0])
 	if err == nil {
@@ -44,18 +44,19 @@ func (p *program) cannotStart(err error) error {
 	return fmt.Errorf("cannot start %q: %w", p.args[0], err)
 }
 
-// firstBytes returns as much of a file as the kernel looks at, or nil if the file cannot be read.
+// firstBytes returns the first 256 bytes of a file, which the kernel reads to decide how to execute it. It returns nil
+// if the file cannot be read.
 func firstBytes(path string) []byte {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil
 	}
 	defer f.Close()
-	head, _ := io.ReadAll(io.LimitReader(f, 256)) // starting the program reports a damaged file
+	head, _ := io.ReadAll(io.LimitReader(f, 256)) // if the file is damaged, starting the program fails later
 	return head
 }
 
-// checkScript fails if head is the beginning of a text that names no usable interpreter.
+// checkScript takes the first bytes of a file, and returns an error if the file is text without a usable #! line.
 func checkScript(head []byte) error {
 	line, _, _ := strings.Cut(string(head), "\n")
 	words := strings.Fields(strings.TrimPrefix(line, "#!"))
@@ -82,7 +83,7 @@ func checkScript(head []byte) error {
 // runError is the failure of a program that has started. Its text becomes the reason of a dead letter.
 type runError struct {
 	cause  error
-	stderr []byte // the end of it
+	stderr []byte // the last bytes of the program's standard error
 }
 
 func (e *runError) Error() string {
@@ -120,7 +121,8 @@ func (p *program) run(ctx context.Context, environ []string, value []byte) error
 	return nil
 }
 
-// tailBytes leaves room for the exit status in the 1,024 bytes of a reason.
+// tailBytes is how much of the standard error goes into a dead letter's reason. A reason has at most 1,024 bytes, and
+// also needs room for the exit status.
 const tailBytes = 900
 
 // tailWriter passes bytes on, and keeps the last tailBytes.

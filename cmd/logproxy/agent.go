@@ -55,7 +55,8 @@ agent -listener-address unix:///run/logproxy.sock -gossip-retry-join node1:8401`
 	}
 }
 
-// agentService opens the proxy with conf and returns it as a service. A reload reads from again.
+// agentService opens the proxy with conf and returns it as a service. A reload reads the same configuration sources
+// again.
 func agentService(ctx context.Context, from config.From, conf config.Proxy, build telemetry.Build, env cli.Env) (cli.Service, error) {
 	load := func() (config.Proxy, error) { return config.LoadProxy(from) }
 	p, err := openProxy(ctx, conf, load, build, env)

@@ -6,7 +6,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy"
 )
 
-// proxies describes the configuration of this program.
+// proxies returns the help text and the checks that the validate command uses for a proxy's configuration.
 func proxies() validate.Kind {
 	return validate.Kind{
 		What: "proxy",
