@@ -9,8 +9,8 @@ import (
 
 // A setting with the tag reload:"yes" can change on SIGHUP. All others need a restart.
 
-// Changed returns the settings that are different in next, by HCL path: live can change while the
-// node runs, and restart needs a restart.
+// Changed returns the HCL paths of the settings that differ between c and next. The first list has the settings that
+// can change while the node runs, and the second has the settings that need a restart.
 func (c *Node) Changed(next Node) (live, restart []string) {
 	return changed(reflect.ValueOf(c).Elem(), reflect.ValueOf(next), "")
 }

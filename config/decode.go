@@ -132,7 +132,7 @@ func (l *loader) attribute(attr *hcl.Attribute, f field) {
 		}
 		return
 	}
-	if !value.IsWhollyKnown() { // the parser's result for an expression that it has reported
+	if !value.IsWhollyKnown() { // the parser has already reported an error for this expression
 		l.failed[f.path] = true
 		return
 	}
@@ -165,7 +165,7 @@ func (l *loader) assign(f field, value cty.Value) bool {
 type beyondError struct {
 	written string
 	nearest int64  // the nearest value that the type can hold
-	limit   string // nearest as an operator would write it
+	limit   string // that nearest value, as an operator would write it
 }
 
 func (e *beyondError) Error() string {
@@ -176,10 +176,10 @@ func (e *beyondError) Error() string {
 	return fmt.Sprintf("%s is out of range: %s %s", e.written, most, e.limit)
 }
 
-// durationPattern matches a duration of any length.
+// durationPattern matches the syntax of a duration, even if the value overflows time.Duration.
 var durationPattern = regexp.MustCompile(`^[+-]?(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h))+$`)
 
-// longest and mostBytes are the limits of the types, as an operator would write them.
+// The largest time.Duration and the largest Size, as an operator would write them.
 const (
 	longest   = "2562047h"
 	mostBytes = "8388607TiB"
@@ -310,8 +310,8 @@ func setNumber(v reflect.Value, n *big.Float, written string) error {
 	return nil
 }
 
-// text returns a string as it is, and a number as it was written. ok is false for a bool or a
-// list, which is a mistake in place of a string.
+// text converts a string or a number to text. It returns false for other types, since a bool or a list in place of a
+// string is a mistake.
 func text(value cty.Value) (string, bool) {
 	if value.Type() != cty.String && value.Type() != cty.Number {
 		return "", false

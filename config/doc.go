@@ -5,7 +5,7 @@
 // Validate. Otherwise, the error lists all problems, each with its HCL path and, if it comes from
 // a file, with file and line.
 //
-// The package reads only the files that it is given. It opens no listener and no connection, and
-// imports no other package of this module except internal/textfile. It is importable, but not
-// promised.
+// The package reads only the files that it is given, apart from the kernel's network information when it chooses an
+// address to advertise. It opens no listener and no connection. From this module it imports only pkg/record and a few
+// small packages in internal. Other modules can import it, but its API has no compatibility promise.
 package config

@@ -24,8 +24,7 @@ func (f Findings) Err() error {
 	return errors.Join(errs...)
 }
 
-// Found returns an *Error that shows the findings at their settings in the configuration, or nil
-// if there are none.
+// Found returns the findings as an *Error that says where each affected setting was set, or nil if there are none.
 func (c *Node) Found(f Findings) error { return c.origins.found(f, c.sources) }
 
 // Found does the same as Node.Found for a proxy.

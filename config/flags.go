@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Bind adds -config, which may be repeated, and a flag for each of the settings, which are given
-// as HCL path and usage. The flag for data_dir is -data-dir. A repeated flag for a list appends
-// to it. The values of the flags go to f.
+// Bind adds the repeatable flag -config, and one flag for each entry of settings, which maps HCL paths to usage texts.
+// For example, the flag for data_dir is -data-dir. Repeating the flag of a list appends to the list. Parsing the flags
+// stores their values in f.
 func (f *From) Bind(fs *flag.FlagSet, settings map[string]string) {
 	fs.Func("config", "`path` of a file or directory of *.hcl and *.json; repeatable, later wins", func(path string) error {
 		f.Paths = append(f.Paths, path)
@@ -46,7 +46,7 @@ func isList(path string) bool {
 
 // flagName returns the name of the flag for a setting.
 func flagName(path string) string {
-	if rest, ok := strings.CutPrefix(path, "mirror."); ok { // as the flags of other commands that call a cluster
+	if rest, ok := strings.CutPrefix(path, "mirror."); ok { // use the same flag names as other commands that call a cluster
 		path = strings.NewReplacer(".addresses", "", "tls.ca_file", "ca-cert", "tls.cert_file", "cert", "tls.key_file", "key", "topics", "topic").Replace(rest)
 	}
 	return strings.NewReplacer(".", "-", "_", "-").Replace(path)

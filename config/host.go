@@ -61,8 +61,8 @@ func gossipKeys(inline, file string) ([][]byte, error) {
 	return keys, nil
 }
 
-// checkHostPort returns an error if addr is no valid host:port. The host may be empty only if
-// bind is set.
+// checkHostPort returns an error if addr is not a valid host:port. An empty host and port 0 are valid only in an
+// address to listen on (bind is true).
 func checkHostPort(addr string, bind bool) error {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -87,7 +87,8 @@ func (l *loader) load(from From, envPrefix string, target reflect.Value) {
 	l.flags(from.Flags, target)
 }
 
-// expand returns the files that a path stands for. ok is false if they cannot be found out.
+// expand returns path itself if it is a file, or the configuration files in it if it is a directory. If path cannot be
+// read, expand records a problem and returns false.
 func (l *loader) expand(path string) (files []string, ok bool) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -139,8 +140,9 @@ func (l *loader) parse(name string) hcl.Body {
 	return file.Body
 }
 
-// isForeign returns whether a file is for another program, judging by names at the top level
-// that only one of the two knows. It then reports only that.
+// isForeign returns whether a file is the configuration of another program. It compares the number of top-level names
+// that only the other program knows with the number that only this program knows. For a foreign file it records a
+// single problem, instead of one for each unknown setting.
 func (l *loader) isForeign(body hcl.Body, target reflect.Value) bool {
 	var most []hcl.Range
 	var program, commands string
@@ -170,7 +172,8 @@ func (l *loader) isForeign(body hcl.Body, target reflect.Value) bool {
 	return true
 }
 
-// only returns the positions in body of settings that one has and other has not.
+// only returns the source ranges of the top-level settings and blocks in body that the first struct defines and the
+// second does not.
 func only(body hcl.Body, one, other reflect.Value) (at []hcl.Range) {
 	schema, _ := gohcl.ImpliedBodySchema(one.Interface())
 	content, _, _ := body.PartialContent(schema) // errors are reported elsewhere
@@ -274,7 +277,8 @@ func (l *loader) verdict(invalid error) error {
 	return &Error{Problems: problems, files: l.parser.Files()}
 }
 
-// place orders problems by the file that they are in. Problems without a file come last.
+// place returns the sort key of a problem: the index of its file in the order of reading. Problems without a file come
+// last.
 func (l *loader) place(p Problem) int {
 	if p.diag.Subject != nil {
 		return slices.Index(l.read, p.diag.Subject.Filename)

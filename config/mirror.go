@@ -52,8 +52,8 @@ func DefaultMirror() MirrorFile {
 	}
 }
 
-// LoadMirror loads and validates a mirror's configuration. A cluster without certificates of its own gets
-// shared. The error is an *Error.
+// LoadMirror loads and validates a mirror's configuration. A cluster without TLS settings of its own uses the shared
+// ones. The error is an *Error.
 func LoadMirror(from From, shared TLS) (MirrorFile, error) {
 	c := DefaultMirror()
 	l := newLoader()
@@ -63,8 +63,8 @@ func LoadMirror(from From, shared TLS) (MirrorFile, error) {
 	return c, l.verdict(c.Validate())
 }
 
-// IsMirror returns whether the files of from are a mirror's: at their top level, they have a mirror block and no
-// more of a node's settings than such blocks.
+// IsMirror returns whether the files in from.Paths configure a mirror. They do if they have at least one mirror block,
+// and the top-level settings that only a node knows do not outnumber the mirror blocks.
 func IsMirror(from From) bool {
 	l, mirror, node := newLoader(), reflect.ValueOf(MirrorFile{}), reflect.ValueOf(Node{})
 	var blocks, others int

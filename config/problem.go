@@ -59,7 +59,7 @@ func (e *Error) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// maxShown is how many problems are shown. In a file that is no configuration, every line is one.
+// maxShown is the most problems that Render shows. A file that is not a configuration has a problem in every line.
 const maxShown = 20
 
 // Render writes err for people. It shows the first maxShown problems of an *Error as diagnostics
@@ -117,7 +117,7 @@ func (o origins) nearest(path string) origin {
 	}
 }
 
-// problem returns a Problem with the value at path.
+// problem returns a Problem for the setting at path, with the place where it was set.
 func (o origins) problem(path, format string, args ...any) Problem {
 	at := o.nearest(path)
 	p := Problem{Path: path, Message: fmt.Sprintf(format, args...), Where: at.where}

@@ -262,13 +262,12 @@ func (c *Proxy) Sources() []Discovery {
 	return c.Discovery
 }
 
-// IsTailShown returns whether the admin page shows the newest records. The proxy reads them as a
-// client without a certificate would, or otherwise under its own name.
+// IsTailShown returns whether the admin page shows the newest records. The proxy reads them as c.Principal if that is
+// set and the listener is plaintext, and otherwise under its own name.
 //
-// By default, it shows them only beside a plaintext TCP listener, if the page has no TLS. Then
-// both are on loopback, and any user who can open the page can read the records. A unix socket is
-// protected by its owner and mode, and a TLS listener by certificates, which the page would
-// bypass.
+// By default, the page shows records only if the listener is plaintext TCP and the page has no TLS. Both are then on
+// loopback, so any user who can open the page can read the records anyway. A unix socket is protected by its owner and
+// mode, and a TLS listener by certificates; the page would bypass that protection.
 func (c *Proxy) IsTailShown() bool {
 	if c.Admin.Tail != nil {
 		return *c.Admin.Tail

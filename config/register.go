@@ -5,7 +5,8 @@ import (
 	"net"
 )
 
-// Advertised returns the host:port at which clients reach a TCP listener that has bound the given one.
+// Advertised returns the host:port at which clients reach a TCP listener. The argument is the address that the
+// listener has bound.
 func (l Listener) Advertised(bound string) (string, error) {
 	if _, _, err := net.SplitHostPort(l.AdvertiseAddress); err == nil {
 		return l.AdvertiseAddress, nil
@@ -16,7 +17,8 @@ func (l Listener) Advertised(bound string) (string, error) {
 	return net.JoinHostPort(host, port), err
 }
 
-// registerProxy checks that the members of a proxy would be of use to their readers.
+// registerProxy checks a proxy's register blocks and advertise address. Clients that find the proxy in ZooKeeper must
+// be able to connect to it, and must not find nodes under the same path.
 func (v *verdict) registerProxy(c *Proxy) {
 	v.register(c.Register)
 	if address := c.Listener.AdvertiseAddress; address != "" {

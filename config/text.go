@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/internal/textfile"
 )
 
-// texts reports text that is probably not meant as it is written, in each setting without another
-// problem. It skips secrets: a password may be anything, and no message should show one.
+// texts reports likely mistakes in string values, such as stray spaces or quotes. It skips settings that already have
+// a problem. It also skips secrets: a password may be anything, and no message should show one.
 func (v *verdict) texts(c reflect.Value, path string) {
 	for i := range c.NumField() {
 		name, kind := tag(c.Type().Field(i))

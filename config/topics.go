@@ -69,7 +69,7 @@ func (v *verdict) topicName(path, name string) bool {
 	return invalid == nil
 }
 
-// age reports an age of records that is neither 0 nor at least the minute by which clocks may differ.
+// age checks a retention age. It must be 0 or at least a minute, since the nodes' clocks may differ by that much.
 func (v *verdict) age(path string, age time.Duration) {
 	if age != 0 {
 		within(v, path, age, time.Minute, 100*365*24*time.Hour)

@@ -14,7 +14,7 @@ const (
 	proxyPrefix = "LOGPROXY_"
 )
 
-// commandVariables lists the variables of commands, which are not settings.
+// commandVariables lists the environment variables that commands read and that are not settings.
 var commandVariables = []string{"LOGD_ADDR", "LOGD_ADMIN_ADDR", "LOGD_CACERT", "LOGD_CERT", "LOGD_KEY"}
 
 // variable returns the name of the variable for a setting.
@@ -22,8 +22,8 @@ func variable(prefix, path string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
 }
 
-// Typo is a variable that no program reads and whose name is similar to one of ours. Meant is empty if the name is
-// that of a setting in a block with a label, which has no variable.
+// Typo is an environment variable that has no effect, but whose name resembles a valid one. Meant is the valid name.
+// Meant is empty if the variable is named after a setting in a labelled block, which only a file can set.
 type Typo struct{ Name, Meant string }
 
 func (t Typo) String() string {
@@ -110,5 +110,6 @@ func short(name string) string {
 	return name
 }
 
-// tooFar is how many different letters make another word, as for names in files.
+// tooFar is the smallest edit distance at which a name does not count as a typo. The same limit applies to names in
+// configuration files.
 const tooFar = 3

@@ -151,8 +151,8 @@ func (c *Proxy) Validate() error {
 	return v.err()
 }
 
-// rates requires at least the largest record per second. A client that had to wait longer for one
-// would seem dead.
+// rates checks the rate limits. A byte rate must allow one record of the maximum size per second, since a client that
+// had to wait longer for a record would seem dead.
 func (v *verdict) rates(produce, consume Size, requests int) {
 	for _, rate := range []struct {
 		path  string
