@@ -7,7 +7,7 @@ import (
 	"unsafe"
 )
 
-// The runtime keeps these two for use from outside: https://go.dev/issue/67401.
+// The runtime keeps these two functions available to linkname from other packages: https://go.dev/issue/67401.
 
 //go:linkname entersyscallblock runtime.entersyscallblock
 func entersyscallblock()
@@ -15,10 +15,11 @@ func entersyscallblock()
 //go:linkname exitsyscall runtime.exitsyscall
 func exitsyscall()
 
-// call makes a system call without a processor. The arguments are in the order of pread(2).
+// call releases the goroutine's processor (the scheduler's P) and makes a system call. The arguments are in the order
+// of pread(2).
 //
-// Between the two calls of the runtime, the goroutine may neither grow its stack nor run any other code of the
-// runtime. Its stack does not move meanwhile.
+// Between entersyscallblock and exitsyscall, the goroutine must not grow its stack or run any other runtime code. Its
+// stack does not move meanwhile.
 //
 //go:nosplit
 //go:norace

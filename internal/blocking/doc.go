@@ -4,5 +4,6 @@
 // the runtime's monitor thread takes it away, which can take milliseconds (see the package sysmon). A few
 // slow reads would hold up the whole process. These calls give up the processor at once.
 //
-// That holds in a process with a slowed monitor, on Linux for amd64 and arm64. Elsewhere the calls are the ordinary ones.
+// The calls do so only on Linux for amd64 and arm64, and only after sysmon.Slow has slowed the monitor thread.
+// Otherwise they are ordinary system calls.
 package blocking

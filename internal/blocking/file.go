@@ -24,15 +24,15 @@ func Fdatasync(fd int) error {
 	if !isNeeded() {
 		return syscall.Fdatasync(fd)
 	}
-	sysmon.RestoreThread() // syncs pass over all busy threads much sooner than the periodic correction does
+	sysmon.RestoreThread() // syncs run on every busy thread, so this reaches each sooner than the periodic call does
 	if _, errno := call(unix.SYS_FDATASYNC, uintptr(fd), nil, 0, 0); errno != 0 {
 		return errno
 	}
 	return nil
 }
 
-// ReadAt has the results of [os.File.ReadAt]. It keeps the processor for bytes that are in the page cache, if the
-// filesystem can tell.
+// ReadAt returns the same results as [os.File.ReadAt]. It reads bytes in the page cache without giving up the
+// processor, if the filesystem supports non-blocking reads (RWF_NOWAIT).
 func ReadAt(f *os.File, b []byte, off int64) (n int, err error) {
 	if !isNeeded() {
 		return f.ReadAt(b, off)
@@ -49,8 +49,8 @@ func ReadAt(f *os.File, b []byte, off int64) (n int, err error) {
 
 // readFull fills b from the offset off. It returns io.EOF if the file ends first.
 func readFull(fd uintptr, b []byte, off int64) (int, error) {
-	// Only the bytes of this read count. Its error may mean that the flag is not supported, and Linux 5.9 and 5.10
-	// may return 0 before the end of the file.
+	// First read the cached bytes without blocking. Ignore an error, which may only mean that RWF_NOWAIT is not
+	// supported. Do not treat 0 bytes as EOF: Linux 5.9 and 5.10 may return 0 before the end of the file.
 	n, err := unix.Preadv2(int(fd), [][]byte{b}, off, unix.RWF_NOWAIT)
 	if err != nil {
 		n = 0

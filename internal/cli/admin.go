@@ -31,9 +31,9 @@ type Admin struct {
 	needsVoter bool // a node is ready only if it counts for the majority
 }
 
-// AdminFlags adds the flags -admin, -ca-cert, -cert and -key. -admin defaults to the environment
-// variable named by variable, or else to address. what names the kind of process, such as "node", and
-// program is the program that it runs.
+// AdminFlags adds the flags -admin, -ca-cert, -cert and -key. -admin defaults to the value of the environment variable
+// envVar, or else to defaultAddress. processKind names the process in the help, such as "node". The server must belong
+// to the given program: "logd" or "logproxy".
 func AdminFlags(fs *flag.FlagSet, env Env, program, processKind, envVar, defaultAddress string) *AdminConnect {
 	c := &AdminConnect{Program: program, Command: fs.Name()}
 	fs.StringVar(&c.Address, "admin", cmp.Or(env.Getenv(envVar), defaultAddress),
@@ -64,9 +64,8 @@ func (c *AdminConnect) Open() (*Admin, error) {
 	return a, nil
 }
 
-// NewAdminTLS is NewAdmin for a server with TLS. If conf is nil, there is no TLS. If a server on
-// this machine turns out to speak plaintext, the Admin does so, too: the certificates may be set
-// for another command.
+// NewAdminTLS is like NewAdmin, but uses TLS unless conf is nil. If a server on this machine turns out to speak
+// plaintext, the Admin falls back to plaintext, since the user may have set the certificates for another command.
 func NewAdminTLS(address string, conf *tls.Config) (*Admin, error) {
 	a, err := NewAdmin(address)
 	if err != nil || conf == nil {
@@ -77,9 +76,8 @@ func NewAdminTLS(address string, conf *tls.Config) (*Admin, error) {
 	return a, nil
 }
 
-// NewAdmin returns an Admin for the server that is bound to address. If that is bound to every
-// address, the Admin connects on loopback, since the server shows its status only to this
-// machine.
+// NewAdmin returns an Admin for the server that listens on address. If the host is unspecified, such as 0.0.0.0, the
+// Admin connects on loopback, since the server shows its status only to its own machine.
 func NewAdmin(address string) (*Admin, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || port == "" {
@@ -140,15 +138,16 @@ func (a *Admin) ask(ctx context.Context, client *http.Client, method, path strin
 	return res, nil
 }
 
-// otherError reports that another program answered than the command is for.
+// otherError reports that a logd command has reached the admin server of a logproxy, or the reverse.
 type otherError struct{ what, program, command, address string }
 
 func (e *otherError) Error() string {
 	return fmt.Sprintf("this is a %s: use %s %s -admin %s", e.what, e.program, e.command, e.address)
 }
 
-// other returns an error if program is the other of our programs. The error names the equivalent
-// command there: the same one, or status if there is none.
+// other takes the name of the program that has answered. It returns an error if that is logproxy and a.program is
+// logd, or the reverse. The error suggests the same command of the answering program, or status if that program lacks
+// the command.
 func (a *Admin) other(program string) error {
 	what := map[string]string{"logd": "logd node", "logproxy": "logproxy"}[program]
 	if a.program == "" || program == a.program || what == "" {
@@ -185,7 +184,7 @@ func (a *Admin) Ready(ctx context.Context) error {
 	return a.unexpected(code)
 }
 
-// askPace is the time between two questions for readiness, which HTTP does not announce.
+// askPace is the interval for polling the admin server, which does not announce changes of readiness.
 const askPace = 100 * time.Millisecond
 
 // WaitReady blocks until the process can serve or ctx ends. In the latter case, the error says
@@ -194,8 +193,8 @@ func (a *Admin) WaitReady(ctx context.Context) error {
 	tick := time.NewTicker(askPace)
 	defer tick.Stop()
 	for {
-		// A question may outlive ctx by the timeout of the client, since its answer is the reason
-		// to report.
+		// ctx does not cancel the request, because the response has the reason to report. The request may therefore
+		// outlive ctx by up to the HTTP client's timeout.
 		err := a.Ready(context.WithoutCancel(ctx))
 		var other *otherError
 		if err == nil || errors.As(err, &other) {
@@ -209,8 +208,8 @@ func (a *Admin) WaitReady(ctx context.Context) error {
 	}
 }
 
-// stream returns the body of an answer that has no time limit. The caller closes it. An answer with one of the
-// status codes in explained becomes an error with the server's text.
+// stream sends a GET request without a time limit, and returns the response body, which the caller closes. A response
+// whose status is in codesWithText becomes an error with the server's text.
 func (a *Admin) stream(ctx context.Context, path string, codesWithText ...int) (io.ReadCloser, error) {
 	endless := a.client
 	endless.Timeout = 0

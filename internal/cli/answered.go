@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// answeredIn makes a stream of requests fail if a request is unanswered and no answer has come
-// for timeout. A deadline would end the stream even if it goes well.
+// answeredIn returns an interceptor that fails a stream of requests if a request is outstanding and no response
+// arrives within the timeout. A deadline cannot do that, since it would also end a healthy stream.
 func answeredIn(timeout time.Duration) grpc.StreamClientInterceptor {
 	return func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 		if !desc.ClientStreams || timeout == 0 {
@@ -54,7 +54,7 @@ func (s *answeredStream) SendMsg(m any) error {
 	return s.ClientStream.SendMsg(m)
 }
 
-// CloseSend implements grpc.ClientStream. Its answer is the end of the stream.
+// CloseSend implements grpc.ClientStream. It counts as a request, which the server answers by ending the stream.
 func (s *answeredStream) CloseSend() error {
 	s.ask()
 	return s.ClientStream.CloseSend()

@@ -22,9 +22,10 @@ type Resolver interface {
 	LookupHost(ctx context.Context, host string) ([]string, error)
 }
 
-// AwaitHost blocks until host, which a setting names, has an address: a name is often published
-// some time after its process has started. It reports the reason to say and to the service
-// manager, at once, when it changes, and now and then. It returns an error only if ctx ends.
+// AwaitHost blocks until host, the value of the named setting, resolves to an address: a DNS name is often published
+// some time after its process has started. It passes the lookup error to logWarning at the first failure, whenever the
+// error changes, and otherwise at growing intervals. It also tells the service manager that the process is waiting. It
+// returns an error only if ctx ends.
 func AwaitHost(ctx context.Context, env Env, resolver Resolver, setting, host string, logWarning func(msg string, args ...any)) error {
 	if host == "" || net.ParseIP(host) != nil {
 		return nil

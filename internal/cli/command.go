@@ -71,8 +71,8 @@ func OSEnv() Env {
 	}
 }
 
-// Getenv returns the value of an environment variable. If it is set twice, the last value counts.
-// Getenv removes quotes that a file of variables can leave around the value, as settings do.
+// Getenv returns the value of an environment variable. If it is set twice, the last value counts. Like the config
+// package, Getenv removes the quotes that an environment file can leave around the value.
 func (e Env) Getenv(name string) string {
 	for _, kv := range slices.Backward(e.Environ) {
 		if value, ok := strings.CutPrefix(kv, name+"="); ok {
@@ -155,7 +155,7 @@ func isGroup(commands []Command, name string) bool {
 	return name == "" || slices.ContainsFunc(commands, func(c Command) bool { return strings.HasPrefix(c.Name, name+" ") })
 }
 
-// unknown returns an error that words name no command of program. It suggests a similar one.
+// unknown returns the error for a command line that names an unknown command. It suggests a similar command.
 func unknown(program string, commands []Command, words []string) error {
 	group := ""
 	for isGroup(commands, group+words[0]) {
@@ -173,7 +173,8 @@ func unknown(program string, commands []Command, words []string) error {
 	return fmt.Errorf("unknown command %q.%s %s -h lists them", group+words[0], meant, strings.TrimSpace(program+" "+group))
 }
 
-// tooFar is the edit distance from which a command is not suggested, as for settings.
+// tooFar is the smallest edit distance at which a command or flag is not suggested. The config package has the same
+// limit for settings.
 const tooFar = 3
 
 // words returns the arguments before the first flag.

@@ -48,8 +48,9 @@ var namedKinds = []string{"topic", "cursor", "queue"}
 // completionTime is how long a shell may wait for those names.
 const completionTime = 2 * time.Second
 
-// predictNames offers the names of that kind on the server that the line so far, or the environment,
-// names. After an error it offers none, since a shell has no place for a message.
+// predictNames completes the names of topics, cursors or queues, depending on kind. It asks the server given by the
+// flags typed so far, or by the environment. After an error it offers no names, since a shell cannot show a message
+// during completion.
 func (a *adapter) predictNames(kind string) complete.PredictFunc {
 	return func(line complete.Args) (names []string) {
 		fs, _ := a.flags()
@@ -70,7 +71,7 @@ func (a *adapter) predictNames(kind string) complete.PredictFunc {
 			queues, _ := c.Queues(a.ctx, value("topic"))
 			names = Names(queues)
 		}
-		// The shell puts a name into the line as it is.
+		// Drop names that need quoting, since the shell inserts a completion without quotes.
 		return slices.DeleteFunc(names, func(name string) bool { return quote(name) != name })
 	}
 }
@@ -86,7 +87,7 @@ func predict(f *flag.Flag) complete.Predictor {
 	case strings.Contains(value, "file"), strings.Contains(value, "path"):
 		return complete.PredictFiles("*")
 	case strings.Contains(value, "|"):
-		words := slices.DeleteFunc(strings.Split(value, "|"), func(w string) bool { return w == "offset" || w == "time" }) // kinds of values
+		words := slices.DeleteFunc(strings.Split(value, "|"), func(w string) bool { return w == "offset" || w == "time" }) // placeholders, not literal values
 		return complete.PredictSet(words...)
 	}
 	return complete.PredictAnything

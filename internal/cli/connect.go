@@ -31,7 +31,7 @@ type Connect struct {
 // Certs names the files for mutual TLS. Either all are set or none.
 type Certs struct{ CACert, Cert, Key string }
 
-// flags adds -ca-cert, -cert and -key. without explains what happens if there are none.
+// flags adds -ca-cert, -cert and -key. noCertsHelp is the help text that says what happens without certificates.
 func (c *Certs) flags(fs *flag.FlagSet, env Env, noCertsHelp string) {
 	fs.StringVar(&c.CACert, "ca-cert", env.Getenv("LOGD_CACERT"), "`file` with the cluster's CA certificates. You can also set LOGD_CACERT.\n"+noCertsHelp)
 	fs.StringVar(&c.Cert, "cert", env.Getenv("LOGD_CERT"), "`file` with your certificate. You can also set LOGD_CERT")
@@ -130,8 +130,8 @@ func notPlaintext(message string) string {
 	return NeedsTLS
 }
 
-// isCutOff returns whether a handshake ended without an answer in TLS, as with a server that does
-// not speak it.
+// isCutOff returns whether an error message says that the TLS handshake got no TLS response, as happens with a
+// plaintext server.
 func isCutOff(message string) bool {
 	if !strings.Contains(message, "authentication handshake failed") {
 		return false
@@ -144,6 +144,6 @@ func isCutOff(message string) bool {
 	return false
 }
 
-// Code returns gRPC's name for the kind of an error, for people. Programs use the reason that
-// package apierr reads.
+// Code returns the name of err's gRPC status code, for people. Programs should use the error's reason, which package
+// apierr reads.
 func Code(err error) string { return status.Code(err).String() }

@@ -19,9 +19,9 @@ import (
 	"time"
 )
 
-// DebugCommand collects everything that a process reports in one archive. program and version are
-// those of the command. what is the process, such as "node", and adminFlags returns its admin
-// server.
+// DebugCommand returns the debug command, which collects a process's diagnostics in one archive. program and version
+// describe the binary that runs the command. processKind names the process in the help, such as "node". adminFlags
+// adds the flags that locate its admin server.
 func DebugCommand(program, version, processKind string, adminFlags func(*flag.FlagSet, Env) *AdminConnect) Command {
 	return Command{
 		Name:     "debug",
@@ -72,7 +72,7 @@ type debugRun struct {
 	name          string // name of the directory in it
 
 	mu    sync.Mutex
-	stop  func()       // ends it early
+	stop  func()       // ends the collection early
 	tar   *tar.Writer  // guarded by mu
 	err   error        // why tar is broken; guarded by mu
 	about debugSummary // Missing is guarded by mu
@@ -145,10 +145,10 @@ func (g debugSummary) text() string {
 	return b.String()
 }
 
-// gather collects everything until the time is over or ctx ends. It always makes the files that
-// belong to the end.
+// gather collects diagnostics until d.length has passed or ctx ends. In both cases it then saves the goroutine dump
+// and the heap profile.
 func (d *debugRun) gather(ctx context.Context) {
-	whole := context.WithoutCancel(ctx) // for single questions, which are not interrupted
+	whole := context.WithoutCancel(ctx) // for short requests, which an interrupt does not cancel
 	ask := func(file, urlPath string) {
 		d.save(file, func(w io.Writer) error { return d.a.copy(whole, w, urlPath, d.a.client.Timeout) })
 	}
@@ -171,8 +171,8 @@ func (d *debugRun) gather(ctx context.Context) {
 	ask("heap.pprof", "/debug/pprof/heap")
 }
 
-// sample calls take at each multiple of every that is below length, until ctx ends. If it is late, it skips
-// to the newest multiple that is due. It never skips the first or the last.
+// sample runs the callback at each multiple of interval that is less than length, until ctx ends. If it falls behind,
+// it skips to the newest multiple that is due. It never skips the first or the last multiple.
 func sample(ctx context.Context, length, interval time.Duration, take func(at time.Duration)) {
 	began, last := time.Now(), (length - 1).Truncate(interval)
 	timer := time.NewTimer(interval)
@@ -254,7 +254,7 @@ func (d *debugRun) events(ctx context.Context, w io.Writer) error {
 	})
 }
 
-// copy writes an answer of the admin server to w. It fails if that takes longer than within.
+// copy gets urlPath from the admin server and writes the response body to w. It fails after the timeout.
 func (a *Admin) copy(ctx context.Context, w io.Writer, urlPath string, timeout time.Duration) error {
 	client := a.client
 	client.Timeout = timeout

@@ -9,11 +9,11 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// flushTimeout is how long a process that ends waits until its last lines are written.
+// flushTimeout is how long an exiting process waits for its buffered output to be written.
 const flushTimeout = 2 * time.Second
 
-// detach returns env with outputs that never block the command and whose readers may end before
-// it. The returned function writes the remaining lines, for at most flushTimeout.
+// detach returns a copy of env whose Stdout and Stderr never block. The process also survives if the reader of either
+// one exits. The returned function writes the remaining lines, and waits at most flushTimeout.
 func detach(env Env) (Env, func()) {
 	SurviveClosedPipes()
 	same := isSameFile(env.Stdout, env.Stderr)

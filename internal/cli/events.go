@@ -12,8 +12,8 @@ import (
 // maxAdminEvent is the largest event of /api/events.
 const maxAdminEvent = 1 << 20
 
-// Events passes the server-sent events of /api/events to take. It blocks until ctx ends, take
-// fails, or the process announces its end.
+// Events calls onEvent for each server-sent event of /api/events. It blocks until ctx ends, onEvent fails, or the
+// process announces that it is stopping.
 func (a *Admin) Events(ctx context.Context, onEvent func(kind string, data []byte) error) error {
 	return a.events(ctx, "", onEvent)
 }

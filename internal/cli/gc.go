@@ -18,8 +18,8 @@ const (
 
 	gcEvery  = time.Second
 	gcBusy   = 1 << 20 // a server that allocates this many bytes in gcEvery may go above gcDefault
-	gcHeavy  = 8 << 20 // one that allocates this many does not go below it
-	gcLinger = 10      // both hold for this many periods, and so through a pause between two bursts
+	gcHeavy  = 8 << 20 // a server that allocates this many bytes in gcEvery does not go below gcDefault
+	gcLinger = 10      // a server counts as busy or heavy for this many periods, to bridge pauses between bursts
 )
 
 // heap returns how many bytes were ever allocated, and how many were live at the last collection. Stacks count as
@@ -33,7 +33,7 @@ func heap() (allocated, live uint64) {
 // gcPace is the state that TuneRuntime keeps between two samples of the heap.
 type gcPace struct {
 	allocated   uint64 // at the last sample; 0: none yet, so the first period does not count as load
-	busy, heavy int    // the number of samples for which that load still counts
+	busy, heavy int    // for how many more samples the server counts as busy (gcBusy) or heavy (gcHeavy)
 }
 
 // percent returns the value for GOGC, given the results of heap. It is rounded, since each change

@@ -14,7 +14,7 @@ import (
 // leaderPause is the time between two attempts to find the leader.
 const leaderPause = 100 * time.Millisecond
 
-// UntilLed repeats try while it fails with NOT_LEADER, for at most c.Timeout.
+// UntilLed repeats the callback while it fails with NOT_LEADER, for at most c.Timeout.
 func (c *Connect) UntilLed(ctx context.Context, try func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
@@ -24,7 +24,8 @@ func (c *Connect) UntilLed(ctx context.Context, try func(context.Context) error)
 	for {
 		err := try(ctx)
 		if apierr.ReasonOf(err) != apierr.ReasonNotLeader {
-			// The time usually ends during a call, and the node may notice that first.
+			// After a timeout, return the last NOT_LEADER error, which explains more. The timeout usually expires
+			// during a call, and the node may report DeadlineExceeded before ctx ends here.
 			if err != nil && why != nil && (ctx.Err() != nil || Code(err) == "DeadlineExceeded") {
 				return why
 			}
@@ -39,8 +40,8 @@ func (c *Connect) UntilLed(ctx context.Context, try func(context.Context) error)
 	}
 }
 
-// ToLeader calls do with the server at c.Address and, if that is a follower, again with the leader
-// that it names. It waits for an election as UntilLed does.
+// ToLeader runs the callback with a client for the server at c.Address. If that server is a follower, ToLeader runs
+// the callback again with the leader that the follower names. It waits for an election as UntilLed does.
 func (c *Connect) ToLeader(ctx context.Context, do func(context.Context, *client.Client) error) error {
 	server, err := c.Dial()
 	if err != nil {
@@ -58,7 +59,8 @@ func (c *Connect) ToLeader(ctx context.Context, do func(context.Context, *client
 			return err
 		}
 		defer leader.Close()
-		// A follower names a dead leader until the election. This call finds that out and, unlike do, may be repeated.
+		// A follower keeps naming a dead leader until the next election. Probe the leader with Servers first, which is
+		// safe to repeat; the callback may not be.
 		if _, err := leader.Servers(ctx); apierr.Unreached(err) {
 			return fmt.Errorf("%w; this machine cannot connect to it: %w", refusal, Explain(err))
 		}
@@ -71,12 +73,12 @@ func (c *Connect) Topics(ctx context.Context, prefix string) ([]*logv1.Topic, er
 	return list(ctx, c, (*client.Client).Topics, prefix)
 }
 
-// Cursors returns the cursors of a topic, or with "" of all topics, through a proxy or any node.
+// Cursors returns the cursors of a topic, or of all topics if topic is "", through a proxy or any node.
 func (c *Connect) Cursors(ctx context.Context, topic string) ([]*logv1.Cursor, error) {
 	return list(ctx, c, (*client.Client).Cursors, topic)
 }
 
-// Queues is Cursors for queues.
+// Queues returns the queues of a topic, or of all topics if topic is "", through a proxy or any node.
 func (c *Connect) Queues(ctx context.Context, topic string) ([]*logv1.Queue, error) {
 	return list(ctx, c, (*client.Client).Queues, topic)
 }

@@ -51,8 +51,8 @@ func explainFlag(fs *flag.FlagSet, err error) error {
 	return errors.New(said + ": " + how)
 }
 
-// checkPaths refuses files and directories that begin with ~, as settings do. A shell replaces ~
-// only at the beginning of a word, so -out=~/x would make a directory with that name.
+// checkPaths refuses a flag whose path begins with ~, as the config package does for settings. A shell expands ~ only
+// at the beginning of a word, so -out=~/x would create a directory named ~.
 func checkPaths(fs *flag.FlagSet) (err error) {
 	fs.VisitAll(func(f *flag.Flag) {
 		kind, _ := flag.UnquoteUsage(f)

@@ -9,7 +9,8 @@ import (
 	"net/url"
 )
 
-// MonitorCommand shows the log of a process. adminFlags returns its admin server.
+// MonitorCommand returns the monitor command, which shows the log of a process. processKind names the process in the
+// help, such as "node". adminFlags adds the flags that locate its admin server.
 func MonitorCommand(processKind string, adminFlags func(*flag.FlagSet, Env) *AdminConnect) Command {
 	return Command{
 		Name:     "monitor",

@@ -28,8 +28,8 @@ type notifier struct {
 
 func newNotifier(env Env) *notifier {
 	n := &notifier{stderr: env.Stderr}
-	// "@" stands for an abstract socket, as in package net. There are other kinds for virtual
-	// machines, which are not meant for the processes in them.
+	// "@" stands for an abstract socket, as in package net. Other kinds of address (vsock) are ignored: they are meant
+	// for a virtual machine as a whole, not for the processes in it.
 	if socket := env.Getenv("NOTIFY_SOCKET"); strings.HasPrefix(socket, "/") || strings.HasPrefix(socket, "@") {
 		n.write = func(message string) error { return datagram(socket, message) }
 	}
@@ -63,7 +63,7 @@ func (n *notifier) send(lines ...string) {
 	}
 }
 
-// statusLine returns text as a single line, even if others have put line breaks into it.
+// statusLine returns the STATUS= line for text. It replaces line breaks and other control characters with spaces.
 func statusLine(text string) string {
 	return "STATUS=" + strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -82,9 +82,9 @@ func extend(by time.Duration) string {
 	return "EXTEND_TIMEOUT_USEC=" + strconv.FormatInt(by.Microseconds(), 10)
 }
 
-// Opening tells the service manager that the start continues, until the caller calls the returned
-// function. Otherwise the manager would limit the time for reading a large log. A process that
-// hangs sends nothing, so that the limit still applies to it.
+// Opening keeps extending the service manager's start timeout, until the caller calls the returned function. Otherwise
+// reading a large log could exceed that timeout. A process that hangs sends no extensions, so the timeout still
+// applies to it.
 func Opening(env Env, what string) (opened func()) { return newNotifier(env).opening(what) }
 
 func (n *notifier) opening(what string) (opened func()) {
@@ -145,8 +145,8 @@ func (n *notifier) setState(serving bool, reasons []string) {
 	}
 }
 
-// reload calls f, which is a reload, and reports its beginning and end. Before the process counts
-// as started, it reports nothing: the end of the reload would look like the end of the start.
+// reload calls f to reload the configuration, and notifies the service manager before and after. It sends nothing
+// until the process counts as started, since the manager would take the reload's READY=1 for the end of the start.
 func (n *notifier) reload(f func()) {
 	n.mu.Lock()
 	report := n.ready
@@ -162,11 +162,11 @@ func (n *notifier) reload(f func()) {
 	}
 }
 
-// afterDrain is how long the end may take after the drain.
+// afterDrain is how long the process may take to exit after the drain.
 const afterDrain = 15 * time.Second
 
-// sendStopping reports that the process ends and how long that may take. err is the reason; without
-// one, the process was told to end.
+// sendStopping reports that the process is stopping, and how long that may take. err is the failure that stops it, or
+// nil if the process was told to stop.
 func (n *notifier) sendStopping(drain time.Duration, err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -191,8 +191,8 @@ func watchdogEvery(env Env) time.Duration {
 	return max(time.Duration(usec)*time.Microsecond/2, time.Millisecond)
 }
 
-// watchdog sends a sign of life at intervals, if the service manager expects that. It calls look
-// before each one, which must return.
+// watchdog sends WATCHDOG=1 at intervals, if the service manager expects that. It calls checkAlive before each
+// message, so the messages stop if that call hangs.
 func (n *notifier) watchdog(period time.Duration, checkAlive func()) (stop func()) {
 	if n.write == nil || period == 0 {
 		return func() {}

@@ -36,8 +36,8 @@ func FormatFlag(fs *flag.FlagSet) *Format {
 	return &f
 }
 
-// WriteList writes show's result for each item: as a JSON array or, in the other format, as a table with header
-// and a row of cells for each.
+// WriteList converts each item with the show callback, and writes the results as a JSON array or as a table, depending
+// on f. The cells callback returns the table row for one result.
 func WriteList[T, S any](w io.Writer, f Format, items []T, show func(T) S, header []string, cells func(S) []any) error {
 	all := []S{} // JSON has [] for none
 	rows := NewRows(header...)
@@ -62,7 +62,7 @@ func WriteJSON(w io.Writer, v any) error {
 	return err
 }
 
-// Answer writes v as JSON or, in the other format, text for people.
+// Answer writes v as JSON if f is JSON. Otherwise it writes the text, which is meant for people.
 func (f Format) Answer(w io.Writer, v any, text string) error {
 	if f == JSON {
 		return WriteJSON(w, v)
@@ -112,10 +112,10 @@ func (r *Rows) Write(w io.Writer) error {
 	return tw.Flush()
 }
 
-// Fact is a line in the block of facts.
+// Fact is one "name: value" line that WriteFacts prints.
 type Fact struct{ Name, Value string }
 
-// WriteFacts writes the block of facts at the start of a process.
+// WriteFacts writes a title and aligned "name: value" lines, as a process does when it starts:
 //
 //	==> logd agent running!
 //	         Version: dev

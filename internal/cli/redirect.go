@@ -11,9 +11,9 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// LeaderClient is a client for commands that outlast elections. Its calls go to the server that it was
-// dialled for until that names a leader, and to that server again when the leader does not answer. It
-// repeats no call: the caller does that after NOT_LEADER.
+// LeaderClient is a client for long-running commands, which must follow changes of the leader. It sends calls to the
+// original server until that server names a leader, and then to the leader. If the leader does not answer, it goes
+// back to the original server. It never retries a call: the caller does that after NOT_LEADER.
 type LeaderClient struct {
 	*client.Client
 	connect *Connect
@@ -54,7 +54,8 @@ func (l *LeaderClient) target() *grpc.ClientConn {
 	return l.Conn()
 }
 
-// learn changes the target as the outcome of a call suggests, and returns err.
+// learn chooses the target of later calls from the error of a call, and returns err unchanged. If the server did not
+// answer or says to retry elsewhere, the target becomes the leader that err names, or else the original server.
 func (l *LeaderClient) learn(err error) error {
 	info, _ := apierr.From(err)
 	if err == nil || apierr.Answered(err) && apierr.RetryOf(info.Reason) != apierr.RetryElsewhere || Code(err) == "Canceled" {
@@ -83,7 +84,7 @@ func (l *LeaderClient) open(ctx context.Context, desc *grpc.StreamDesc, _ *grpc.
 	return leaderStream{stream, l}, nil
 }
 
-// leaderStream lets its client learn from the end of the stream.
+// leaderStream passes the error that ends a stream to LeaderClient.learn.
 type leaderStream struct {
 	grpc.ClientStream
 	client *LeaderClient

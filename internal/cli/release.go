@@ -5,15 +5,16 @@ import "time"
 // Go keeps room for garbage even if a server makes almost none, and takes minutes to give back the memory of a
 // past load. So a quiet server collects by itself, and releases all free memory to the system.
 const (
-	releaseEvery = 10 * time.Second // at most
+	releaseEvery = 10 * time.Second // the shortest time between two releases
 	releaseQuiet = 4 << 20          // a server is quiet if it allocates fewer bytes in that time
 
-	// A release needs this many bytes of garbage. It also needs this part of the live memory, since a collection
-	// visits all of that.
+	// A release needs at least releaseBytes of garbage. The garbage must also be at least 1/releasePart of the live
+	// memory, since a collection scans all live memory.
 	releaseBytes = 256 << 10
 	releasePart  = 16
 
-	// releaseRepeats is how many releases follow a load in any case. Pools and stacks shrink step by step.
+	// releaseRepeats is how many releases follow a busy period, however little garbage there is. Pools and stacks need
+	// several collections to shrink.
 	releaseRepeats = 3
 )
 
@@ -23,9 +24,9 @@ type releasePace struct {
 	repeats           int    // releases left since the last load
 }
 
-// isDue takes the results of heap once in releaseEvery, and returns whether the server should release memory.
+// isDue returns whether the server should release memory. Call it once per releaseEvery, with the results of heap().
 func (p *releasePace) isDue(allocated, live uint64) bool {
-	isQuiet := p.sampled == 0 || allocated-p.sampled < releaseQuiet // the program's start is no load
+	isQuiet := p.sampled == 0 || allocated-p.sampled < releaseQuiet // allocations at startup do not count as load
 	p.sampled = allocated
 	switch {
 	case !isQuiet:

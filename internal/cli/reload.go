@@ -16,8 +16,9 @@ type reloadResult struct {
 	Error    string   `json:"error,omitempty"` // why nothing was changed
 }
 
-// ReloadCommand makes a process read its configuration again. adminFlags returns its admin
-// server, and takes lists the settings that it can change, such as "log_level".
+// ReloadCommand returns the reload command, which makes a process read its configuration again. For the help,
+// processKind names the process, and liveSettings lists the settings that a reload can change, such as "log_level".
+// adminFlags adds the flags that locate the process's admin server.
 func ReloadCommand(processKind, liveSettings string, adminFlags func(*flag.FlagSet, Env) *AdminConnect) Command {
 	return Command{
 		Name:     "reload",

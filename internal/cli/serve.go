@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Process is what an agent command has opened and runs.
+// Process is the server that a command opens and runs: a node, a proxy or a mirror.
 type Process interface {
 	Run(ctx context.Context) error // blocks until ctx ends, and then drains
 	Close() error
@@ -34,15 +34,15 @@ type Service struct {
 	// that the configuration names again. If it fails, nothing changes. Serve calls it after
 	// SIGHUP. Nil: nothing may change.
 	Reload       func() error
-	DrainTimeout time.Duration // the setting
-	// Useful makes the service count as started only when it can serve. The service manager then
-	// delays dependent services. Otherwise it counts as started when it listens.
+	DrainTimeout time.Duration // the configured time limit of a drain
+	// If Useful is set, the service counts as started only when it can serve, and the service manager delays dependent
+	// services until then. Otherwise the service counts as started when it listens.
 	Useful bool
 }
 
-// RunAgent opens a service and serves it, with the runtime tuned for a server. It returns nil if ctx
-// ends while open fails, since the process was then told to stop during its start. A SIGHUP during the start
-// takes effect after it.
+// RunAgent opens a service and serves it, with the runtime tuned for a server. If opening fails and ctx has ended,
+// RunAgent returns nil, since the process was told to stop during its start. A SIGHUP during the start takes effect
+// after the start.
 func RunAgent(ctx context.Context, env Env, open func() (Service, error)) error {
 	hangups := catchHangups()
 	defer signal.Stop(hangups)

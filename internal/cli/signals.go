@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// EchoTime is how long further signals count as the first. timeout(1) sends its signal to the process and
-// to its group.
+// EchoTime is the time after a first signal in which further signals count as duplicates of it. Duplicates occur
+// because timeout(1) sends its signal both to the process and to its process group.
 const EchoTime = 100 * time.Millisecond
 
-// Signals returns a context that ends at the first SIGINT or SIGTERM, so that the process drains.
-// After EchoTime more, signals have their default effect: a second one ends the process at
-// once. The returned function releases the resources.
+// Signals returns a context that ends at the first SIGINT or SIGTERM, so that the process drains. Once EchoTime has
+// passed since that signal, signals have their default effect again: a second one ends the process at once. The
+// returned function releases the resources.
 func Signals(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, stop := signal.NotifyContext(parent, syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, func() { time.AfterFunc(EchoTime, stop) })

@@ -8,14 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// crashRoom is how much a pipe holds of the Go runtime's last output until it is read. A megabyte
-// is the default limit for a user without privileges.
+// crashRoom is the pipe size to request for standard error, so that the Go runtime's crash report fits until it is
+// read. A megabyte is the default limit for a user without privileges.
 const crashRoom = 1 << 20
 
-// freeStderr returns a file for env's log, and makes sure that writes to descriptor 2 cannot
-// block. Above all, the Go runtime writes there: a process that crashes while the pipe for
-// standard error is full would hang, with its ports open. If the pipe is full, the runtime's last
-// output is lost. If descriptor 2 cannot block, or cannot be changed, freeStderr changes nothing.
+// freeStderr makes descriptor 2 non-blocking, and returns a duplicate of the original for the log. The Go runtime
+// writes its crash report to descriptor 2. If that write blocked on a full pipe, a crashed process would hang with its
+// ports open; instead, the report is lost. If descriptor 2 cannot block, or cannot be changed, freeStderr changes
+// nothing.
 func freeStderr(env Env) *os.File {
 	stderr, _ := env.Stderr.(*os.File)
 	if stderr == nil || stderr.Fd() != 2 {

@@ -35,8 +35,8 @@ func StartTelemetry(env Env, program string, build telemetry.Build, logLevel, lo
 	return &Telemetry{Logger: logger, Registry: registry, env: env, program: program, version: build.Version}, nil
 }
 
-// WarnOfTypo logs that an environment variable is not a setting, and which one was probably meant. meant is empty
-// for a setting that has no variable.
+// WarnOfTypo logs that an environment variable is not a setting, and suggests the variable that the user probably
+// meant. An empty suggestion means that only a file can set the setting.
 func (t *Telemetry) WarnOfTypo(variable, meant string) {
 	if meant == "" {
 		t.Logger.Warn("ignoring a variable in the environment: only a file can set a block with a label", "variable", variable)
