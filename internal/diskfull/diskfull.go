@@ -1,4 +1,5 @@
-// Package diskfull recognises the errors of a full disk. It stands apart from vfs because the proxy links no storage.
+// Package diskfull recognises the errors of a full disk. It is separate from vfs because the proxy must not import the
+// storage packages.
 package diskfull
 
 import (

@@ -77,8 +77,8 @@ func (r *Resolver) ask(ctx context.Context, lookup func(*net.Resolver) error) er
 	}
 }
 
-// dial returns a function that connects to a nameserver. The connection times out after patience, and
-// late is then set.
+// dial returns a function that connects to a nameserver. The parameter patience is the connection's timeout. If the
+// timeout expires, the flag late is set.
 func (r *Resolver) dial(patience time.Duration, late *atomic.Bool) func(ctx context.Context, network, address string) (net.Conn, error) {
 	connect := r.Nameserver
 	if connect == nil {

@@ -2,13 +2,13 @@ package planted
 
 // Repair lists the bugs for pkg/replica/repair.
 type Repair struct {
-	// NoProof: a peer's entries replace damaged ones without a proof.
+	// NoProof: a peer's entries replace damaged ones without proof that they are the right entries.
 	NoProof bool
 }
 
 // Reserve lists the bugs for pkg/replica/reserve.
 type Reserve struct {
-	// NoLastRecords: a node without room refuses even the records that were in flight.
+	// NoLastRecords: a node whose disk is almost full refuses even the records that were already in flight.
 	NoLastRecords bool
 }
 

@@ -20,7 +20,8 @@ type Machine struct {
 	RewindKeepsEpoch bool
 	// DoneFinishesEarlier: a queue that finishes a record forgets the open ones before it.
 	DoneFinishesEarlier bool
-	// OutputAgain: a group is appended although its input is finished.
+	// OutputAgain: an atomic group of parts is appended although a cursor or queue has already finished its input
+	// record.
 	OutputAgain bool
 	// MaxTopics, if not 0, is a limit from the node's own configuration, used in place of the replicated one.
 	MaxTopics uint32

@@ -17,13 +17,14 @@ type Transport struct {
 	FastHeartbeats bool
 	// NoPersist: replication does not wait for a peer that cannot be reached (I15).
 	NoPersist bool
-	// NoRefused: a peer that refuses records does not get the entries before them either.
+	// NoRefused: if a peer refuses a request because it contains records, the leader does not send the entries that
+	// precede those records either.
 	NoRefused bool
 	// NoPreface: a node accepts a connection whatever its preface says (I11).
 	NoPreface bool
 	// OlderAnswers: a read counts answers to requests that started before it (I16).
 	OlderAnswers bool
-	// CountRefusals: a leader counts followers for pushed entries that they did not accept (I28).
+	// CountRefusals: a leader counts a follower as having stored pushed entries that the follower did not accept (I28).
 	CountRefusals bool
 	// MaxBytes is where an outgoing AppendEntries is cut; 0: as in production.
 	MaxBytes int

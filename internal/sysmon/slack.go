@@ -45,7 +45,7 @@ func IsSlowed() bool { return isSlowed.Load() }
 
 // RestoreThread gives the caller's thread the usual slack, so that its timers are on time. A thread needs that if
 // it was blocked during [Slow], or has inherited the monitor's slack. Periodic calls reach such a thread only by
-// chance, but the sooner the more work it does.
+// chance, but a busy thread is likely to be reached soon.
 func RestoreThread() {
 	if isSlowed.Load() {
 		setThreadSlack(usualSlack)
@@ -70,7 +70,7 @@ func onIdleThreads(f func()) {
 	released.Wait()
 }
 
-// threadSlack returns the slack of the caller's thread, or 0 if the system does not tell.
+// threadSlack returns the slack of the caller's thread, or 0 if the system does not report it.
 func threadSlack() time.Duration {
 	slack, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	return time.Duration(slack)

@@ -1,6 +1,6 @@
 package wait
 
-// Signal wakes the goroutines that wait for the next event. It has a channel only while some do.
+// Signal wakes the goroutines that wait for the next event. It allocates a channel only when a goroutine waits.
 // The zero value is ready for use. Both methods write, so the caller holds an exclusive lock.
 type Signal struct{ c chan struct{} }
 

@@ -1,5 +1,5 @@
 // Package wholefile writes the files that commands make for their users, such as keys and backups. A file gets its
-// name only when it is complete. A killed process leaves its part under a name that ends in ".partial".
+// name only when it is complete. A killed process leaves the incomplete file under a name that ends in ".partial".
 //
 // Several processes may write to such a folder, and its file system may lack links or directory syncs.
 // For a data directory, which one process owns, use vfs.WriteFileAtomic.

@@ -26,17 +26,17 @@ type Kind struct {
 	Typos func(environ []string) []config.Typo
 	// Settings returns all settings with their values.
 	Settings func(from config.From) ([]config.Setting, error)
-	// Doubts returns warnings about the files of a valid configuration that are probably not
-	// meant that way; may be nil.
+	// Doubts returns warnings about probable mistakes in the files that a valid configuration names. It may be nil.
 	Doubts func(from config.From) []string
 
-	// Others are further kinds that the same command checks. Each has an Is, and needs no texts.
+	// Others are further kinds that the same command checks. Each must set the field Is, and may leave What, Long and
+	// Examples empty.
 	Others []Kind
 	// Is returns whether the files are of this kind.
 	Is func(from config.From) bool
 }
 
-// of returns the kind of a configuration: the first of k.Others whose Is accepts it, or else k.
+// of returns the kind of a configuration: the first of k.Others whose function Is returns true, or else k.
 func (k Kind) of(from config.From) Kind {
 	for _, other := range k.Others {
 		if other.Is(from) {
@@ -155,7 +155,7 @@ func (k Kind) WarnOfTypos(env cli.Env) {
 	}
 }
 
-// Refuse shows why an agent cannot start with the configuration from.
+// Refuse prints err, the reason why an agent cannot start with the given configuration.
 func (k Kind) Refuse(env cli.Env, from config.From, err error) error {
 	if len(from.Paths) == 0 {
 		fmt.Fprint(env.Stderr, "There is no -config <path>, so settings come only from flags and the environment.\n\n")
