@@ -105,7 +105,8 @@ func explainPort(setting string, err error) error {
 	return err
 }
 
-// closeOnce returns a closer for l that accepts that the server has closed it already.
+// closeOnce returns a closer for the listener. The closer reports no error if the server has closed the listener
+// already.
 func closeOnce(l net.Listener) closerFunc {
 	return func() error {
 		if err := l.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
@@ -161,8 +162,8 @@ func (a *Agent) dial(ctx context.Context, id, alpn string) (net.Conn, error) {
 	return a.handshake(ctx, raw, alpn, identity.NameOf(id))
 }
 
-// addressBook remembers the address of each node, also over restarts: after one, Raft needs its
-// peers before gossip has found them.
+// addressBook stores the address of each node on disk. After a restart, Raft needs the addresses of its peers before
+// gossip has found them.
 type addressBook struct {
 	fs   vfs.FS
 	name string

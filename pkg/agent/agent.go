@@ -86,17 +86,17 @@ type Agent struct {
 	began     time.Time
 	pilot     *autopilot.Pilot
 	registrar *registrar.Registrar // nil without a register block
-	calls     *telemetry.Calls     // to other nodes
+	calls     *telemetry.Calls     // metrics of the calls to other nodes
 	leader    leaderConn
 	addrs     Addrs
 
 	reloading sync.Mutex // held during Reload
 	reloader  *reload.Reloader
-	live      atomic.Pointer[config.Node] // cfg with the changes since; replaced only by Reload
-	redeclare chan struct{}               // one token: live or reports have changed; received only by declare
+	live      atomic.Pointer[config.Node] // cfg with all reloaded changes; replaced only by Reload
+	redeclare chan struct{}               // one token: a.live or a.reports has changed; received only by declare
 
-	retention atomic.Pointer[retention.Settings] // of live
-	reports   retention.Reports                  // of the other nodes, while this one leads
+	retention atomic.Pointer[retention.Settings] // the retention settings in a.live
+	reports   retention.Reports                  // the other nodes' retention settings, while this one leads
 
 	undeclared atomic.Pointer[string]     // why this leader cannot apply a topic block; nil: it can
 	usage      atomic.Pointer[topicUsage] // as the observer saw it last
@@ -185,8 +185,7 @@ func (a *Agent) openCertificate() error {
 	return found.Err()
 }
 
-// openIdentity takes this node's identity from its certificate, which is all that other nodes
-// believe.
+// openIdentity takes this node's identity from its certificate, because other nodes trust only the certificate.
 func (a *Agent) openIdentity() (err error) {
 	src := a.tls
 	a.certs, err = certwatch.New(certwatch.Config{
@@ -254,8 +253,8 @@ func (a *Agent) openReplica() (err error) {
 	return nil
 }
 
-// checkLogExists fails if the node was open before and has lost its log. Under its old id, it
-// would still count as a node that has all acknowledged records.
+// checkLogExists fails if the node has run before and has lost its log. Under its old id, it would still count as a
+// node that has all acknowledged records.
 func (a *Agent) checkLogExists(dir string) error {
 	_, err := a.deps.FS.Stat(dir)
 	if !errors.Is(err, fs.ErrNotExist) {

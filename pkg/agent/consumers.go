@@ -16,12 +16,14 @@ import (
 )
 
 const (
-	// At most maxNamed consumers have series of their own: maxOldest with the oldest lag, maxFailing with the
-	// newest dead letters, and then the first by name.
+	// At most maxNamed consumers are named in metrics, with series of their own. They are chosen in this order: up to
+	// maxOldest with the oldest unfinished records, up to maxFailing with the newest dead letters, and then the first
+	// by name.
 	maxNamed   = 50
 	maxOldest  = adminpage.ConsumersShown
 	maxFailing = 20
-	// namedFrom is the lag from which a consumer displaces another. So the series of a healthy cluster stay the same.
+	// namedFrom is how old a consumer's lag must be before the consumer is chosen for its lag. This threshold keeps the
+	// set of series stable in a healthy cluster.
 	namedFrom = time.Minute
 	// A survey is reused for surveyRest times as long as it took, and at most for surveyLife.
 	surveyRest = 50
@@ -36,9 +38,9 @@ type consumerCatalog interface {
 	Lag(*machine.Consumer, time.Time) (catalog.Lag, error)
 }
 
-// figures describe one consumer, or all together.
+// figures holds the measurements of one consumer, or the totals of all consumers.
 type figures struct {
-	catalog.Lag // of all: the sum of the records, and the highest age
+	catalog.Lag // in the totals: the sum of the records, and the highest age
 	dispatch.Activity
 	dead, skipped uint64
 }
@@ -47,7 +49,7 @@ type figures struct {
 type surveyedConsumer struct {
 	*machine.Consumer
 	figures
-	first    record.Offset // of its readable, unfinished records
+	first    record.Offset // the offset of its first readable, unfinished record
 	lastDead time.Time     // when a survey last found more dead letters; zero: never
 }
 
@@ -64,12 +66,12 @@ type survey struct {
 type surveyor struct {
 	catalog  consumerCatalog
 	activity func(*machine.Consumer) dispatch.Activity
-	clock    func() time.Time // that of the records
+	clock    func() time.Time // the clock that timestamps records
 
 	mu      sync.Mutex // guards all below
 	last    *survey
 	expires time.Time
-	queues  map[record.Consumer]*surveyedConsumer // those of last with dead letters
+	queues  map[record.Consumer]*surveyedConsumer // the queues in the last survey that have dead letters
 }
 
 // survey returns a recent survey, and makes one if need be.
@@ -141,7 +143,7 @@ func (s *surveyor) count(consumers []*surveyedConsumer) {
 	slices.SortStableFunc(consumers, func(a, b *surveyedConsumer) int { return cmp.Compare(a.first, b.first) })
 }
 
-// date sets the ages that the consumers lack.
+// date sets Age for each consumer that has unfinished records and no Age yet.
 func (s *surveyor) date(consumers []*surveyedConsumer, now time.Time) {
 	for _, c := range consumers {
 		if c.Records > 0 && c.Age == 0 {
@@ -160,8 +162,8 @@ func (s *surveyor) oldestOf(consumers []*surveyedConsumer, now time.Time) []*sur
 	return firstOf(consumers, maxOldest)
 }
 
-// noteDeadLetters compares the queues with those of the last survey, and returns those with the newest dead
-// letters. The dead letters that the first survey finds count as old.
+// noteDeadLetters sets lastDead of each queue by comparing its dead letters with the previous survey. It returns the
+// queues with the newest dead letters. The dead letters that the first survey finds count as old.
 func (s *surveyor) noteDeadLetters(all []*surveyedConsumer, now time.Time) (failing []*surveyedConsumer) {
 	queues := map[record.Consumer]*surveyedConsumer{}
 	for _, c := range all {
@@ -183,7 +185,7 @@ func (s *surveyor) noteDeadLetters(all []*surveyedConsumer, now time.Time) (fail
 
 func firstOf(list []*surveyedConsumer, n int) []*surveyedConsumer { return list[:min(len(list), n)] }
 
-// union returns the consumers of short lists in their order, each once.
+// union concatenates the lists and drops duplicates. It takes quadratic time, so the lists must be short.
 func union(lists ...[]*surveyedConsumer) (all []*surveyedConsumer) {
 	for _, c := range slices.Concat(lists...) {
 		if !slices.Contains(all, c) {

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// openDir locks the data directory: two processes in one would be two nodes with one id.
+// openDir locks the data directory. Two processes that shared it would be two nodes with the same id.
 func (a *Agent) openDir() error {
 	_, isOS := a.deps.FS.(vfs.OS)
 	if isOS {
@@ -48,9 +48,10 @@ func (a *Agent) watchDir(ctx context.Context) error {
 	}
 }
 
-// pinnedFS changes no file by name once the path of one of its locks leads elsewhere. A node that has started before
-// its disk is mounted would otherwise write a new cluster's files among those of the real log. A node whose
-// directory is emptied would acknowledge records that are in no directory.
+// pinnedFS is a file system that detects a replaced data directory. Once the path of one of its lock files no longer
+// leads to the locked file, it refuses every change that takes a path. A node that has started before its disk is
+// mounted would otherwise write a new cluster's files among those of the real log. A node whose directory is emptied
+// would acknowledge records that it writes to deleted files.
 type pinnedFS struct {
 	vfs.OS
 	replaced chan<- error // gets the first refusal
@@ -84,8 +85,8 @@ func (l pin) Close() error {
 	return l.file.Close()
 }
 
-// check returns an error if the path of a lock does not lead to that lock. It leaves a disk that fails to the
-// operation that follows.
+// check returns an error if the path of a lock file no longer leads to the locked file. It ignores I/O errors, and
+// leaves it to the caller's next operation to report a failing disk.
 func (p *pinnedFS) check() error {
 	p.mu.Lock()
 	locks := p.locks
@@ -135,5 +136,6 @@ func (p *pinnedFS) Remove(name string) error  { return p.do(p.OS.Remove, name) }
 func (p *pinnedFS) MkdirAll(dir string) error { return p.do(p.OS.MkdirAll, dir) }
 func (p *pinnedFS) SyncDir(dir string) error  { return p.do(p.OS.SyncDir, dir) }
 
-// Free checks too. A node calls it regularly, so the node ends soon even if it only appends to open files.
+// Free changes nothing, but also calls check. A node calls Free regularly, so it soon notices a replaced directory and
+// stops, even if it only appends to open files.
 func (p *pinnedFS) Free(dir string) (uint64, error) { return pinned(p, p.OS.Free, dir) }

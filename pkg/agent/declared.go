@@ -16,8 +16,8 @@ import (
 // declareRetry is how long the leader waits before it tries a failed topic block again.
 const declareRetry = 2 * time.Second
 
-// declare makes the cluster agree with the topic blocks whenever this node leads, until ctx ends.
-// It never deletes a topic.
+// declare applies the topic blocks of the configuration whenever this node leads, until ctx ends: it creates their
+// topics and sets their retention ages. It never deletes a topic.
 func (a *Agent) declare(ctx context.Context) error {
 	for {
 		var raft, topics <-chan struct{}
@@ -74,8 +74,9 @@ func (a *Agent) declareAll(ctx context.Context, declared []config.Topic) (first 
 
 var errNoMajority = errors.New("no majority of voters has a retain_age for this topic")
 
-// declareOne applies a block, with the age that a majority agrees to. If that is 0, it neither lowers an age nor
-// gives a topic its first.
+// declareOne applies one topic block. The last parameter is the retention age that a majority of voters agrees to, or 0
+// if there is none. The longer of that age and the block's age applies. Without an agreed age, declareOne neither
+// lowers a topic's age nor sets one for a topic that has none.
 func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Duration) error {
 	d.RetainAge = max(d.RetainAge, agreed)
 	t, err := a.replica.Topics().Find(d.Name)
@@ -94,7 +95,7 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Dura
 	case isRaise:
 		var isRaised bool
 		if isRaised, err = a.replica.RaiseTopicAge(ctx, d.Name, d.RetainAge); !isRaised {
-			return err // nil if a client was quicker
+			return err // nil if a client changed the topic first
 		}
 	case err == nil:
 		a.warn(a.lossByAge(d))
@@ -105,13 +106,13 @@ func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Dura
 	case err == nil:
 		a.logger.Info("a topic block is in force", "node", a.id, "topic", d.Name, "retain_age", d.RetainAge)
 	case errors.As(err, &refusal) && (refusal.Verdict == machine.Exists || refusal.Verdict == machine.NotFound):
-		return nil // a client was quicker, and its change begins the next round
+		return nil // a client changed the topic first, and that change makes declare run again
 	}
 	return err
 }
 
-// outdatedAges returns the ages in force of the topics that have a longer one in a block of this node or of the
-// other voters. The age 0 stands for the setting retain.
+// outdatedAges returns the retention ages by which the leader must not delete yet. Each is the current age of a topic
+// for which a topic block, on this node or on other voters, sets a longer age. The age 0 stands for the setting retain.
 func (a *Agent) outdatedAges() (ages []time.Duration) {
 	for _, d := range a.live.Load().Declared {
 		if t, err := a.replica.Topics().Find(d.Name); !errors.Is(err, catalog.ErrNotFound) && t.Age < d.RetainAge {
@@ -126,7 +127,8 @@ func (a *Agent) outdatedAges() (ages []time.Duration) {
 	return ages
 }
 
-// keptByOthers returns the topics with records that the blocks of other voters keep this leader from expiring.
+// keptByOthers returns the non-empty topics whose records this leader must not expire, because the topic blocks of
+// other voters set a longer age.
 func (a *Agent) keptByOthers() []catalog.Topic {
 	agreement := a.agreement()
 	if len(agreement.Differing) == 0 || !a.replica.View().IsLeader {

@@ -8,8 +8,7 @@ import (
 // Doubtful is the message in the log for each result of Doubts.
 const Doubtful = "the policy is valid, but probably not what you mean"
 
-// Doubts returns warnings about files of a valid configuration that are probably not meant that
-// way.
+// Doubts returns warnings about probable mistakes in the files that a valid configuration names.
 func Doubts(cfg config.Node) []string {
 	if cfg.ACL.Policy == "" {
 		return nil

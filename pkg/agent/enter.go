@@ -101,13 +101,13 @@ func (a *Agent) enter(ctx context.Context) error {
 	return nil
 }
 
-// leaderCheck is the time between two checks of a node with state for a leader. If it knows none
-// in two checks in a row, it asks whether it still belongs to the cluster.
+// leaderCheck is how often a node with Raft state checks that it knows a leader. If it knows none in two checks in a
+// row, it asks other nodes whether it still belongs to the cluster.
 const leaderCheck = 5 * time.Second
 
-// noticeRemoval finds out whether this node was removed from the configuration while it was down
-// or cut off. No other node tells it, and its own log still contains it. So while it hears from
-// no leader, it sends a Join, which changes nothing for a node that is in the configuration.
+// noticeRemoval finds out whether this node was removed from the configuration while it was down or cut off. No other
+// node reports the removal, and the configuration in this node's own log still lists this node. So while this node
+// hears from no leader, it sends a Join, which changes nothing for a node that is in the configuration.
 func (a *Agent) noticeRemoval(ctx context.Context) {
 	tick := time.NewTicker(leaderCheck)
 	defer tick.Stop()
@@ -134,7 +134,7 @@ func (a *Agent) noticeRemoval(ctx context.Context) {
 			}
 			_, err := a.join(ctx, m.ID)
 			if info, _ := apierr.From(err); err == nil || info.Reason != apierr.ReasonInvalid {
-				continue // this node is in, or the other one does not know
+				continue // this node is still a member, or the other node does not know
 			}
 			why := fmt.Sprintf("refused by %s: %s", m.ID, plain(err))
 			if old := a.refused.Swap(&why); old == nil {
@@ -148,14 +148,15 @@ func (a *Agent) noticeRemoval(ctx context.Context) {
 	}
 }
 
-// isJoinable returns whether a member can name the leader. A member at this node's own address is
-// this node before it lost its data, which gossip still remembers.
+// isJoinable returns whether this node can send a Join to m: m is another live storage node with Raft state, so it can
+// name the leader. A member at this node's own address does not count. It is the id that this node had before it lost
+// its data, which gossip still remembers.
 func (a *Agent) isJoinable(m membership.Member) bool {
 	return m.ID != a.id && m.Role == membership.RoleStorage && m.State == membership.Alive && m.HasState &&
 		m.RPCAddr != "" && m.RPCAddr != a.address(a.id)
 }
 
-// witnesses returns the live nodes with state that gossip has for this node's cluster.
+// witnesses returns the other nodes of this node's cluster that, according to gossip, are alive and have Raft state.
 func (a *Agent) witnesses() (ids []string) {
 	cluster := a.replica.View().ClusterID
 	for _, m := range a.gossip.Members() {
@@ -172,8 +173,8 @@ type refusal struct {
 	err     error
 }
 
-// isMoreInformative reports whether r is more informative than was. A leader's decision is more informative than
-// the answer of a node that knows no leader.
+// isMoreInformative reports whether r is more informative than an earlier refusal. A leader's decision is more
+// informative than the answer of a node that knows no leader.
 func (r refusal) isMoreInformative(was refusal) bool {
 	return was.err == nil || r.isDecision() && !was.isDecision()
 }
@@ -184,8 +185,8 @@ func (r refusal) isDecision() bool {
 	return info.Reason == apierr.ReasonInvalid || errors.As(info.Err(), &denied)
 }
 
-// plain returns the text of err without gRPC's words around the message of another node, and
-// without the field of the request, which means nothing to an operator.
+// plain returns the text of err for an operator. It removes the prefix that gRPC adds to another node's message, and
+// the name of the invalid request field, which means nothing to an operator.
 func plain(err error) string {
 	var call interface {
 		error
@@ -287,7 +288,7 @@ func (a *Agent) waiting() string {
 	return "just started"
 }
 
-// peers shows gossip to bootstrap.
+// peers adapts gossip to the interface bootstrap.Peers.
 type peers struct{ *Agent }
 
 func (p peers) Changes() <-chan struct{} { return p.gossip.Changes() }

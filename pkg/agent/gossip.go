@@ -115,7 +115,7 @@ func (a *Agent) openAutopilot() error {
 	return nil
 }
 
-// autopilotState returns this node's opinion of the servers, or nil while it does not lead.
+// autopilotState returns autopilot's view of the servers' health, or nil while this node does not lead.
 func (a *Agent) autopilotState() *nodev1.Autopilot {
 	st := a.pilot.State()
 	if st == nil {

@@ -42,9 +42,9 @@ func toAPI(ring membership.Keyring, err error) (*nodev1.Keyring, error) {
 	return out, nil
 }
 
-// isRemoved returns whether a node is missing in the Raft configuration. A removed node never
-// comes back under its id. A node that has not joined yet gets the keys from its own
-// configuration.
+// isRemoved returns whether a node is missing from the Raft configuration. A change of gossip keys need not wait for
+// such a node: a removed node never comes back under its id, and a node that has not joined yet gets the keys from its
+// own settings.
 func (a *Agent) isRemoved(id string) bool {
 	peers := a.replica.Peers()
 	return len(peers) > 0 && !slices.ContainsFunc(peers, func(p replica.Peer) bool { return p.ID == id })

@@ -29,9 +29,9 @@ func (l loss) String() string {
 	return fmt.Sprintf("a change of %s deletes %d records%s", l.setting, l.records, l.details)
 }
 
-// warnOfLosses returns a sentence for each change between two configurations that deletes records, and logs
-// them. One wrong letter is enough for such a change. It takes the leader and a majority to act on it, so an
-// operator can still correct the first node.
+// warnOfLosses returns a sentence for each change between two configurations that deletes records, and logs the
+// sentences. A typo of one letter can cause such a change. Records are deleted only once the leader and a majority have
+// the new setting, so an operator who sees the warning on the first node can still correct it.
 func (a *Agent) warnOfLosses(was, next *config.Node) (warnings []string) {
 	add := func(l loss, logged bool) {
 		if l.records > 0 {
@@ -59,7 +59,7 @@ func (a *Agent) warn(l loss) {
 	a.events.Add(events.Event{Kind: l.setting, Severity: events.Warning, Node: a.id, Count: l.records, Text: l.String()})
 }
 
-// lossByRetain returns what the setting retain in next deletes.
+// lossByRetain returns the records that the setting retain of the given configuration would delete.
 func (a *Agent) lossByRetain(next *config.Node) loss {
 	to := retain(next.Retain)
 	whole, err := a.replica.Loss(to)
@@ -81,8 +81,8 @@ func (a *Agent) lossByRetain(next *config.Node) loss {
 	return l
 }
 
-// topicsBelow counts the records below a position in the topics that follow retain, and describes the topics that
-// have most of them. After an error the count is too low.
+// topicsBelow counts the records below a position in the topics that have no age of their own, so that the setting
+// retain applies. It also describes the topics that have most of these records. After an error the count is too low.
 func topicsBelow(c *catalog.Catalog, position record.Position, declared []config.Topic) (records uint64, described string, err error) {
 	type share struct {
 		name           string

@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
-// openMetrics registers the metrics that belong to no single part: calls to other nodes, how far
-// behind autopilot has found them, topics, cursors and queues.
+// openMetrics registers the metrics that belong to no single component: calls to other nodes, the lag of those nodes as
+// autopilot measures it, topics, cursors and queues.
 func (a *Agent) openMetrics() (err error) {
 	if a.calls, err = telemetry.ClientCalls(a.deps.Registry, nodev1.Node_ServiceDesc); err != nil {
 		return err
@@ -40,8 +40,8 @@ func (all *descs) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// peerGauges reads its values at each scrape, so that a removed node leaves none behind. The
-// values of the label are the ids in the Raft configuration.
+// peerGauges reads its values at each scrape, so that a removed node leaves no stale series. The values of the label
+// "peer" are the ids in the Raft configuration.
 type peerGauges struct {
 	a                     *Agent
 	lag, contact, healthy *prometheus.Desc

@@ -21,12 +21,12 @@ type observer struct {
 	*Agent
 	view    replica.View
 	listed  []membership.Member
-	members map[string]membership.Member // listed, by id
+	members map[string]membership.Member // the members in o.listed, by id
 	stats   replica.Stats
 	slow    uint64 // slow syncs of the log
 	begun   bool   // the fields above are set
 
-	hasTopics bool // the numbers in stats are positions
+	hasTopics bool // topics are enabled, so events call the record numbers in stats positions, not offsets
 }
 
 func (o *observer) run(ctx context.Context) error {

@@ -15,8 +15,7 @@ import (
 // maxOpenConns is how many connections are kept. Clusters are smaller.
 const maxOpenConns = 32
 
-// openConns keeps connections to nodes that this one asks again and again, since a handshake
-// costs more than a question.
+// openConns keeps connections to the nodes that this node calls repeatedly, since a handshake costs more than a call.
 type openConns struct {
 	connect func(addr, name string) (*grpc.ClientConn, error)
 
@@ -85,8 +84,9 @@ func (k *openConns) Close() error {
 	return errors.Join(errs...)
 }
 
-// call calls a node on the connection that is kept for it. A caller that gives up early leaves a new
-// connection open: otherwise impatient callers would end every handshake with a distant node.
+// call calls a node on the connection that is kept for it, and drops the connection if the call fails. The exception is
+// a call that is cancelled or times out on a connection younger than peerTimeout. Otherwise callers with short
+// deadlines would abort every handshake with a distant node.
 func (k *openConns) call(ctx context.Context, id, addr string, f func(context.Context, nodev1.NodeClient) error) error {
 	conn, err := k.get(id, addr)
 	if err != nil {

@@ -38,13 +38,13 @@ func (l *leaderConn) get(id, addr string, connect func(addr, name string) (*grpc
 		return nil, err
 	}
 	if l.conn != nil {
-		_ = l.conn.Close() // another node led, or this one has moved
+		_ = l.conn.Close() // the leader or its address has changed
 	}
 	l.id, l.addr, l.conn = id, addr, conn
 	return conn, nil
 }
 
-// drop closes conn if it is still in use.
+// drop closes conn if it is still the kept connection.
 func (l *leaderConn) drop(conn *grpc.ClientConn) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

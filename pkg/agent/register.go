@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/pkg/registrar"
 )
 
-// readyEvery is how often readiness is checked, since some of its changes give no notice.
+// readyEvery is how often readiness is polled, since some of its changes send no notification.
 const readyEvery = time.Second
 
 // openRegister prepares the registration of this node in ZooKeeper, if it is configured.

@@ -97,8 +97,8 @@ func (s source) Checkpoint(ctx context.Context, id string, max uint64) (ckpt rep
 	return ckpt, err
 }
 
-// ask connects to a node, verifies its id and cluster, and calls f with its stats. It cancels the
-// call if the stats take longer than peerTimeout, or if patience then passes without a call of moved.
+// ask connects to a node, verifies its id and cluster, and calls f with its stats. It cancels the call if the stats
+// take longer than peerTimeout. From then on, it cancels the call if f goes for idleTimeout without calling onProgress.
 func (s source) ask(ctx context.Context, id string, patience time.Duration,
 	f func(ctx context.Context, moved func(), c nodev1.NodeClient, stats *nodev1.StatsResponse) error) error {
 	addr := s.address(id)

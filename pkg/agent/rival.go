@@ -28,7 +28,7 @@ import (
 // hold is the strength of one process's claim to its node's id. It is safe for concurrent use.
 type hold struct {
 	process string              // distinguishes this process from the other one
-	look    func() *nodev1.Hold // returns the current hold without settled
+	look    func() *nodev1.Hold // returns the current hold, with Settled unset
 
 	mu      sync.Mutex
 	now     *nodev1.Hold // the value is immutable; guarded by mu
@@ -92,8 +92,8 @@ func number(b bool) int {
 	return 0
 }
 
-// currentHold returns the values that holds are compared by. A single voter always leads, so its
-// term says nothing.
+// currentHold returns this process's uptime, term and commit index as a hold. The term and the index stay 0 until the
+// node is ready. They also stay 0 on the only voter, which always leads, so its term proves nothing.
 func (a *Agent) currentHold() *nodev1.Hold {
 	h := &nodev1.Hold{Age: uint32(time.Since(a.began) / (100 * time.Millisecond))}
 	v := a.replica.View()
@@ -138,8 +138,8 @@ func (a *Agent) answerAt(ctx context.Context, addr string) *nodev1.StatsResponse
 	return st
 }
 
-// askRival implements membership.Config.Ask: it decides about the process at another address that
-// gossip has for this node's id.
+// askRival implements membership.Config.Ask. Gossip has seen this node's id at another address, and askRival finds out
+// whether a process there has the stronger hold.
 func (a *Agent) askRival(ctx context.Context, c membership.Claim) membership.Answer {
 	// A host name may lead to either process, so use the IP address that gossip has.
 	host, _, err := net.SplitHostPort(c.Addr)
@@ -164,7 +164,8 @@ func (a *Agent) askRival(ctx context.Context, c membership.Claim) membership.Ans
 	return a.compareTo(st)
 }
 
-// compareTo decides about a process that answered under this node's name.
+// compareTo compares this process with one that answered under this node's name. Stronger and Weaker describe the other
+// process.
 func (a *Agent) compareTo(st *nodev1.StatsResponse) membership.Answer {
 	switch {
 	case st.GetNodeId() != a.id: // a new node with the same name
@@ -177,8 +178,8 @@ func (a *Agent) compareTo(st *nodev1.StatsResponse) membership.Answer {
 	return membership.Weaker
 }
 
-// isOutvoted returns whether more of the other storage nodes know this node's id at the address
-// in c than at its own.
+// isOutvoted returns whether more of the other storage nodes know this node's id under the rival's address, c.RPCAddr,
+// than under this process's address.
 func (a *Agent) isOutvoted(ctx context.Context, c membership.Claim) bool {
 	own := a.address(a.id)
 	if c.RPCAddr == own { // one host name leads to both
@@ -210,7 +211,7 @@ func (a *Agent) aliveNodes() (ids []string) {
 }
 
 // knownAt asks the nodes at the same time for the RPC address at which they know this node. It
-// returns the first answers, at most enough of them.
+// returns the first answers to arrive, at most maxAnswers of them.
 func (a *Agent) knownAt(ctx context.Context, ids []string, enough int) (addrs []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	answers := make(chan string, len(ids)) // room for all: no goroutine blocks
@@ -250,8 +251,8 @@ const (
 	lookEvery    = 200 * time.Millisecond
 )
 
-// conflictFile is the file with the address of the other process. It is in the data directory of
-// a process that has ended because of a conflict, until a later process there finds no other one.
+// conflictFile names the file that a process writes to its data directory when it ends because of a conflict. The file
+// contains the address of the other process. A later start removes it if it finds no stronger process.
 const conflictFile = "conflict"
 
 // isAtHome returns whether this process starts at the node's last address and has had no
@@ -345,7 +346,7 @@ func (a *Agent) meet(ctx context.Context, places []string) (conflict error) {
 	for _, addr := range places {
 		go func() {
 			st := a.answerAt(ctx, addr)
-			if st != nil && st.GetHold() == nil { // a version without holds, which runs already
+			if st != nil && st.GetHold() == nil { // the process is of an older version without holds; it runs already
 				st.Hold = &nodev1.Hold{Settled: true, Age: math.MaxUint32}
 			}
 			if st != nil && a.compareTo(st) == membership.Stronger {

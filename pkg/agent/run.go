@@ -19,7 +19,7 @@ var ErrClosed = errors.New("the agent was closed")
 // drain_timeout to finish, and returns nil. It returns an error earlier if an essential part
 // fails. After a replica.FatalError, this process must not touch the data directory again.
 func (a *Agent) Run(ctx context.Context) error {
-	// life ends all parts at once. Its cause distinguishes a failure from a request.
+	// Cancelling the context life stops all parts at once. Its cause distinguishes a failure from a requested stop.
 	life, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer end(nil)
 	a.mu.Lock()
@@ -129,7 +129,8 @@ func waitAll(wait func() error, fatal <-chan error) error {
 	}
 }
 
-// serve answers calls until life ends. If ctx ends first, it drains and then calls end.
+// serve answers calls until the context life is cancelled. If ctx is cancelled first, serve drains the server and then
+// calls the function end.
 func (a *Agent) serve(ctx, life context.Context, end func()) error {
 	served := make(chan error, 1) // capacity 1: the goroutine never blocks
 	go func() { served <- a.server.Serve(a.listener) }()

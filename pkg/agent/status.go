@@ -25,7 +25,7 @@ type Status struct {
 	Reasons   []string `json:"reasons"`     // why not ready
 	Next      uint64   `json:"next_offset"` // the readable range of the topic "default" is [lowest, next)
 	Lowest    uint64   `json:"lowest_offset"`
-	Position  uint64   `json:"position"` // records that all topics ever got
+	Position  uint64   `json:"position"` // the number of records ever appended to all topics
 	Topics    Topics   `json:"topics"`
 	LogBytes  int64    `json:"log_bytes"`
 	Damaged   uint64   `json:"damaged_entries"`   // unreadable entries, to be repaired from peers
@@ -104,8 +104,8 @@ func (a *Agent) status() Status {
 	return s
 }
 
-// setOldIDs sets OldID of the members that are not in the configuration, if a peer with the
-// same name is. It skips peers that are alive: then two processes have one name.
+// setOldIDs sets OldID of each live storage member that is not in the Raft configuration, if the configuration has a
+// peer with the same name. It ignores a peer that is alive, since then two running processes share the name.
 func setOldIDs(members []Member, configured []replica.Peer) {
 	alive := map[string]bool{}
 	for _, m := range members {
@@ -167,8 +167,8 @@ func (a *Agent) notCounting() []string {
 	return nil
 }
 
-// Follow calls f at once, and again whenever NotReady may have changed, until ctx ends. It does
-// not call f if only the reason changes for which a repair waits. It has one caller at a time.
+// Follow calls f at once, and again whenever NotReady may have changed, until ctx ends. It does not call f if the only
+// change is in what a repair waits for. Only one goroutine at a time may call Follow.
 func (a *Agent) Follow(ctx context.Context, f func()) {
 	for {
 		changed := a.replica.Changes()
@@ -206,5 +206,5 @@ func (a *Agent) AdminAddr() string { return a.addrs.Admin }
 // View returns the cluster as this node sees it.
 func (a *Agent) View() replica.View { return a.replica.View() }
 
-// Changes returns a channel that is closed when View changes. Take it first, then View.
+// Changes returns a channel that is closed when View changes. Call Changes before View, so that no change is missed.
 func (a *Agent) Changes() <-chan struct{} { return a.replica.Changes() }

@@ -19,8 +19,8 @@ const (
 	calmPercent = 75
 )
 
-// troubledLooks is how many looks in a row must find the nodes' settings in disagreement before a warning. The leader
-// learns of a reload of the other nodes only with their next report.
+// troubledLooks is how many checks in a row must find the nodes' settings in disagreement before the leader warns. The
+// leader learns that other nodes have reloaded their settings only with their next report.
 const troubledLooks = 3
 
 // unknownRoom stands for the space on a disk that cannot be measured.
@@ -29,13 +29,13 @@ const unknownRoom = 1 << 56
 // topicUsage says how near the topics are to their limits. It is immutable once published.
 type topicUsage struct {
 	catalog.Usage
-	pinner     string            // of the topics with an age of their own, the one that holds most; empty: none has records
+	pinner     string            // the topic with its own age that holds most disk space; empty: none has records
 	pinned     uint64            // the bytes that it holds, which retain cannot free
 	room       uint64            // the bytes that the log may take
-	roomBy     string            // the limit from which room follows
+	roomBy     string            // the name of the limit that determines room
 	undeclared string            // why a topic block is not in force; empty: all are, or this node does not lead
-	differing  string            // the warning that voters have other settings of retention; empty: none has
-	troubled   int               // for how many looks in a row undeclared or differing was set
+	differing  string            // the warning that voters have other retention settings; empty: all agree
+	troubled   int               // for how many checks in a row u.undeclared or u.differing was set
 	warnings   map[string]string // by the kind of their event
 }
 
@@ -135,7 +135,7 @@ func (a *Agent) defaultOffsets() (lowest, next uint64) {
 	return uint64(extent.Lowest), uint64(t.Next)
 }
 
-// numbering returns what people call the numbers of the whole log.
+// numbering returns the word that messages use for a record's number in the whole log.
 func numbering(hasTopics bool) string {
 	if hasTopics {
 		return "position"

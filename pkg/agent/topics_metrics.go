@@ -4,8 +4,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// topicMetrics has the totals of all topics, and series for the names in topics.metrics. It reads
-// those at each scrape, so that a deleted topic leaves none behind.
+// topicMetrics has the totals of all topics, and series for the topics that the setting topics.metrics names. It reads
+// these topics at each scrape, so that a deleted topic leaves no stale series.
 type topicMetrics struct {
 	descs
 	a *Agent
