@@ -12,7 +12,7 @@ type Action uint8
 // The actions, as a policy names them.
 const (
 	Produce     Action = iota // append records
-	Consume                   // all of its parts, which follow below
+	Consume                   // includes the five actions from Read to Manage, which are called its parts
 	Admin                     // operate the cluster; on a topic: create, set and delete it
 	Join                      // join the cluster as a node
 	Impersonate               // make calls for others, as a proxy does for its clients
@@ -27,7 +27,7 @@ const (
 // consumeParts are the actions that come with Consume.
 var consumeParts = []Action{Read, Commit, Receive, Ack, Manage}
 
-// whole returns Consume for one of its parts, and a itself otherwise.
+// whole returns Consume if the action is a part of Consume. It returns any other action unchanged.
 func (a Action) whole() Action {
 	if a >= Read {
 		return Consume

@@ -85,9 +85,9 @@ func (a *Authorizer) Check(c Caller, method string) (Grant, error) {
 	return a.Renew(Grant{caller: c, method: method})
 }
 
-// CheckTopic decides whether the call of g may use a topic, whose name must be valid. It returns
-// a grant that lasts only as long as the right on that topic. If actions are given, the call needs all
-// of them in place of the method's action.
+// CheckTopic decides whether the call that g permits may use a topic, whose name must be valid. It returns a grant that
+// lasts only as long as the right on that topic. If actions are given, the call needs all of them in place of the
+// method's action.
 func (a *Authorizer) CheckTopic(g Grant, topic string, actions ...Action) (Grant, error) {
 	g.topic, g.needs = topic, setOf(actions...)
 	return a.Renew(g)
@@ -104,7 +104,7 @@ func (a *Authorizer) Renew(g Grant) (Grant, error) {
 }
 
 // Can returns whether the principal of the call may do one of the actions on a topic, by the rules
-// that are in force now. It counts no refusal.
+// that are in force now. A false result does not count as a denied call in the metrics.
 func (g Grant) Can(topic string, actions ...Action) bool {
 	return g.from != nil && g.from.inForce.Load().canAny(g.caller, topic, actions)
 }
@@ -165,8 +165,8 @@ func (v *version) canAny(c Caller, object string, actions []Action) bool {
 	return slices.ContainsFunc(actions, func(a Action) bool { return v.can(c.principal(), object, may, has, a) })
 }
 
-// can returns whether the principal is allowed an action. Without a policy, that is an action in
-// granted. A policy decides otherwise, but only about the actions in possible.
+// can returns whether the principal is allowed an action. An action outside the set "possible" is always refused. The
+// policy decides about the other actions. Without a policy, only those in the set "granted" are allowed.
 func (v *version) can(principal, object string, possible, granted actionSet, a Action) bool {
 	switch {
 	case !possible.has(a.whole()):

@@ -19,7 +19,7 @@ type reason uint8
 const (
 	notAllowed  reason = iota // the principal may not do the action
 	wrongRole                 // the method is not for the caller's role
-	notAProxy                 // the caller names a principal and is no proxy
+	notAProxy                 // the caller names a principal but is not a proxy
 	noPrincipal               // a proxy has not named the principal
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/casbin/casbin/v3/model"
 )
 
-// Doubts returns warnings about valid files that are probably not meant that way, for the node
-// with that name. The rules in the files apply all the same.
+// Doubts returns warnings about probable mistakes in valid files, as used on the node with that name. The rules in the
+// files apply despite the warnings.
 func Doubts(f Files, node string) (doubts []string) {
 	src, err := f.read()
 	if err != nil {
@@ -38,7 +38,7 @@ func Doubts(f Files, node string) (doubts []string) {
 	return doubts
 }
 
-// sameAction finds a matcher's demand that the rule names the action of the request.
+// sameAction matches the condition in a casbin matcher that the rule's action equals the request's action.
 var sameAction = regexp.MustCompile(`(^|&&)\s*(r_act\s*==\s*p_act|p_act\s*==\s*r_act)\s*($|&&)`)
 
 // idleRule returns the first rule that the model ignores because of its action or its effect, and the reason.

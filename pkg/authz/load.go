@@ -109,7 +109,7 @@ func readFile(path string) (string, error) {
 func (f Files) compile(src sources) (p *policy, err error) {
 	blamed := f.Policy
 	defer func() {
-		if r := recover(); r != nil { // casbin parses by slicing
+		if r := recover(); r != nil { // casbin slices its input unchecked, so a malformed file can make it panic
 			p, err = nil, &FileError{Path: blamed, Err: fmt.Errorf("casbin cannot read it: %v", r)}
 		}
 	}()

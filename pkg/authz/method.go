@@ -53,7 +53,7 @@ var rules = map[string]rule{
 	"/log.v1.Log/Consume":       {users, reads, true, defaultTopic},
 	"/log.v1.Log/ConsumeStream": {users, reads, true, defaultTopic},
 	"/log.v1.Log/ProduceStream": {users, produces, true, defaultTopic},
-	"/log.v1.Log/GetServers":    {users, either, false, anyTopic}, // a caller that may do anything has to find the servers
+	"/log.v1.Log/GetServers":    {users, either, false, anyTopic}, // a caller with any right at all needs to find the servers
 	"/log.v1.Log/GetOffsets":    {users, consumeParts, false, defaultTopic},
 
 	"/log.v1.Topics/Produce":       {users, produces, true, anyTopic},

@@ -29,12 +29,13 @@ func (r right) isFor(object string, a Action) bool {
 	return (r.action == a || r.action == a.whole()) && (object == anyTopic || util.KeyMatch(object, r.pattern))
 }
 
-// canDeny returns whether the rules of a model have an effect, which may be deny.
+// canDeny returns whether the rules of a model have an effect column, so that a rule can say "deny".
 func canDeny(m model.Model) bool { return slices.Contains(m["p"]["p"].Tokens, "p_eft") }
 
-// anyTopicMatcher returns the model's matcher, changed so that rules that allow pass every test of the
-// request's object. A test is a comparison with ==, or a call whose first argument is the object. The result
-// only admits a call: the model's own matcher decides about each topic.
+// anyTopicMatcher returns a matcher that decides whether a principal has a right on at least one topic. It takes the
+// model's matcher and replaces every test of the request's object with a condition that is true for all allow rules. A
+// test is a comparison with ==, or a call whose first argument is the object. The result only admits a call: the
+// model's own matcher decides about each topic.
 func anyTopicMatcher(m model.Model) string {
 	const operand = `(?:\w+|"[^"]*"|'[^']*')`
 	const sum = operand + `(?:\s*\+\s*` + operand + `)*`
@@ -47,8 +48,8 @@ func anyTopicMatcher(m model.Model) string {
 	return tests.ReplaceAllLiteralString(m["m"]["m"].Value, passed)
 }
 
-// idlePattern returns an object such as orders.* from the rules of a model that compares objects only
-// with ==, or "" if there is none.
+// idlePattern returns a pattern, such as orders.*, that a rule uses although the model compares objects only with ==.
+// Such a rule matches no topic. idlePattern returns "" if there is none.
 func idlePattern(m model.Model) string {
 	matcher, column := m["m"]["m"].Value, slices.Index(m["p"]["p"].Tokens, "p_obj")
 	if column < 0 || strings.Count(matcher, "r_obj") != 1 || !strings.Contains(matcher, "r_obj == p_obj") {

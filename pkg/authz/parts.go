@@ -7,8 +7,9 @@ import (
 	"github.com/casbin/casbin/v3/model"
 )
 
-// namedParts returns the parts of Consume whose names occur in a model or its rules. Casbin is asked only
-// about these, so files that name none grant reading exactly where they grant Consume, whatever their matcher.
+// namedParts returns the parts of Consume whose names occur in a model or its rules. For any other part, casbin is
+// asked about Consume instead. So files that name no part allow reading exactly where they allow Consume, whatever
+// their matcher is.
 func namedParts(m model.Model) (named actionSet) {
 	for _, part := range consumeParts {
 		inText := func(s string) bool { return strings.Contains(s, part.String()) }

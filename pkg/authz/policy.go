@@ -8,8 +8,8 @@ import (
 	"github.com/casbin/casbin/v3"
 )
 
-// maxKnown limits the decisions that are remembered. Any caller with a certificate can choose names,
-// and so can proxies.
+// maxKnown limits the number of cached decisions. The cache needs a limit because its keys contain names, which any
+// caller with a certificate, including a proxy, can choose.
 const maxKnown = 4096
 
 // question is what a policy decides about.
@@ -36,8 +36,8 @@ type policy struct {
 	index    map[string][]right // under DefaultModel: the rights by principal; otherwise nil
 }
 
-// isAllowed returns whether the policy allows the action on the object to the principal. If casbin
-// fails, it does not. A right on everything takes one remembered decision for all topics.
+// isAllowed returns whether the policy allows the principal the action on the object. It returns false if casbin fails.
+// Unless rules can deny, it asks about the object * first, so that one cached decision can cover all topics.
 func (p *policy) isAllowed(principal, object string, a Action) bool {
 	if !p.parts.has(a) {
 		a = a.whole()

@@ -67,8 +67,8 @@ func (a *Authorizer) compile(src sources) (*policy, error) {
 // everywhere, also with symlinks that are swapped, as Kubernetes mounts them.
 const checkEvery = time.Second
 
-// Run puts changed files in force until ctx ends. It waits until two checks find the same
-// content, so that a file can be written in between.
+// Run puts changed files in force until ctx ends. It waits until two checks in a row find the same content, so that it
+// does not load a file that is still being written.
 func (a *Authorizer) Run(ctx context.Context) error {
 	if a.files.Policy == "" {
 		<-ctx.Done()
@@ -96,7 +96,7 @@ func (a *Authorizer) Reload() error {
 	return err
 }
 
-// Prepare is the part of Reload that can fail. It logs the failure. Calling use puts the files in force.
+// Prepare is the part of Reload that can fail. It logs the failure. The returned function puts the files in force.
 func (a *Authorizer) Prepare() (use func(), err error) {
 	if a.files.Policy == "" {
 		return func() {}, nil
@@ -115,8 +115,8 @@ func (a *Authorizer) Prepare() (use func(), err error) {
 	}, nil
 }
 
-// check compares the files with those in force. If they have changed since the last check, it
-// leaves them for the next one. It tries and reports files that do not load only once.
+// check loads the files if they differ from those in force. If they have changed since the last check, it leaves them
+// for the next one. Content that fails to load is tried and reported only once.
 func (a *Authorizer) check() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
