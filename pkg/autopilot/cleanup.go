@@ -16,18 +16,18 @@ import (
 // never hears of that server, so it could not tell the dead one from a live one that it has not
 // seen yet. No server counts as dead for longer than this node has led.
 //
-// A dead voter is removed after the grace period, and only if the others can replace it: as many voters must
-// be healthy as there were voters when it was last healthy. If this leader never saw it healthy, that number
-// is the largest odd number of the current voters. At least minQuorum healthy voters always stay, and of n
-// voters at most (n-1)/2 are removed at a time. A dead non-voter needs no replacement, so it is removed after
-// the grace period.
+// A dead voter is removed after the grace period, and only if the others can replace it: the number of healthy voters
+// must reach the number of voters that the cluster had when the dead voter was last healthy. If this leader never saw
+// it healthy, the required number is the current number of voters, rounded down to an odd number. At least minQuorum
+// healthy voters always stay, and of n voters at most (n-1)/2 are removed at a time. A dead non-voter needs no
+// replacement, so it is removed after the grace period.
 type cleanup struct {
 	grace     time.Duration
 	minQuorum int
 
 	lastRound time.Time            // zero: none yet
 	since     map[string]time.Time // when each dead server was first seen dead
-	voters    map[string]int       // how many there were when each server was last healthy
+	voters    map[string]int       // the number of voters when each server was last healthy
 }
 
 func newCleanup(grace time.Duration, minQuorum int) *cleanup {
@@ -53,8 +53,9 @@ func (c *cleanup) beginRound(now time.Time) {
 	c.lastRound = now
 }
 
-// serversOf combines the configuration with the health that the library found. It calls silent for each
-// server. missed is true if the server is unhealthy and gossip does not see it alive.
+// serversOf combines the configuration with the health that the library found. For each server that the library knows,
+// the callback decides whether the server is dead. The callback's second argument is true if the server is unhealthy
+// and gossip does not see it alive.
 func serversOf(peers []replica.Peer, health map[string]*lib.ServerState, silent func(id string, missed bool) bool) []server {
 	servers := make([]server, 0, len(peers))
 	for _, p := range peers {

@@ -12,11 +12,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// delegate shows the cluster to the library.
+// delegate is the adapter through which the library, hashicorp/raft-autopilot, learns about the cluster.
 type delegate struct {
 	cfg    Config
 	stable *stability
-	states chan *lib.State // capacity 1: the newest state, until lead takes it
+	states chan *lib.State // capacity 1: the newest state, until Pilot.lead receives it
 }
 
 // AutopilotConfig turns the library's removal of dead servers off, because the library also

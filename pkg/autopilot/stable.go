@@ -11,7 +11,7 @@ import (
 )
 
 // stability knows how long each server has been healthy, or unhealthy, without a break. The
-// library's own StableSince (v0.3.0) does not serve: it keeps the time at which the library first
+// library's own StableSince (v0.3.0) is unsuitable: it keeps the time at which the library first
 // saw a server, even if that server's health changes.
 //
 // It is also the library's promoter. A non-voter gets a vote when this leader has seen it healthy
@@ -73,8 +73,9 @@ func (s *stability) CalculatePromotionsAndDemotions(_ *lib.Config, st *lib.State
 	return changes
 }
 
-// promoting is the Raft that the library gets. The library promotes by a state that is up to one update old, and
-// Raft's AddVoter would add a node that has been removed since.
+// promoting wraps Raft for the library, and replaces AddVoter with a call that only promotes existing non-voters. The
+// library decides from a state that is up to one update old, so Raft's own AddVoter could add back a node that has been
+// removed since.
 type promoting struct {
 	*raft.Raft
 	promote func(id string) error

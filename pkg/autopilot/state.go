@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// State is a leader's opinion of the servers in the configuration.
+// State is the leader's view of the health of the servers in the configuration.
 type State struct {
 	Healthy          bool // all servers are healthy
 	FailureTolerance int  // how many voters may fail before the cluster stops
