@@ -12,10 +12,10 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Consume calls fn with each record in order, starting at offset from, and waits for more at the end of
-// the log. It returns when fn fails (with fn's error), when ctx ends, or when the stream breaks. A
-// server that stops breaks the stream with the code Unavailable. A new call with the offset after the
-// last record skips none and repeats none. fn owns the record.
+// Consume calls fn with each record in order, starting at the given offset, and waits for more at the end of the log.
+// It returns when fn fails (with fn's error), when ctx ends, or when the stream breaks. A server that stops breaks the
+// stream with the code Unavailable. A new call with the offset after the last record skips none and repeats none. fn
+// owns the record.
 func (c *Client) Consume(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
 	return c.Log().Consume(ctx, from, fn)
 }
@@ -25,8 +25,8 @@ func (t *Topic) Consume(ctx context.Context, from uint64, fn func(*logv1.Record)
 	return t.consume(ctx, from, func(string) {}, fn)
 }
 
-// consume is Consume, but calls begun before the first call of fn. begun gets the client's position from
-// the server's header, or "" if the header has none.
+// consume is Consume, but calls onHeader before the first call of fn. onHeader gets the client's position from the
+// server's header, or "" if the header has none.
 func (t *Topic) consume(ctx context.Context, from uint64, begun func(position string), fn func(*logv1.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream on every return

@@ -96,12 +96,12 @@ func (q *Queue) Set(ctx context.Context, s *logv1.QueueSettings) (*logv1.Queue, 
 	return q.client.topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s})
 }
 
-// Ensure is Set that creates a missing queue at the topic's lowest offset. s may be nil.
+// Ensure is like Set, but creates a missing queue at the topic's lowest offset. s may be nil.
 func (q *Queue) Ensure(ctx context.Context, s *logv1.QueueSettings) (*logv1.Queue, error) {
 	return q.client.topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s, Create: true})
 }
 
-// EnsureAt is Ensure with the first offset of a new queue. An existing queue keeps its progress.
+// EnsureAt is like Ensure, but a new queue begins at the given offset. An existing queue keeps its progress.
 func (q *Queue) EnsureAt(ctx context.Context, offset uint64, s *logv1.QueueSettings) (*logv1.Queue, error) {
 	return q.client.topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s, Create: true, Offset: &offset})
 }

@@ -25,9 +25,9 @@ type Cursor struct {
 // topic's lowest offset. The topic must come from [Client.Topic].
 func (t *Topic) Cursor(name string) *Cursor { return &Cursor{t.client, t.name, name} }
 
-// Next makes one call, which commits up to done within about 100 ms and returns the following record.
-// done is the Done of the previous answer, or empty to begin where the cursor stands. If no record comes
-// within wait, the answer has none.
+// Next makes one call, which returns the next record. The token done is the field Done of the previous answer, or empty
+// to begin at the cursor's offset. The cluster commits the cursor up to that token within about 100 ms. If no record
+// arrives within the given waiting time, the answer has no record.
 func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*logv1.ConsumeResponse, error) {
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return nil, err
@@ -35,9 +35,8 @@ func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*lo
 	return c.client.topics.Consume(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Done: done, WaitMs: millis(wait)})
 }
 
-// Commit moves the cursor past the record that came with done, and returns when that is durable. It
-// repeats the call after transient errors until ctx ends. After a rewind or a takeover it fails with
-// CURSOR_MOVED.
+// Commit moves the cursor past the record that came with the token done, and returns when that is durable. It repeats
+// the call after transient errors until ctx ends. After a rewind or a takeover it fails with CURSOR_MOVED.
 func (c *Cursor) Commit(ctx context.Context, done string) error {
 	_, err := repeat(ctx, canRepeatCall, func(ctx context.Context) (*logv1.CommitResponse, error) {
 		return c.client.topics.Commit(ctx, &logv1.CommitRequest{Topic: c.topic, Cursor: c.name, Done: done})
@@ -45,8 +44,8 @@ func (c *Cursor) Commit(ctx context.Context, done string) error {
 	return err
 }
 
-// Each calls fn with each record from the cursor on, and commits the record if fn returns nil. After a
-// crash the last records may come again; [Client.ProduceDone] prevents that, and fn may return its error.
+// Each calls fn with each record from the cursor on, and commits the record if fn returns nil. After a crash the last
+// records may be delivered again. [Client.ProduceDone] prevents that, and fn may return ProduceDone's error unchanged.
 //
 // Each waits for the topic to be created, outlives restarts of servers, and follows a rewind. It returns
 // when fn fails, ctx ends, the cursor is deleted or the server refuses the call. Before that, it takes up
@@ -66,7 +65,7 @@ func (c *Cursor) Each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 	}
 }
 
-// each is Each up to the first error. It also returns the done of the last handled record.
+// each is Each up to the first error. It also returns the done token of the last handled record.
 func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error) (done string, _ error) {
 	for answered := false; ; answered = true {
 		res, err := repeat(ctx, waitsAfter(answered), func(ctx context.Context) (*logv1.ConsumeResponse, error) {
@@ -94,7 +93,7 @@ func waitsAfter(answered bool) func(error) bool {
 	return isWorthWaiting
 }
 
-// deliver calls fn if res has a record, and returns its error unless the record is finished already.
+// deliver calls fn if res has a record, and returns fn's error. ALREADY_DONE for this cursor counts as success.
 func (c *Cursor) deliver(res *logv1.ConsumeResponse, fn func(*logv1.ConsumeResponse) error) error {
 	if res.GetRecord() == nil {
 		return nil
@@ -105,7 +104,8 @@ func (c *Cursor) deliver(res *logv1.ConsumeResponse, fn func(*logv1.ConsumeRespo
 	return nil
 }
 
-// commitLast commits done for a loop that ends with cause. It returns cause, joined with its own failure.
+// commitLast commits the last done token of a loop that is ending. It returns cause, the error that ended the loop,
+// joined with the commit's error if the commit fails.
 func (c *Cursor) commitLast(ctx context.Context, done string, cause error) error {
 	if done == "" {
 		return cause
@@ -120,9 +120,9 @@ func (c *Cursor) commitLast(ctx context.Context, done string, cause error) error
 
 func (c *Cursor) isMoved(err error) bool { return c.hasReason(err, apierr.ReasonCursorMoved) }
 
-// hasReason reports whether err has that reason and concerns this cursor. The caller's function may return the
-// errors of other cursors and queues, which are failures like any other. Of joined errors, each must have the
-// reason, or it would hide a failure.
+// hasReason reports whether err has that reason and concerns this cursor. The caller's function may return the errors
+// of other cursors and queues, which are failures like any other. If err joins several errors, all of them must match.
+// Otherwise one matching error would hide a real failure.
 func (c *Cursor) hasReason(err error, reason apierr.Reason) bool {
 	if joined, ok := errors.AsType[joinedError](err); ok {
 		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !c.hasReason(err, reason) })

@@ -35,9 +35,9 @@ func (t *Topic) ProduceOnce(ctx context.Context, requestID string, rec *logv1.Re
 	return once(ctx, requestID, func(ctx context.Context, _ grpc.CallOption) (uint64, error) { return t.Produce(ctx, rec) }, nil)
 }
 
-// ProduceAt is ProduceOnce with a condition: it appends the record at exactly that offset, or fails
-// with CONFLICT. A repeat of a record that was appended succeeds, whatever offset it names; ProduceBatch
-// returns the offset that the record has. If requestID is empty, ProduceAt takes a random one.
+// ProduceAt is ProduceOnce with a condition: it appends the record at exactly that offset, or fails with CONFLICT. If
+// the record was already appended under this request id, the call succeeds, whatever offset it names. Use ProduceBatch
+// to learn the offset that the record has. If requestID is empty, ProduceAt takes a random one.
 //
 // If CONFLICT follows an attempt with an unknown outcome, the cluster may have forgotten the request id. ProduceAt
 // then fails with OUTCOME_UNKNOWN, unless it can read a different record at that offset.
@@ -66,10 +66,10 @@ func (c *Client) ProduceBatch(ctx context.Context, requestID string, parts ...*l
 	return c.produceBatch(ctx, requestID, "", parts)
 }
 
-// ProduceDone is ProduceBatch that finishes an input in the same step, so that each input has its output
-// exactly once. done is the Done of a cursor's record or the Receipt of a queue's. If another call has
-// finished that input, ProduceDone appends nothing and fails with ALREADY_DONE. So one call has to carry all
-// outputs of an input.
+// ProduceDone is like ProduceBatch, but atomically also finishes an input record, so that the output of each input is
+// appended exactly once. The token done names the input: it is the field Done of a cursor's record or the field Receipt
+// of a queue's record. If another call has finished that input, ProduceDone appends nothing and fails with
+// ALREADY_DONE. So one call has to carry all outputs of an input.
 func (c *Client) ProduceDone(ctx context.Context, requestID, done string, parts ...*logv1.TopicRecords) ([]uint64, error) {
 	if done == "" {
 		return nil, apierr.Invalid{Field: "done", Why: "it is empty"}
@@ -87,8 +87,9 @@ func (c *Client) produceBatch(ctx context.Context, requestID, done string, parts
 	return res.GetOffsets(), err
 }
 
-// once repeats a produce with a request id until it succeeds, fails for good, or ctx ends. A produce with a
-// condition has to pass the option to its call; for others, hasLost is nil.
+// once repeats a produce with a request id until it succeeds, fails permanently, or ctx ends. For a conditional append,
+// the function produce must pass the CallOption to its gRPC call, and hasLost reports whether another record has taken
+// the expected offset. For other appends, hasLost may be nil.
 func once[T any](ctx context.Context, requestID string, produce func(context.Context, grpc.CallOption) (T, error),
 	hasLost func(context.Context, apierr.Conflict) bool,
 ) (T, error) {
@@ -122,7 +123,7 @@ func once[T any](ctx context.Context, requestID string, produce func(context.Con
 }
 
 // rivalCheck returns a function that reports whether another record has the offset that one of the parts expects.
-// Then no attempt was appended, and one that is still under way meets the same conflict.
+// If so, no earlier attempt was appended, and an attempt that is still in flight will fail with the same conflict.
 func (c *Client) rivalCheck(parts ...*logv1.TopicRecords) func(context.Context, apierr.Conflict) bool {
 	return func(ctx context.Context, conflict apierr.Conflict) bool {
 		i := slices.IndexFunc(parts, func(p *logv1.TopicRecords) bool {
@@ -138,7 +139,7 @@ func (c *Client) rivalCheck(parts ...*logv1.TopicRecords) func(context.Context, 
 	}
 }
 
-// isCopy reports whether found has the value, the key and all headers of own.
+// isCopy reports whether the record found in the log has the value, the key and all headers of the caller's own record.
 func isCopy(found, own *logv1.Record) bool {
 	for _, h := range own.GetHeaders() {
 		if !slices.ContainsFunc(found.GetHeaders(), func(f *logv1.Header) bool { return f.GetKey() == h.GetKey() && bytes.Equal(f.GetValue(), h.GetValue()) }) {
@@ -148,8 +149,9 @@ func isCopy(found, own *logv1.Record) bool {
 	return bytes.Equal(found.GetValue(), own.GetValue()) && bytes.Equal(found.GetKey(), own.GetKey())
 }
 
-// isInputGone reports whether the cluster will never accept the done of a produce. That settles earlier
-// attempts too: the cluster looks at the request id first, and one that is still under way is refused alike.
+// isInputGone reports whether the cluster will never accept the done token of a produce. Such an error also shows that
+// no earlier attempt was appended, because the cluster checks the request id before the token. An attempt that is still
+// in flight will be refused in the same way.
 func isInputGone(info apierr.Info) bool {
 	return info.Reason == apierr.ReasonAlreadyDone || info.Reason == apierr.ReasonCursorMoved || info.Reason == apierr.ReasonQueueNotFound
 }

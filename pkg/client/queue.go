@@ -24,10 +24,10 @@ func (t *Topic) Queue(name string) *Queue { return &Queue{t.client, t.name, name
 
 // ReceiveOptions are the options of [Queue.Receive].
 type ReceiveOptions struct {
-	// Worker is an optional name for one loop. While the worker holds records it gets those again, so a
-	// lost answer costs no attempt.
+	// Worker is an optional name for one receiving loop. While that worker holds leases, Receive returns the same
+	// records again, so a lost answer does not use up one of a record's attempts.
 	Worker string
-	// Max is the most records of an answer, up to 500. 0 means 1.
+	// Max is the maximum number of records in an answer, up to 500. 0 means 1.
 	Max uint32
 	// Wait is how long to wait for the first record, up to 5 minutes.
 	Wait time.Duration
@@ -66,7 +66,7 @@ func (q *Queue) GiveUp(ctx context.Context, reason string, receipts ...string) (
 	return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_GIVE_UP, Receipts: receipts, Reason: reason})
 }
 
-// Extend begins the leases of the records again.
+// Extend renews the leases of the records, so that each runs for its full duration again.
 func (q *Queue) Extend(ctx context.Context, receipts ...string) ([]logv1.AckResult, error) {
 	return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: receipts})
 }
@@ -79,7 +79,7 @@ func (q *Queue) ack(ctx context.Context, req *logv1.AckRequest) ([]logv1.AckResu
 	return res.GetResults(), err
 }
 
-// send completes req, and sends it while again accepts the error.
+// send fills in the topic and the queue of req, and sends it. It repeats the call while canRetry accepts the error.
 func (q *Queue) send(ctx context.Context, again func(error) bool, req *logv1.AckRequest) (*logv1.AckResponse, error) {
 	if len(req.Receipts) == 0 {
 		return new(logv1.AckResponse), nil

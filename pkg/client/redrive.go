@@ -12,10 +12,10 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Redrive appends the queue's dead letters to its topic again, oldest first, and returns how many it has sent,
-// also with an error. It sends at most limit, or with 0 all that exist when it begins. The other queues of
-// the topic skip these records; cursors and plain readers see them. Letters of a deleted queue or topic of the
-// same name count too, until <topic>.dead is deleted.
+// Redrive appends the queue's dead letters to its topic again, oldest first. It returns how many it has sent, even if
+// it fails. It sends at most limit letters. A limit of 0 means all that exist when Redrive begins. The other queues of
+// the topic skip these records; cursors and plain readers see them. Redrive also sends the letters of a deleted queue
+// or topic of the same name, until <topic>.dead is deleted.
 //
 // The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so each letter goes back exactly
 // once, even if calls are interrupted or overlap. Redrive repeats after transient errors until ctx ends.
@@ -51,7 +51,8 @@ func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error
 	return sent, nil
 }
 
-// redriveCursor returns the name of Redrive's cursor. Another name would send all dead letters back again.
+// redriveCursor returns the name of Redrive's cursor. The name must never change: a new cursor would send all dead
+// letters back again.
 func redriveCursor(queue string) string {
 	if name := "redrive." + queue; len(name) <= record.MaxTopicName {
 		return name
@@ -59,7 +60,7 @@ func redriveCursor(queue string) string {
 	return fmt.Sprintf("redrive-%x", sha256.Sum256([]byte(queue)))
 }
 
-// hasGivenUp reports whether the dead letter is from q. All queues of a topic share one topic for them.
+// hasGivenUp reports whether the dead letter is from q. All queues of a topic share one dead-letter topic.
 func (q *Queue) hasGivenUp(letter *logv1.Record) bool {
 	return slices.ContainsFunc(letter.GetHeaders(), func(h *logv1.Header) bool {
 		return h.GetKey() == record.HeaderDeadQueue && string(h.GetValue()) == q.name

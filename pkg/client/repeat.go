@@ -13,9 +13,9 @@ import (
 const (
 	// longPoll is how long the loops of cursors and queues let the server wait for a record.
 	longPoll = 20 * time.Second
-	// attemptTime ends an attempt that a silent server would hold for ever.
+	// attemptTime is the timeout of one attempt, so that an unresponsive server cannot block it for ever.
 	attemptTime = longPoll + 15*time.Second
-	// lastCallTime is how long a loop that is told to end tries to report finished work.
+	// lastCallTime is how long a loop that is ending keeps trying to commit or acknowledge finished work.
 	lastCallTime = 15 * time.Second
 )
 
@@ -38,7 +38,7 @@ func isWorthWaiting(err error) bool {
 	return canRepeatCall(err) || info.Reason == apierr.ReasonTopicNotFound || info.Metadata[apierr.KeyLimit] == "creations_per_minute"
 }
 
-// repeat returns the last result of call, which it repeats while again accepts the error and ctx lasts.
+// repeat retries a call until it succeeds, canRetry rejects its error, or ctx ends. It returns the last result.
 func repeat[T any](ctx context.Context, again func(error) bool, call func(context.Context) (T, error)) (T, error) {
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
 		attempt, cancel := context.WithTimeout(ctx, attemptTime)
@@ -50,8 +50,8 @@ func repeat[T any](ctx context.Context, again func(error) bool, call func(contex
 	}
 }
 
-// pauseAfter blocks for pause after an attempt that failed with err, or for longer if err asks for that. It returns
-// an error if ctx ends first.
+// pauseAfter sleeps after an attempt that failed with err: for the given pause, or for the retry delay in err if that
+// is longer. It returns an error if ctx ends first.
 func pauseAfter(ctx context.Context, err error, pause time.Duration) error {
 	info, _ := apierr.From(err)
 	return wait.Sleep(ctx, max(pause, info.RetryAfter()))

@@ -22,15 +22,15 @@ type Topic struct {
 func (c *Client) Topic(name string) *Topic { return &Topic{client: c, named: true, name: name} }
 
 // Log returns the topic that the Client's own methods use: "default", or the topic of the proxy's
-// listener. It also works with servers that lack topics. It has no id and takes no conditions.
+// listener. It also works with servers that lack topics. It has no id and does not support conditional appends.
 func (c *Client) Log() *Topic { return &Topic{client: c} }
 
 // ID returns the id that Pin or WithID has set, or 0.
 func (t *Topic) ID() uint64 { return t.id }
 
-// WithID returns a Topic that reads records from, and deletes, only the topic with that id. If the
-// name means a new topic, those calls fail with TOPIC_NOT_FOUND. A consumer that stores its offset
-// stores the id beside it. Produces, offsets, cursors and queues ignore the id.
+// WithID returns a Topic that reads records from, and deletes, only the topic with that id. If a new topic has taken
+// the name, those calls fail with TOPIC_NOT_FOUND. A consumer that stores its offset should store the id beside it.
+// Produces, offsets, cursors and queues ignore the id.
 func (t *Topic) WithID(id uint64) *Topic {
 	pinned := *t
 	pinned.id = id

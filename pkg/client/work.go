@@ -22,8 +22,9 @@ import (
 var (
 	// ErrGiveUp makes a record a dead letter at once, if the function of [Queue.Work] returns or wraps it.
 	ErrGiveUp = errors.New("given up")
-	// ErrLeaseLost is the cause with which [Queue.Work] cancels a record that another worker may have got.
-	// Work learns of the loss from a server: while none answers, it only reports to OnError.
+	// ErrLeaseLost is the cause with which [Queue.Work] cancels the context of a record that another worker may have
+	// received. Only a server can report that a lease is lost. While no server answers, Work does not cancel the
+	// context, and only passes the errors to OnError.
 	ErrLeaseLost = errors.New("the lease is lost, so another worker may have the record")
 )
 
@@ -36,8 +37,8 @@ type WorkOptions struct {
 	Backoff time.Duration
 	// MaxBackoff is the longest delay, at most 12 hours. 0 means 10 minutes, or Backoff if that is longer.
 	MaxBackoff time.Duration
-	// Grace is how long the contexts of running records outlast that of Work. If the function then
-	// returns an error, the attempt counts as failed. 0 means 30 seconds.
+	// Grace is how long running calls of the function may continue after Work's context ends, before Work cancels their
+	// contexts. If the function then returns an error, the attempt counts as failed. 0 means 30 seconds.
 	Grace time.Duration
 	// OnError, if set, gets the errors after which Work goes on, such as a server that cannot be reached.
 	// Several goroutines may call it at once.
@@ -76,15 +77,16 @@ func (q *Queue) Work(ctx context.Context, opt WorkOptions, fn func(context.Conte
 	return cmp.Or(workers.Wait(), ctx.Err())
 }
 
-// maxPolling is how many workers wait at the server. Thousands of them would take all calls that a connection
-// may have, and hold up acknowledgements.
+// maxPolling is how many workers may wait in Receive at a time. Thousands of them would use up the connection's limit
+// of concurrent calls, and delay acknowledgements.
 const maxPolling = 64
 
 // lateAnswer is how long after the end of Work's context a worker still accepts a record that is on its
 // way. Dropping the record would cost it an attempt.
 const lateAnswer = 250 * time.Millisecond
 
-// roomTries is how often a worker tries to report a failure that the cluster has no room for.
+// roomTries is how many times a worker tries to report a failed record while the cluster has no disk space for a dead
+// letter.
 const roomTries = 5
 
 // pool is the state of one call of Work.
@@ -95,7 +97,7 @@ type pool struct {
 	stop    context.CancelFunc // ends the receiving
 	polling chan struct{}      // has a token for each worker that receives
 	exists  atomic.Bool        // a Receive has succeeded, so a missing topic must have been deleted
-	refused atomic.Int32       // acknowledgements and extensions that the request rate holds up
+	refused atomic.Int32       // the number of acknowledgements and extensions that request_rate is delaying
 
 	mu      sync.Mutex
 	running map[record.Mark]*job // by job.key; guarded by mu
@@ -151,20 +153,21 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 		p.exists.Store(true)
 	}
 	if err != nil && ctx.Err() == nil {
-		p.stop() // before the next worker has the token, since its call would create a deleted queue again
+		p.stop() // before another worker takes the polling token, since its Receive would recreate a deleted queue
 		return nil, err
 	}
 	return got, nil
 }
 
-// awaitRoom blocks while the request rate holds up an acknowledgement or an extension. It returns whether ctx lasts.
+// awaitRoom blocks while the limit request_rate delays an acknowledgement or an extension. It returns false if ctx has
+// ended.
 func (p *pool) awaitRoom(ctx context.Context) bool {
 	for p.refused.Load() > 0 && wait.Sleep(ctx, pauseLeast) == nil {
 	}
 	return ctx.Err() == nil
 }
 
-// reporting wraps again, and passes the errors that again accepts to OnError.
+// reporting wraps canRetry, and passes the errors that canRetry accepts to OnError.
 func (p *pool) reporting(again func(error) bool) func(error) bool {
 	return func(err error) bool {
 		ok := again(err)
@@ -206,16 +209,17 @@ func (p *pool) handle(ctx context.Context, d *logv1.Delivery, worker string) ([]
 	return nil, nil
 }
 
-// lacksRoom reports whether req may make a dead letter, and err says that the cluster has no room for it.
+// lacksRoom reports whether req may make a dead letter, and err says that the cluster is low on disk space.
 func lacksRoom(req *logv1.AckRequest, err error) bool {
 	info, _ := apierr.From(err)
 	isFailure := req.GetAction() == logv1.AckAction_ACK_ACTION_RETRY || req.GetAction() == logv1.AckAction_ACK_ACTION_GIVE_UP
 	return isFailure && info.Metadata[apierr.KeyDisk] != ""
 }
 
-// send repeats an acknowledgement or an extension until ctx ends. If the request rate refuses it, the pool takes no new
-// records until send returns: their calls would use up the rate, and the leases of running records would run out.
-// It gives up on a dead letter without room after roomTries, since the worker can still finish other records.
+// send repeats an acknowledgement or an extension until ctx ends. If the limit request_rate refuses the request, the
+// pool receives no new records until send returns: those calls would use up the rate, and the leases of running records
+// would expire. If the cluster has no disk space for a dead letter, send gives up after roomTries attempts, since the
+// worker can still finish other records.
 func (p *pool) send(ctx context.Context, req *logv1.AckRequest) (*logv1.AckResponse, error) {
 	var counted int32
 	var roomless int
@@ -232,8 +236,8 @@ func (p *pool) send(ctx context.Context, req *logv1.AckRequest) (*logv1.AckRespo
 	}), req)
 }
 
-// finish tries once to finish a record and to get the next one. If the answer is lost, the worker's Receive gets that
-// record.
+// finish makes one attempt to acknowledge a record and to lease the next one. If the answer is lost, the worker's next
+// Receive returns the newly leased record.
 func (p *pool) finish(ctx context.Context, receipts []string, worker string) (_ []*logv1.Delivery, ok bool) {
 	ctx, cancel := outlast(ctx, lateAnswer)
 	defer cancel()
@@ -281,7 +285,7 @@ func (p *pool) keepLease(ctx context.Context, j *job) (lost bool) {
 
 // extend is keepLease for one delivery.
 func (p *pool) extend(ctx context.Context, receipt string, lease time.Duration) (lost bool) {
-	// The upper bound tells a new leader of the lease soon.
+	// The interval is at most 10 seconds, so that a new leader soon learns of the lease.
 	for wait.Sleep(ctx, min(max(lease/3, 20*time.Millisecond), 10*time.Second)) == nil {
 		req := &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{receipt}}
 		switch res, err := p.send(ctx, req); {
@@ -294,7 +298,7 @@ func (p *pool) extend(ctx context.Context, receipt string, lease time.Duration) 
 			return false
 		case res.GetResults()[0] == logv1.AckResult_ACK_RESULT_STALE:
 			return true
-		case res.GetLeaseMs() > 0: // older nodes do not say
+		case res.GetLeaseMs() > 0: // nodes of older versions do not report the lease
 			lease = time.Duration(res.GetLeaseMs()) * time.Millisecond
 		}
 	}
@@ -321,7 +325,7 @@ func (p *pool) begin(d *logv1.Delivery) *job {
 	return j
 }
 
-// forget makes the next delivery of j's record a job of its own.
+// forget removes j from the running jobs, so that the next delivery of its record starts a new job.
 func (p *pool) forget(j *job) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
