@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// CursorMoved refuses a `done` from before the cursor was rewound, deleted or taken over. The consumer
+// CursorMoved refuses a `done` token that was issued before the cursor was rewound, deleted or taken over. The consumer
 // continues with an empty `done`.
 type CursorMoved struct{ Topic, Cursor string }
 

@@ -4,7 +4,8 @@
 // gRPC status with a google.rpc.ErrorInfo. Its domain is "logd" and its reason is one of the Reason
 // constants. Callers decide by the reason, never by the code alone. From decodes a status.
 //
-// The invariant: for every kind, From(kind).Err() is the same value again.
+// The invariant: for every kind with a reason, From(kind).Err() is the same value again. That also holds for
+// Unauthenticated and PermissionDenied. Precondition and Corrupt come back as plain status errors.
 //
 // The server makes these values from domain errors; proxies and clients read
 // them. The package never logs and knows nothing of the domain packages.

@@ -54,7 +54,8 @@ func (e OutOfRange) Error() string {
 	return fmt.Sprintf("offset %d outside [%d, %d)", e.Offset, e.Lowest, e.Next)
 }
 
-// GRPCStatus is the value on the wire, with the message that the book's clients show.
+// GRPCStatus is the value on the wire. It includes the localized message that clients from the book "Distributed
+// Services with Go" show.
 func (e OutOfRange) GRPCStatus() *status.Status { return e.status(map[string]string{}) }
 
 // status adds the range to md, and returns the status with that metadata.
@@ -105,8 +106,9 @@ func (e PositionUnknown) GRPCStatus() *status.Status {
 
 // OutcomeUnknown says that the batch may or may not have been appended.
 //
-// If Topic is set, the request id has appended one part of the batch there, at Offset, and the cluster does not
-// know it for another part. A repeat gets the same answer until the id is forgotten, and is then appended again.
+// If Topic is set, an earlier request with the same request id has appended one part of the batch to that topic, at
+// Offset, but the cluster does not remember the id for another part. A repeat gets the same error until the cluster
+// forgets the id. After that, a repeat is appended again.
 type OutcomeUnknown struct {
 	Topic  string
 	Offset uint64
@@ -225,7 +227,7 @@ type Overloaded struct {
 	// Limit names the setting of the rate that the principal has exceeded. It is empty for every other
 	// limit. If it is set, the caller caused the overload and not the server.
 	Limit string
-	// IsDiskLow is true if the disk reserve is the cause. Older nodes do not say.
+	// IsDiskLow is true if the disk reserve is the cause. Nodes of older versions never set it.
 	IsDiskLow bool
 }
 

@@ -23,7 +23,7 @@ const (
 	ReasonFenced          Reason = "FENCED"
 	ReasonUnknownProducer Reason = "UNKNOWN_PRODUCER"
 	ReasonResumeFailed    Reason = "RESUME_FAILED"
-	ReasonFailed          Reason = "FAILED" // of administration only
+	ReasonFailed          Reason = "FAILED" // only for administrative calls
 	ReasonNotRead         Reason = "NOT_READ"
 	ReasonOtherCluster    Reason = "OTHER_CLUSTER"
 	ReasonConflict        Reason = "CONFLICT"
@@ -51,7 +51,7 @@ const (
 	KeyEpoch        = "epoch"          // the producer's current epoch
 	KeyField        = "field"          // the request field that is wrong
 	KeyRetryAfterMS = "retry_after_ms" // milliseconds
-	KeyLimit        = "limit"          // the name of the setting whose rate the caller has exceeded
+	KeyLimit        = "limit"          // the name of the rate or other limit that the call has exceeded
 	KeyDisk         = "disk"           // "low" if the disk reserve refuses the call
 	KeyReason       = "reason"         // with INVALID: the reason that newer versions know the error by
 	KeySeen         = "seen"           // how far clients of the answering proxy have seen the log
@@ -60,7 +60,7 @@ const (
 	KeyTopic        = "topic"          // name of a topic
 	KeyName         = "name"           // of a cursor or a queue
 	KeyExpected     = "expected"       // the offset that a conditional append asked for
-	KeyPosition     = "position"       // how many records, of all topics, the answering node shows
+	KeyPosition     = "position"       // how many records, of all topics, the answering node has made readable
 )
 
 // Retry says what may be done with a produce that ended in an error.
