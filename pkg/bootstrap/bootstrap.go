@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// Peer is another storage node as gossip describes it, unless it has left.
+// Peer is another storage node as gossip describes it. Nodes that have left gossip are not peers.
 type Peer struct {
 	ID       string
 	Expect   int    // its bootstrap_expect; 0: it only joins clusters
@@ -51,9 +51,9 @@ type Config struct {
 	Replica Replica
 	Peers   Peers
 	Asker   Asker
-	// Unanswered returns the configured addresses at which no node has answered yet. A node that expects no
-	// others waits until there are none. It needs no other node's promise, so only this wait keeps it from
-	// beginning a second cluster beside an existing one. Nil: there are none.
+	// Unanswered returns the configured addresses at which no node has answered yet. A node whose Expect is 1 waits
+	// until that list is empty. It needs no other node's promise, so only this wait keeps it from beginning a second
+	// cluster beside an existing one. Nil stands for an empty list.
 	Unanswered func() []string
 	// Bound returns the uuid this node is bound to, "" for none; nil: always "".
 	Bound func() string
@@ -89,7 +89,7 @@ func New(cfg Config) *Bootstrap {
 		cfg.Retry = 500 * time.Millisecond
 	}
 	if cfg.Settle <= 0 {
-		// Gossip takes less to see that a node has died.
+		// Gossip detects a dead node in less time than this.
 		cfg.Settle = 10 * time.Second
 	}
 	if cfg.NewUUID == nil {
@@ -123,8 +123,8 @@ func (b *Bootstrap) Grant(_ context.Context, cluster, initiator string, servers 
 	}
 	b.granting.Lock()
 	defer b.granting.Unlock()
-	// This also counts if the same promise was made before. The initiator sends state only after
-	// it has bootstrapped, so if it asks again, it has lost its own state.
+	// A node with state refuses even a promise that it has made before. The initiator sends state only after it has
+	// bootstrapped, so an initiator that asks again has lost its own state.
 	if b.cfg.Replica.HasState() {
 		return &HasStateError{ID: b.cfg.ID, Cluster: b.cfg.Bound()}
 	}
@@ -141,15 +141,14 @@ func (b *Bootstrap) Grant(_ context.Context, cluster, initiator string, servers 
 	return b.cfg.Replica.Bind(cluster)
 }
 
-// Run blocks until this node has Raft state, and then returns nil. Either this node bootstraps,
-// or it waits for the initiator to do so. Run also returns nil if the node needs no bootstrap: if
-// it expects no other nodes, or is bound to a cluster already. It returns a *PeerStateError if
-// there are nodes with state, since this one can only join them, and context.Cause(ctx) if ctx
-// ends.
+// Run blocks until this node has Raft state, and then returns nil. Either this node bootstraps, or it waits for the
+// initiator to do so. Run also returns nil if the node needs no bootstrap: if Config.Expect is 0, or if the node is
+// bound to a cluster without having made a promise. It returns a *PeerStateError if there are nodes with state, since
+// this one can only join them, and context.Cause(ctx) if ctx ends.
 //
-// If only an operator can decide (too many candidates, different numbers, a refused promise), Run
-// reports that and keeps trying. So a node with a wrong configuration ends no other node, and
-// once it is corrected, no other node needs a restart.
+// If only an operator can decide (too many candidates, different values of bootstrap_expect, a refused promise), Run
+// reports that and keeps trying. So a misconfigured node makes no other node exit, and once it is corrected, no other
+// node needs a restart.
 func (b *Bootstrap) Run(ctx context.Context) error {
 	if b.cfg.Expect <= 0 {
 		return nil
@@ -178,7 +177,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 			if refused != nil {
 				b.warn(fmt.Sprintf("%v; this node has promised itself to %s", refused, p))
 				pause *= 10
-				// Gossip does not change a refusal, only time and operators do.
+				// Do not retry on changes in gossip: only time or an operator can end a refusal.
 				peers = nil
 				break
 			}
@@ -192,7 +191,7 @@ func (b *Bootstrap) Run(ctx context.Context) error {
 		case b.cfg.Bound() != "":
 			return nil
 		default:
-			silent := b.cfg.Unanswered() // before the peers, so that those include all nodes that have answered
+			silent := b.cfg.Unanswered() // read before Peers, so that Peers includes all nodes that have answered
 			servers, err := decide(b.cfg.ID, b.cfg.Expect, b.cfg.Peers.Peers())
 			var exists *PeerStateError
 			var many *TooManyError
@@ -245,7 +244,7 @@ func (b *Bootstrap) say(what string) { b.report(hclog.Info, what) }
 // warn reports a problem that only an operator can solve.
 func (b *Bootstrap) warn(what string) { b.report(hclog.Warn, what) }
 
-// report passes a new reason to Config.Say. It logs the reason at once, and now and then again.
+// report passes a new reason to Config.Say. It logs a new reason at once, and repeats it at growing intervals.
 func (b *Bootstrap) report(level hclog.Level, what string) {
 	if b.reported != what {
 		b.reported = what

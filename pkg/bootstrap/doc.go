@@ -2,7 +2,7 @@
 // configuration of their cluster.
 //
 // If two nodes bootstrapped different lists of servers, that would be a split brain that Raft
-// cannot see. So no node bootstraps on the word of gossip. The initiator is the node with the
+// cannot see. So no node bootstraps based on gossip alone. The initiator is the node with the
 // smallest id among exactly bootstrap_expect nodes without state. It chooses a uuid and asks each
 // of the others for a promise to (uuid, list). When it has all promises, it bootstraps itself,
 // and the others learn the configuration by replication.

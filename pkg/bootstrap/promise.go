@@ -176,7 +176,7 @@ func encode(p Promise) ([]byte, error) {
 	return sealed.Seal(line), nil
 }
 
-// decode returns the promise, or the reason why data is none.
+// decode returns the promise, or the reason why data is not a valid promise.
 func decode(data []byte) (p Promise, reason string) {
 	line, ok := sealed.Open(data)
 	if !ok {
