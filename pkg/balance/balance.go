@@ -65,7 +65,7 @@ func ByName(name string) (Policy, error) {
 	return nil, &UnknownPolicyError{Name: name}
 }
 
-// left counts the candidates that skip does not refuse.
+// left counts the candidates that the function skip does not exclude.
 func left(cs []Candidate, skip func(id string) bool) (n int) {
 	for _, c := range cs {
 		if !skip(c.ID()) {
@@ -75,7 +75,7 @@ func left(cs []Candidate, skip func(id string) bool) (n int) {
 	return n
 }
 
-// nth returns the index of the n-th candidate, counted from 0, that skip does not refuse.
+// nth returns the index of the n-th candidate, counted from 0, that the function skip does not exclude.
 func nth(cs []Candidate, skip func(id string) bool, n int) (i int, ok bool) {
 	for i, c := range cs {
 		if skip(c.ID()) {

@@ -4,9 +4,9 @@
 // new Picker when the candidates change. Build is cheap, and Pick neither blocks nor allocates, because both
 // are on the path of a request.
 //
-// Invariant: Pick returns an index into its Picker's list, and never a candidate that skip refused. It
-// returns ok whenever skip leaves a candidate. The exception is policy "leader", which has no candidates at
-// all.
+// Invariant: Pick returns an index into its Picker's list, and never a candidate that the caller's function skip
+// excludes. It succeeds whenever at least one candidate is not excluded. The exception is policy "leader", which has no
+// candidates at all.
 //
 // The proxy's route.Table uses the package, and clients that balance for themselves may too. It never dials,
 // never measures, and never learns which node leads.

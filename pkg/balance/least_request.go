@@ -55,7 +55,7 @@ func (p *leastRequestPicker) Pick(_ string, skip func(id string) bool) (int, boo
 	return i, iok
 }
 
-// at returns the index of the k-th candidate that skip does not refuse.
+// at returns the index of the k-th candidate that the function skip does not exclude.
 func (p *leastRequestPicker) at(k int, skip func(id string) bool) (int, bool) {
 	if skip == nil {
 		return k, k < len(p.candidates)

@@ -46,7 +46,7 @@ type Watcher struct {
 	tried  digest     // the files at the last attempt to load them
 	seen   digest     // the files at the last check
 	failed bool       // the last attempt to load them failed
-	warned time.Time  // when the last warning was logged that certificates end soon
+	warned time.Time  // when the last warning about expiring certificates was logged
 }
 
 // New returns a Watcher for a source that has just been loaded.
@@ -67,8 +67,7 @@ func New(cfg Config) (*Watcher, error) {
 	return w, nil
 }
 
-// Prepare loads the files, even if they have not changed. To call use puts them in use. The
-// result is logged.
+// Prepare loads the files, even if they have not changed. The returned function puts them in use. The result is logged.
 func (w *Watcher) Prepare() (use func(), err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -105,9 +104,8 @@ func (w *Watcher) Run(ctx context.Context) error {
 	}
 }
 
-// check loads changed files once they have been the same in two checks, so that an operator can
-// replace them one by one. It tries a set again that did not load, since the clock may have been
-// wrong.
+// check loads changed files once they have been the same in two checks, so that an operator can replace them one by
+// one. It retries unchanged files that failed to load, since a wrong clock may have made the certificates seem invalid.
 func (w *Watcher) check() {
 	now := digestOf(w.src.Files())
 	settled := now == w.seen
@@ -153,7 +151,7 @@ func (w *Watcher) take(files digest, use func()) {
 	w.warn()
 }
 
-// warn logs, once a day, that a certificate ends soon.
+// warn logs, once a day, that a certificate expires soon.
 func (w *Watcher) warn() {
 	now := time.Now()
 	if now.Sub(w.warned) < warnEvery {
@@ -175,7 +173,7 @@ func (w *Watcher) warn() {
 	}
 }
 
-// digest is the content of a set of files.
+// digest is a hash of the content of a set of files.
 type digest [sha256.Size]byte
 
 // digestOf reads the files. A file that cannot be read counts as different from every readable
