@@ -113,7 +113,7 @@ func (s *surveyor) measure(now time.Time) *survey {
 
 	late := slices.DeleteFunc(slices.Clone(v.oldest), func(c *surveyedConsumer) bool { return c.Age < namedFrom })
 	v.named = firstOf(union(late, s.noteDeadLetters(all, now), firstOf(all, maxNamed)), maxNamed)
-	s.date(v.named, now)
+	s.measureAges(v.named, now)
 	for _, c := range all {
 		v.add(&c.figures)
 	}
@@ -143,8 +143,8 @@ func (s *surveyor) count(consumers []*surveyedConsumer) {
 	slices.SortStableFunc(consumers, func(a, b *surveyedConsumer) int { return cmp.Compare(a.first, b.first) })
 }
 
-// date sets Age for each consumer that has unfinished records and no Age yet.
-func (s *surveyor) date(consumers []*surveyedConsumer, now time.Time) {
+// measureAges sets Age for each consumer that has unfinished records and no Age yet.
+func (s *surveyor) measureAges(consumers []*surveyedConsumer, now time.Time) {
 	for _, c := range consumers {
 		if c.Records > 0 && c.Age == 0 {
 			lag, _ := s.catalog.Lag(c.Consumer, now) // zero after an error, as in count
@@ -155,7 +155,7 @@ func (s *surveyor) date(consumers []*surveyedConsumer, now time.Time) {
 
 // oldestOf sorts consumers by the age of their lag, and returns the oldest.
 func (s *surveyor) oldestOf(consumers []*surveyedConsumer, now time.Time) []*surveyedConsumer {
-	s.date(consumers, now)
+	s.measureAges(consumers, now)
 	slices.SortFunc(consumers, func(a, b *surveyedConsumer) int {
 		return cmp.Or(cmp.Compare(b.Age, a.Age), a.Compare(b.Consumer.Consumer))
 	})

@@ -66,7 +66,7 @@ func (a *Agent) openBootstrap() error {
 		Store: a.promises, Replica: a.replica, Peers: peers{a}, Asker: asker{a},
 		Unanswered: a.gossip.Unanswered,
 		Bound:      func() string { return a.replica.View().ClusterID },
-		Say:        a.say,
+		Say:        a.setWaitReason,
 		Logger:     a.logger.Named("bootstrap"),
 	})
 	return nil
@@ -89,7 +89,7 @@ func (a *Agent) enter(ctx context.Context) error {
 			return nil //nolint:nilerr // asked to end
 		case errors.As(err, &exists):
 			a.logger.Info("a cluster exists already; joining it", "node", a.id, "why", err)
-			a.say(err.Error())
+			a.setWaitReason(err.Error())
 		default:
 			return err
 		}
@@ -122,7 +122,7 @@ func (a *Agent) noticeRemoval(ctx context.Context) {
 		was := lost
 		if lost = a.replica.View().LeaderID == ""; !lost {
 			if a.refused.Swap(nil) != nil {
-				a.tell()
+				a.notifyReadiness()
 			}
 		}
 		if !was || !lost {
@@ -138,7 +138,7 @@ func (a *Agent) noticeRemoval(ctx context.Context) {
 			}
 			why := fmt.Sprintf("refused by %s: %s", m.ID, plain(err))
 			if old := a.refused.Swap(&why); old == nil {
-				a.tell()
+				a.notifyReadiness()
 			}
 			if pace.Allow(why) {
 				a.logger.Error("this node is not part of the cluster any more", "node", a.id, "through", m.ID, "err", plain(err))
@@ -231,15 +231,15 @@ func (a *Agent) joinUntilTaken(ctx context.Context) error {
 		}
 		switch {
 		case taken:
-			a.say("accepted by the cluster, waiting for the leader's first entries")
+			a.setWaitReason("accepted by the cluster, waiting for the leader's first entries")
 		case asked:
-			a.say(fmt.Sprintf("join through %s: %s", why.through, plain(why.err)))
+			a.setWaitReason(fmt.Sprintf("join through %s: %s", why.through, plain(why.err)))
 			if ctx.Err() == nil && pace.Allow(why.err.Error()) {
 				a.logger.Warn("not taken in yet", "node", a.id, "through", why.through, "err", plain(why.err))
 			}
 		default:
 			what := "waiting for a node of a cluster to show up in gossip (retry_join)" + a.failedNodes()
-			a.say(what)
+			a.setWaitReason(what)
 			if pace.Allow(what) {
 				a.logger.Info("no cluster yet", "node", a.id, "why", what)
 			}
@@ -270,16 +270,16 @@ func (a *Agent) failedNodes() string {
 		". This node begins no cluster beside theirs: start one of them, or see 'logd recover'. If all their data is lost, restart every node and proxy that remembers them, all at the same time"
 }
 
-// say sets what this node waits for, which /readyz shows.
-func (a *Agent) say(what string) {
+// setWaitReason sets what this node waits for, which /readyz shows.
+func (a *Agent) setWaitReason(what string) {
 	if before := a.waitsFor.Swap(&what); before != nil && *before == what {
 		return
 	}
-	a.tell()
+	a.notifyReadiness()
 }
 
-// tell makes Follow check readiness again.
-func (a *Agent) tell() { wait.Wake(a.readiness) }
+// notifyReadiness makes Follow check readiness again.
+func (a *Agent) notifyReadiness() { wait.Wake(a.readiness) }
 
 func (a *Agent) waiting() string {
 	if s := a.waitsFor.Load(); s != nil {
@@ -317,7 +317,7 @@ func (k asker) Promise(ctx context.Context, id string, p bootstrap.Promise) erro
 		// An operator can correct the policy while this node waits.
 		text := "the acl of other nodes does not let this node begin a cluster with them: " + plain(err)
 		if k.waiting() != text {
-			k.say(text)
+			k.setWaitReason(text)
 			k.logger.Warn("no promise yet", "node", k.id, "peer", id, "err", plain(err))
 		}
 	}

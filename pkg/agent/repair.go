@@ -54,7 +54,7 @@ func (s source) Standing(ctx context.Context, id string) (st repair.Standing, er
 }
 
 func (s source) Entries(ctx context.Context, id string, first, last uint64, take func(repair.Extract) error) error {
-	return s.ask(ctx, id, transferTime, func(ctx context.Context, moved func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
+	return s.ask(ctx, id, transferTime, func(ctx context.Context, onProgress func(), c nodev1.NodeClient, _ *nodev1.StatsResponse) error {
 		stream, err := c.FetchEntries(ctx, &nodev1.FetchEntriesRequest{First: first, Last: last})
 		if err != nil {
 			return err
@@ -67,7 +67,7 @@ func (s source) Entries(ctx context.Context, id string, first, last uint64, take
 			if err != nil {
 				return err
 			}
-			moved()
+			onProgress()
 			x := repair.Extract{Commit: resp.GetCommitIndex(), First: resp.GetFirstIndex(), Last: resp.GetLastIndex()}
 			for _, e := range resp.GetEntries() {
 				if e.GetIndex() != next || next > last || crc32.Checksum(e.GetData(), castagnoli) != e.GetPayloadCrc() {
@@ -99,8 +99,8 @@ func (s source) Checkpoint(ctx context.Context, id string, max uint64) (ckpt rep
 
 // ask connects to a node, verifies its id and cluster, and calls f with its stats. It cancels the call if the stats
 // take longer than peerTimeout. From then on, it cancels the call if f goes for idleTimeout without calling onProgress.
-func (s source) ask(ctx context.Context, id string, patience time.Duration,
-	f func(ctx context.Context, moved func(), c nodev1.NodeClient, stats *nodev1.StatsResponse) error) error {
+func (s source) ask(ctx context.Context, id string, idleTimeout time.Duration,
+	f func(ctx context.Context, onProgress func(), c nodev1.NodeClient, stats *nodev1.StatsResponse) error) error {
 	addr := s.address(id)
 	if addr == "" {
 		return fmt.Errorf("no address of %s is known", id)
@@ -109,7 +109,7 @@ func (s source) ask(ctx context.Context, id string, patience time.Duration,
 	defer cancel(nil)
 	late := time.AfterFunc(peerTimeout, func() { cancel(fmt.Errorf("%s has not answered in time", id)) })
 	defer late.Stop()
-	moved := func() { late.Reset(patience) }
+	onProgress := func() { late.Reset(idleTimeout) }
 	conn, err := s.connect(addr, identity.NameOf(id))
 	if err != nil {
 		return err
@@ -119,11 +119,11 @@ func (s source) ask(ctx context.Context, id string, patience time.Duration,
 		if err != nil {
 			return err
 		}
-		moved()
+		onProgress()
 		if cluster := s.replica.View().ClusterID; stats.GetNodeId() != id || stats.GetClusterId() != cluster {
 			return fmt.Errorf("the node at %s is %s of cluster %q, not %s of %q", addr, stats.GetNodeId(), stats.GetClusterId(), id, cluster)
 		}
-		return f(ctx, moved, c, stats)
+		return f(ctx, onProgress, c, stats)
 	}(nodev1.NewNodeClient(conn))
 	err = errors.Join(err, conn.Close())
 	if cause := context.Cause(ctx); err != nil && cause != nil && !errors.Is(cause, context.Canceled) {

@@ -27,8 +27,8 @@ func retentionOf(c *config.Node) *retention.Settings {
 	return s
 }
 
-// tellRetention returns this node's retention settings for its answer to Stats.
-func (a *Agent) tellRetention() *nodev1.Retention {
+// reportRetention returns this node's retention settings for its answer to Stats.
+func (a *Agent) reportRetention() *nodev1.Retention {
 	s := a.retention.Load()
 	return &nodev1.Retention{AgeNanos: int64(s.Age), Bytes: s.Bytes, TopicAgeNanos: s.TopicAges}
 }

@@ -36,8 +36,8 @@ type hold struct {
 	yielded bool         // this process gives way to another one; guarded by mu
 }
 
-// tell returns the hold, for another process to compare with.
-func (h *hold) tell() *nodev1.Hold {
+// report returns the hold, for another process to compare with.
+func (h *hold) report() *nodev1.Hold {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.renew()
@@ -69,15 +69,15 @@ func (h *hold) settle() {
 func (h *hold) hasToYield(other *nodev1.Hold, process string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if own := h.renew(); isFirmer(other, own, h.process, process) {
+	if own := h.renew(); isStronger(other, own, h.process, process) {
 		h.yielded = true
 	}
 	return h.yielded
 }
 
-// isFirmer returns whether other is the stronger hold. If the holds are equal, the ids of the
+// isStronger returns whether other is the stronger hold. If the holds are equal, the ids of the
 // processes decide.
-func isFirmer(other, own *nodev1.Hold, ownProcess, otherProcess string) bool {
+func isStronger(other, own *nodev1.Hold, ownProcess, otherProcess string) bool {
 	return cmp.Or(
 		cmp.Compare(other.GetTerm(), own.GetTerm()), cmp.Compare(other.GetIndex(), own.GetIndex()),
 		cmp.Compare(number(other.GetSettled()), number(own.GetSettled())), cmp.Compare(other.GetAge(), own.GetAge()),
@@ -212,7 +212,7 @@ func (a *Agent) aliveNodes() (ids []string) {
 
 // knownAt asks the nodes at the same time for the RPC address at which they know this node. It
 // returns the first answers to arrive, at most maxAnswers of them.
-func (a *Agent) knownAt(ctx context.Context, ids []string, enough int) (addrs []string) {
+func (a *Agent) knownAt(ctx context.Context, ids []string, maxAnswers int) (addrs []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	answers := make(chan string, len(ids)) // room for all: no goroutine blocks
 	var asking sync.WaitGroup
@@ -232,10 +232,10 @@ func (a *Agent) knownAt(ctx context.Context, ids []string, enough int) (addrs []
 		})
 	}
 	for range ids {
-		if addr := <-answers; addr != "" && len(addrs) < enough {
+		if addr := <-answers; addr != "" && len(addrs) < maxAnswers {
 			addrs = append(addrs, addr)
 		}
-		if len(addrs) == enough {
+		if len(addrs) == maxAnswers {
 			break
 		}
 	}

@@ -46,7 +46,7 @@ func TestOneOfTwoGoesOn(t *testing.T) {
 		for rest := order; rest > 0; rest /= steps {
 			switch step := rest % steps; step {
 			case ask1, ask2:
-				read[step-ask1] = h[1-(step-ask1)].tell()
+				read[step-ask1] = h[1-(step-ask1)].report()
 			case decide1, decide2:
 				decide(step - decide1)
 			case grow1, grow2:
@@ -60,7 +60,7 @@ func TestOneOfTwoGoesOn(t *testing.T) {
 		}
 		for i := range h { // both go on asking
 			if !ended[1-i] {
-				read[i] = h[1-i].tell()
+				read[i] = h[1-i].report()
 				decide(i)
 			}
 		}
@@ -85,10 +85,10 @@ func TestFirmerHold(t *testing.T) {
 	}
 	for i, a := range holds {
 		for j, b := range holds {
-			require.Equal(t, j > i, isFirmer(b, a, "a", "a"), "%v against %v", b, a)
+			require.Equal(t, j > i, isStronger(b, a, "a", "a"), "%v against %v", b, a)
 		}
-		require.True(t, isFirmer(a, a, "b", "a"))
-		require.False(t, isFirmer(a, a, "a", "b"))
+		require.True(t, isStronger(a, a, "b", "a"))
+		require.False(t, isStronger(a, a, "a", "b"))
 	}
 }
 
@@ -96,12 +96,12 @@ func TestFirmerHold(t *testing.T) {
 func TestAHoldNeverShrinks(t *testing.T) {
 	next := &nodev1.Hold{Term: 3, Index: 9}
 	h := &hold{process: "a", look: func() *nodev1.Hold { return &nodev1.Hold{Term: next.GetTerm(), Index: next.GetIndex()} }}
-	require.Equal(t, uint64(9), h.tell().GetIndex())
+	require.Equal(t, uint64(9), h.report().GetIndex())
 	next = &nodev1.Hold{} // for example, Raft stops
-	require.Equal(t, uint64(3), h.tell().GetTerm())
-	require.Equal(t, uint64(9), h.tell().GetIndex())
+	require.Equal(t, uint64(3), h.report().GetTerm())
+	require.Equal(t, uint64(9), h.report().GetIndex())
 	require.True(t, h.hasToYield(&nodev1.Hold{Term: 4}, "b"))
 	next = &nodev1.Hold{Term: 5} // it learns more before it has ended
-	require.Equal(t, uint64(3), h.tell().GetTerm(), "it has given way")
+	require.Equal(t, uint64(3), h.report().GetTerm(), "it has given way")
 	require.True(t, h.hasToYield(&nodev1.Hold{}, "b"))
 }

@@ -19,9 +19,9 @@ const (
 	calmPercent = 75
 )
 
-// troubledLooks is how many checks in a row must find the nodes' settings in disagreement before the leader warns. The
+// troubledChecks is how many checks in a row must find the nodes' settings in disagreement before the leader warns. The
 // leader learns that other nodes have reloaded their settings only with their next report.
-const troubledLooks = 3
+const troubledChecks = 3
 
 // unknownRoom stands for the space on a disk that cannot be measured.
 const unknownRoom = 1 << 56
@@ -104,7 +104,7 @@ func (a *Agent) lookAtTopics(u *topicUsage) {
 	if u.undeclared != "" || u.differing != "" {
 		u.troubled = a.usage.Load().troubled + 1
 	}
-	if u.troubled < troubledLooks {
+	if u.troubled < troubledChecks {
 		u.undeclared, u.differing = "", ""
 	}
 	check("topic_block", u.blocksFailing(), 1, u.undeclared, "this node has no topic block left to apply")
