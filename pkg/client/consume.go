@@ -27,7 +27,7 @@ func (t *Topic) Consume(ctx context.Context, from uint64, fn func(*logv1.Record)
 
 // consume is Consume, but calls onHeader before the first call of fn. onHeader gets the client's position from the
 // server's header, or "" if the header has none.
-func (t *Topic) consume(ctx context.Context, from uint64, begun func(position string), fn func(*logv1.Record) error) error {
+func (t *Topic) consume(ctx context.Context, from uint64, onHeader func(position string), fn func(*logv1.Record) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream on every return
 	stream, err := t.consumeStream(ctx, from)
@@ -35,7 +35,7 @@ func (t *Topic) consume(ctx context.Context, from uint64, begun func(position st
 		return err
 	}
 	if header, err := stream.Header(); err == nil { // otherwise the first Recv returns the error
-		begun(strings.Join(header.Get(record.MetadataPosition), ""))
+		onHeader(strings.Join(header.Get(record.MetadataPosition), ""))
 	}
 	for {
 		if err := ctx.Err(); err != nil { // Recv would first return the records that have arrived

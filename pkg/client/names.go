@@ -43,7 +43,7 @@ func (n *names) Build(target resolver.Target, conn resolver.ClientConn, _ resolv
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watch{names: n, host: host, port: port, conn: conn, now: make(chan struct{}, 1), cancel: cancel}
 	if addr, err := netip.ParseAddr(host); err == nil {
-		return w, w.tell([]netip.Addr{addr})
+		return w, w.setAddresses([]netip.Addr{addr})
 	}
 	w.running.Go(func() { w.run(ctx) })
 	return w, nil
@@ -69,7 +69,7 @@ func (w *watch) run(ctx context.Context) {
 			return
 		}
 		if err == nil {
-			err = w.tell(addrs)
+			err = w.setAddresses(addrs)
 		} else {
 			w.conn.ReportError(err)
 		}
@@ -88,8 +88,8 @@ func (w *watch) run(ctx context.Context) {
 	}
 }
 
-// tell gives the connection its addresses. gRPC tries them concurrently.
-func (w *watch) tell(addrs []netip.Addr) error {
+// setAddresses gives the connection its addresses. gRPC tries them concurrently.
+func (w *watch) setAddresses(addrs []netip.Addr) error {
 	var s resolver.State
 	for _, a := range addrs {
 		s.Addresses = append(s.Addresses, resolver.Address{Addr: net.JoinHostPort(a.Unmap().String(), w.port)})

@@ -80,13 +80,13 @@ func (q *Queue) ack(ctx context.Context, req *logv1.AckRequest) ([]logv1.AckResu
 }
 
 // send fills in the topic and the queue of req, and sends it. It repeats the call while canRetry accepts the error.
-func (q *Queue) send(ctx context.Context, again func(error) bool, req *logv1.AckRequest) (*logv1.AckResponse, error) {
+func (q *Queue) send(ctx context.Context, canRetry func(error) bool, req *logv1.AckRequest) (*logv1.AckResponse, error) {
 	if len(req.Receipts) == 0 {
 		return new(logv1.AckResponse), nil
 	}
 	req.Topic, req.Queue = q.topic, q.name
 	req.Reason = strings.ToValidUTF8(req.Reason[:min(len(req.Reason), maxReason)], "?") // protobuf refuses other strings
-	res, err := repeat(ctx, again, func(ctx context.Context) (*logv1.AckResponse, error) { return q.client.topics.Ack(ctx, req) })
+	res, err := repeat(ctx, canRetry, func(ctx context.Context) (*logv1.AckResponse, error) { return q.client.topics.Ack(ctx, req) })
 	if err == nil && len(res.GetResults()) != len(req.Receipts) {
 		return nil, fmt.Errorf("the server sent %d results for %d receipts", len(res.GetResults()), len(req.Receipts))
 	}

@@ -39,12 +39,12 @@ func isWorthWaiting(err error) bool {
 }
 
 // repeat retries a call until it succeeds, canRetry rejects its error, or ctx ends. It returns the last result.
-func repeat[T any](ctx context.Context, again func(error) bool, call func(context.Context) (T, error)) (T, error) {
+func repeat[T any](ctx context.Context, canRetry func(error) bool, call func(context.Context) (T, error)) (T, error) {
 	for pause := pauseLeast; ; pause = min(2*pause, pauseMost) {
 		attempt, cancel := context.WithTimeout(ctx, attemptTime)
 		res, err := call(attempt)
 		cancel()
-		if err == nil || !again(err) || pauseAfter(ctx, err, pause) != nil {
+		if err == nil || !canRetry(err) || pauseAfter(ctx, err, pause) != nil {
 			return res, err
 		}
 	}

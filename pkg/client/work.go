@@ -133,16 +133,16 @@ func (p *pool) work(ctx context.Context) (err error) {
 func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, error) {
 	p.polling <- struct{}{}
 	defer func() { <-p.polling }()
-	if !p.awaitRoom(ctx) {
+	if !p.awaitRate(ctx) {
 		return nil, nil
 	}
 	calling, cancel := outlast(ctx, lateAnswer)
 	defer cancel()
 	var existed bool // when the last call began
-	again := p.reporting(func(err error) bool {
-		return (canRepeatCall(err) || !existed && isWorthWaiting(err)) && p.awaitRoom(ctx)
+	canRetry := p.reporting(func(err error) bool {
+		return (canRepeatCall(err) || !existed && isWorthWaiting(err)) && p.awaitRate(ctx)
 	})
-	got, err := repeat(calling, again, func(ctx context.Context) ([]*logv1.Delivery, error) {
+	got, err := repeat(calling, canRetry, func(ctx context.Context) ([]*logv1.Delivery, error) {
 		opt := ReceiveOptions{Worker: worker}
 		if existed = p.exists.Load(); existed { // the first call does not wait, so an idle pool learns of the queue too
 			opt.Wait = longPoll
@@ -159,18 +159,18 @@ func (p *pool) receive(ctx context.Context, worker string) ([]*logv1.Delivery, e
 	return got, nil
 }
 
-// awaitRoom blocks while the limit request_rate delays an acknowledgement or an extension. It returns false if ctx has
+// awaitRate blocks while the limit request_rate delays an acknowledgement or an extension. It returns false if ctx has
 // ended.
-func (p *pool) awaitRoom(ctx context.Context) bool {
+func (p *pool) awaitRate(ctx context.Context) bool {
 	for p.refused.Load() > 0 && wait.Sleep(ctx, pauseLeast) == nil {
 	}
 	return ctx.Err() == nil
 }
 
 // reporting wraps canRetry, and passes the errors that canRetry accepts to OnError.
-func (p *pool) reporting(again func(error) bool) func(error) bool {
+func (p *pool) reporting(canRetry func(error) bool) func(error) bool {
 	return func(err error) bool {
-		ok := again(err)
+		ok := canRetry(err)
 		if ok {
 			p.opt.OnError(err)
 		}
