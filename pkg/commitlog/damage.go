@@ -133,19 +133,19 @@ func (l *damageList) replace(first, last uint64, found []*damage, start uint64) 
 	return fresh
 }
 
-// forget drops the damage of entries that have left the log: those up to start, and those at or above from.
-func (l *damageList) forget(start, from uint64) {
+// forget drops the damage of entries that have left the log: indexes up to start, and indexes at or above cutIndex.
+func (l *damageList) forget(start, cutIndex uint64) {
 	if len(l.runs) == 0 {
 		return
 	}
 	var kept []*damage
 	for _, d := range l.runs {
-		if d.Last <= start || d.First >= from {
+		if d.Last <= start || d.First >= cutIndex {
 			continue
 		}
-		if d.Last >= from {
+		if d.Last >= cutIndex {
 			c := *d
-			c.Last, c.After, c.Open = from-1, Anchor{}, false
+			c.Last, c.After, c.Open = cutIndex-1, Anchor{}, false
 			d = &c
 		}
 		kept = append(kept, d)

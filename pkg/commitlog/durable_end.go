@@ -91,10 +91,10 @@ func (f *durableEndFile) lower(d durableEnd) error {
 	return f.sync()
 }
 
-// restore durably undoes a call of lower, if the log was not shortened after all. was is buf from before that
-// call.
-func (f *durableEndFile) restore(was [smallBytes]byte) error {
-	f.buf = was
+// restore durably undoes a call of lower, if the log was not shortened after all. saved is a copy of f.buf from before
+// that call.
+func (f *durableEndFile) restore(saved [smallBytes]byte) error {
+	f.buf = saved
 	if err := f.flush(); err != nil {
 		return err
 	}

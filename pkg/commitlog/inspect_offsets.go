@@ -14,7 +14,7 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 	v := view{start: n.Start.Offset} // of the records read so far
 	defer func() {
 		v.release()
-		letGo(v.sealed)
+		releaseFiles(v.sealed)
 	}()
 	for i := range n.Offsets {
 		o := &n.Offsets[i]
@@ -37,7 +37,7 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 			return nil
 		}
 		f := &offsetFile{name: o.File, path: n.path(o.File), first: o.First, format: h.format}
-		if whole, err := n.fileRecords(&v, f, b, each); err != nil || !whole {
+		if intact, err := n.fileRecords(&v, f, b, each); err != nil || !intact {
 			return err
 		}
 		// Pointers in later files lead here.
@@ -51,9 +51,9 @@ func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 	return nil
 }
 
-// fileRecords is OffsetRecords for the file f, whose bytes are b. It adds the records to v. whole
-// is false if the index ends within the file.
-func (n *Inspection) fileRecords(v *view, f *offsetFile, b []byte, each func(*OffsetRecord) error) (whole bool, err error) {
+// fileRecords is OffsetRecords for the file f, whose bytes are b. It adds the records to v. intact is false if damage
+// ends the index within the file.
+func (n *Inspection) fileRecords(v *view, f *offsetFile, b []byte, each func(*OffsetRecord) error) (intact bool, err error) {
 	v.next = f.first
 	if len(v.sealed) > 0 {
 		f.newest = v.sealed[len(v.sealed)-1].newest

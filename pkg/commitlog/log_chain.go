@@ -133,11 +133,11 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 	if len(stretches) == 0 {
 		return nil
 	}
-	memory, whole := room(int(size)), true
+	memory, intact := room(int(size)), true
 	for i := range stretches {
 		s := &stretches[i]
-		if whole {
-			out, whole = s.read(out, memory[:s.memory()])
+		if intact {
+			out, intact = s.read(out, memory[:s.memory()])
 			memory = memory[s.memory():]
 		}
 		s.segment.handle.drop()
@@ -179,9 +179,9 @@ func (s *stretch) take(b *batch) bool {
 	return true
 }
 
-// read appends the batches that verify to out, with their records in memory. whole is true if all of them
-// verify.
-func (s *stretch) read(out []RecordBatch, memory []byte) (_ []RecordBatch, whole bool) {
+// read appends the stretch's batches to out, up to the first one that does not verify. It stores their records in the
+// given buffer. intact is true if all batches verify.
+func (s *stretch) read(out []RecordBatch, memory []byte) (_ []RecordBatch, intact bool) {
 	buf, dense := memory, s.isDense()
 	if !dense {
 		w := newWindow(s.segment, s.end)
@@ -201,7 +201,7 @@ func (s *stretch) read(out []RecordBatch, memory []byte) (_ []RecordBatch, whole
 			copy(memory, records)
 			records, memory = memory[:b.Len:b.Len], memory[b.Len:]
 		}
-		out = append(out, b.with(records))
+		out = append(out, b.toRecordBatch(records))
 	}
 	return out, true
 }

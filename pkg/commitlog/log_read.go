@@ -222,11 +222,11 @@ func (b *batch) cut(out []RecordBatch, data []byte) (_ []RecordBatch, ok bool) {
 	if end > uint64(len(data)) {
 		return out, false
 	}
-	return append(out, b.with(data[b.Pos:end:end])), true
+	return append(out, b.toRecordBatch(data[b.Pos:end:end])), true
 }
 
-// with returns b as a reader gets it.
-func (b *batch) with(records []byte) RecordBatch {
+// toRecordBatch returns the RecordBatch with b's metadata and the given records.
+func (b *batch) toRecordBatch(records []byte) RecordBatch {
 	return RecordBatch{
 		FirstOffset: b.FirstOffset,
 		Count:       b.Count,

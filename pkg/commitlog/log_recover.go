@@ -117,18 +117,18 @@ func (l *Log) listSegments() (segments []string, err error) {
 // openSegments opens the segments that have entries above the start, and removes the others,
 // which an interrupted Reset or SetStart left.
 func (l *Log) openSegments(names []string) error {
-	outlawed := func(name string) bool {
+	isInvalidated := func(name string) bool {
 		_, id, _ := parseSegmentName(name)
 		return id < l.start.floor
 	}
 	for _, name := range names {
-		if outlawed(name) {
+		if isInvalidated(name) {
 			if err := l.disk.remove(name); err != nil {
 				return err
 			}
 		}
 	}
-	if err := l.openFiles(slices.DeleteFunc(names, outlawed)); err != nil {
+	if err := l.openFiles(slices.DeleteFunc(names, isInvalidated)); err != nil {
 		return err
 	}
 	slices.SortFunc(l.segments, func(a, b *segment) int {
@@ -185,7 +185,7 @@ func (l *Log) openFiles(names []string) error {
 // and recovers the end of the last one.
 func (l *Log) recoverSegments(d durableEnd) error {
 	above := l.verifiedTo()
-	if s := l.beheaded(); s != nil && (s.prevIndex > above || !l.options.AllowDamage) {
+	if s := l.segmentAfterGap(); s != nil && (s.prevIndex > above || !l.options.AllowDamage) {
 		return s.corrupt(point{s.first, 0}, fmt.Sprintf("entries from %d on are missing before it", l.start.Index+1))
 	}
 	for i, s := range l.segments {
@@ -223,8 +223,8 @@ func (l *Log) recoverSegments(d durableEnd) error {
 // verifiedTo returns the entry above which recovery verifies the log: that of the newest checkpoint, or the start.
 func (l *Log) verifiedTo() uint64 { return max(l.options.VerifiedTo, l.start.Index) }
 
-// beheaded returns the first segment if entries are missing before it, else nil.
-func (l *Log) beheaded() *segment {
+// segmentAfterGap returns the first segment if entries are missing before it, else nil.
+func (l *Log) segmentAfterGap() *segment {
 	if len(l.segments) == 0 || l.segments[0].prevIndex <= l.start.Index {
 		return nil
 	}

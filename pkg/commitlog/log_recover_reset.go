@@ -12,7 +12,7 @@ import (
 // d is the durable end, zero if none is known.
 func (l *Log) finishReset(s Start, names []string, d durableEnd) (startRecord, error) {
 	var segments []*segment
-	defer func() { letGoSegments(segments) }()
+	defer func() { releaseSegments(segments) }()
 	for _, name := range names {
 		if first, id, _ := parseSegmentName(name); id >= l.start.floor {
 			seg, err := openSegment(l.disk.fs, l.disk.dir, name, first, id, true)
@@ -31,7 +31,7 @@ func (l *Log) finishReset(s Start, names []string, d durableEnd) (startRecord, e
 	case err != nil:
 		return startRecord{}, err
 	case id == 0:
-		return l.outlaw(s)
+		return l.invalidateFiles(s)
 	}
 	l.logger.Warn("the start record is missing or older than the segments, and is written again", "index", s.Index)
 	r := startRecord{Start: s, floor: floorOf(uint32(id >> 32))}

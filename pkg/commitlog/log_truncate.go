@@ -42,54 +42,56 @@ func (l *Log) truncateSuffix(from uint64) error {
 	return l.cutAt(n, from, end)
 }
 
-// endBefore returns the end of the log after a cut before the entry from, which is in s. No repair restores an expired
-// frame, so the start record and the first retained frame stand in for a damaged one. writing is held.
-func (l *Log) endBefore(s *segment, from uint64) (durableEnd, error) {
-	end, err := s.endBefore(from)
-	if !isCorrupt(err) || from != l.start.Index+1 {
+// endBefore returns the durable end of the log after a truncation that drops cutIndex, an entry in s, and all later
+// entries. The frame before cutIndex may be both damaged and expired, and no repair restores an expired frame.
+// endBefore then takes index and term from the start record, and the place from the frame of cutIndex. The caller
+// holds l.writing.
+func (l *Log) endBefore(s *segment, cutIndex uint64) (durableEnd, error) {
+	end, err := s.endBefore(cutIndex)
+	if !isCorrupt(err) || cutIndex != l.start.Index+1 {
 		return end, err
 	}
-	p, _, err := s.find(from)
+	p, _, err := s.find(cutIndex)
 	return durableEnd{index: l.start.Index, term: l.start.Term, id: s.id, place: p.place}, err
 }
 
-// cutAt ends the log at end, which is in segment number n, and drops the entries from index
-// from on. n is -1 if no segment has an entry before from; writing is held.
-func (l *Log) cutAt(n int, from uint64, end durableEnd) error {
+// cutAt drops the entries at or above cutIndex. end is the new durable end, and lies in l.segments[n]. n is -1 if no
+// segment begins at or below cutIndex. The caller holds l.writing.
+func (l *Log) cutAt(n int, cutIndex uint64, end durableEnd) error {
 	if err := l.durable.lower(end); err != nil {
 		return err
 	}
 	var s *segment
 	keep := n + 1
 	if n >= 0 {
-		if s = l.segments[n]; from == s.first {
+		if s = l.segments[n]; cutIndex == s.first {
 			keep = n
 		}
 	}
 	dropped := l.segments[keep:]
 	l.mu.Lock()
-	l.cache.truncate(from)
+	l.cache.truncate(cutIndex)
 	l.last = tail{end.index, end.term}
-	l.damage.forget(l.start.Index, from)
+	l.damage.forget(l.start.Index, cutIndex)
 	l.segments = slices.Clone(l.segments[:keep])
 	if keep > n && s != nil {
 		// Cut the segment in the same step that shortens l.segments. A reader that begins after it
 		// reads no further than the file will reach. One that began before looks again.
-		s.cut(from, end.place)
+		s.cut(cutIndex, end.place)
 	}
 	l.shape++
 	l.mu.Unlock()
 	l.active = nil
 
-	// The newest segment goes first, and each durably before the next: a crash between two
-	// leaves a shorter log, never one with a hole.
+	// Remove the newest segment first, and make each removal durable before the next. A crash in between then leaves a
+	// shorter log, never one with a hole.
 	for i, d := range slices.Backward(dropped) {
 		err := l.discard(d)
 		if err == nil {
 			err = l.disk.syncDir()
 		}
 		if err != nil {
-			letGoSegments(dropped[:i])
+			releaseSegments(dropped[:i])
 			return err
 		}
 	}
@@ -119,9 +121,9 @@ func (l *Log) discard(s *segment) error {
 	return nil
 }
 
-// letGoSegments closes segments that have left the log and that a failure keeps from being removed. Close
+// releaseSegments closes segments that have left the log and that a failure keeps from being removed. Close
 // does not know them.
-func letGoSegments(segments []*segment) {
+func releaseSegments(segments []*segment) {
 	for _, s := range segments {
 		s.handle.drop()
 	}
@@ -132,8 +134,8 @@ func letGoSegments(segments []*segment) {
 func (l *Log) discardAll(segments []*segment, files []*offsetFile) error {
 	for i, s := range segments {
 		if err := l.discard(s); err != nil {
-			letGoSegments(segments[i+1:])
-			letGo(files)
+			releaseSegments(segments[i+1:])
+			releaseFiles(files)
 			return err
 		}
 	}
@@ -151,7 +153,7 @@ func (l *Log) Reset(s Start) error { return l.disk.report(l.changeStart(l.reset,
 
 // reset runs in changeStart.
 func (l *Log) reset(s Start) error {
-	r, err := l.outlaw(s)
+	r, err := l.invalidateFiles(s)
 	if err != nil {
 		return err
 	}
@@ -167,9 +169,9 @@ func (l *Log) reset(s Start) error {
 	return l.discardAll(segments, files)
 }
 
-// outlaw durably writes a start record that invalidates all present files, and returns it. A *NoSpaceError
+// invalidateFiles durably writes a start record that invalidates all present files, and returns it. A *NoSpaceError
 // changes nothing but the preallocated segments.
-func (l *Log) outlaw(s Start) (startRecord, error) {
+func (l *Log) invalidateFiles(s Start) (startRecord, error) {
 	was := l.durable.buf
 	// Until it is decided whether the old log or the new one counts, the durable end must claim nothing.
 	if err := l.durable.lower(durableEnd{}); err != nil {

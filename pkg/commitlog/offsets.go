@@ -284,7 +284,7 @@ func (x *offsetIndex) setStart(start startRecord) {
 }
 
 // reset empties the index: the next record gets the offset of start. It returns the
-// files, which the caller passes to discard or letGo. The index is paused.
+// files, which the caller passes to discard or releaseFiles. The index is paused.
 func (x *offsetIndex) reset(start startRecord) []*offsetFile {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -40,38 +40,38 @@ func (v *view) shortcutsOf(b *batch) shortcuts {
 	switch {
 	case !isLongSkip(s.depth):
 		s.skip, s.skipSlot = b.Link.Previous, s.previousSlot
-	case previous.skip > v.start && v.skipped(&previous, &middle) == nil:
+	case previous.skip > v.start && v.followSkip(&previous, &middle) == nil:
 		s.skip, s.skipSlot = middle.skip, middle.skipSlot
 	}
 	return s
 }
 
-// hop sets to to the batch that ends at the position end, and verifies that it is an earlier one
-// of the topic of from.
-func (v *view) hop(from *batch, end uint64, slot int, to *batch) error {
-	if end <= from.FirstOffset {
-		if err := v.locate(end-1, slot, to); err != nil {
+// hop reads into dst the batch that ends at the given position, and verifies that it is an earlier batch of src's
+// topic.
+func (v *view) hop(src *batch, end uint64, slot int, dst *batch) error {
+	if end <= src.FirstOffset {
+		if err := v.locate(end-1, slot, dst); err != nil {
 			return err
 		}
-		if v.trust || to.next() == end && to.Link.Topic == from.Link.Topic && to.topicNext() <= from.Link.Offset {
+		if v.trust || dst.next() == end && dst.Link.Topic == src.Link.Topic && dst.topicNext() <= src.Link.Offset {
 			return nil
 		}
 	}
-	return v.blame(from.FirstOffset, from.slot,
-		fmt.Sprintf("the batch at position %d points to %d, where no earlier batch of its topic ends", from.FirstOffset, end))
+	return v.blame(src.FirstOffset, src.slot,
+		fmt.Sprintf("the batch at position %d points to %d, where no earlier batch of its topic ends", src.FirstOffset, end))
 }
 
-// skipped sets to to the batch that from skips to.
-func (v *view) skipped(from, to *batch) error { return v.hop(from, from.skip, int(from.skipSlot), to) }
+// followSkip reads into dst the batch that src's skip pointer leads to.
+func (v *view) followSkip(src, dst *batch) error { return v.hop(src, src.skip, int(src.skipSlot), dst) }
 
-// previous sets to to the batch before from in its topic, and verifies that the offsets continue.
-func (v *view) previous(from *batch, slot int, to *batch) error {
-	if err := v.hop(from, from.Link.Previous, slot, to); err != nil {
+// previous reads into dst the batch before src in its topic, and verifies that their topic offsets are consecutive.
+func (v *view) previous(src *batch, slot int, dst *batch) error {
+	if err := v.hop(src, src.Link.Previous, slot, dst); err != nil {
 		return err
 	}
-	if to.topicNext() != from.Link.Offset && !v.trust {
-		return v.blame(from.FirstOffset, from.slot,
-			fmt.Sprintf("the batch at position %d has offset %d of its topic, but the one before it ends at %d", from.FirstOffset, from.Link.Offset, to.topicNext()))
+	if dst.topicNext() != src.Link.Offset && !v.trust {
+		return v.blame(src.FirstOffset, src.slot,
+			fmt.Sprintf("the batch at position %d has offset %d of its topic, but the one before it ends at %d", src.FirstOffset, src.Link.Offset, dst.topicNext()))
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (v *view) verifyLinks(b *batch) error {
 		}
 	}
 	if b.skip > v.start && b.skip != b.Link.Previous {
-		return v.skipped(b, &to)
+		return v.followSkip(b, &to)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (v *view) descend(b *batch, floor uint64, g goal) error {
 	for b.Link.Previous > floor && !g.isFirst(b) {
 		if b.skip > tooFar && b.skip != b.Link.Previous {
 			// The search goes on without a skip that fails. The view remembers the damage.
-			if err := v.skipped(b, &to); err == nil && g.isReached(&to) {
+			if err := v.followSkip(b, &to); err == nil && g.isReached(&to) {
 				*b = to
 				continue
 			} else if err == nil {

@@ -84,16 +84,16 @@ func (f *offsetFile) atChecked(n int) (b batch, err error) {
 	return b, err
 }
 
-// search returns the number of the first record for which after is true, and count if there is
-// none. after must be false up to some record, and true from there on.
-func (f *offsetFile) search(after func(*batch) bool) (n int, err error) {
+// search returns the number of the first record that matches, or f.count if none does. It is a binary search, so the
+// predicate must be false up to some record, and true from there on.
+func (f *offsetFile) search(matches func(*batch) bool) (n int, err error) {
 	var b batch
 	n = sort.Search(f.count, func(i int) bool {
 		if e := f.read(i, &b); e != nil {
 			err = e
 			return true
 		}
-		return after(&b)
+		return matches(&b)
 	})
 	return n, err
 }
@@ -189,15 +189,15 @@ func (x *offsetIndex) remove(f *offsetFile) error { return x.disk.discard(f.name
 func (x *offsetIndex) discard(files []*offsetFile) error {
 	for i, f := range files {
 		if err := x.remove(f); err != nil {
-			letGo(files[i+1:])
+			releaseFiles(files[i+1:])
 			return err
 		}
 	}
 	return nil
 }
 
-// letGo closes files that have left the index and that a failure keeps from being removed.
-func letGo(files []*offsetFile) {
+// releaseFiles closes files that have left the index and that a failure keeps from being removed.
+func releaseFiles(files []*offsetFile) {
 	for _, f := range files {
 		f.handle.drop()
 	}

@@ -81,21 +81,20 @@ func (x *offsetIndex) findTime(unixNano int64) (uint64, error) {
 	return max(off, lowest), err
 }
 
-// findEntry returns the lowest readable offset whose batch is in the entry index or
-// a later one, and next if there is none. Where the index is damaged, the offset may
-// be lower.
+// findEntry returns the lowest readable offset whose batch is in the entry at index or in a later entry, or x.next if
+// there is none. If the offset index is damaged, the result may be too low.
 func (x *offsetIndex) findEntry(index uint64) uint64 {
-	in := func(b *batch) bool { return b.Index >= index }
+	matches := func(b *batch) bool { return b.Index >= index }
 	x.mu.RLock()
 	sealed, lowest := x.sealed, x.lowest
 	recent, next := x.recent, x.next
 	x.mu.RUnlock()
-	if len(recent) == 0 || in(&recent[0]) {
+	if len(recent) == 0 || matches(&recent[0]) {
 		// n is the first file that begins with such a batch. The one before it may
 		// have some at its end.
-		n := sort.Search(len(sealed), func(i int) bool { return x.mayBeginWith(sealed[i], in) })
+		n := sort.Search(len(sealed), func(i int) bool { return x.mayBeginWith(sealed[i], matches) })
 		if n > 0 {
-			if off, ok, _ := x.findIn(sealed[n-1], in); ok {
+			if off, ok, _ := x.findIn(sealed[n-1], matches); ok {
 				return max(off, lowest)
 			}
 		}
@@ -103,31 +102,31 @@ func (x *offsetIndex) findEntry(index uint64) uint64 {
 			return max(sealed[n].first, lowest)
 		}
 	}
-	return max(firstOffset(recent, in, next), lowest)
+	return max(firstOffset(recent, matches, next), lowest)
 }
 
-// mayBeginWith reports whether in is true for the first batch of a sealed file, or that batch cannot be read. A
-// search thus errs towards lower offsets, and retention deletes no more because of damage (I17). It notes the
-// damage. The caller holds no lock.
-func (x *offsetIndex) mayBeginWith(f *offsetFile, in func(*batch) bool) bool {
+// mayBeginWith reports whether the first batch of a sealed file matches or cannot be read. A search thus errs towards
+// lower offsets, so damage never makes retention delete more (I17). mayBeginWith records the damage. The caller holds
+// no lock.
+func (x *offsetIndex) mayBeginWith(f *offsetFile, matches func(*batch) bool) bool {
 	if !f.handle.acquire() {
 		return true
 	}
 	defer f.handle.drop()
 	b, err := f.atChecked(0)
-	return x.noteIfDamaged(f, err) != nil || in(&b)
+	return x.noteIfDamaged(f, err) != nil || matches(&b)
 }
 
-// findIn returns the first offset of the first batch in a sealed file for which in is true. ok is false if there
+// findIn returns the first offset of the first batch in a sealed file that matches. ok is false if there
 // is none. If the file cannot be read, it returns the file's first offset with the error, and notes the damage.
 // The caller holds no lock.
-func (x *offsetIndex) findIn(f *offsetFile, in func(*batch) bool) (off uint64, ok bool, _ error) {
+func (x *offsetIndex) findIn(f *offsetFile, matches func(*batch) bool) (off uint64, ok bool, _ error) {
 	if !f.handle.acquire() {
 		return f.first, true, errReplaced
 	}
 	defer f.handle.drop()
 	var b batch
-	n, err := f.search(in)
+	n, err := f.search(matches)
 	if err == nil {
 		b, err = f.atChecked(n)
 	}
@@ -143,12 +142,11 @@ func (x *offsetIndex) findIn(f *offsetFile, in func(*batch) bool) (off uint64, o
 // errReplaced says that a file has left the index during a search.
 var errReplaced = errors.New("the offset file was replaced or removed")
 
-// firstOffset returns the first offset of the first batch for which in is true. If there is none, it returns
-// the argument otherwise.
-func firstOffset(batches []batch, in func(*batch) bool, otherwise uint64) uint64 {
-	n := sort.Search(len(batches), func(i int) bool { return in(&batches[i]) })
+// firstOffset returns the first offset of the first batch that matches, or fallback if none does.
+func firstOffset(batches []batch, matches func(*batch) bool, fallback uint64) uint64 {
+	n := sort.Search(len(batches), func(i int) bool { return matches(&batches[i]) })
 	if n == len(batches) {
-		return otherwise
+		return fallback
 	}
 	return batches[n].FirstOffset
 }

@@ -44,7 +44,7 @@ func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error)
 			d.Open = !d.After.Known
 			runs, last = append(runs, d), tail{known, d.After.Term}
 		}
-	} else if s := l.beheaded(); s != nil {
+	} else if s := l.segmentAfterGap(); s != nil {
 		runs = append(runs, r.missing(s.prevIndex, s.anchorBefore()))
 	}
 	for i, s := range l.segments {
@@ -107,7 +107,7 @@ func (r *repairer) surveyTail(s *segment, end durableEnd) ([]*damage, tail, erro
 // them are below the newest checkpoint, or the log would be quarantined.
 func (r *repairer) noteMissingHead() {
 	l := r.log
-	s := l.beheaded()
+	s := l.segmentAfterGap()
 	if s == nil {
 		return
 	}

@@ -29,9 +29,9 @@ func (r *repairer) writePayload(d *damage, e *Entry) error {
 	return nil
 }
 
-// writeFrames writes the frames of part, the first entries of d, to their old places. before is the term of
+// writeFrames writes the given entries, which are the first ones of d, to their old places. prevTerm is the term of
 // the entry before them.
-func (r *repairer) writeFrames(d *damage, part []Entry, before uint64) error {
+func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
 	l := r.log
 	need := int64(0)
 	for i := range part {
@@ -41,7 +41,7 @@ func (r *repairer) writeFrames(d *damage, part []Entry, before uint64) error {
 	whole := last.Index >= d.Last
 	s := d.seg
 	if s == nil || d.clean && d.end == 0 && !s.headless && s.length()+need > max(l.options.SegmentBytes, need+segmentHeaderBytes) {
-		return r.writeSegments(d, part, before)
+		return r.writeSegments(d, part, prevTerm)
 	}
 	end := d.Place + need
 	if d.end != 0 {
@@ -52,7 +52,7 @@ func (r *repairer) writeFrames(d *damage, part []Entry, before uint64) error {
 		}
 	}
 	if s.headless && d.First == s.first {
-		if err := r.writeHeader(s, before); err != nil {
+		if err := r.writeHeader(s, prevTerm); err != nil {
 			return err
 		}
 	}
@@ -132,7 +132,7 @@ func (r *repairer) noteRepaired(d *damage, last tail, place int64) {
 
 // writeSegments writes the frames of part into new segments that take the place of
 // missing ones.
-func (r *repairer) writeSegments(d *damage, part []Entry, before uint64) error {
+func (r *repairer) writeSegments(d *damage, part []Entry, prevTerm uint64) error {
 	l := r.log
 	at := 0              // where the next segment belongs in the list
 	var low, high uint64 // its id is between these
@@ -145,11 +145,11 @@ func (r *repairer) writeSegments(d *damage, part []Entry, before uint64) error {
 	if at < len(l.segments) {
 		high = l.segments[at].id
 	} else if r.openEnd.id > low {
-		// With a higher id than the durable end names, the durable end would no longer
-		// count.
+		// Stay below the segment id in the durable end. A higher id would make recovery treat the durable end as
+		// outdated.
 		high = r.openEnd.id
 	}
-	prev := tail{d.First - 1, before}
+	prev := tail{d.First - 1, prevTerm}
 	for len(part) > 0 {
 		id, err := r.idBetween(low, high)
 		if err != nil {
@@ -179,7 +179,7 @@ func (r *repairer) writeSegments(d *damage, part []Entry, before uint64) error {
 		low, at = id, at+1
 		prev = tail{part[n-1].Index, part[n-1].Term}
 		r.noteRepaired(&rest, prev, place)
-		r.moveBehind(prev.index+1, s, place)
+		r.moveDamage(prev.index+1, s, place)
 		d = &rest
 		d.First = prev.index + 1
 		part = part[n:]
@@ -187,8 +187,8 @@ func (r *repairer) writeSegments(d *damage, part []Entry, before uint64) error {
 	return nil
 }
 
-// moveBehind notes that the damage which begins with the entry first is behind s now.
-func (r *repairer) moveBehind(first uint64, s *segment, place int64) {
+// moveDamage notes that the damage which begins with the entry first is behind s now.
+func (r *repairer) moveDamage(first uint64, s *segment, place int64) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
