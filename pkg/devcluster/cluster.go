@@ -130,10 +130,10 @@ func (c *Cluster) node(i int) *Node {
 	return &Node{Name: name, cluster: c, link: newLink(&c.lags), config: conf}
 }
 
-// gossip returns the gossip addresses of the running nodes except but.
-func (c *Cluster) gossip(but *Node) (addrs []string) {
+// gossip returns the gossip addresses of the running nodes, without the excluded node.
+func (c *Cluster) gossip(excluded *Node) (addrs []string) {
 	for _, n := range c.nodes {
-		if n == but {
+		if n == excluded {
 			continue
 		}
 		if a := n.running(); a != nil {
