@@ -24,17 +24,17 @@ const joinBytes = 256 << 10
 // Client makes a client's handshake on raw, and returns the secure connection. If that fails, the caller
 // closes raw.
 func Client(ctx context.Context, raw net.Conn, conf *tls.Config) (net.Conn, error) {
-	below, above := Layers(raw)
-	secure := tls.Client(below, conf)
+	transport, wrap := Layers(raw)
+	secure := tls.Client(transport, conf)
 	if err := secure.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	return above(secure), nil
+	return wrap(secure), nil
 }
 
-// Layers is for callers that make their own handshake. They run TLS on below, and use the connection that above returns
-// for the secure one.
-func Layers(raw net.Conn) (below net.Conn, above func(secure net.Conn) net.Conn) {
+// Layers is for callers that do their own handshake. They run TLS over transport, pass the TLS connection to wrap, and
+// use the connection that wrap returns.
+func Layers(raw net.Conn) (transport net.Conn, wrap func(secure net.Conn) net.Conn) {
 	j := &joiner{Conn: raw}
 	return j, func(secure net.Conn) net.Conn { return &conn{Conn: secure, below: j} }
 }

@@ -175,11 +175,11 @@ func (l *Log) Last(n int) []Event {
 	return es[max(0, len(es)-n):]
 }
 
-// clip returns at most the first most bytes of s, as valid UTF-8.
-func clip(s string, most int) string {
-	if len(s) > most {
-		s = s[:most]
-		for !utf8.ValidString(s) && len(s) > most-utf8.UTFMax {
+// clip returns s as valid UTF-8. If s is longer than limit bytes, clip truncates it and appends an ellipsis.
+func clip(s string, limit int) string {
+	if len(s) > limit {
+		s = s[:limit]
+		for !utf8.ValidString(s) && len(s) > limit-utf8.UTFMax {
 			s = s[:len(s)-1]
 		}
 		s += "…"

@@ -19,16 +19,16 @@ type bucket struct {
 	streamsEnd atomic.Pointer[time.Time] // until when streams are taken to wait; nil: none has waited
 }
 
-// bucketFor returns the bucket for perSecond, or nil if that is 0. It returns old, the bucket for was, if the rate
-// has not changed. A new bucket stores a second's worth, and at least least.
-func bucketFor[T int | int64](perSecond, was T, old *bucket, least T) *bucket {
+// bucketFor returns the bucket for the rate perSecond, or nil if that is 0. If the rate equals oldRate, it returns the
+// old bucket. A new bucket holds one second's worth of tokens, but at least minBurst.
+func bucketFor[T int | int64](perSecond, oldRate T, old *bucket, minBurst T) *bucket {
 	switch perSecond {
 	case 0:
 		return nil
-	case was:
+	case oldRate:
 		return old
 	}
-	limit, burst := rate.Limit(perSecond), int(max(perSecond, least))
+	limit, burst := rate.Limit(perSecond), int(max(perSecond, minBurst))
 	return &bucket{all: rate.NewLimiter(limit, burst), ahead: rate.NewLimiter(limit/2, (burst+1)/2)}
 }
 

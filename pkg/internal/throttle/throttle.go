@@ -152,24 +152,26 @@ func (t *Throttle) Produce(principal string, n int) error {
 	return t.take(principal, t.of(principal).produce, n, produce)
 }
 
-// Message counts a message of n bytes on a stream and blocks until the stream may process it.
-// Unless most is 0, it waits at most that long for earlier messages, and as long again for its own size:
-// otherwise small messages would shut out large ones. If the wait would be longer, it returns an *Error; if
-// ctx ends, it returns the cause. Then the message does not count.
-func (t *Throttle) Message(ctx context.Context, principal string, n int, most time.Duration) error {
+// Message counts a message of n bytes on a stream and blocks until the stream may process it. Unless maxWait is 0, it
+// waits at most maxWait for the debt of earlier messages, plus at most maxWait for the tokens of this message. Without
+// the second allowance, small messages would starve large ones. If the wait would be longer, Message returns an
+// *Error; if ctx ends, it returns the cause. In both cases the message does not count against the rate that it waited
+// for.
+func (t *Throttle) Message(ctx context.Context, principal string, n int, maxWait time.Duration) error {
 	r := t.bounds()
 	if r.Requests != 0 {
-		if err := t.wait(ctx, principal, 1, most, requests); err != nil {
+		if err := t.wait(ctx, principal, 1, maxWait, requests); err != nil {
 			return err
 		}
 	}
 	if r.Produce != 0 {
-		return t.wait(ctx, principal, n, most, produce)
+		return t.wait(ctx, principal, n, maxWait, produce)
 	}
 	return nil
 }
 
-// MayRead returns an *Error if the principal has read too much for a single call.
+// MayRead checks whether a single call may read. It returns an *Error if the principal's earlier reads exceed its
+// rate.
 func (t *Throttle) MayRead(principal string) error {
 	b := t.reads(principal)
 	if b == nil {
@@ -209,9 +211,9 @@ func (t *Throttle) reads(principal string) *bucket {
 	return t.of(principal).consume
 }
 
-// WaitRead blocks a stream until the principal may read, for at most most unless that is 0. It
-// returns whether the principal may read then.
-func (t *Throttle) WaitRead(ctx context.Context, principal string, most time.Duration) (may bool, err error) {
+// WaitRead blocks a stream until the principal may read, but no longer than maxWait; 0 means no limit. It returns
+// whether the principal may read then.
+func (t *Throttle) WaitRead(ctx context.Context, principal string, maxWait time.Duration) (may bool, err error) {
 	if !t.hasReadLimit() {
 		return true, nil
 	}
@@ -225,8 +227,8 @@ func (t *Throttle) WaitRead(ctx context.Context, principal string, most time.Dur
 		if d <= 0 {
 			break
 		}
-		left := most - time.Since(begun)
-		may := most == 0 || d <= left
+		left := maxWait - time.Since(begun)
+		may := maxWait == 0 || d <= left
 		if !may {
 			d = max(left, 0)
 		}
@@ -254,8 +256,9 @@ func (t *Throttle) refuseFor(d time.Duration, principal string, what limit) erro
 	return &Error{Limit: string(what), After: max(d, leastAfter)}
 }
 
-// wait waits for the requests or the produced bytes of a principal.
-func (t *Throttle) wait(ctx context.Context, principal string, n int, most time.Duration, what limit) error {
+// wait takes n tokens from the principal's bucket for requests or for produced bytes, and blocks until they are
+// available. Message describes maxWait.
+func (t *Throttle) wait(ctx context.Context, principal string, n int, maxWait time.Duration, what limit) error {
 	begun := time.Now()
 	for t.terms.Load() != nil {
 		a := t.of(principal)
@@ -270,7 +273,7 @@ func (t *Throttle) wait(ctx context.Context, principal string, n int, most time.
 		if d == 0 {
 			return nil
 		}
-		if over := d - min(d-before, most) - (most - now.Sub(begun)); most != 0 && over > 0 {
+		if over := d - min(d-before, maxWait) - (maxWait - now.Sub(begun)); maxWait != 0 && over > 0 {
 			r.CancelAt(now)
 			return t.refuseFor(over, principal, what)
 		}
@@ -364,17 +367,17 @@ func (t *Throttle) len() int {
 	return len(t.accounts)
 }
 
-// account returns the account for a principal under the terms r. a is its old account under the
-// terms was; both may be nil.
-func (r *terms) account(was *terms, a *account) *account {
+// account returns a principal's account under the rates in r. The second argument is the principal's account under
+// oldTerms. Both arguments are nil for a new principal.
+func (r *terms) account(oldTerms *terms, a *account) *account {
 	if a == nil {
-		was, a = &terms{}, &account{}
+		oldTerms, a = &terms{}, &account{}
 	}
 	return &account{
 		ended: r.ended, used: a.used, told: a.told,
-		produce:  bucketFor(r.Produce, was.Produce, a.produce, leastStore),
-		consume:  bucketFor(r.Consume, was.Consume, a.consume, leastStore),
-		requests: bucketFor(r.Requests, was.Requests, a.requests, 0),
+		produce:  bucketFor(r.Produce, oldTerms.Produce, a.produce, leastStore),
+		consume:  bucketFor(r.Consume, oldTerms.Consume, a.consume, leastStore),
+		requests: bucketFor(r.Requests, oldTerms.Requests, a.requests, 0),
 	}
 }
 
