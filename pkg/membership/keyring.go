@@ -244,27 +244,27 @@ func (g *Gossip) completeRing(id string, force bool) (Keyring, []byte, error) {
 	}
 }
 
-// changeConfirmed logs a change of key, makes it with op, and returns the keyring that ok accepts. If a member
-// refuses the change, it returns before.
-func (g *Gossip) changeConfirmed(before Keyring, what string, key []byte, op keyOp, ok func(Keyring) error) (Keyring, error) {
+// changeConfirmed logs a key change, makes it with op, and returns the result of confirm(check). If a member refuses
+// the change, it returns the keyring that the caller passed in, with the error.
+func (g *Gossip) changeConfirmed(before Keyring, what string, key []byte, op keyOp, check func(Keyring) error) (Keyring, error) {
 	g.log.Info("gossip key: "+what, "key", KeyID(key))
 	if err := g.change(what, key, op); err != nil {
 		return before, err
 	}
-	return g.confirm(ok)
+	return g.confirm(check)
 }
 
 // keyOp asks every member to change a key, which is given in base64.
 type keyOp func(key string) (*serf.KeyResponse, error)
 
-// confirm lists the keys until ok returns nil, at most keyTries times, since answers can get
+// confirm lists the keys until check returns nil, at most keyTries times, since answers can get
 // lost.
-func (g *Gossip) confirm(ok func(Keyring) error) (ring Keyring, err error) {
+func (g *Gossip) confirm(check func(Keyring) error) (ring Keyring, err error) {
 	for range keyTries {
 		if ring, _, err = g.listKeys(); err != nil {
 			continue
 		}
-		if err = ok(ring); err == nil {
+		if err = check(ring); err == nil {
 			return ring, nil
 		}
 	}

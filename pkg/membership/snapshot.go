@@ -45,12 +45,13 @@ func seedLine(role Role, retryJoin []string) string {
 	return fmt.Sprintf("%s%08x\n", seedPrefix, crc32.ChecksumIEEE([]byte(strings.Join(distinct(retryJoin), " "))))
 }
 
-// openSnapshot returns the addresses of the members in the file, the newest last. It leaves out
-// own, the address of this member, which the file may have under an old id. Damaged lines are
-// logged and skipped, since the file only holds hints. An error means that the file cannot be
-// written. moved says that the file has this id at another address. openSnapshot empties a file that has
-// another seedLine than seeds, unless seeds is empty.
-func openSnapshot(path, id, own, seeds string, logger hclog.Logger) (remembered []string, moved bool, err error) {
+// openSnapshot returns the addresses of the members in the file, the newest last. It leaves out ownAddr, which the
+// file may list under an old id. moved is true if the file lists this id at another address. Damaged lines are logged
+// and skipped, since the file only holds hints. An error means that the file cannot be written.
+//
+// seeds is the current seedLine. If it is not empty and the file has a different seedLine, openSnapshot empties the
+// file.
+func openSnapshot(path, id, ownAddr, seeds string, logger hclog.Logger) (remembered []string, moved bool, err error) {
 	if path == "" {
 		return nil, false, nil
 	}
@@ -71,13 +72,13 @@ func openSnapshot(path, id, own, seeds string, logger hclog.Logger) (remembered 
 		logger.Info("retry_join has changed, so this proxy forgets the members of its gossip snapshot", "file", path)
 		return nil, false, f.Truncate(0)
 	}
-	remembered, bad := readSnapshot(text, own)
+	remembered, bad := readSnapshot(text, ownAddr)
 	if bad > 0 {
 		logger.Warn("the gossip snapshot was damaged or cut short; going on with the rest of it",
 			"file", path, "lines_left_out", bad, "members", len(remembered))
 	}
 	self := "alive: " + id + " "
-	return remembered, strings.Contains(string(text), self) && !strings.Contains(string(text), self+own+"\n"), nil
+	return remembered, strings.Contains(string(text), self) && !strings.Contains(string(text), self+ownAddr+"\n"), nil
 }
 
 // keepSnapshot writes the file whenever members have changed. Serf's own snapshot does not serve:
@@ -136,8 +137,8 @@ func (g *Gossip) snapshotText() string {
 	return strings.Join(lines, "") + seedLine(g.role, g.retryJoin)
 }
 
-// readSnapshot returns the addresses in the lines, without own, and the number of bad lines.
-func readSnapshot(text []byte, own string) (addrs []string, bad int) {
+// readSnapshot returns the addresses in the lines, except ownAddr, and the number of bad lines.
+func readSnapshot(text []byte, ownAddr string) (addrs []string, bad int) {
 	type place struct{ name, addr string }
 	var seen []place
 	for line := range bytes.Lines(text) {
@@ -146,7 +147,7 @@ func readSnapshot(text []byte, own string) (addrs []string, bad int) {
 		switch {
 		case !ok || len(whole) == len(line):
 			bad++
-		case addr != "" && addr != own:
+		case addr != "" && addr != ownAddr:
 			seen = slices.DeleteFunc(seen, func(p place) bool { return p.name == name || p.addr == addr })
 			if len(seen) == maxRemembered {
 				seen = slices.Delete(seen, 0, 1)
