@@ -10,8 +10,8 @@ const (
 	chunkEntries = 1 << chunkBits
 )
 
-// cache holds the newest entries, as many as fit in limit bytes, without a gap up to the
-// log's last one. It keeps the slices of the callers and copies no data. Log.mu guards it.
+// cache holds the newest entries, as many as fit in limit bytes. They are consecutive and end with the log's last
+// entry. The cache keeps the callers' slices and copies no data. Log.mu guards it.
 //
 // The entries are in chunks so that no push takes long. A ring of entries would copy all of
 // them when it grows, while readers and the writer wait.
@@ -19,7 +19,7 @@ type cache struct {
 	limit  int64
 	bytes  int64    // ≤ limit
 	chunks []*chunk // ring; the entry at index is in chunks[index>>chunkBits & mask]; length a power of two
-	spare  *chunk   // the newest one that became empty, or nil
+	spare  *chunk   // the chunk that became empty last, kept for reuse; may be nil
 	first  uint64   // index of the oldest entry
 	n      int      // entries
 }
@@ -40,7 +40,7 @@ func (c *cache) get(index uint64) (*cachedEntry, bool) {
 	return &(*c.chunk(index))[index%chunkEntries], true
 }
 
-// chunk returns where in the ring the chunk of index is, or belongs.
+// chunk returns a pointer to the ring slot for the chunk that covers index. The slot may hold nil.
 func (c *cache) chunk(index uint64) **chunk {
 	return &c.chunks[index>>chunkBits&uint64(len(c.chunks)-1)]
 }
@@ -73,7 +73,7 @@ func (c *cache) push(e *Entry, place int64) {
 	}
 }
 
-// truncate drops the entries from index on.
+// truncate drops the entry at the given index and all later ones.
 func (c *cache) truncate(from uint64) {
 	for c.n > 0 && c.first+uint64(c.n) > from {
 		last := c.first + uint64(c.n) - 1

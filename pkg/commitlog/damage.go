@@ -15,7 +15,7 @@ import (
 //   - Pinned: the frame's own header verifies, so index, term and checksum of the payload are
 //     known. Only that payload fits.
 //   - After: Raft's Log Matching. If two logs have an entry of the same index and term, they are
-//     the same up to that entry. A peer that has the entry After has the very entries that are
+//     the same up to that entry. A peer that has the entry After has exactly the entries that are
 //     damaged here.
 //   - committed: there is only one committed entry at an index, on all nodes.
 type Damage struct {
@@ -23,8 +23,8 @@ type Damage struct {
 	// Pinned is true if only the payload of one entry is damaged. Term is that entry's term.
 	Pinned bool
 	Term   uint64
-	// Open is true if the end of the log is damaged. Entries after Last may then have been stored, too: Last
-	// is only the last certain one. When all entries up to Last are repaired, First is Last+1, until
+	// Open is true if the end of the log is damaged. Last is then only the last entry that was certainly stored; later
+	// entries may have been stored, too. Once all entries up to Last are repaired, First stays at Last+1 until
 	// DropDamagedTail is called.
 	Open bool
 	// Before is the entry First-1. After is the entry Last or Last+1, whichever is known.
@@ -35,7 +35,7 @@ type Damage struct {
 	Reason string
 }
 
-// Anchor is an entry whose term is known. Known is false where there is none.
+// Anchor is the index and term of an entry next to or within damage. Known is false if no such term is known.
 type Anchor struct {
 	Index, Term uint64
 	Known       bool
@@ -64,13 +64,13 @@ func (e *ProofError) Error() string {
 	return fmt.Sprintf("entries do not repair the damage to %s: %s", e.Damage, e.Reason)
 }
 
-// damage is a Damage with what its repair needs. It is immutable.
+// damage is a Damage plus the details that a repair needs. It is immutable.
 type damage struct {
 	Damage
 	seg    *segment    // its file has the frames, or should have them; nil: there is no such file
 	header frameHeader // of the one frame, if Pinned
-	end    int64       // place of the frame behind the damage; 0: the file ends with the damage
-	clean  bool        // the file ends, whole, where the damage begins
+	end    int64       // place of the frame after the damage; 0: the file ends with the damage
+	clean  bool        // the file ends cleanly where the damage begins: the frames are missing, not garbled
 }
 
 // corrupt returns the error of a read of the entry at index, which is damaged.
@@ -81,7 +81,7 @@ func (d *damage) corrupt(index uint64) error {
 // damageList is what a log knows of its damage. Log.mu guards it.
 type damageList struct {
 	metrics *metrics
-	runs    []*damage // rising, apart; replaced, never changed in place
+	runs    []*damage // sorted by index, not overlapping; replaced, never changed in place
 	// quarantined is true while damage keeps the log from taking entries. Open sets it. The repairer clears
 	// it when no damage is left that blocks the log.
 	quarantined bool
@@ -110,8 +110,8 @@ func (l *damageList) set(runs []*damage) {
 	l.metrics.damaged.Set(float64(l.entries()))
 }
 
-// replace replaces all damage that overlaps [first, last] with found. start is the entry below the log's
-// first. It returns the damage that was not known before.
+// replace removes all known damage that overlaps [first, last] and adds the runs in found. It ignores runs that end at
+// or below start, the index before the log's first entry. It returns the runs that were not known before.
 func (l *damageList) replace(first, last uint64, found []*damage, start uint64) (fresh []*damage) {
 	var kept []*damage
 	for _, d := range l.runs {

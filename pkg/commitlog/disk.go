@@ -16,8 +16,8 @@ import (
 // disk is the directory of a log. It remembers the first failure of any of its operations. From then on,
 // nothing in the directory is trusted until the log is opened again (I4).
 //
-// An operation that fails returns the *FatalError to its caller, which holds locks. The exported method
-// passes the error to report after it has released them. Only report tells the operator.
+// An operation that fails returns the *FatalError to its caller, which holds locks. The exported method of Log
+// releases those locks and then passes the error to disk.report. Only disk.report notifies the operator.
 type disk struct {
 	fs      vfs.FS
 	dir     string
@@ -34,7 +34,7 @@ type disk struct {
 // lockFile is the file that an open log keeps locked.
 const lockFile = "lock"
 
-// firstFailure carries the FatalError from the operation that met it to report.
+// firstFailure marks the disk's first FatalError on its way from the failed operation to disk.report.
 type firstFailure struct{ *FatalError }
 
 func (d *disk) path(name string) string { return d.dir + "/" + name }
@@ -60,9 +60,8 @@ func (d *disk) check(mu *sync.RWMutex, closed *bool) error {
 	return nil
 }
 
-// fail notes that op failed and returns the error for the caller: the first
-// failure, whichever operation met it. The caller does not hold a lock that
-// readers take.
+// fail records that op failed. It always returns the disk's first failure, even if that came from another operation.
+// The caller must not hold a lock that readers take.
 func (d *disk) fail(op, path string, err error) error {
 	f := &FatalError{Op: op, Path: path, Err: err}
 	if !d.failed.CompareAndSwap(nil, f) {
@@ -72,7 +71,7 @@ func (d *disk) fail(op, path string, err error) error {
 	return firstFailure{f}
 }
 
-// report returns err as importers see it. If err is the first failure, it also
+// report returns the error that an exported method should return for err. If err is a firstFailure, report unwraps it,
 // logs it and calls OnFatal, so the caller must hold no lock.
 func (d *disk) report(err error) error {
 	if err == nil {
@@ -89,8 +88,8 @@ func (d *disk) report(err error) error {
 	return first.FatalError
 }
 
-// unreported returns err as importers see it, without a call of OnFatal. It is for
-// Open: there is no log yet that could fail.
+// unreported unwraps a firstFailure as disk.report does, but neither logs it nor calls OnFatal. Open uses it, because
+// there is no log yet that could fail.
 func unreported(err error) error {
 	var first firstFailure
 	if errors.As(err, &first) {
@@ -99,8 +98,8 @@ func unreported(err error) error {
 	return err
 }
 
-// failUnlessFull returns a *NoSpaceError if op met a full disk, and fails the disk
-// otherwise. It is for operations that come before any change that counts.
+// failUnlessFull returns a *NoSpaceError if op failed because the disk is full. Otherwise it marks the disk as failed.
+// It is for operations that run before the log's contents change.
 func (d *disk) failUnlessFull(op, path string, err error) error {
 	if vfs.IsFull(err) {
 		return &NoSpaceError{Err: err}
@@ -120,7 +119,7 @@ func (d *disk) discard(name string, h *handle) error {
 	return nil
 }
 
-// write writes all of b at place in f. Any error fails the disk, even that it is full.
+// write writes all of b at place in f. Any error marks the disk as failed, even a full disk.
 func (d *disk) write(f vfs.File, path string, b []byte, place int64) error {
 	if n, err := f.WriteAt(b, place); err != nil || n < len(b) {
 		return d.fail("write", path, shortWrite(err))
@@ -143,7 +142,7 @@ func (d *disk) syncEntries(f vfs.File, path string) error {
 	return nil
 }
 
-// syncDir makes the names of new files durable, and the absence of removed ones.
+// syncDir syncs the directory, which makes the creation, renaming and removal of files durable.
 func (d *disk) syncDir() error {
 	if err := d.fs.SyncDir(d.dir); err != nil {
 		return d.fail("sync directory", d.dir, err)

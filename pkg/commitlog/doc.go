@@ -1,11 +1,10 @@
-// Package commitlog stores the entries of one replicated log on one node, and
-// finds records in them by offset: that of the log, or that of a topic ([Link]).
+// Package commitlog stores the entries of one replicated log on one node. It finds the records in them by their offset
+// in the log, or by their offset in a topic ([Link]). In this package, a "place" is a number of bytes from the
+// beginning of a file.
 //
-// The invariant: what [Log.Append] acknowledged is there, identical, after any
-// crash, and nothing that was not appended is ever read. DESIGN.md beside this
-// file numbers the parts of it (I1…), says what each failure leads to, and lists
-// the files of the package in the order to read them. docs/format.md lists the files
-// on disk.
+// The invariant: every entry that [Log.Append] acknowledged survives any crash unchanged, and no read returns data
+// that was not appended. DESIGN.md beside this file numbers the parts of this invariant (I1…), says what each failure
+// leads to, and lists the files of the package in the order to read them. docs/format.md lists the files on disk.
 //
 // The package raftstore appends, truncates and reads entries by index. The state
 // machine of replica publishes offsets when it applies entries. server reads by

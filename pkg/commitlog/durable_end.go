@@ -16,10 +16,9 @@ import (
 //	| magic  | index | term | id   | place | cut   | crc | zeros |
 //	+--------+-------+------+------+-------+-------+-----+-------+
 //
-// The log overwrites it in place after every sync of a segment and does not sync
-// it then. It syncs it before anything that shortens the log. A file that does not
-// verify counts as absent. cut is 1 if what the segment had behind place was
-// truncated; all or a part of that may still be there.
+// The log overwrites this file in place after every sync of a segment, without syncing it. It syncs the file before
+// any operation that shortens the log. A file that does not verify counts as absent. The field cut is 1 if the log
+// truncated the segment at place; some or all of the truncated bytes may still be on disk.
 const (
 	durableMagic = "LOGDEND1"
 	durableFile  = "durable-end"
@@ -29,8 +28,8 @@ const (
 type durableEnd struct {
 	index, term uint64 // of the newest entry
 	id          uint64 // of its segment
-	place       int64  // behind the entry's frame
-	cut         uint64 // 1: the rest of the segment is void
+	place       int64  // after the entry's frame
+	cut         uint64 // 1: the segment's bytes after place are invalid
 }
 
 // durableEndFile writes the durable end. The log's writing lock guards it.

@@ -6,8 +6,7 @@ import (
 )
 
 var (
-	// ErrNotFound is returned by Entry, bare, for an index outside
-	// [First, Last].
+	// ErrNotFound is returned by Entry, unwrapped, for an index outside [First, Last].
 	ErrNotFound = errors.New("entry not found")
 	// ErrClosed is returned by every call after Close.
 	ErrClosed = errors.New("log closed")
@@ -30,8 +29,8 @@ func (e *FatalError) Error() string {
 
 func (e *FatalError) Unwrap() error { return e.Err }
 
-// CorruptError reports damage that no crash of a working disk explains. The log has
-// cut and changed nothing because of it.
+// CorruptError reports damage that a crash on a working disk cannot cause. The log has not truncated or changed
+// anything in response.
 type CorruptError struct {
 	Path   string // the damaged file
 	Place  int64  // bytes into it
@@ -64,17 +63,16 @@ func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("entry %d has %d bytes, more than %d", e.Index, e.Bytes, uint64(MaxEntryBytes))
 }
 
-// NoSpaceError reports that the disk is full. The call that returns it changed
-// nothing that counts, and the log goes on: this is the one error of a disk that is not
-// fatal. It can only come where a file is written before the change itself: a
-// preallocated segment, a start record, a repair, the offset index.
+// NoSpaceError reports that the disk is full. The call that returns it has not changed the log's contents, and the log
+// stays usable: this is the only disk error that is not fatal. It occurs only where the log writes a file ahead of the
+// actual change: a preallocated segment, a start record, a repair, or the offset index.
 type NoSpaceError struct{ Err error }
 
 func (e *NoSpaceError) Error() string { return fmt.Sprintf("no space: %v", e.Err) }
 
 func (e *NoSpaceError) Unwrap() error { return e.Err }
 
-// CommittedError refuses to drop entries of which one is known to be committed.
+// CommittedError refuses a truncation that would drop an entry known to be committed.
 type CommittedError struct{ From, Committed uint64 }
 
 func (e *CommittedError) Error() string {

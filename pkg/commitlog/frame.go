@@ -19,15 +19,14 @@ import (
 //	| i64 unix ns    | u64            |                  | multiple of 8  |
 //	+----------------+----------------+------------------+----------------+
 //
-// Both CRCs are crc32c. That of the header covers bytes 0–4 and 8–48. It is seeded with the
-// segment's id and the frame's place, so a header verifies only where it was written (I5).
-// That of the payload is in the header, so index and term are known even if the payload is
-// damaged.
+// Both CRCs are crc32c. The header CRC covers bytes 0–4 and 8–48. It is seeded with the segment's id and the frame's
+// place, so a header verifies only where it was written (I5). The payload has its own CRC, stored in the header, so
+// index and term are known even if the payload is damaged.
 //
-// ordinal counts the frames before this one in the same write. A power loss may leave any
-// combination of them. Recovery therefore has to know whether two frames were written at
-// once: then a good one behind a damaged one proves nothing. commit index is the highest one
-// that the log knew when it wrote the frame.
+// The ordinal counts the frames before this one in the same write. A power loss may leave any subset of a write's
+// frames. Recovery therefore has to know whether two frames belong to the same write: if they do, an intact frame
+// after a damaged one does not prove that the damaged one was ever synced. The commit index is the highest one that
+// the log knew when it wrote the frame.
 const (
 	frameHeaderBytes = 48
 	frameAlign       = 8
@@ -119,7 +118,7 @@ func decodeHeader(b []byte, id uint64, place int64) (h frameHeader, ok bool) {
 }
 
 // hasValidPayload reports whether b, a whole frame with the header h, holds the payload that was
-// written, and zeros behind it.
+// written, and zeros after it.
 func (h *frameHeader) hasValidPayload(b []byte) bool {
 	end := frameHeaderBytes + int(h.length)
 	if int64(len(b)) < h.bytes() || crc(b[frameHeaderBytes:end]) != h.payloadCRC {

@@ -32,8 +32,8 @@ type Inspection struct {
 type DurableEnd struct {
 	Index, Term uint64
 	Segment     uint64 // id
-	Place       int64  // behind the entry's frame
-	Cut         bool   // the segment's bytes after Place are void
+	Place       int64  // after the entry's frame
+	Cut         bool   // the segment's bytes after Place are invalid
 }
 
 // SegmentState says what Open does with a segment.
@@ -108,8 +108,8 @@ type OffsetRecord struct {
 	FilePlace int64
 }
 
-// Inspect reads the small files and the headers in dir. It calls found for each piece of damage. An error
-// means that the disk cannot be read. The caller closes the Inspection.
+// Inspect reads the start record, the durable end and the segment headers in dir. It passes each piece of damage to
+// the callback. An error means that the disk cannot be read. The caller closes the Inspection.
 func Inspect(fsys vfs.FS, dir string, found func(Finding)) (_ *Inspection, err error) {
 	n := &Inspection{fs: fsys, dir: dir, found: found}
 	defer func() {
@@ -181,8 +181,8 @@ func (n *Inspection) readSmall() error {
 	return err
 }
 
-// small reads one of the small files. f is nil if the file is absent or does not verify. zero is true if the
-// file was created and never written to.
+// small reads the start record, its copy, or the durable end. f is nil if the file is absent or does not verify. zero
+// is true if the file was created and never written to.
 func (n *Inspection) small(name, magic string, kind FindingKind) (f *[5]uint64, zero bool, err error) {
 	b, err := vfs.ReadFile(n.fs, n.path(name))
 	if errors.Is(err, fs.ErrNotExist) {

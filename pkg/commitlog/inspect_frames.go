@@ -4,11 +4,11 @@ import (
 	"fmt"
 )
 
-// Frames reads every byte of the segments that Open would open, in order, except for segments that end before
-// the entry from. It calls each for every frame whose header verifies, and stops if each returns an error. It
-// reports damage and continues after it.
+// Frames reads every byte of the segments that Open would open, in order, except for segments that end before the
+// given entry index. It passes every frame whose header verifies to the callback, and stops if the callback returns an
+// error. It reports damage and continues after it.
 func (n *Inspection) Frames(from uint64, each func(*Frame) error) error {
-	// The log must begin behind this entry. Its first segment may reach further back.
+	// The log must begin after this entry. Its first segment may reach further back.
 	prev, known := tail{n.Start.Index, n.Start.Term}, false
 	for i, s := range n.segments {
 		if s == nil || n.Segments[i].State == SegmentBelow {
@@ -43,8 +43,8 @@ func (n *Inspection) Frames(from uint64, each func(*Frame) error) error {
 	return nil
 }
 
-// isCurrent reports whether the durable end still counts: no later segment shows that the
-// log was shortened since.
+// isCurrent reports whether the durable end is still valid: it lies above the log's start, and no later segment shows
+// that the log was shortened after the durable end was written.
 func (n *Inspection) isCurrent(d *DurableEnd) bool {
 	for _, s := range n.segments {
 		if s != nil && s.id > d.Segment && s.prevIndex < d.Index {

@@ -7,9 +7,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// OffsetRecords reads every byte of the offset index. It calls each for every record that verifies, in offset
-// order, up to the first record that does not: the index ends there. A wrong pointer is a finding, too, but
-// does not end the index. OffsetRecords stops if each returns an error.
+// OffsetRecords reads every byte of the offset index, and passes the records to the callback in offset order. The
+// index ends at the first record that does not verify. A wrong pointer to an earlier batch is a finding, too, but does
+// not end the index. OffsetRecords stops if the callback returns an error.
 func (n *Inspection) OffsetRecords(each func(*OffsetRecord) error) error {
 	v := view{start: n.Start.Offset} // of the records read so far
 	defer func() {

@@ -14,14 +14,12 @@ import (
 
 // Log is a commit log. Its methods may be called concurrently.
 //
-// It keeps the entries itself. The offset index, the scrubber and the repairer have
-// types of their own, and some exported methods only pass a call on to them.
+// Log itself manages the entries. The offset index, the scrubber and the repairer are separate types, and some
+// exported methods only delegate to them.
 //
-// A call that takes several locks takes them in this order: writing, the offset index's
-// publishing, mu, the offset index's mu. The first two are held across I/O. The others
-// never are, so that no reader waits for a disk that is being written. The index's mu
-// comes last because retention and Reset change what readers see of entries and of
-// offsets in one step.
+// The lock order is Log.writing, offsetIndex.publishing, Log.mu, offsetIndex.mu. The first two are held across I/O.
+// The others never are, so that no reader waits for a disk write. offsetIndex.mu comes last because retention and
+// Reset change the visible entries and the visible offsets in one step.
 type Log struct {
 	disk    *disk
 	options Options
@@ -44,17 +42,17 @@ type Log struct {
 	points   []point        // index and place of the frames that are not written yet
 	released bool           // the files are closed
 
-	sweeping sync.Mutex // held by Sweep, across I/O; Close takes it under writing, Sweep takes neither
+	sweeping sync.Mutex // held by Sweep, across I/O; Close takes it while holding l.writing, which Sweep never takes
 
-	mu       sync.RWMutex // guards this group, which a call changes with writing held, too
-	closed   bool         // Close may set it without writing
-	start    startRecord  // the log begins behind it
+	mu       sync.RWMutex // guards this group; a call that changes these fields holds l.writing, too
+	closed   bool         // Close may set it without holding l.writing
+	start    startRecord  // the log begins after it
 	last     tail         // the newest durable entry; start if there is none
-	segments []*segment   // rising; replaced, never changed in place
-	expired  []*segment   // below the start, until Sweep removes them; Sweep changes it without writing
+	segments []*segment   // ascending; replaced, never changed in place
+	expired  []*segment   // below the start, until Sweep removes them; Sweep does not hold l.writing
 	cache    cache        // the newest entries
-	shape    uint64       // counts the changes that took entries away or put some back
-	damage   damageList   // the scrubber changes it without writing
+	shape    uint64       // a generation counter, incremented when entries are removed or repaired
+	damage   damageList   // the scrubber changes it without holding l.writing
 
 	committed atomic.Uint64 // highest commit index known; never falls
 }
@@ -63,7 +61,7 @@ type Log struct {
 type tail struct{ index, term uint64 }
 
 // Open opens the log in o.Dir and recovers it. It creates the directory if there is none.
-// Recovery cuts a torn write off the end, and writes again what was not known to be
+// Recovery cuts a torn write off the end, and rewrites the frames that were not known to be
 // synced. If there is other damage, Open changes nothing and returns a *CorruptError,
 // unless Options.AllowDamage says otherwise.
 func Open(o Options) (_ *Log, err error) {
@@ -124,7 +122,7 @@ func newLog(o Options, m *metrics) *Log {
 	return l
 }
 
-// check returns the error of a call that can no longer be served, else nil.
+// check returns the *FatalError if the log has failed, ErrClosed if it is closed, and otherwise nil.
 func (l *Log) check() error { return l.disk.check(&l.mu, &l.closed) }
 
 // Fail declares the log failed, as a caller does when a write hangs. Every later call
@@ -134,8 +132,8 @@ func (l *Log) Fail(cause error) {
 	_ = l.disk.report(l.disk.fail("declared failed", "", cause)) // later calls return it
 }
 
-// SetCommitted tells the log that the entries up to index are committed. Later frames
-// say so, and no truncation reaches these entries. The highest index counts.
+// SetCommitted tells the log that the entries up to index are committed. Frames written later record this commit
+// index, and no truncation removes these entries. An index below the known commit index is ignored.
 func (l *Log) SetCommitted(index uint64) {
 	for {
 		c := l.committed.Load()
@@ -221,7 +219,7 @@ func (l *Log) Close() error {
 	return l.release()
 }
 
-// changeStart calls change with writing held and the offset index paused, unless the log is closed or has failed.
+// changeStart calls change(s) with l.writing held and the offset index paused, unless the log is closed or has failed.
 func (l *Log) changeStart(change func(Start) error, s Start) error {
 	l.writing.Lock()
 	defer l.finish()
@@ -233,8 +231,8 @@ func (l *Log) changeStart(change func(Start) error, s Start) error {
 	return change(s)
 }
 
-// finish ends a call that took writing. If Close did not wait for the call, finish closes
-// the files in its place.
+// finish unlocks l.writing at the end of a call. If Close has returned without waiting for that call, finish first
+// closes the files.
 func (l *Log) finish() {
 	l.mu.RLock()
 	abandoned := l.closed && l.disk.failure() != nil
@@ -247,8 +245,8 @@ func (l *Log) finish() {
 	l.writing.Unlock()
 }
 
-// release closes all files, once; writing is held, or no other goroutine has l. After a
-// failure it does not wait for calls that may hang. The file of such a call stays open.
+// release closes all files, once. The caller holds l.writing, or is the only goroutine that has l. After a failure,
+// release does not wait for calls that may hang, and leaves the files of such calls open.
 func (l *Log) release() error {
 	if l.released {
 		return nil

@@ -121,7 +121,7 @@ func (l *Log) prepareNext() error {
 	if ready || l.active.end < l.active.size/2 {
 		return nil
 	}
-	if l.spares.wasRefused { // ask first, since a try that fails fills the disk for a moment
+	if l.spares.wasRefused { // check the free space first, since a failed allocation fills the disk for a moment
 		if free, err := l.disk.fs.Free(l.disk.dir); err == nil && free < uint64(l.options.SegmentBytes) {
 			l.metrics.noSpace.Inc()
 			return nil
@@ -137,10 +137,10 @@ func (l *Log) prepareNext() error {
 	return err
 }
 
-// write writes the entries behind prev, with one write and one sync for each segment that
+// write writes the entries after prev, with one write and one sync for each segment that
 // they touch, and returns the new durable end.
 func (l *Log) write(prev tail, entries []Entry) (durableEnd, error) {
-	// A frame names no commit index above the entries that are already stored.
+	// The commit index in a frame never exceeds the last entry that is already stored.
 	commit := min(l.committed.Load(), prev.index)
 	l.buf, l.points, l.placed = l.buf[:0], l.points[:0], l.placed[:0]
 	var place int64
@@ -188,7 +188,7 @@ func (l *Log) flush(end int64) error {
 	return nil
 }
 
-// writeBuf writes the encoded frames, which reach up to end, and that many zeros after them.
+// writeBuf writes the encoded frames, which reach up to end, followed by the given number of zero bytes.
 func (l *Log) writeBuf(end, zeros int64) error {
 	frames := int64(len(l.buf))
 	if frames == 0 {

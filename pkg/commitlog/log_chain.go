@@ -7,9 +7,10 @@ import (
 	"sort"
 )
 
-// ReadChain returns whole consecutive batches of a topic, beginning with the one that has the
-// topic's offset: as many as fit in maxBytes, but at least one. It may return fewer than there
-// are. An *OutOfRangeError is in the topic's offsets. room is as for ReadInto; nil: the heap.
+// ReadChain returns complete consecutive batches of a topic, beginning with the batch that contains offset, which is
+// an offset in the topic. It returns at least one batch, and more while they fit in maxBytes, but may stop earlier.
+// The fields of an *OutOfRangeError are offsets in the topic, too. The function room provides memory as for ReadInto;
+// if it is nil, ReadChain allocates.
 //
 // ReadChain reads only the topic's parts of entries, and verifies them against Link.CRC. It reports
 // damage as Read does, and never waits for a writer.
@@ -49,7 +50,7 @@ func (l *Log) SeekChain(c Chain, position uint64) (offset, bytes uint64, err err
 	return l.offsets.seekChain(c, position)
 }
 
-// FindInChain returns the batch of a topic that has the topic's offset, without reading its records.
+// FindInChain returns the batch of a topic that contains the given topic offset, without reading its records.
 // Its errors are those of ReadChain.
 func (l *Log) FindInChain(c Chain, offset uint64) (Applied, error) {
 	if err := l.check(); err != nil {
@@ -62,8 +63,8 @@ func (l *Log) FindInChain(c Chain, offset uint64) (Applied, error) {
 	return found[0].Applied, nil
 }
 
-// BatchAt returns the published batch that has position, or an *OutOfRangeError. It finds every
-// batch from Start on, also below Lowest, and earlier ones while the index has them.
+// BatchAt returns the published batch that contains position, or an *OutOfRangeError. It finds every batch from Start
+// on, even below Lowest. It finds earlier batches as long as the offset index still has them.
 func (l *Log) BatchAt(position uint64) (Applied, error) {
 	if err := l.check(); err != nil {
 		return Applied{}, err
@@ -71,8 +72,9 @@ func (l *Log) BatchAt(position uint64) (Applied, error) {
 	return l.offsets.batchAt(position)
 }
 
-// readWithEntry returns b, which has the topic's offset and could not be read alone, from its
-// whole entry. That shows whether the entry or the index is damaged, and notes it.
+// readWithEntry is the fallback for a batch b whose records could not be read on their own. It reads b's complete
+// entry, which shows whether the entry or the offset index is damaged, and records that damage. offset is a topic
+// offset within b.
 func (l *Log) readWithEntry(b *batch, offset uint64, room func(int) []byte) ([]RecordBatch, error) {
 	out, err := l.ReadInto(b.FirstOffset+offset-b.Link.Offset, 0, room)
 	if err != nil {
@@ -84,19 +86,20 @@ func (l *Log) readWithEntry(b *batch, offset uint64, room func(int) []byte) ([]R
 	return out[:1], nil
 }
 
-// partGap is the largest gap between two parts that is cheaper to read than to skip with a second read.
+// partGap is the largest gap between the records of two batches that is cheaper to read than to skip with a second
+// read.
 const partGap = 4 << 10
 
 // stretch is a run of one topic's batches in a segment, which one read fetches.
 type stretch struct {
-	segment    *segment // held
+	segment    *segment // its handle is acquired
 	batches    []batch
 	begin, end int64 // places
 	records    int64 // bytes that belong to the batches
 }
 
-// isDense reports whether at least half of the stretch is records. Such a stretch is read into
-// the caller's memory. Any other fits a window, from which its records are copied.
+// isDense reports whether at least half of the stretch is records. A dense stretch is read directly into the caller's
+// memory. Any other stretch fits into a window's buffer, and its records are copied from there.
 func (s *stretch) isDense() bool { return s.end-s.begin <= 2*s.records }
 
 // memory returns how many bytes of the caller's memory the stretch takes.
@@ -115,7 +118,7 @@ func (b *batch) recordsPlace() int64 { return b.place + frameHeaderBytes + int64
 func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 	out := make([]RecordBatch, 0, len(found))
 	l.mu.RLock()
-	out, _ = l.cutCached(out, found) // stops at a batch that its entry lacks
+	out, _ = l.cutCached(out, found) // stops at a batch that reaches beyond its entry's data
 	segments, damage, start := l.segments, l.damage, l.start.Index
 	l.mu.RUnlock()
 	if len(out) > 0 {
@@ -146,7 +149,7 @@ func (l *Log) readParts(found []batch, room func(int) []byte) []RecordBatch {
 }
 
 // planStretches divides batches into stretches, up to the first batch whose segment is gone. It
-// also returns the memory that they take. The caller drops the segment of each.
+// also returns the memory that they take. The caller drops the segment handle of each stretch.
 func planStretches(segments []*segment, found []batch) (stretches []stretch, size int64) {
 	for len(found) > 0 {
 		n := sort.Search(len(segments), func(i int) bool { return segments[i].first > found[0].Index })

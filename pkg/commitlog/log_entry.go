@@ -6,7 +6,7 @@ import (
 )
 
 // Entry returns the entry at index, from the cache or, verified, from its segment. It
-// returns a bare ErrNotFound outside [First, Last], and a *CorruptError if the entry is
+// returns an unwrapped ErrNotFound outside [First, Last], and a *CorruptError if the entry is
 // damaged. It never waits for a writer.
 func (l *Log) Entry(index uint64) (Entry, error) {
 	if err := l.check(); err != nil {
@@ -55,8 +55,8 @@ func (l *Log) Cached(index uint64) (Entry, bool) {
 	return it.entry, true
 }
 
-// acquire returns the segment that has the entry at index, held for the caller. The log
-// has that entry; mu is held.
+// acquire returns the segment that contains the entry at index, and acquires its handle, which the caller drops. The
+// entry must be in the log, and the caller holds mu.
 func (l *Log) acquire(index uint64) *segment {
 	n := sort.Search(len(l.segments), func(i int) bool { return l.segments[i].first > index })
 	s := l.segments[n-1]
@@ -66,15 +66,15 @@ func (l *Log) acquire(index uint64) *segment {
 	return s
 }
 
-// hasChanged reports whether entries were removed or put back since the log had this shape. If so, the result
-// of a read in between is void.
+// hasChanged reports whether entries were removed or repaired since l.shape had the given value. If so, the result of
+// a read in between is invalid.
 func (l *Log) hasChanged(shape uint64) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.shape != shape
 }
 
-// termOf returns the term of the entry at index. known is false if that is damaged.
+// termOf returns the term of the entry at index. known is false if damage makes the term unreadable.
 func (l *Log) termOf(index uint64) (term uint64, known bool) {
 	l.mu.RLock()
 	if index == l.start.Index {
@@ -123,8 +123,8 @@ func (l *Log) placeOf(index uint64) (int64, error) {
 	}
 }
 
-// misplacement describes the error in the place of b, for the offset index: the frame
-// there verifies and is another one. It returns "" if the frame itself is damaged.
+// misplacement checks for the offset index that b.place leads to the frame of b's entry. If it does not, misplacement
+// returns the reason. It returns "" if the place is right, or if the frame itself is damaged.
 func (l *Log) misplacement(b *batch) string {
 	l.mu.RLock()
 	if b.Index <= l.start.Index || l.closed {

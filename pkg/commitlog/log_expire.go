@@ -5,13 +5,14 @@ import (
 	"slices"
 )
 
-// SetStart moves the beginning of the log up to s, an entry that the log has. Retention calls
-// it. When it returns, the start record is durable, and the segments and offset files wholly
-// below s are no part of the log any more. Sweep removes them. A start at or below the
-// present one changes nothing, and neither does a *NoSpaceError; DropSpare makes room.
+// SetStart moves the beginning of the log up to s, which must be an entry in the log. Retention calls it. When it
+// returns, the start record is durable, and the segments and offset files entirely below s no longer belong to the
+// log. Sweep removes them. SetStart changes nothing if s is at or below the current start, or if it returns a
+// *NoSpaceError; DropSpare can then free space.
 //
-// s may lie above damaged entries, whose damage is then forgotten, and beyond the end of the offset index, which then
-// goes on at s. The caller has restored no state machine in that case, and has a checkpoint at s.
+// s may lie above damaged entries; the log then forgets that damage. s may also lie beyond the end of the offset
+// index, which then continues at s. In that case the caller must have a checkpoint at s, and must not have restored a
+// state machine.
 func (l *Log) SetStart(s Start) error { return l.disk.report(l.changeStart(l.setStart, s)) }
 
 // setStart runs in changeStart.
@@ -61,8 +62,8 @@ func (l *Log) setStart(s Start) error {
 // Sweep removes the oldest segment file below the start of the log, and the offset files that
 // go with it. more reports whether others are left. The caller sets the pace: a filesystem
 // that frees many large files at once keeps writers waiting. Sweep holds no lock that a writer
-// or reader needs, and readers that hold such a file read on. Open removes the files left when
-// the process ends.
+// or reader needs, and readers that hold such a file can finish reading. The next Open removes any files that are left
+// when the process ends.
 func (l *Log) Sweep() (more bool, err error) {
 	more, err = l.sweep()
 	return more, l.disk.report(err)
@@ -86,8 +87,8 @@ func (l *Log) sweep() (more bool, err error) {
 	return more || moreFiles, l.discardAll(segments, files)
 }
 
-// DropSpare removes the preallocated segments. A caller uses it on a full disk, before it
-// writes something small that frees more than these take.
+// DropSpare removes the preallocated segments. A caller uses it on a full disk, to make room for a small write, such
+// as that of SetStart, that frees more space than these segments take.
 func (l *Log) DropSpare() error { return l.disk.report(l.dropSpare()) }
 
 func (l *Log) dropSpare() error {
@@ -102,24 +103,23 @@ func (l *Log) dropSpare() error {
 	return l.disk.syncDir()
 }
 
-// Expiry is the progress of Expired. Everything below Below is old, and a later call need not look at
-// anything below Scanned.
+// Expiry is the progress of Expired. All offsets lower than Below have expired, and a later call need not look at
+// offsets lower than Scanned.
 type Expiry struct{ Below, Scanned uint64 }
 
-// Expired returns up to where batches are older than cutoff. was is the result of an earlier call with an
-// earlier cutoff. Batches are old up to the first one that is stamped in [cutoff, future]. A stamp beyond
-// future comes from a wrong clock and is ignored: such a batch is old as soon as a later batch in the log is
-// old.
+// Expired returns the offset below which batches are older than cutoff. The last argument is the result of an earlier
+// call with an earlier cutoff. Batches have expired up to the first one whose timestamp is in [cutoff, future]. A
+// timestamp above that range comes from a wrong clock and is ignored: such a batch expires as soon as a later batch in
+// the log does.
 //
-// A call does not take long. It looks at single batches only where there are stamps beyond
-// future, and at a limited number of them.
+// A call does not take long. It scans individual batches only where timestamps are above that range, and only a
+// limited number of them.
 func (l *Log) Expired(cutoff, future int64, was Expiry) (Expiry, error) {
 	return l.offsets.findExpired(cutoff, future, was)
 }
 
-// OffsetWithin returns the lowest readable offset among the newest segments that take at most
-// that many bytes on the disk together, preallocated space included. The newest segment is
-// always among them.
+// OffsetWithin selects the newest segments that together fit in the given number of bytes on disk, preallocated space
+// included. It always selects the newest segment. It returns the lowest readable offset in these segments.
 func (l *Log) OffsetWithin(bytes int64) uint64 {
 	l.mu.RLock()
 	segments := l.segments
@@ -138,9 +138,8 @@ func (l *Log) OffsetWithin(bytes int64) uint64 {
 	return l.offsets.findEntry(segments[k].first)
 }
 
-// BytesBelow returns how many bytes on the disk would become free if off were the lowest
-// offset: those of the segments without a record from off on, except for the newest segment.
-// It returns 0 if it cannot tell.
+// BytesBelow returns how many bytes on disk would become free if off were the lowest offset. That is the size of the
+// segments that have no record at or above off, except for the newest segment. It returns 0 if it cannot look off up.
 func (l *Log) BytesBelow(off uint64) (bytes int64) {
 	l.mu.RLock()
 	segments := l.segments

@@ -20,9 +20,9 @@ func (l *Log) Publish(batches []Applied) error {
 	return nil
 }
 
-// Rewind drops the offset index from the offset next on. The caller has restored the state machine to a
+// Rewind drops the offset index from the given offset on. The caller has restored the state machine to a
 // checkpoint that ends there, and will publish the rest again. It calls Rewind once after Open, before
-// anything is served. An *OffsetGapError means that the index is damaged and does not reach next, or that no
+// anything is served. An *OffsetGapError means that the index is damaged and does not reach that offset, or that no
 // batch begins there. The caller then has to restore an earlier checkpoint.
 func (l *Log) Rewind(next uint64) error {
 	applied, err := l.offsets.rewind(next)
@@ -33,16 +33,16 @@ func (l *Log) Rewind(next uint64) error {
 	return nil
 }
 
-// Applied returns an entry that the state machine has applied for sure: that of the
-// newest batch that was published, or that Rewind kept.
+// Applied returns the index of an entry that the state machine has certainly applied: the entry of the newest batch
+// that was published, or that Rewind kept.
 func (l *Log) Applied() uint64 { return l.offsets.lastApplied() }
 
 // SyncOffsets makes the offset index durable as far as it is published. Every checkpoint needs that. Publish
 // may be called meanwhile. A *NoSpaceError means that a part of the index is only in memory.
 func (l *Log) SyncOffsets() error { return l.disk.report(l.offsets.sync()) }
 
-// Wait blocks until the record at off is readable, the log closes or fails, or
-// ctx ends, with its cause.
+// Wait blocks until the record at off is readable, the log closes or fails, or ctx ends. If ctx ends, it returns
+// context.Cause(ctx).
 func (l *Log) Wait(ctx context.Context, off uint64) error { return l.offsets.wait(ctx, off) }
 
 // Visible returns the offset that the next record gets. All readable offsets are
@@ -85,14 +85,14 @@ func (l *Log) TimeAt(off uint64) (unixNano int64, ok bool) {
 	return found[0].Timestamp, true
 }
 
-// DamagedOffsets returns the files of the offset index known to be damaged, rising.
+// DamagedOffsets returns the files of the offset index known to be damaged, in offset order.
 func (l *Log) DamagedOffsets() []OffsetDamage { return l.offsets.damage() }
 
-// RepairOffsets durably rewrites the sealed file of the offset index that begins at first. batches are the
-// file's batches, as published before: the caller replays them from a checkpoint at or below first. If they
-// are not exactly the file's, RepairOffsets returns an *OffsetGapError and changes nothing. Readers go on
-// meanwhile. For a file that begins below the log's start, first and the batches may begin at the start, as
-// OffsetDamage.First does.
+// RepairOffsets durably rewrites the sealed file of the offset index that begins at the given offset. The caller
+// passes the file's batches as they were published before; it gets them by replaying from a checkpoint at or below
+// that offset. If they do not match the file exactly, RepairOffsets returns an *OffsetGapError and changes nothing.
+// Reads continue meanwhile. If the file begins below the log's start, the offset and the batches may begin at the
+// start instead, as OffsetDamage.First does.
 func (l *Log) RepairOffsets(first uint64, batches []Applied) error {
 	return l.disk.report(l.offsets.repair(first, batches))
 }

@@ -11,15 +11,15 @@ import (
 // maxReadBytes limits one Read, whatever its caller asks for.
 const maxReadBytes = 16 << 20
 
-// readSlack is what one read may take besides twice the bytes of records that its caller
-// asks for: frames have headers, and entries hold more than records.
+// One disk read may span twice the bytes of records that the caller asks for, plus readSlack. The allowance is needed
+// because frames have headers, and entries hold more than records.
 const readSlack = 64 << 10
 
 var batchPool = sync.Pool{New: func() any { return new([]batch) }}
 
-// Read returns whole batches, beginning with the one that contains the offset off: as many
-// as fit in maxBytes, but at least one. It may return fewer than there are.
-// *OutOfRangeError if off is outside [Lowest, Visible).
+// Read returns complete batches, beginning with the one that contains the offset off. It returns at least one batch,
+// and more while they fit in maxBytes, but may stop earlier. It returns an *OutOfRangeError if off is outside [Lowest,
+// Visible).
 //
 // Read verifies what comes from the disk against its frame's checksum. It never waits for
 // a writer, and any number of readers may call it.
@@ -29,10 +29,10 @@ func (l *Log) Read(off uint64, maxBytes int) ([]RecordBatch, error) {
 
 func heap(n int) []byte { return make([]byte, n) }
 
-// ReadInto is Read into the caller's memory. It calls room for n bytes, with any content, each time it reads
-// from the disk: usually once, and never for entries in the tail cache. The batches' records are in that
-// memory, or in memory that never changes. The caller may reuse the memory when it no longer needs the
-// batches.
+// ReadInto is like Read, but reads into memory that the caller provides. For each disk read it calls room(n), which
+// returns n bytes that need not be zeroed. That usually happens once, and never for entries in the tail cache. The
+// batches' records are in that memory, or in memory that never changes. The caller may reuse its memory when it no
+// longer needs the batches.
 func (l *Log) ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]RecordBatch, error) {
 	if err := l.check(); err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (l *Log) ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]Rec
 	}
 }
 
-// read is one attempt of ReadInto. list is room for the batches that it finds.
+// read is one attempt of ReadInto. list is a reusable buffer for the batches that it finds.
 func (l *Log) read(off uint64, maxBytes int, list *[]batch, room func(int) []byte) ([]RecordBatch, error) {
 	found, err := l.offsets.find(off, maxBytes, (*list)[:0])
 	*list = found
@@ -105,8 +105,8 @@ func (l *Log) read(off uint64, maxBytes int, list *[]batch, room func(int) []byt
 	return l.readFrames(s, near(found, int64(maxBytes)), out, room)
 }
 
-// cutCached appends to out the batches at the head of found whose entries the tail cache has; mu
-// is held.
+// cutCached appends the given batches to out, with their records from the tail cache. It stops at the first batch
+// whose entry is not cached. The caller holds mu.
 func (l *Log) cutCached(out []RecordBatch, found []batch) ([]RecordBatch, error) {
 	for i := range found {
 		b := &found[i]
@@ -121,8 +121,8 @@ func (l *Log) cutCached(out []RecordBatch, found []batch) ([]RecordBatch, error)
 	return out, nil
 }
 
-// near drops batches from the end of found that are too far away to be read together with
-// the first: any number of entries without a batch may lie between two batches.
+// near returns the leading batches that are close enough to the first one to be fetched with one disk read.
+// Consecutive batches can be far apart, because any number of entries without a batch may lie between them.
 func near(found []batch, maxBytes int64) []batch {
 	n := len(found)
 	for n > 1 && found[n-1].frameEnd()-found[0].place > 2*maxBytes+readSlack {
@@ -131,7 +131,7 @@ func near(found []batch, maxBytes int64) []batch {
 	return found[:n]
 }
 
-// frameEnd returns the lowest place at which the frame that b is in can end.
+// frameEnd returns a lower bound for the place where the frame of b's entry ends.
 func (b *batch) frameEnd() int64 { return b.place + frameBytes(int(b.Pos)+int(b.Len)) }
 
 // readFrames appends to out the records of the batches, whose entries are in s. It reads s once, and again
@@ -155,7 +155,7 @@ func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func
 	clear(buf[n:]) // the file is too short: zeros do not verify
 	h, ok := decodeHeader(buf, s.id, begin.place)
 	if !ok || h.index != begin.index {
-		// Either the offset index or the frame is damaged. The segment tells which.
+		// Either the offset index or the frame is damaged. Reading the entry by its index shows which.
 		e, err := s.entry(begin.index)
 		if err != nil {
 			return nil, err
@@ -201,7 +201,7 @@ func (l *Log) readFrames(s *segment, found []batch, out []RecordBatch, room func
 	return out, nil
 }
 
-// cutAll appends to out the batches at the head of found that are in e.
+// cutAll appends the given batches to out, with their records from e. It stops at the first batch of another entry.
 func (l *Log) cutAll(out []RecordBatch, found []batch, e Entry) ([]RecordBatch, error) {
 	for i := range found {
 		if found[i].Index != e.Index {
@@ -215,8 +215,8 @@ func (l *Log) cutAll(out []RecordBatch, found []batch, e Entry) ([]RecordBatch, 
 	return out, nil
 }
 
-// cut appends b to out, with its records from data, that of its entry. ok is false if data
-// is too short for them.
+// cut slices b's records out of its entry's data, and appends the resulting RecordBatch to out. ok is false if the
+// data is too short.
 func (b *batch) cut(out []RecordBatch, data []byte) (_ []RecordBatch, ok bool) {
 	end := uint64(b.Pos) + uint64(b.Len)
 	if end > uint64(len(data)) {
@@ -237,7 +237,7 @@ func (b *batch) toRecordBatch(records []byte) RecordBatch {
 	}
 }
 
-// noRecords returns the error of an offset index that places b where no records are.
+// noRecords returns the *CorruptError for a batch whose records are not where the offset index says.
 func (l *Log) noRecords(b *batch) error {
 	return &CorruptError{Path: l.disk.dir, Index: b.Index,
 		Reason: fmt.Sprintf("the offset index places offset %d where its entry has no records", b.FirstOffset)}

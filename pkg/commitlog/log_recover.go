@@ -63,7 +63,7 @@ func (l *Log) recover() error {
 	return l.recoverOrQuarantine(d)
 }
 
-// recoverOrQuarantine recovers the segments by the durable end d, zero if none is known. If
+// recoverOrQuarantine recovers the segments using the durable end d, which is zero if none is known. If
 // damage prevents that and Options.AllowDamage is set, it quarantines the log instead.
 func (l *Log) recoverOrQuarantine(d durableEnd) error {
 	l.repairs.openEnd = d
@@ -80,8 +80,8 @@ func (l *Log) recoverOrQuarantine(d durableEnd) error {
 	return err
 }
 
-// listSegments returns the names of the segment files. It removes unfinished files, and spares, which get new
-// ids.
+// listSegments returns the names of the segment files. It removes temporary files and preallocated segments; the log
+// later preallocates new ones, with new ids.
 func (l *Log) listSegments() (segments []string, err error) {
 	if l.options.AllowDamage {
 		if err := renameSegments(l.disk); err != nil {
@@ -102,7 +102,7 @@ func (l *Log) listSegments() (segments []string, err error) {
 			_, id, ok := parseSegmentName(name)
 			if !ok && l.options.AllowDamage {
 				l.logger.Warn("ignoring a file that is not a segment", "file", name)
-				continue // if it was one, its entries are missing
+				continue // if the file was a segment, its entries count as missing
 			}
 			if !ok {
 				return nil, &CorruptError{Path: l.disk.path(name), Reason: "not a segment's name"}
@@ -153,8 +153,8 @@ func (l *Log) openSegments(names []string) error {
 	return nil
 }
 
-// isBelow reports whether the segment next shows that s has no entry above start. If both begin right after
-// start, one of them belongs to another log, and nothing tells which.
+// isBelow reports whether the following segment proves that s has no entry above the index start. It is false if both
+// segments begin at start+1: one of them then belongs to another log, and the files do not show which.
 func (s *segment) isBelow(start uint64, next *segment) bool {
 	return next.prevIndex <= start && s.first <= start
 }
@@ -220,7 +220,8 @@ func (l *Log) recoverSegments(d durableEnd) error {
 	return l.disk.syncDir()
 }
 
-// verifiedTo returns the entry above which recovery verifies the log: that of the newest checkpoint, or the start.
+// verifiedTo returns the index above which recovery verifies the log: the newest checkpoint or the log's start,
+// whichever is higher.
 func (l *Log) verifiedTo() uint64 { return max(l.options.VerifiedTo, l.start.Index) }
 
 // segmentAfterGap returns the first segment if entries are missing before it, else nil.
@@ -231,8 +232,7 @@ func (l *Log) segmentAfterGap() *segment {
 	return l.segments[0]
 }
 
-// checkReaches returns a *CorruptError if a log that ends with the entry last lacks entries
-// that were durable.
+// checkReaches returns a *CorruptError if a log that ends at the given index lacks entries that were durable.
 func (l *Log) checkReaches(last uint64, d durableEnd) error {
 	if known := max(d.index, l.options.VerifiedTo, l.options.KnownCommit); last < known {
 		return &CorruptError{Path: l.disk.dir, Index: last + 1,
@@ -250,9 +250,8 @@ type verdict struct {
 	rewrite int64  // place of the first frame that may not be durable yet
 }
 
-// walk verifies the frames of s in order, up to the entry limit: all headers, and the payloads
-// above the newest checkpoint. It passes over damage below the checkpoint, which shows when it
-// is read.
+// walk verifies the frames of s in order, up to the index limit. It checks all headers, and the payloads above the
+// newest checkpoint. It skips damage below the checkpoint; a later read of those entries detects it.
 func (l *Log) walk(s *segment, limit uint64, d durableEnd) (verdict, error) {
 	above := l.verifiedTo()
 	w := newWindow(s, s.size)
@@ -311,7 +310,7 @@ func (l *Log) walk(s *segment, limit uint64, d durableEnd) (verdict, error) {
 	return v, nil
 }
 
-// recoverTail recovers the last segment. It cuts a torn write, writes again what may not be
+// recoverTail recovers the last segment. It cuts a torn write, rewrites the frames that may not be
 // durable, and syncs. Only then does the log report those entries.
 func (l *Log) recoverTail(s *segment, d durableEnd) error {
 	v, err := l.walk(s, ^uint64(0), d)
@@ -326,8 +325,8 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 	if v.damage == "" && v.last.index < l.start.Index {
 		return l.removeLeftover(s, d)
 	}
-	// This comes before any write: the next Open would believe a durable end that was lowered
-	// here.
+	// Check this before any write: if the durable end were lowered first, the next Open would not notice the missing
+	// entries.
 	if err := l.checkReaches(v.last.index, d); err != nil {
 		return err
 	}
@@ -374,8 +373,8 @@ func (l *Log) recoverTail(s *segment, d durableEnd) error {
 	if err := l.disk.syncDir(); err != nil {
 		return err
 	}
-	// This clears cut, so that entries appended here count. The disk may have a cut even if d has none: an earlier
-	// Open may have been killed between this write and its sync.
+	// This clears the durable end's cut flag, so that entries appended to this segment are valid. The flag may be set
+	// on disk even if it is clear in d: an earlier Open may have been killed between this write and its sync.
 	return l.durable.lower(end)
 }
 
@@ -406,10 +405,10 @@ func (l *Log) lowerBeforeCut(s *segment, d durableEnd) error {
 // judge returns nil if damage at v.next in the last segment is a torn write: one that a crash interrupted
 // before it was acknowledged. It returns a *CorruptError otherwise.
 //
-// Damage is a torn write only above the durable end, above every known commit, and if no later
-// write made a frame behind it: a write begins when the one before it is synced. A good frame
-// of the same write proves nothing, since a disk keeps the sectors of an unsynced write in any
-// combination.
+// Damage is a torn write only if it lies above the durable end and above every known commit index, and no frame of a
+// later write follows it. Such a frame would prove that the damaged write was synced, because a write begins only
+// after the previous one is synced. An intact frame of the same write proves nothing, since a disk may keep any subset
+// of the sectors of an unsynced write.
 func (l *Log) judge(s *segment, v verdict, d durableEnd) error {
 	if l.options.Planted.CutAnyDamage {
 		return nil

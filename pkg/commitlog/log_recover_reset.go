@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// finishReset writes and returns the start record of a Reset to s, which the log's own record lacks. Mostly a crash
-// has interrupted that Reset. But if the log went on from s, it had finished, and another program has removed
-// the record or copied an older one over it. The later entries may be acknowledged, so the new record keeps them.
-// d is the durable end, zero if none is known.
+// finishReset writes and returns the start record for a Reset to s that the stored start record does not reflect.
+// Usually a crash has interrupted that Reset. But if the log has entries that continue from s, the Reset had finished,
+// and another program has since removed the record or copied an older one over it. Those entries may be acknowledged,
+// so the new record keeps them. d is the durable end, zero if none is known.
 func (l *Log) finishReset(s Start, names []string, d durableEnd) (startRecord, error) {
 	var segments []*segment
 	defer func() { releaseSegments(segments) }()
@@ -25,7 +25,7 @@ func (l *Log) finishReset(s Start, names []string, d durableEnd) (startRecord, e
 	slices.SortFunc(segments, func(a, b *segment) int { return cmp.Compare(a.id, b.id) })
 	id, err := firstSegmentAfter(s, segments)
 	if len(segments) == 0 && d.id >= l.start.floor && d.index > s.Index && d.term >= s.Term {
-		id = d.id // the entries are lost, and the log must go on missing them
+		id = d.id // the entries after s are lost; keep the durable end valid, so that recovery reports the loss
 	}
 	switch {
 	case err != nil:
@@ -39,18 +39,21 @@ func (l *Log) finishReset(s Start, names []string, d durableEnd) (startRecord, e
 }
 
 // firstSegmentAfter returns the id of the first segment that was made after the Reset to s, or 0 if all are older.
-// It returns a *CorruptError if the files do not tell. segments are sorted by id.
+// It returns a *CorruptError if the files are ambiguous. The segments must be sorted by id.
 //
-// An entry of s's term, at or after s, proves the new log: only a log that has s can have one, and callers do not
-// reset such a log. A lower term proves the old log. A higher term fits both, since the old log may end with the
-// entries of a deposed leader. Such a segment is old if the old one before it ends in the same term, because the
-// leader of that term lacked s. It counts as new if no old one is left, because Reset removes nothing before its record
-// is durable.
+// The terms show whether a segment belongs to the old log, from before the Reset, or to the new log. An entry at or
+// after s with s's term belongs to the new log: only a log that contains s can have such an entry, and callers do not
+// reset a log that contains s. An entry with a lower term belongs to the old log.
 //
-// If damage has taken the old ones, the log thus keeps a deposed leader's entries, until a repair or the leader cuts
-// them. They win no election: their leader lacked s, so s was committed in a later term, which a majority has.
+// A higher term is possible in both logs, since the old log may end with the entries of a deposed leader. Such a
+// segment is old if the old segment before it ends in the same term, because the leader of that term lacked s. It
+// counts as new if no old segment is left, because Reset removes nothing before its start record is durable.
+//
+// So if damage has destroyed the earlier old segments, the log keeps a deposed leader's entries until a repair or the
+// current leader truncates them. These entries cannot make this node win an election: their leader lacked s, so s was
+// committed in a later term, and a majority has an entry of that term.
 func firstSegmentAfter(s Start, segments []*segment) (uint64, error) {
-	var old, unknown *segment // the newest of the old log; the first after it that may be of the new log
+	var old, unknown *segment // the old log's newest segment; the first later one that may belong to the new log
 	for _, seg := range segments {
 		if seg.first <= s.Index {
 			old = seg

@@ -25,16 +25,17 @@ func (l *Log) Quarantined() bool {
 
 // Scrub reads and verifies everything the log has on disk once: segment headers, every
 // frame's header and payload up to the durable end, the offset index, the start record.
-// It goes on behind damage, which it notes as a read would (Damage, OnDamage). It returns
+// It continues after damage, which it records as a read would (Damage, OnDamage). It returns
 // when the pass is over, ctx ends (with its cause), the log closes, or the disk cannot be
 // read.
 //
-// The pass begins with the segment that has the entry from. To resume an interrupted pass, the caller passes
-// its Scrubbed.Position. If the log has no such entry, the pass begins at the start, as with 0.
+// The pass begins with the segment that contains the given entry index. To resume an interrupted pass, the caller
+// passes Scrubbed.Position, which is an entry index. If the index is 0 or not in the log, the pass begins at the log's
+// start.
 //
-// Scrub calls pace before it reads that many bytes, and holds no lock meanwhile: pace
-// sets the speed by blocking. Scrub may run beside everything else. It fills no cache,
-// and skips entries truncated, expired or reset meanwhile. One pass runs at a time.
+// Before each read, Scrub calls the function pace with the read's size, and holds no lock that readers or writers
+// need. That function limits the speed by blocking. Scrub may run concurrently with all other calls. It fills no
+// cache, and skips entries that are truncated, expired or reset meanwhile. One pass runs at a time.
 func (l *Log) Scrub(ctx context.Context, from uint64, pace func(ctx context.Context, bytes int64) error) error {
 	return l.disk.report(l.scrubber.scrub(ctx, from, pace))
 }
@@ -43,13 +44,13 @@ func (l *Log) Scrub(ctx context.Context, from uint64, pace func(ctx context.Cont
 // entries must be consecutive. Entries that are not damaged here are only compared with this log's. committed
 // is the peer's commit index.
 //
-// Repair needs one of the proofs that Damage describes: the damaged entry is pinned; or
-// the entries reach to After, and agree with it; or they are committed. Committed entries
-// may also replace the first part of the damage. A *ProofError says why no proof holds.
-// Damage before that one is repaired all the same. Repair returns no error if it repaired
-// something and the rest is only unproven. *NoSpaceError changes no entry that was whole.
+// Repair needs one of the proofs that Damage describes: the damaged entry is pinned; or the entries include
+// Damage.After, with the same term; or they are committed. Committed entries may also replace only the first part of a
+// damaged run. A *ProofError says why no proof holds for a run; earlier runs are still repaired. Repair returns no
+// error if it repaired something and the remaining entries merely lack a proof. After a *NoSpaceError, all intact
+// entries are unchanged.
 //
-// Repair writes the same bytes to their old places. A crash during it leaves the damage, or less of it. When
+// Repair writes the same bytes to their old places. A crash during a repair never adds damage. When
 // no damage above the newest checkpoint is left, the log is as it was before the damage, and the quarantine
 // ends.
 func (l *Log) Repair(entries []Entry, committed uint64) (n uint64, err error) {
@@ -57,9 +58,9 @@ func (l *Log) Repair(entries []Entry, committed uint64) (n uint64, err error) {
 	return n, l.disk.report(err)
 }
 
-// DropDamagedTail ends the log before the entry from, durably. Damage begins with that
-// entry, or the log is quarantined. The caller must not append meanwhile, and has the
-// proof that no entry from there on was ever committed or can be: enough voters have
-// answered that they lack it. *CommittedError refuses to drop an entry that is known to
-// be committed here. The entry before from must be readable.
+// DropDamagedTail durably drops the entry at the given index and all later ones. Either a damaged run must begin at
+// that index, or the log must be quarantined. The preceding entry must be readable, and the caller must not append
+// meanwhile. The caller must have proof that none of the dropped entries was or can be committed: enough voters have
+// answered that they lack the first one. DropDamagedTail returns a *CommittedError if this log knows that one of them
+// is committed.
 func (l *Log) DropDamagedTail(from uint64) error { return l.disk.report(l.repairs.dropTail(from)) }

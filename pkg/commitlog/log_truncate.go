@@ -6,11 +6,10 @@ import (
 	"sort"
 )
 
-// TruncateSuffix drops the entries from index from on, durably. If one of them is known to
-// be committed, it drops none and returns a *CommittedError. If from is above Last, there
-// is nothing to do.
+// TruncateSuffix durably drops the entry at the given index and all later ones. If one of them is known to be
+// committed, it drops none and returns a *CommittedError. If the index is above Last, it does nothing.
 //
-// The cut ends its segment. The next entry begins a new one, with a new id, so that nothing
+// The truncated segment takes no more entries. The next entry begins a new segment, with a new id, so that nothing
 // that was cut can ever verify again. TruncateSuffix preallocates that segment first: a
 // *NoSpaceError changes nothing, and after a success there is room for the next entries.
 func (l *Log) TruncateSuffix(from uint64) error { return l.disk.report(l.truncateSuffix(from)) }
@@ -121,8 +120,8 @@ func (l *Log) discard(s *segment) error {
 	return nil
 }
 
-// releaseSegments closes segments that have left the log and that a failure keeps from being removed. Close
-// does not know them.
+// releaseSegments drops the handles of segments that Close will not find in the log's lists, for example because a
+// failure interrupted their removal.
 func releaseSegments(segments []*segment) {
 	for _, s := range segments {
 		s.handle.drop()
@@ -173,7 +172,7 @@ func (l *Log) reset(s Start) error {
 // changes nothing but the preallocated segments.
 func (l *Log) invalidateFiles(s Start) (startRecord, error) {
 	was := l.durable.buf
-	// Until it is decided whether the old log or the new one counts, the durable end must claim nothing.
+	// Clear the durable end first: until the start record is durable, a crash may leave either the old or the new log.
 	if err := l.durable.lower(durableEnd{}); err != nil {
 		return startRecord{}, err
 	}

@@ -73,8 +73,8 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	return m, err
 }
 
-// register registers c and returns it, or the collector that was registered in its place. It
-// joins its error to prev.
+// register registers c and returns it. If an equal collector is registered already, it returns that one. It joins any
+// error to prev.
 func register[C prometheus.Collector](r prometheus.Registerer, c C, prev error) (C, error) {
 	err := r.Register(c)
 	var again prometheus.AlreadyRegisteredError

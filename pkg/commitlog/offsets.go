@@ -20,10 +20,9 @@ import (
 // (publish), asks it where an offset is (find), and names the offset to go back to
 // (rewind). The index asks the log only where an entry is, by placeOf and misplacement.
 //
-// Its files are derived from the entries and never trusted (I9). offsets_format.go
-// draws them.
+// Its files are derived from the entries and never trusted (I9). offsets_format.go shows their layout.
 //
-// There are two locks. publishing is held by whatever changes the index, across
+// There are two locks. Every call that changes the index holds the publishing lock, even across
 // I/O. mu guards what readers see and is never held across I/O. No lock is taken
 // under mu, so the log may call the methods that take only mu while it holds a lock
 // of its own: retention and Reset change entries and index in one step.
@@ -46,31 +45,31 @@ type offsetIndex struct {
 	publishing sync.Mutex
 	current    *offsetFile // gets the next batch; nil: that batch creates it; guarded by publishing
 	buf        []byte      // encode buffer of publish, reused; guarded by publishing
-	// unwritten counts the newest batches of recent that a full disk keeps out of
-	// the files; guarded by publishing.
+	// unwritten counts the batches at the end of x.recent that are not in a file yet because the disk is full; guarded
+	// by publishing.
 	unwritten int
 
 	mu      sync.RWMutex
 	closed  bool
 	start   startRecord    // where the log begins; changed with both locks held
-	sealed  []*offsetFile  // full files, rising; replaced, never changed in place
-	recent  []batch        // the batches of current, and those unwritten; changed with both locks held
+	sealed  []*offsetFile  // full files, ascending; replaced, never changed in place
+	recent  []batch        // the current file's batches, then the unwritten ones; changed with both locks held
 	next    uint64         // offset that the next record gets; changed with both locks held
 	lowest  uint64         // lowest readable offset
 	expired []*offsetFile  // below the start, until takeExpired
-	damaged []OffsetDamage // rising; replaced, never changed in place
+	damaged []OffsetDamage // ascending; replaced, never changed in place
 	grew    wait.Signal    // fired when next or closed changes, or the disk fails
 
 	applied atomic.Uint64 // see lastApplied
 }
 
-// check returns the error of a call that can no longer be served, else nil. It differs from
-// Log.check in the flag and the lock: the index has its own, and closes after the log.
+// check returns the *FatalError if the disk has failed, ErrClosed if the index is closed, and otherwise nil. Unlike
+// Log.check, it uses the index's own lock and closed flag. The index closes after the log.
 func (x *offsetIndex) check() error { return x.disk.check(&x.mu, &x.closed) }
 
-// rewind drops the index from the offset next on. It returns the entry of the last remaining batch, or the
-// entry below the log's first if none remains. An *OffsetGapError means that the index ends before next, or
-// that no batch begins there.
+// rewind drops the batches at or above the given offset. It returns the entry index of the last remaining batch, or
+// the index before the log's first entry if none remains. An *OffsetGapError means that the offset index ends before
+// that offset, or that no batch begins there.
 func (x *offsetIndex) rewind(next uint64) (applied uint64, err error) {
 	x.publishing.Lock()
 	defer x.publishing.Unlock()
@@ -127,9 +126,9 @@ func (x *offsetIndex) rewind(next uint64) (applied uint64, err error) {
 	return applied, nil
 }
 
-// unseal makes the newest sealed file the one that gets the next batch. At any moment, readers find its
-// batches either in sealed or in recent. If damage ends the file below the log's start, unseal removes it, and
-// the index is empty. publishing is held.
+// unseal makes the newest sealed file the current file, which gets the next batch. At any moment, readers find its
+// batches either in x.sealed or in x.recent. If the file's intact records end below the log's start, unseal removes
+// the file, and the index is empty. The caller holds x.publishing.
 func (x *offsetIndex) unseal() error {
 	sealed := x.sealed[len(x.sealed)-1]
 	f, ok, err := x.openFile(sealed.name)
@@ -196,8 +195,8 @@ func (x *offsetIndex) sync() error {
 	return err
 }
 
-// wait blocks until the record at off is readable, the index closes, the disk
-// fails, or ctx ends, with its cause.
+// wait blocks until the record at off is readable, the index closes, the disk fails, or ctx ends. If ctx ends, it
+// returns context.Cause(ctx).
 func (x *offsetIndex) wait(ctx context.Context, off uint64) error {
 	for {
 		if err := x.disk.failure(); err != nil {
@@ -214,7 +213,7 @@ func (x *offsetIndex) wait(ctx context.Context, off uint64) error {
 		}
 		grew := x.grew.Next()
 		x.mu.Unlock()
-		// A failure from here on closes grew. This check catches a failure from before the channel existed.
+		// A failure from here on closes the channel. This check catches a failure from before the channel existed.
 		if err := x.disk.failure(); err != nil {
 			return err
 		}
@@ -247,7 +246,7 @@ func (x *offsetIndex) lowestOffset() uint64 {
 	return x.lowest
 }
 
-// lastApplied returns the entry of the newest batch that was published or left by rewind.
+// lastApplied returns the entry index of the newest batch that was published, or that rewind kept.
 func (x *offsetIndex) lastApplied() uint64 { return x.applied.Load() }
 
 // raiseLowest makes off the lowest readable offset, unless that is higher already.
@@ -264,8 +263,8 @@ func (x *offsetIndex) pause() { x.publishing.Lock() }
 // resume ends a pause.
 func (x *offsetIndex) resume() { x.publishing.Unlock() }
 
-// setStart follows the log to its new start: files wholly below it are no part of
-// the index any more, and takeExpired returns them. The index is paused.
+// setStart moves the index to the log's new start. Files entirely below the start leave the index, and takeExpired
+// returns them later. The caller has paused the index.
 func (x *offsetIndex) setStart(start startRecord) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -9,18 +9,18 @@ import (
 // shortcuts are what a node adds to a Link, so that a search need not visit every batch of the
 // topic. They differ from node to node, and only the speed of a search depends on them.
 //
-// The skips form a skew-binary list: a batch skips to its previous one, or to where two skips
-// from that one lead. So they span 1, 1, 3, 1, 1, 3, 7, … batches, a new one takes two lookups,
-// and a search takes O(log n) hops.
+// The skip pointers form a skew-binary list. A batch's skip pointer leads either to the previous batch, or to the
+// batch that two skips from the previous batch reach. So the pointers span 1, 1, 3, 1, 1, 3, 7, … batches, computing a
+// new one takes two lookups, and a search takes O(log n) hops.
 type shortcuts struct {
-	skip  uint64 // position behind an earlier batch of the topic; 0: none
+	skip  uint64 // position after an earlier batch of the topic; 0: none
 	depth uint32 // batches of the topic before this one, as far as this node could count them
 
-	previousSlot, skipSlot uint16 // where in their files the two records probably are
+	previousSlot, skipSlot uint16 // hints: the slots, in their files, of the previous batch and the skip target
 }
 
-// isLongSkip reports whether the batch at depth skips more than one batch: the smallest term is
-// above 1 when depth is written as a sum of the largest possible numbers 2^k-1.
+// isLongSkip reports whether the skip pointer of the batch at depth spans more than one batch. It does if depth,
+// written greedily as a sum of numbers of the form 2^k-1, has no summand 1.
 func isLongSkip(depth uint32) bool {
 	rest := uint64(depth)
 	for rest > 2 {
@@ -29,8 +29,8 @@ func isLongSkip(depth uint32) bool {
 	return rest == 0
 }
 
-// shortcutsOf returns the shortcuts of b, which follows the batches of the view. It leaves out
-// what depends on a record that is below the start or unreadable.
+// shortcutsOf computes the shortcuts of b, the batch after the view's last one. It omits any shortcut that depends on
+// an index record that is unreadable or below the log's start.
 func (v *view) shortcutsOf(b *batch) shortcuts {
 	var previous, middle batch
 	if b.Link.Previous <= v.start || v.previous(b, noSlot, &previous) != nil {
@@ -90,7 +90,7 @@ func (v *view) verifyLinks(b *batch) error {
 	return nil
 }
 
-// head sets b to the newest batch of c, which has one above the start.
+// head reads the newest batch of c into b. The chain must have a batch above the log's start.
 func (v *view) head(c Chain, b *batch) error {
 	if c.End > v.next {
 		return &OffsetGapError{Want: v.next, Got: c.End}
@@ -104,14 +104,14 @@ func (v *view) head(c Chain, b *batch) error {
 	return nil
 }
 
-// descend moves b back to the oldest batch of its topic that ends above the position floor and
-// reaches the goal. b is such a batch.
+// descend moves b back to the oldest batch of its topic that ends above the position floor and reaches the goal. On
+// entry, b must meet both conditions.
 func (v *view) descend(b *batch, floor uint64, g goal) error {
 	var to batch
-	tooFar := floor // skips to here and below are known to be of no use
+	tooFar := floor // a skip pointer at or below this position is known to overshoot
 	for b.Link.Previous > floor && !g.isFirst(b) {
 		if b.skip > tooFar && b.skip != b.Link.Previous {
-			// The search goes on without a skip that fails. The view remembers the damage.
+			// If following the skip pointer fails, the search uses the previous batch. The view records the damage.
 			if err := v.followSkip(b, &to); err == nil && g.isReached(&to) {
 				*b = to
 				continue
@@ -130,8 +130,8 @@ func (v *view) descend(b *batch, floor uint64, g goal) error {
 	return nil
 }
 
-// goal is a point in a topic. A batch reaches it if it ends above both offset and position, or
-// above bytes. Every batch reaches the zero goal.
+// goal is the target of a search in a topic. A batch reaches the goal if it ends above both goal.offset and
+// goal.position, or if the topic's byte count at its end exceeds goal.bytes. Every batch reaches the zero goal.
 type goal struct {
 	offset, position uint64
 	bytes            uint64 // 0: bytes do not count
@@ -174,8 +174,8 @@ const (
 	readPositions = 32 << 10
 )
 
-// follow fills dst, which is empty, with batches of c: the one that has offset, and those behind
-// it while they take at most maxBytes together.
+// follow fills dst, which is empty, with batches of c: the batch that contains offset, and the following ones as long
+// as the total size is at most maxBytes.
 func (v *view) follow(c Chain, offset uint64, maxBytes int, dst []batch) ([]batch, error) {
 	floor := max(c.Floor, v.lowest)
 	if offset >= c.Next || c.End <= floor {
@@ -203,9 +203,9 @@ func (v *view) follow(c Chain, offset uint64, maxBytes int, dst []batch) ([]batc
 	return v.extend(dst, &head, maxBytes), nil
 }
 
-// extend appends to the one batch in dst the batches after it, up to b at most, which it changes.
-// Pointers lead only back, so it searches for the last batch and walks back from there. After an
-// error it appends nothing: a later read meets the error if it needs that record.
+// extend appends the batches that follow the single batch in dst, up to b at most. It overwrites b. Pointers lead only
+// backwards, so extend searches for the last batch to return and walks back from there. After an error it appends
+// nothing: a later read gets the error if it needs that record.
 func (v *view) extend(dst []batch, b *batch, maxBytes int) []batch {
 	first := dst[0]
 	enough := goal{first.Link.Offset + readRecords, first.FirstOffset + readPositions, first.Link.Bytes + uint64(maxBytes)}
@@ -229,7 +229,8 @@ func (v *view) extend(dst []batch, b *batch, maxBytes int) []batch {
 	return dst
 }
 
-// findChain is find for the batches of one topic, by the topic's offsets. It overwrites dst.
+// findChain is like offsetIndex.find, but takes a topic offset and returns only that topic's batches. It overwrites
+// dst.
 func (x *offsetIndex) findChain(c Chain, offset uint64, maxBytes int, dst []batch) ([]batch, error) {
 	err := x.look(func(v *view) (err error) {
 		dst, err = v.follow(c, offset, maxBytes, dst[:0])

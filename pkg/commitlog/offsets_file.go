@@ -19,18 +19,18 @@ type offsetFile struct {
 	first  uint64 // its first offset
 	format offsetFormat
 	handle *handle
-	trust  bool // a planted bug: records are not verified
+	trust  bool // a deliberate bug for tests: records are not verified
 
 	// The index sets these when it seals the file. Until then it has them in memory.
 	count  int    // records
-	next   uint64 // offset behind its last batch
+	next   uint64 // offset after its last batch
 	newest int64  // highest time in this and all earlier files
 	data   []byte // the file, mapped; nil if the FS cannot map
 
 	synced bool // the file's name is durable; guarded by offsetIndex.publishing
 }
 
-// header returns the file's header under the start record with floor.
+// header returns the file's encoded header. floor comes from the log's start record.
 func (f *offsetFile) header(floor uint64) []byte {
 	return offsetHeader{f.format, f.first, floor}.encode()
 }
@@ -98,8 +98,8 @@ func (f *offsetFile) search(matches func(*batch) bool) (n int, err error) {
 	return n, err
 }
 
-// load returns all records up to the last one that verifies and follows the one before it.
-// It sets next and newest by that one.
+// load returns the file's records. It stops before the first record that does not verify or does not follow its
+// predecessor. It sets f.next and f.newest from the last record that it returns.
 func (f *offsetFile) load() (recs []batch, err error) {
 	size, err := f.handle.file.Size()
 	if err != nil {
@@ -123,7 +123,7 @@ func (f *offsetFile) load() (recs []batch, err error) {
 	return recs, nil
 }
 
-// mapInto maps a file that does not change any more, if fsys can.
+// mapInto memory-maps a file that no longer changes, if fsys supports that.
 func (f *offsetFile) mapInto(fsys vfs.FS) error {
 	m, ok := fsys.(vfs.Mapper)
 	if !ok {
@@ -185,7 +185,7 @@ func (x *offsetIndex) openFile(name string) (f *offsetFile, ok bool, err error) 
 // remove removes a file that has left the index.
 func (x *offsetIndex) remove(f *offsetFile) error { return x.disk.discard(f.name, f.handle) }
 
-// discard is remove for many files. It releases all handles even if a removal fails.
+// discard removes files that have left the index. It releases all handles even if a removal fails.
 func (x *offsetIndex) discard(files []*offsetFile) error {
 	for i, f := range files {
 		if err := x.remove(f); err != nil {
@@ -196,7 +196,8 @@ func (x *offsetIndex) discard(files []*offsetFile) error {
 	return nil
 }
 
-// releaseFiles closes files that have left the index and that a failure keeps from being removed.
+// releaseFiles drops the handles of files that the index does not list, for example because a failure interrupted
+// their removal.
 func releaseFiles(files []*offsetFile) {
 	for _, f := range files {
 		f.handle.drop()

@@ -7,9 +7,8 @@ import (
 	"sort"
 )
 
-// find appends batches to dst: the one that contains the offset off, and those
-// behind it while they take at most maxBytes together. *OutOfRangeError if off is
-// not readable.
+// find appends batches to dst: the batch that contains the offset off, and the following ones as long as the total
+// size is at most maxBytes. It returns an *OutOfRangeError if off is not readable.
 func (x *offsetIndex) find(off uint64, maxBytes int, dst []batch) ([]batch, error) {
 	x.mu.RLock()
 	if x.closed {
@@ -61,7 +60,7 @@ func (x *offsetIndex) find(off uint64, maxBytes int, dst []batch) ([]batch, erro
 }
 
 // findTime returns the lowest readable offset whose batch has a timestamp at or
-// after unixNano, and next if there is none. Where the index cannot be read, it returns
+// after unixNano, or x.next if there is none. Where the index cannot be read, it returns
 // an offset that may be lower, and the error.
 func (x *offsetIndex) findTime(unixNano int64) (uint64, error) {
 	late := func(b *batch) bool { return b.newest >= unixNano }

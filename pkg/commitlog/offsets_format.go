@@ -19,10 +19,9 @@ import (
 //	| offset | index | i64   | time i64 | u32  | u32 | u32 | /8 u32| u32 | u32  |
 //	+--------+-------+-------+----------+------+-----+-----+-------+-----+------+
 //
-// newest time is the highest time of this and all earlier records, so that a search by time
-// is possible. place is that of the entry's frame in its segment. pos and len say where in
-// the entry's data the batch's records are. floor is that of the start record under which
-// the file was created.
+// "newest time" is the highest time of this and all earlier records, which allows a binary search by time. "place" is
+// where the entry's frame begins in its segment. "pos" and "len" say where the batch's records are in the entry's
+// data. "floor" is the floor that the start record had when the file was created.
 //
 // Linked batches are in files with the magic LOGDOFF2. Their records begin with the same 48 bytes:
 //
@@ -32,12 +31,12 @@ import (
 //	| u64   | u64    | u64      | u64   | u64  | crc u32 | u32   | slot u16 | slot u16 | u32 |
 //	+-------+--------+----------+-------+------+---------+-------+----------+----------+-----+
 //
-// Link and shortcuts describe these fields. A file has one format, so the last one of LOGDOFF1
-// may be short. The name of the next file says where it ends.
+// The types Link and shortcuts describe these fields. A file never mixes formats, so the last LOGDOFF1 file may be
+// sealed before it is full. The name of the next file says where it ends.
 //
-// These files are derived and never trusted (I9). They are written in place and synced
-// late. A record that does not verify ends the index. A place counts only if the frame
-// there says that it is the entry, or if the records there have the checksum of the link.
+// These files are derived from the entries and never trusted (I9). They are written in place and synced late. A record
+// that does not verify ends the index. A reader accepts a place only if the frame there has the expected entry index,
+// or if the records there match Link.CRC.
 const (
 	offsetSuffix      = ".off"
 	offsetHeaderBytes = 28 // without the zeros
@@ -78,13 +77,13 @@ type batch struct {
 	slot   int   // number of the record in its file; not stored
 }
 
-// next returns the offset behind the batch.
+// next returns the offset after the batch.
 func (b *batch) next() uint64 { return b.FirstOffset + uint64(b.Count) }
 
-// topicNext returns the offset behind a linked batch in its topic.
+// topicNext returns the offset after a linked batch in its topic.
 func (b *batch) topicNext() uint64 { return b.Link.Offset + uint64(b.Count) }
 
-// isFiller reports whether a repair wrote the record in place of one below the log's start.
+// isFiller reports whether b is a placeholder that a repair wrote for a batch below the log's start.
 func (b *batch) isFiller() bool { return b.place == 0 }
 
 // format returns the format of the files that can hold b.
@@ -125,8 +124,8 @@ func (f offsetFormat) append(buf []byte, b *batch) []byte {
 	return buf
 }
 
-// decode sets b to the record that r begins with, which is record slot of its file. It reports
-// whether the record verifies.
+// decode decodes the record at the beginning of r into b, and reports whether it verifies. slot is the record's number
+// in its file.
 func (f offsetFormat) decode(r []byte, slot int, b *batch) bool {
 	le := binary.LittleEndian
 	b.FirstOffset = le.Uint64(r[0:])

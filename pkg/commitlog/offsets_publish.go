@@ -9,7 +9,7 @@ import (
 )
 
 // publish makes batches readable, in offset order, and skips the batches that are
-// readable already. It returns the highest entry among all of them. An
+// readable already. It returns the highest entry index of all given batches. An
 // *OffsetGapError changes nothing. Nothing is synced.
 func (x *offsetIndex) publish(batches []Applied) (applied uint64, err error) {
 	x.publishing.Lock()
@@ -43,8 +43,8 @@ func (x *offsetIndex) publish(batches []Applied) (applied uint64, err error) {
 	return applied, nil
 }
 
-// derive appends the record of a to the recent ones of v. Other views do not see it: they end
-// before it. publishing is held.
+// derive builds the index record for an applied batch and appends it to v.recent. Other views do not see the record,
+// because their slices end before it. The caller holds x.publishing.
 func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
 	if a.FirstOffset != v.next || a.Count == 0 {
 		return &OffsetGapError{Want: v.next, Got: a.FirstOffset}
@@ -73,9 +73,9 @@ func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
 	return nil
 }
 
-// add makes the new batches at the end of recent readable and writes them. If the disk
-// is full they stay in memory alone: the index can be derived again, so a full disk
-// must not end the node. publishing is held.
+// add replaces x.recent with the given longer slice, which makes the new batches readable, and writes them. If the
+// disk is full, they stay only in memory: the index can be derived again, so a full disk must not stop the node. The
+// caller holds x.publishing.
 func (x *offsetIndex) add(recent []batch) error {
 	fresh := len(recent) - len(x.recent)
 	x.mu.Lock()
@@ -95,7 +95,7 @@ func (x *offsetIndex) add(recent []batch) error {
 }
 
 // write writes the unwritten batches to the files. A *NoSpaceError leaves the rest
-// to the next call. publishing is held.
+// to the next call. The caller holds x.publishing.
 func (x *offsetIndex) write() error {
 	for x.unwritten > 0 {
 		written := len(x.recent) - x.unwritten
@@ -131,7 +131,7 @@ func (x *offsetIndex) write() error {
 	return nil
 }
 
-// writeBatches writes batches behind the first n of the current file.
+// writeBatches writes batches after the first n records of the current file.
 func (x *offsetIndex) writeBatches(batches []batch, n int) error {
 	f := x.current
 	x.buf = x.buf[:0]
@@ -147,8 +147,8 @@ func (x *offsetIndex) writeBatches(batches []batch, n int) error {
 	return nil
 }
 
-// seal syncs and maps the current file, which holds the first n batches of recent.
-// The next batch begins another file. publishing is held.
+// seal syncs and maps the current file, which holds the first n batches of x.recent.
+// The next batch begins another file. The caller holds x.publishing.
 func (x *offsetIndex) seal(n int) error {
 	f := x.current
 	if err := f.handle.file.Sync(); err != nil {
@@ -165,7 +165,7 @@ func (x *offsetIndex) seal(n int) error {
 	last := &x.recent[n-1]
 	f.count, f.next, f.newest = n, last.next(), last.newest
 	x.current = nil
-	// The next file is likely to get as many batches, and the call that fills it some more.
+	// The next file is likely to get n batches, too. The extra capacity is for the call that overflows it.
 	rest := append(make([]batch, 0, n+n/16), x.recent[n:]...)
 	x.mu.Lock()
 	x.sealed = append(slices.Clone(x.sealed), f)

@@ -44,8 +44,8 @@ func (x *offsetIndex) recover(start startRecord) error {
 	return nil
 }
 
-// recoverFile adds a file to the index. usable is false if the index ends before
-// the file. later are the files behind it.
+// recoverFile adds the named file to the index. The second argument lists the files that follow it. usable is false if
+// the index ends before the file.
 func (x *offsetIndex) recoverFile(name string, later []string) (usable bool, err error) {
 	f, ok, err := x.openFile(name)
 	giveUp := func() (bool, error) {
@@ -95,11 +95,12 @@ func (x *offsetIndex) recoverFile(name string, later []string) (usable bool, err
 	return true, nil
 }
 
-// openSealed reads the first and the last record of a sealed file, maps it, and sets the fields of a sealed
-// file. It reads nothing else, so that a long log opens as fast as a short one. That suffices: the file was
-// synced before another one began, and later damage shows when it is read or scrubbed. It returns
-// errDamagedFile if the file is not whole. A file that is not full is whole if the file named following
-// begins at its end, as after the change of formats, or if the log needs nothing of it.
+// openSealed reads the first and the last record of a sealed file, maps it, and sets the fields of a sealed file. It
+// reads nothing else, so that a long log opens as fast as a short one. That suffices: the file was synced before the
+// next one began, and a read or a scrub detects later damage.
+//
+// It returns errDamagedFile if the file is damaged or incomplete. A file that is not full still counts as complete if
+// the following file begins where it ends, as after a change of format, or if it lies entirely below the log's start.
 func (x *offsetIndex) openSealed(f *offsetFile, following string) error {
 	size, err := f.handle.file.Size()
 	if err != nil {

@@ -15,7 +15,7 @@ type OffsetDamage struct {
 	Reason      string
 }
 
-// damage returns the files known to be damaged, rising. The slice is the caller's.
+// damage returns the files known to be damaged, in offset order. The caller owns the slice.
 func (x *offsetIndex) damage() []OffsetDamage {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -35,8 +35,8 @@ func (x *offsetIndex) noteIfDamaged(f *offsetFile, err error) error {
 	return err
 }
 
-// noteDamage adds f to the damaged files and tells the operator, unless f is among
-// them, wholly below the start, or no part of the index any more. The caller holds no lock.
+// noteDamage adds f to the list of damaged files and notifies the operator. It does nothing if f is listed already,
+// lies entirely below the start, or has left the index. The caller holds no lock.
 func (x *offsetIndex) noteDamage(f *offsetFile, reason string) {
 	d := OffsetDamage{First: f.first, Next: f.next, Path: f.path, Reason: reason}
 	x.mu.Lock()
@@ -68,8 +68,8 @@ func (x *offsetIndex) forgetDamage(from, to uint64) {
 	x.setDamaged(slices.DeleteFunc(slices.Clone(x.damaged), func(d OffsetDamage) bool { return from <= d.First && d.First < to }))
 }
 
-// repair durably rewrites the sealed file that has the offset first, from the batches that were published for
-// it. If these are not exactly the file's, it returns an *OffsetGapError and changes nothing. Readers go on
+// repair durably rewrites the sealed file that contains the given offset, from the batches that were published for
+// that file. If they do not match the file exactly, it returns an *OffsetGapError and changes nothing. Reads continue
 // meanwhile.
 func (x *offsetIndex) repair(first uint64, batches []Applied) error {
 	x.publishing.Lock()
@@ -113,7 +113,7 @@ func (x *offsetIndex) repair(first uint64, batches []Applied) error {
 	return nil
 }
 
-// rederive returns the records of sealed file i, made of its batches. publishing is held.
+// rederive computes the records of x.sealed[i] again from that file's batches. The caller holds x.publishing.
 func (x *offsetIndex) rederive(i int, batches []Applied) ([]batch, error) {
 	old := x.sealed[i]
 	for len(batches) > 0 && batches[0].FirstOffset+uint64(batches[0].Count) <= x.start.Offset {

@@ -78,7 +78,7 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 			return nil
 		}
 		if f.format == linkedFormat {
-			// look notes the damage, which may be in the file that a pointer leads to.
+			// x.look records the damage, which may be in the file that a pointer leads to.
 			if err := x.look(func(v *view) error { return v.verifyLinks(&b) }); err != nil && !isCorrupt(err) {
 				return err
 			}
@@ -87,7 +87,7 @@ func (x *offsetIndex) scrubSealed(f *offsetFile, floor uint64, step func(int64) 
 	return nil
 }
 
-// scrubCurrent compares the current file with what memory has of it, and writes the
+// scrubCurrent compares the current file with its records in memory, and writes the
 // file again if they differ.
 func (x *offsetIndex) scrubCurrent(step func(int64) error) error {
 	x.publishing.Lock()

@@ -20,10 +20,10 @@ type view struct {
 	recent       []batch
 	start        uint64 // the log's first offset; the index need not have anything below it
 	lowest, next uint64
-	trust        bool // a planted bug: links are not verified
+	trust        bool // a deliberate bug for tests: links are not verified
 
-	held    *offsetFile  // the file that was read last, held
-	damaged []fileDamage // what the lookups met, once for each file
+	held    *offsetFile  // the file that was read last; the view holds its handle
+	damaged []fileDamage // the damage that lookups found, at most once for each file
 }
 
 // fileDamage says why a sealed file is damaged.
@@ -47,8 +47,8 @@ func (x *offsetIndex) view() (view, error) {
 	return x.snapshot(), nil
 }
 
-// look calls f with a view, again if that became stale, and notes the damage that f met. The
-// caller holds no lock.
+// look calls f with a view of the index, and retries with a new view if f returns errStaleView. It records any damage
+// that f found. The caller holds no lock.
 func (x *offsetIndex) look(f func(*view) error) error {
 	for {
 		v, err := x.view()
@@ -85,7 +85,7 @@ func (v *view) first() uint64 {
 	return v.next
 }
 
-// fileOf returns the sealed file that has position, or nil.
+// fileOf returns the sealed file that covers position, or nil.
 func (v *view) fileOf(position uint64) *offsetFile {
 	if f := v.held; f != nil && f.first <= position && position < f.next {
 		return f
@@ -97,8 +97,8 @@ func (v *view) fileOf(position uint64) *offsetFile {
 	return v.sealed[n]
 }
 
-// blame remembers the record in slot, which has position, as damaged, and returns the
-// *CorruptError for it.
+// blame records in the view that the file covering position has a damaged record in the given slot. It returns the
+// *CorruptError for that record.
 func (v *view) blame(position uint64, slot int, reason string) error {
 	f := v.fileOf(position)
 	if f == nil {
@@ -111,12 +111,12 @@ func (v *view) blame(position uint64, slot int, reason string) error {
 	return err
 }
 
-// locate sets b to the verified record that has position. It tries slot first, which may be
-// wrong, or noSlot.
+// locate reads into b the verified record that covers position. slot is a hint where to look first; it may be wrong,
+// or noSlot.
 func (v *view) locate(position uint64, slot int, b *batch) error {
 	if len(v.recent) > 0 && v.recent[0].FirstOffset <= position && position < v.next {
 		s := newSlotSearch(position, v.recent[0].FirstOffset, v.next, len(v.recent), slot)
-		for !s.isAt(&v.recent[s.slot]) { // it ends: recent has no gap
+		for !s.isAt(&v.recent[s.slot]) { // the loop terminates because v.recent has no gap
 			s.narrow(&v.recent[s.slot])
 		}
 		*b = v.recent[s.slot]
@@ -147,7 +147,8 @@ func (v *view) locate(position uint64, slot int, b *batch) error {
 }
 
 // slotSearch searches a run of records for a position. It interpolates, which touches few pages
-// of a cold file. Every third step halves the run, which bounds the search if batches differ much.
+// of a cold file. Every third step halves the run, which bounds the search if batches differ much in their number of
+// records.
 type slotSearch struct {
 	position    uint64
 	low, high   int    // the record is in [low, high)
@@ -168,7 +169,8 @@ func newSlotSearch(position, first, next uint64, count, slot int) slotSearch {
 
 func (s *slotSearch) isAt(b *batch) bool { return b.FirstOffset <= s.position && s.position < b.next() }
 
-// narrow goes on from b, the record in slot. It reports false if no record is left.
+// narrow shrinks the search range using b, the record at s.slot, and picks the next slot. It reports false if no
+// record is left.
 func (s *slotSearch) narrow(b *batch) bool {
 	if s.position < b.FirstOffset {
 		s.high, s.next = s.slot, b.FirstOffset

@@ -13,8 +13,8 @@ import (
 // Log.writing is held for all methods unless their comment says otherwise, so only the repairer changes entries.
 type repairer struct {
 	log *Log
-	// openEnd is the durable end that Open found, while the log is quarantined: the
-	// repaired log is recovered by it. Zero: none was known; guarded by Log.writing.
+	// openEnd holds, while the log is quarantined, the durable end that Open found. Recovery uses it once the log is
+	// repaired. It is zero if none was known. Log.writing guards it.
 	openEnd durableEnd
 }
 
@@ -61,8 +61,9 @@ func (r *repairer) repair(entries []Entry, committed uint64) (n uint64, err erro
 	return 0, unproven
 }
 
-// matchedTo returns the index up to which the entries are certainly this log's own, by Raft's Log Matching:
-// that of the last one whose term is known here. A *ProofError means that one of them has another term here.
+// matchedTo returns the index up to which the peer's entries certainly equal this log's, by Raft's Log Matching. That
+// is the highest Damage.After anchor among the entries. A *ProofError means that the peer's entry at an anchor has a
+// different term.
 func matchedTo(runs []*damage, entries []Entry) (matched uint64, err error) {
 	for _, d := range runs {
 		a := d.After
@@ -78,9 +79,9 @@ func matchedTo(runs []*damage, entries []Entry) (matched uint64, err error) {
 	return matched, nil
 }
 
-// repairRun replaces the damaged entries of d from entries, and returns how many it replaced. The entries are
-// this log's own up to matched, and committed up to committed. A *ProofError means that this does not
-// suffice.
+// repairRun replaces the damaged entries of d with the peer's entries, and returns how many it replaced. matched is
+// the result of matchedTo, and committed is the peer's commit index. A *ProofError means that the peer's entries
+// contradict this log, or that no proof covers them.
 func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint64) (uint64, error) {
 	head, end := entries[0].Index, entries[len(entries)-1].Index
 	if d.First < head || d.First > end || d.Last < d.First && !d.Open {
@@ -97,7 +98,7 @@ func (r *repairer) repairRun(d *damage, entries []Entry, matched, committed uint
 	refuse := func(format string, args ...any) (uint64, error) {
 		return 0, &ProofError{Damage: d.Damage, Reason: fmt.Sprintf(format, args...)}
 	}
-	// First: do the entries contradict the readable entries before and behind the damage?
+	// First: do the entries contradict the readable entries before and after the damage?
 	before, known := r.log.termOf(d.First - 1)
 	if known && part[0].Term < before {
 		return refuse("entry %d has term %d, below its predecessor's %d", d.First, part[0].Term, before)
@@ -209,7 +210,7 @@ func (r *repairer) restoreHeaders() error {
 		term, known := uint64(0), true
 		if s.prevIndex >= l.start.Index {
 			term, known = l.termOf(s.prevIndex)
-		} // else the log begins within s, and its first entries count for nothing
+		} // otherwise the log starts within s, and the term before s does not matter
 		if !known || ok && h.term < term {
 			continue
 		}
@@ -224,7 +225,7 @@ func (r *repairer) restoreHeaders() error {
 	return nil
 }
 
-// restoreHeader writes the header of s, which was damaged while the log was open, again.
+// restoreHeader rewrites the header of s, which was damaged while the log was open.
 // The caller holds no lock of the log.
 func (r *repairer) restoreHeader(s *segment) error {
 	l := r.log
@@ -243,8 +244,8 @@ func (r *repairer) restoreHeader(s *segment) error {
 	return l.disk.syncEntries(s.handle.file, s.path)
 }
 
-// restoreStart compares the start record and its copy with what the log knows, and
-// writes the one that differs again. The caller holds no lock of the log.
+// restoreStart compares both files of the start record with the record in memory, and rewrites any that differs. The
+// caller holds no lock of the log.
 func (r *repairer) restoreStart() error {
 	l := r.log
 	l.writing.Lock()

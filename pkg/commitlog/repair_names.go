@@ -9,19 +9,19 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// lostSuffix marks a segment that has left a wrong name and does not have its right name yet.
+// lostSuffix marks the temporary name of a misnamed segment that is being renamed.
 const lostSuffix = ".lost"
 
-// renameSegments corrects the names of misnamed segments, as after two were swapped. A header has the first
-// entry and the id under a checksum, which gives the right name. All segments leave their wrong names before
-// any gets its right one, so that a crash leaves no file under the name of another one, and loses none.
+// renameSegments corrects the names of misnamed segments, for example of two files that were swapped. The right name
+// follows from the first index and the id in the checksummed header. All misnamed segments get temporary names before
+// any gets its right name, so that a crash neither loses a file nor leaves one under another segment's name.
 func renameSegments(d *disk) error {
 	names, err := d.fs.List(d.dir)
 	if err != nil {
 		return fmt.Errorf("list %s: %w", d.dir, err)
 	}
 	taken := map[string]bool{}
-	own := map[string]string{} // present name → its own
+	own := map[string]string{} // current name → correct name
 	for _, name := range names {
 		taken[name] = true
 		if !canBeSegment(name) {

@@ -12,7 +12,7 @@ var errNotDamaged = errors.New("the log is not quarantined")
 
 // quarantine lists the damage above the newest checkpoint and changes no file. end is
 // the durable end, zero if none is known. cause is the error of the recovery that met
-// the damage. quarantine returns it if there is no damage that entries can repair.
+// the damage. quarantine returns cause if there is no damage that entries can repair.
 func (r *repairer) quarantine(end durableEnd, cause error) error {
 	l := r.log
 	runs, last, err := r.survey(end)
@@ -32,8 +32,8 @@ func (r *repairer) quarantine(end durableEnd, cause error) error {
 	return nil
 }
 
-// survey returns the damage above the newest checkpoint and the newest entry that was
-// stored for sure. A torn write at the end is no damage.
+// survey returns the damage above the newest checkpoint, and the newest entry that was certainly stored. A torn write
+// at the end does not count as damage.
 func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error) {
 	l := r.log
 	above := l.verifiedTo()
@@ -66,13 +66,13 @@ func (r *repairer) survey(end durableEnd) (runs []*damage, last tail, err error)
 		}
 		runs = append(runs, found...)
 	}
-	// The start can lie within a segment. Entries below it are not missed.
+	// The start can lie within a segment. Damage below the start does not matter.
 	runs = slices.DeleteFunc(runs, func(d *damage) bool { return !d.Open && d.Last <= l.start.Index })
 	return runs, last, nil
 }
 
-// surveyTail returns the damage of the last segment, without a torn write, and the
-// newest entry that was stored for sure.
+// surveyTail returns the damage of the last segment, not counting a torn write, and the newest entry that was
+// certainly stored.
 func (r *repairer) surveyTail(s *segment, end durableEnd) ([]*damage, tail, error) {
 	l := r.log
 	v, err := s.survey(^uint64(0), s.length(), nil)
@@ -119,7 +119,7 @@ func (r *repairer) noteMissingHead() {
 	}
 }
 
-// missing returns the damage of a log whose first entries, up to last, are in no file.
+// missing returns the damage for a log that has no segment file for the entries from its start up to the given index.
 func (r *repairer) missing(last uint64, after Anchor) *damage {
 	start := r.log.start
 	return &damage{clean: true, Damage: Damage{

@@ -9,13 +9,13 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// This file is the part of the repairer that writes. The same bytes go where they were.
-// A crash on the way leaves the damage, or less of it.
+// This file is the part of the repairer that writes. It writes the original bytes to their original places, so a crash
+// during a repair never adds damage.
 
 // repairBytes is about how much the repairer writes at once.
 const repairBytes = 1 << 20
 
-// writePayload writes the payload of the one entry of d again.
+// writePayload rewrites the payload of the single entry of d, which is pinned.
 func (r *repairer) writePayload(d *damage, e *Entry) error {
 	b := make([]byte, d.header.bytes()-frameHeaderBytes)
 	copy(b, e.Data)
@@ -81,7 +81,8 @@ func (r *repairer) writeFrames(d *damage, part []Entry, prevTerm uint64) error {
 	return nil
 }
 
-// overwrite writes b at place in s. A full disk leaves damage where damage was.
+// overwrite writes b at place in s. A full disk is not fatal here, because a partial write only touches a range that
+// is damaged already.
 func (r *repairer) overwrite(s *segment, b []byte, place int64) error {
 	n, err := s.handle.file.WriteAt(b, place)
 	if vfs.IsFull(err) {
@@ -104,8 +105,8 @@ func (r *repairer) writeHeader(s *segment, prevTerm uint64) error {
 	return nil
 }
 
-// noteRepaired takes the entries of d up to last off the list of damage. If d has more,
-// the next one is at place.
+// noteRepaired removes the entries of d up to last.index from the damage list. If d has more entries, place is where
+// the next one's frame begins.
 func (r *repairer) noteRepaired(d *damage, last tail, place int64) {
 	l := r.log
 	l.mu.Lock()
@@ -130,7 +131,7 @@ func (r *repairer) noteRepaired(d *damage, last tail, place int64) {
 	l.shape++
 }
 
-// writeSegments writes the frames of part into new segments that take the place of
+// writeSegments writes the given entries into new segments that take the place of
 // missing ones.
 func (r *repairer) writeSegments(d *damage, part []Entry, prevTerm uint64) error {
 	l := r.log
@@ -187,7 +188,8 @@ func (r *repairer) writeSegments(d *damage, part []Entry, prevTerm uint64) error
 	return nil
 }
 
-// moveDamage notes that the damage which begins with the entry first is behind s now.
+// moveDamage records that the damaged run that starts at the given index begins at place, the end of the new segment
+// s.
 func (r *repairer) moveDamage(first uint64, s *segment, place int64) {
 	l := r.log
 	l.mu.Lock()
@@ -203,7 +205,7 @@ func (r *repairer) moveDamage(first uint64, s *segment, place int64) {
 	l.damage.set(runs)
 }
 
-// idBetween returns an id for a segment between two others. high 0 means behind all.
+// idBetween returns a segment id strictly between low and high. If high is 0, it returns an id above all used ones.
 func (r *repairer) idBetween(low, high uint64) (uint64, error) {
 	if high == 0 {
 		return r.log.spares.nextID(), nil
@@ -213,13 +215,14 @@ func (r *repairer) idBetween(low, high uint64) (uint64, error) {
 	}
 	step := uint64(1 << 32)
 	if free := high - low - 1; free <= step {
-		// Thousands of segments may have to follow: finishReset puts the floor just below the first id that it knows.
+		// Leave ids for thousands of further segments. The range can be this small because finishReset puts the floor
+		// just below the first id that it knows.
 		step = max(free/1024, 1)
 	}
 	return low + 1 + rand.Uint64N(step), nil
 }
 
-// createSegment creates a segment behind the entry prev, durably. b is all of it, header
+// createSegment durably creates a segment whose first entry follows prev. b is the file's complete contents: header
 // and frames.
 func (r *repairer) createSegment(prev tail, id uint64, b []byte) (*segment, error) {
 	disk := r.log.disk

@@ -13,26 +13,26 @@ import (
 // Scrubbed is the progress of Scrub, over all its passes.
 type Scrubbed struct {
 	Bytes    uint64    // read and verified since Open
-	Position uint64    // entry that the current pass has reached; 0: no pass is under way
+	Position uint64    // entry index (not a record position) that the current pass has reached; 0: no pass is under way
 	Passes   uint64    // finished since Open
 	LastPass time.Time // when the newest one finished
 }
 
-// scrubber finds damage in a log that is in use, and notes it in the log's damageList. examine does so after
-// a read has met damage, and scrub by reading everything.
+// scrubber finds damage in a log that is in use, and records it in the log's damageList. The method examine surveys
+// one segment after a read has hit damage. The method scrub reads everything.
 //
 // Its two locks are taken before all locks of the log.
 type scrubber struct {
 	log       *Log
-	examining sync.Mutex // one reader at a time looks how far damage reaches
-	scrubbing sync.Mutex // held by the one pass that scrub allows
+	examining sync.Mutex // lets one reader at a time determine the extent of damage
+	scrubbing sync.Mutex // held during a scrub pass, so that only one runs at a time
 	progress  Scrubbed   // guarded by Log.mu
 }
 
-// storedSegment is a segment with what a survey of it must know of the log.
+// storedSegment is a segment plus the state of the log that a survey of the segment needs.
 type storedSegment struct {
 	*segment
-	next  *segment // the one behind it; nil: it is the last one
+	next  *segment // the one after it; nil: it is the last one
 	last  tail     // the log's newest entry
 	shape uint64   // Log.shape when the other fields were read
 }
@@ -45,8 +45,8 @@ func (s *storedSegment) lastIndex() uint64 {
 	return s.last.index
 }
 
-// stored returns the segment that has the entry at index, held for the caller. The log
-// has that entry; Log.mu is held.
+// stored returns the segment that contains the entry at index, and acquires its handle, which the caller drops. The
+// entry must be in the log, and the caller holds Log.mu.
 func (c *scrubber) stored(index uint64) storedSegment {
 	l := c.log
 	s := storedSegment{segment: l.acquire(index), last: l.last, shape: l.shape}
@@ -59,8 +59,8 @@ func (c *scrubber) stored(index uint64) storedSegment {
 	return s
 }
 
-// examine finds out how far the damage reaches that a read of the entry at index met,
-// and notes it. err is the error of that read, and examine returns it.
+// examine takes the error from a read of the entry at index. If the error reports damage, examine determines the
+// extent of the damage and records it. It always returns err.
 func (c *scrubber) examine(index uint64, err error) error {
 	if !isCorrupt(err) {
 		return err
@@ -80,7 +80,7 @@ func (c *scrubber) examine(index uint64, err error) error {
 		found, serr := s.surveyStored(s.next, s.last, nil)
 		s.handle.drop()
 		if serr != nil {
-			return err // serr is the disk's, or of a log that is closed
+			return err // serr only means that the disk cannot be read or the log is closed
 		}
 		if c.note(&s, found) {
 			return err
@@ -89,7 +89,7 @@ func (c *scrubber) examine(index uint64, err error) error {
 }
 
 // note replaces the known damage of s with the result of a survey, and tells the operator of new damage. It
-// reports false, and changes nothing, if entries were cut or repaired since the survey began, because found
+// reports false, and changes nothing, if entries were cut or repaired since the survey began, because the result
 // may then be out of date. The caller holds no lock of the log.
 func (c *scrubber) note(s *storedSegment, found []*damage) bool {
 	l := c.log
@@ -106,7 +106,7 @@ func (c *scrubber) note(s *storedSegment, found []*damage) bool {
 	return true
 }
 
-// announce tells the operator of damage. The caller holds no lock of the log.
+// announce logs the damage and calls Options.OnDamage. The caller holds no lock of the log.
 func (c *scrubber) announce(d *damage) {
 	c.log.logger.Error("entries are damaged", "first", d.First, "last", d.Last, "file", d.Path, "place", d.Place, "reason", d.Reason)
 	if c.log.options.OnDamage != nil {
@@ -167,7 +167,7 @@ func (c *scrubber) scrub(ctx context.Context, from uint64, pace func(ctx context
 }
 
 // scrubSegment verifies the segment that has the entry at index, or the first one
-// behind it. It returns the entry to go on with, 0 at the end.
+// after it. It returns the index to continue with, or 0 at the end.
 func (c *scrubber) scrubSegment(index uint64, step func(int64) error) (uint64, error) {
 	l := c.log
 	for {
@@ -187,7 +187,7 @@ func (c *scrubber) scrubSegment(index uint64, step func(int64) error) (uint64, e
 		l.mu.RUnlock()
 		if quarantined {
 			s.handle.drop()
-			return 0, nil // Open has read what matters now; a later pass reads the rest
+			return 0, nil // Open has just surveyed the entries above the checkpoint; a later pass reads the rest
 		}
 		l.mu.Lock()
 		c.progress.Position = index

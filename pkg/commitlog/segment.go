@@ -21,11 +21,11 @@ import (
 //	| 8 B    | u32     | u32  | index | index    | term     |u64 | u32   |       |
 //	+--------+---------+------+-------+----------+----------+----+-------+-------+
 //
-// crc is crc32c of bytes 0–48. previous is the entry before first. Ids rise: the upper half of
-// an id counts segments. The lower half is random, so that no frame of a file deleted long ago
-// verifies in a file that got its blocks.
+// "crc" is the crc32c of bytes 0–48. "previous" refers to the entry before the segment's first. Ids increase, because
+// the upper half of an id counts segments. The lower half is random, so that a frame of a long-deleted file does not
+// verify in a file that reuses its disk blocks.
 //
-// The newest segment is preallocated, with zeros behind its frames. Every other one ends with
+// The newest segment is preallocated, with zeros after its frames. Every other one ends with
 // its last frame.
 const (
 	segmentMagic       = "LOGDSEG1"
@@ -46,17 +46,17 @@ type segment struct {
 	first     uint64 // index of its first frame
 	prevIndex uint64
 	handle    *handle
-	trust     bool // a planted bug: payloads are not verified
+	trust     bool // a deliberate bug for tests: payloads are not verified
 
-	// mu guards the rest, which changes while readers look. It is never held across I/O, and
+	// mu guards the fields below, which change during concurrent reads. It is never held across I/O, and
 	// no lock is taken under it. A call that changes the segment holds Log.writing, too, and
 	// reads without mu.
 	mu       sync.Mutex
 	prevTerm uint64  // term of the entry before first
 	headless bool    // the header is damaged: prevTerm is not known
-	end      int64   // place behind the last frame; 0: not known yet
+	end      int64   // place after the last frame; 0: not known yet
 	size     int64   // of the file
-	points   []point // rising; known frames, about one every pointEvery bytes
+	points   []point // ascending; known frames, about one every pointEvery bytes
 	hint     point   // the frame after the one read last
 }
 
@@ -166,7 +166,7 @@ func (s *segment) setTermBefore(term uint64) {
 	s.prevTerm, s.headless = term, false
 }
 
-// extend notes that the frames reach up to end now. points are the newest of them.
+// extend records that the segment's frames reach up to end. points locates the newly added frames.
 func (s *segment) extend(end int64, points []point) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,7 +176,7 @@ func (s *segment) extend(end int64, points []point) {
 	s.end = end
 }
 
-// note remembers p if it is far enough behind the last remembered place; mu is held.
+// note remembers p if it is far enough after the last remembered place; mu is held.
 func (s *segment) note(p point) {
 	if n := len(s.points); n > 0 && p.place < s.points[n-1].place+pointEvery {
 		return
@@ -194,21 +194,22 @@ func (s *segment) reach(place int64) {
 	}
 }
 
-// forgetEnd forgets where the frames end: behind damage there may be more.
+// forgetEnd marks the end of the frames as unknown, because more frames may follow a damaged range.
 func (s *segment) forgetEnd() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.end = 0
 }
 
-// setSize notes that the file was truncated to size, behind its last frame.
+// setSize notes that the file was truncated to size, after its last frame.
 func (s *segment) setSize(size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.size = size
 }
 
-// cut forgets the frames from the entry index on, which is at place. The file ends there.
+// cut forgets the frame of the entry at index, which begins at place, and all later frames. It records place as the
+// end of the file.
 func (s *segment) cut(index uint64, place int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -218,7 +219,7 @@ func (s *segment) cut(index uint64, place int64) {
 	s.end, s.size = place, place
 }
 
-// nearest returns the nearest known frame at or before index, and the place behind the last
+// nearest returns the nearest known frame at or before index, and the place after the last
 // frame (0: unknown).
 func (s *segment) nearest(index uint64) (p point, end int64) {
 	s.mu.Lock()
@@ -234,8 +235,8 @@ func (s *segment) nearest(index uint64) (p point, end int64) {
 	return p, s.end
 }
 
-// remember notes frames that a scan found. It keeps only those behind the last remembered
-// one, so that points stays rising. next is the frame that a sequential reader wants next.
+// remember notes frames that a scan found. It keeps only those after the last remembered
+// one, so that s.points stays sorted. next is the frame that a sequential reader wants next.
 func (s *segment) remember(found []point, next point) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -257,7 +258,7 @@ func (s *segment) length() int64 {
 	return s.size
 }
 
-// unused returns how many bytes are preallocated behind the last frame.
+// unused returns how many bytes are preallocated after the last frame.
 func (s *segment) unused() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

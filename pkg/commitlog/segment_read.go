@@ -80,8 +80,7 @@ func (s *segment) find(index uint64) (point, frameHeader, error) {
 	}
 }
 
-// endBefore returns the durable end of a log that ends just before the entry from, which s
-// has.
+// endBefore returns the durable end of a log that ends just before the given index. s must contain that entry.
 func (s *segment) endBefore(from uint64) (durableEnd, error) {
 	d := durableEnd{index: s.prevIndex, term: s.prevTerm, id: s.id, place: segmentHeaderBytes}
 	if from == s.first {

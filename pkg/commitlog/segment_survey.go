@@ -6,7 +6,7 @@ import "fmt"
 type surveyResult struct {
 	damage []*damage
 	last   tail   // of the last frame whose header verifies
-	next   point  // behind it
+	next   point  // after it
 	commit uint64 // highest in any frame
 	headed bool   // the term before the first frame is known
 	tail   string // why no frame is at next, although the file goes on there; "": a clean end
@@ -62,7 +62,7 @@ func (s *segment) survey(limit uint64, end int64, pace func(bytes int64) error) 
 	return v, nil
 }
 
-// surveySealed lists the damage of a segment that next follows.
+// surveySealed lists the damage of a sealed segment. next is the segment that follows it.
 func (s *segment) surveySealed(next *segment, pace func(bytes int64) error) ([]*damage, error) {
 	v, err := s.survey(next.prevIndex, s.length(), pace)
 	if err != nil {
@@ -79,9 +79,8 @@ func (s *segment) surveySealed(next *segment, pace func(bytes int64) error) ([]*
 	return v.damage, nil
 }
 
-// surveyStored lists the damage of a segment of a log in use, whose newest entry is
-// last. next is the segment behind s, nil if there is none. All entries up to last
-// were stored, so no damage is a torn write.
+// surveyStored lists the damage of a segment while the log is in use. next is the segment after s, or nil, and last is
+// the log's newest entry. All entries up to that one were stored completely, so damage cannot be a torn write.
 func (s *segment) surveyStored(next *segment, last tail, pace func(bytes int64) error) ([]*damage, error) {
 	if next != nil {
 		return s.surveySealed(next, pace)
@@ -98,8 +97,8 @@ func (s *segment) surveyStored(next *segment, last tail, pace func(bytes int64) 
 	return v.damage, nil
 }
 
-// rest returns the damage from the last good frame of v on, up to the entry last,
-// whose frame ends at the place end (0: unknown).
+// rest returns the damaged run that begins after the survey's last good frame. last is the index of the run's final
+// entry, and end is the place where that entry's frame ends (0: unknown).
 func (v *surveyResult) rest(s *segment, last uint64, after Anchor, end int64) *damage {
 	reason := v.tail
 	clean := reason == ""

@@ -58,8 +58,8 @@ func (s *spares) noteID(id uint64) {
 	}
 }
 
-// allocate makes spare number nth at least size bytes long, and creates it if it
-// is the first one missing. It returns a *NoSpaceError if the disk is full.
+// allocate makes s.list[nth] at least size bytes long. If nth is len(s.list), it first creates that spare. It returns
+// a *NoSpaceError if the disk is full.
 func (s *spares) allocate(nth int, size int64) error {
 	if nth == len(s.list) {
 		id := s.nextID()
@@ -77,7 +77,7 @@ func (s *spares) allocate(nth int, size int64) error {
 	err := sp.file.Allocate(size)
 	if s.wasRefused = vfs.IsFull(err); err != nil {
 		if s.wasRefused {
-			_ = sp.file.Truncate(sp.size) // ext4 keeps the blocks that fitted, which are the disk's last
+			_ = sp.file.Truncate(sp.size) // ext4 keeps a partial allocation, which would use up the disk's last free blocks
 		}
 		return s.disk.failUnlessFull("allocate", s.disk.path(freeName(sp.id)), err)
 	}
@@ -100,7 +100,7 @@ func (s *spares) take() {
 func (s *spares) discard() error {
 	for len(s.list) > 0 {
 		sp := s.list[0]
-		s.list = s.list[1:] // close closes the others
+		s.list = s.list[1:] // after an error, spares.close closes the files still listed
 		if err := sp.file.Close(); err != nil {
 			return s.disk.fail("close", s.disk.path(freeName(sp.id)), err)
 		}

@@ -9,9 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// The start record says where the log begins. It is in the file start and, with
-// the same bytes, in start.copy, which counts if start is damaged or gone. Each is
-// replaced atomically, start first. Both are 64 bytes, little endian:
+// The start record says where the log begins. The files "start" and "start.copy" both hold it. The log uses the copy
+// if "start" is damaged or missing. Each file is replaced atomically, "start" first. Both are 64 bytes, little endian:
 //
 //	 0        8       16     24       32      40      48    52      64
 //	+--------+-------+------+--------+-------+-------+-----+-------+
@@ -46,7 +45,7 @@ const (
 )
 
 // read returns the start record and makes sure that both files hold it. The zero
-// record means that the log begins at its beginning.
+// record means that the log begins with entry 1.
 func (f startFiles) read() (startRecord, error) {
 	r, state, err := f.readFile(startFile)
 	if err != nil {
@@ -90,7 +89,7 @@ func (f startFiles) write(r startRecord) error {
 	return f.writeCopy(r)
 }
 
-// writeCopy makes r, which start holds durably, durable in start.copy as well. If the disk is full, it
+// writeCopy durably writes r to "start.copy", after r has become durable in "start". If the disk is full, it
 // removes the copy, because an older record would bring back data that r has dropped. Open and the scrub
 // write the copy again when there is room.
 func (f startFiles) writeCopy(r startRecord) error {

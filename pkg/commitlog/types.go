@@ -30,8 +30,8 @@ type Options struct {
 	SegmentBytes int64 // size of a preallocated segment; 0: DefaultSegmentBytes
 	CacheBytes   int64 // limit of the tail cache; 0: DefaultCacheBytes
 
-	// ZeroAheadBytes is the most zeros that a small Append writes after its entries, which makes later syncs
-	// cheaper. [vfs.ZeroAheadBytes] returns a value for a directory. 0: none.
+	// ZeroAheadBytes is the largest number of zero bytes that a small Append writes after its entries, which makes
+	// later syncs cheaper. [vfs.ZeroAheadBytes] returns a value for a directory. 0: none.
 	ZeroAheadBytes int64
 
 	OffsetBatches int // batches in a full file of the offset index; 0: DefaultOffsetBatches
@@ -42,11 +42,10 @@ type Options struct {
 	// KnownCommit is the highest commit index that the caller knows, from its
 	// checkpoints. The log never cuts an entry at or below it.
 	KnownCommit uint64
-	// Reset is the newest checkpoint if that one came from elsewhere and empties
-	// the log, else nil. If the log's start is below it, a crash interrupted the
-	// call of Reset. Open then empties the log before it verifies anything,
-	// but keeps segments that go on from this entry. If it cannot tell whether
-	// they do, it returns a *CorruptError.
+	// Reset is the newest checkpoint if that checkpoint was installed from elsewhere and so empties the log; otherwise
+	// it is nil. If the log's start is below the checkpoint, a crash interrupted Log.Reset. Open then empties the log
+	// before it verifies anything, but keeps segments that continue from the checkpoint's entry. If it cannot
+	// determine whether they do, it returns a *CorruptError.
 	Reset *Start
 
 	// AllowDamage lets Open succeed if Repair can repair the damage that it finds.
@@ -95,13 +94,13 @@ type Applied struct {
 }
 
 // Link places a batch in a topic. Batches from before the first use of topics have the zero
-// Link. All batches behind the first linked one are linked.
+// Link. All batches after the first linked one are linked.
 //
 // Where topics are concerned, the log's own offsets are called positions.
 type Link struct {
 	Topic    uint64 // id, never 0, never reused
-	Offset   uint64 // of the batch's first record in its topic; a topic may begin with any
-	Previous uint64 // position behind the topic's previous linked batch; 0: none
+	Offset   uint64 // of the batch's first record in its topic; a topic may begin at any offset
+	Previous uint64 // position after the topic's previous linked batch; 0: none
 	Bytes    uint64 // of the records of all earlier batches of the topic: the sum of their Len
 	CRC      uint32 // CRC-32C of the batch's records, so that they can be read without the rest of the entry
 }
@@ -110,10 +109,10 @@ type Link struct {
 // state for a topic.
 type Chain struct {
 	Topic uint64
-	End   uint64 // position behind its newest batch, at most Visible; 0: none
-	Next  uint64 // offset behind its newest batch
+	End   uint64 // position after its newest batch, at most Visible; 0: none
+	Next  uint64 // offset after its newest batch
 	Bytes uint64 // of all its batches
-	Floor uint64 // records at positions below max(Floor, Lowest) are given up; may lie inside a batch
+	Floor uint64 // records at positions below max(Floor, Lowest) are no longer readable; Floor may lie inside a batch
 }
 
 // RecordBatch is a batch that Read returns. Records is Count × {uvarint length,
@@ -127,7 +126,7 @@ type RecordBatch struct {
 	Topic, TopicOffset uint64
 }
 
-// SlowSync is the duration from which an fdatasync is slow enough to tell an operator: about a heartbeat
+// SlowSync is the duration from which an fdatasync is slow enough to report to an operator: about a heartbeat
 // timeout. Append waits for the sync.
 const SlowSync = 250 * time.Millisecond
 

@@ -14,7 +14,7 @@ const windowBytes = 64 << 10
 type window struct {
 	file vfs.File
 	path string
-	end  int64 // it reads nothing beyond
+	end  int64 // the window reads nothing beyond this place
 	off  int64 // place of buf
 	buf  []byte
 	room []byte
@@ -23,7 +23,7 @@ type window struct {
 
 var windowPool = sync.Pool{New: func() any { return &window{room: make([]byte, windowBytes)} }}
 
-// newWindow returns a window on s up to the place end. The caller passes it to free.
+// newWindow returns a window on s up to the place end. The caller calls its free method when done.
 func newWindow(s *segment, end int64) *window {
 	w := windowPool.Get().(*window)
 	*w = window{file: s.handle.file, path: s.path, end: end, room: w.room}
@@ -33,7 +33,7 @@ func newWindow(s *segment, end int64) *window {
 func (w *window) free() {
 	room := w.room
 	if len(room) > 16*windowBytes {
-		room = make([]byte, windowBytes) // the pool keeps no room for giant frames
+		room = make([]byte, windowBytes) // do not pool a buffer that grew for a very large frame
 	}
 	*w = window{room: room}
 	windowPool.Put(w)
@@ -91,7 +91,7 @@ func (w *window) header(id uint64, place int64) (h frameHeader, ok bool, err err
 	return h, ok, nil
 }
 
-// search returns the first frame header that verifies at place or behind it, and where it is.
+// search returns the first frame header that verifies at place or after it, and where it is.
 func (w *window) search(id uint64, place int64) (h frameHeader, at int64, ok bool, err error) {
 	for place+frameHeaderBytes <= w.end {
 		b, err := w.at(place, min(int64(len(w.room)), w.end-place))
@@ -109,9 +109,9 @@ func (w *window) search(id uint64, place int64) (h frameHeader, at int64, ok boo
 	return h, 0, false, nil
 }
 
-// searchAfter returns the first frame behind the damaged one at p that can belong there:
-// there is room for the frames between the two, its index is at most limit, and its term is
-// not below term, that of the entry before p.
+// searchAfter returns the first plausible frame after the damaged frame at p. A frame is plausible if the gap before
+// it is large enough for the missing frames, its index is at most limit, and its term is at least the given term,
+// which is the term of the entry before p.
 func (w *window) searchAfter(id uint64, p point, limit, term uint64) (h frameHeader, at int64, ok bool, err error) {
 	for place := p.place + frameAlign; ; place = at + frameAlign {
 		h, at, ok, err = w.search(id, place)
@@ -125,8 +125,8 @@ func (w *window) searchAfter(id uint64, p point, limit, term uint64) (h frameHea
 	}
 }
 
-// tailDamage returns "" if nothing but zeros follows from place on, which is the clean end of a
-// segment, and else why no frame is at place.
+// tailDamage returns "" if only zeros follow from place on, which is the clean end of a segment. Otherwise it returns
+// the reason why there is no valid frame at place.
 func (w *window) tailDamage(place int64) (string, error) {
 	clean, err := w.isZero(place)
 	if err != nil || clean {

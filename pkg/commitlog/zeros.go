@@ -1,23 +1,24 @@
 package commitlog
 
-// zeroPart limits zeros ahead to small writes: at least this many must fit into Options.ZeroAheadBytes.
+// Only small writes are followed by zeros. A write is small if it has at most Options.ZeroAheadBytes/zeroPart bytes.
 const zeroPart = 4
 
 // zerosAhead decides how many zeros a write adds after its frames.
 //
 // ext4 and XFS mark preallocated blocks as unwritten. A sync after the first write to such a block also has to
-// commit the filesystem's journal, which takes a second flush of the disk. With zeros ahead, one sync pays that for
-// many. The file's contents stay the same, since unwritten blocks read as zeros too.
+// commit the filesystem's journal, which takes a second flush of the disk. If zeros are written ahead, one sync pays
+// that cost for many later ones. The file's contents stay the same, since unwritten blocks read as zeros too.
 //
-// The disk gets those bytes twice, which would cost a large write more than the journal does.
+// The zeroed range is written twice, first with zeros and then with frames. For a large write, that would cost more
+// than the journal commit.
 type zerosAhead struct {
 	segment uint64 // the id of the segment that got the last zeros
 	end     int64  // the place after them
 	small   int64  // bytes of frames since the last large write
 }
 
-// next counts n bytes of frames that end at that place in s, and returns the number of zeros to add.
-// They begin short after a large write, so that few are wasted if another follows.
+// next records a write of n bytes of frames that ends at the given place in s, and returns the number of zeros to add.
+// After a large write that number starts small, so that few zeros are wasted if another large write follows.
 func (z *zerosAhead) next(s *segment, end, n, most int64) int64 {
 	if n > most/zeroPart {
 		z.small = 0
