@@ -204,7 +204,7 @@ func (c *Cluster) ProxyAdmin() string { return c.proxy.AdminAddr() }
 func (c *Cluster) Files(role tlsconf.Role) tlsconf.Files { return c.certs.files(string(role)) }
 
 // Close makes all processes drain and end, the proxy first, and removes the directory if Start
-// made it. To call Close again is harmless.
+// made it. Calling Close again is harmless.
 func (c *Cluster) Close() error {
 	c.closeOnce.Do(func() { c.closeErr = c.close() })
 	return c.closeErr
@@ -216,8 +216,7 @@ func (c *Cluster) close() error {
 		c.proxy.SkipLeave()
 		c.endProxy()
 	}
-	// Stop all nodes at the same time. One after the other, they would elect new leaders for
-	// nothing.
+	// Stop all nodes at the same time. Stopping them one by one would cause needless elections.
 	var wg sync.WaitGroup
 	for _, n := range c.nodes {
 		wg.Go(n.Stop)

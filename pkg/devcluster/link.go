@@ -24,7 +24,7 @@ type link struct {
 
 func newLink(lags *sync.Map) *link { return &link{lags: lags, conns: make(map[*trackedConn]struct{})} }
 
-// cut breaks the link until heal.
+// cut breaks the link until link.heal is called.
 func (l *link) cut() {
 	l.mu.Lock()
 	l.down = true
@@ -36,7 +36,7 @@ func (l *link) cut() {
 	}
 }
 
-// block breaks the incoming connections of the node and refuses new ones until heal.
+// block breaks the incoming connections of the node and refuses new ones until link.heal is called.
 func (l *link) block() {
 	l.mu.Lock()
 	l.shut = true
@@ -65,8 +65,8 @@ func (l *link) isDown() bool {
 	return l.down
 }
 
-// track registers conn. If the link is cut or blocked, track closes conn and returns false. to is
-// the dialled address, or "" for an incoming connection.
+// track registers conn. The second argument is the dialled address, or "" for an incoming connection. If the link is
+// cut, or if it is blocked and conn is incoming, track closes conn and returns false.
 func (l *link) track(conn net.Conn, to string) (net.Conn, bool) {
 	t := &trackedConn{Conn: conn, link: l, to: to}
 	l.mu.Lock()

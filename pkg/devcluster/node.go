@@ -116,9 +116,8 @@ func (n *Node) Block() { n.link.block() }
 // Heal ends a Partition or a Block.
 func (n *Node) Heal() { n.link.heal() }
 
-// Lag delays each message from the other nodes to this one by d, so that it follows at that
-// distance. Messages from this node, and from proxies and clients, are not delayed. 0 ends the
-// delay.
+// Lag delays each message from the other nodes to this one by d, so that this node lags by that time. Messages from
+// this node, and from proxies and clients, are not delayed. 0 ends the delay.
 func (n *Node) Lag(d time.Duration) {
 	if addr := n.Addr(); d > 0 {
 		n.cluster.lags.Store(addr, d)

@@ -41,16 +41,16 @@ type Options struct {
 	// Configure changes the configuration of a node before it starts; may be nil.
 	Configure func(*config.Node)
 
-	// Nameserver connects nodes and the proxy to a name server, instead of those in resolv.conf;
-	// nil: the operating system does.
+	// Nameserver dials the name server that the nodes and the proxy use instead of those in resolv.conf. If it is nil,
+	// they use the system's name servers.
 	Nameserver func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// Registry returns the metrics registry for the node or proxy with that name. If it is nil or
 	// returns nil, each process has its own.
 	Registry func(name string) *prometheus.Registry
 
-	// Tracing returns the tracing for the node or proxy with that name, which closes it. If it is
-	// nil or returns nil, there are no traces.
+	// Tracing returns the tracing for the node or proxy with that name. That node or proxy closes it. If the function
+	// is nil or returns nil, there are no traces.
 	Tracing func(name string) *telemetry.Tracing
 
 	Version string

@@ -10,8 +10,8 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 )
 
-// Ready waits until there is a leader and the proxy takes records. It returns an error when ctx ends
-// before that, or the proxy does.
+// Ready waits until there is a leader and the proxy accepts records. It returns an error if ctx ends or the proxy
+// stops before that.
 func (c *Cluster) Ready(ctx context.Context) (err error) {
 	conn, err := grpc.NewClient(c.Proxy(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
@@ -53,7 +53,7 @@ func (c *Cluster) WaitLeader(ctx context.Context) (*Node, error) {
 }
 
 // viewChanges returns a channel that gets a value when the view of a node changes, until stop is
-// closed. done waits for the goroutines behind it.
+// closed. The returned function waits for the goroutines that feed the channel.
 func (c *Cluster) viewChanges(stop <-chan struct{}) (changed <-chan struct{}, done func()) {
 	any := make(chan struct{}, len(c.nodes))
 	var wg sync.WaitGroup
