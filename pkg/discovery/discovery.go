@@ -16,7 +16,7 @@ type Node struct {
 
 // Source finds storage nodes in one way.
 type Source interface {
-	// Run sends the set on up: at once if it is known, and whenever it changes. A set that was
+	// Run sends the set of nodes on the channel: at once if the set is known, and whenever it changes. A set that was
 	// sent belongs to the receiver. Run blocks until ctx ends and then returns
 	// context.Cause(ctx). Any other error means that the source has ended for good.
 	Run(ctx context.Context, up chan<- []Node) error
@@ -32,7 +32,7 @@ func Set(nodes []Node) []Node {
 	return slices.Compact(nodes)
 }
 
-// Send sends set on up. If ctx ends first, it returns context.Cause(ctx).
+// Send sends the set on the channel. If ctx ends first, it returns context.Cause(ctx).
 func Send(ctx context.Context, up chan<- []Node, set []Node) error {
 	select {
 	case up <- set:

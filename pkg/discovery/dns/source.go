@@ -113,7 +113,7 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 	}
 }
 
-// logState logs a state. If it is the one that was logged last, the line is for debugging only.
+// logState logs a state. If the state has not changed, it logs at debug level.
 func (s *Source) logState(state, last string, err error) {
 	level, args := hclog.Info, []any{"name", s.cfg.Name}
 	if err != nil {

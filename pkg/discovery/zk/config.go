@@ -33,12 +33,12 @@ type Config struct {
 
 	SessionTimeout time.Duration // 0: DefaultSessionTimeout; the server may choose another
 
-	// CAFile, CertFile and KeyFile are PEM files. They are read at each connection. The key and
-	// the file of the password are refused if any user but their owner may write them, or if
-	// others than owner and group may read them. Without CAFile, there is no TLS.
+	// CAFile, CertFile and KeyFile are PEM files. They are read at each connection. KeyFile and PasswordFile are
+	// refused if a user other than the owner may write them, or if users outside the owner and the group may read
+	// them. Without CAFile, there is no TLS.
 	CAFile, CertFile, KeyFile string
 
-	// Dial connects to a server; nil: the operating system does.
+	// Dial connects to a server; if it is nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 

@@ -57,15 +57,15 @@ func Dial(ctx context.Context, cfg Config) (*Conn, error) {
 	return (&Dialer{Config: cfg}).Dial(ctx)
 }
 
-// Dialer connects again and again. It is safe for concurrent use.
+// Dialer opens successive connections, and remembers the server of the previous one. It is safe for concurrent use.
 type Dialer struct {
 	Config Config
 
 	last atomic.Value // the server of the last connection, a string
 }
 
-// Dial is like the function Dial, but tries the server of the last connection last. That server may hang, and
-// an attempt there could outlast the old session.
+// Dial is like the function Dial, but tries the previous connection's server after all others. That server may hang,
+// and an attempt there could outlast the old session.
 func (d *Dialer) Dial(ctx context.Context) (*Conn, error) {
 	servers := d.Config.shuffled()
 	last, _ := d.last.Load().(string)
@@ -212,7 +212,7 @@ func (c *Conn) Err() error {
 }
 
 // Close ends the session, so that the server removes its ephemeral znodes. It waits for at most a
-// second. To call it again is harmless.
+// second. Calling it again is harmless.
 func (c *Conn) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeIn)
 	defer cancel()
@@ -355,7 +355,7 @@ func (c *Conn) write(xid, op int32, body []byte) error {
 
 func (c *Conn) call(ctx context.Context, op int32, body []byte) ([]byte, error) {
 	c.mu.Lock()
-	c.xid = max(c.xid+1, 1) // begins again after two billion
+	c.xid = max(c.xid+1, 1) // wraps around to 1 after two billion requests
 	xid := c.xid
 	c.mu.Unlock()
 	return c.do(ctx, xid, op, body)
@@ -363,7 +363,7 @@ func (c *Conn) call(ctx context.Context, op int32, body []byte) ([]byte, error) 
 
 // do sends a request and waits for its answer.
 func (c *Conn) do(ctx context.Context, xid, op int32, body []byte) ([]byte, error) {
-	answer := make(chan reply, 1) // capacity 1: read never blocks, even if the caller has gone
+	answer := make(chan reply, 1) // capacity 1: Conn.read never blocks, even if the caller has gone
 	c.mu.Lock()
 	if c.err != nil {
 		defer c.mu.Unlock()

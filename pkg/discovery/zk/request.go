@@ -7,7 +7,8 @@ import (
 )
 
 // Children calls f with the name of each child of path, in no order. The returned channel is
-// closed when the children may have changed. With ErrNoNode, it is closed when path may exist.
+// closed when the children may have changed. If the error is ErrNoNode, the channel is closed when path may have been
+// created.
 func (c *Conn) Children(ctx context.Context, path string, f func(name string)) (<-chan struct{}, error) {
 	for {
 		changed := c.watch(path)
@@ -87,7 +88,7 @@ func (c *Conn) makePath(ctx context.Context, path string) error {
 			continue
 		}
 		if _, err := c.create(ctx, path[:i], nil, 0); err != nil && !errors.Is(err, ErrNodeExists) {
-			// The server also refuses a user without permission if the znode exists.
+			// A user without permission to create the znode gets a permission error even if it exists already.
 			if there, _, e := c.Exists(ctx, path[:i]); e != nil || !there {
 				return fmt.Errorf("create %s: %w", path[:i], err)
 			}

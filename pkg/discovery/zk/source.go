@@ -18,7 +18,7 @@ import (
 const (
 	membersMost = 1024                  // how many members of a set are read
 	settle      = 50 * time.Millisecond // changes within this time are read together
-	readAgain   = time.Minute           // for changes without a watch: a member's new data
+	readAgain   = time.Minute           // polling interval for changes that no watch reports: a member's new data
 
 	// A session that lasts for a whole session timeout proves that reading works.
 	steadyAfter = DefaultSessionTimeout
@@ -74,8 +74,8 @@ type run struct {
 	last     []discovery.Node  // the set that was sent last
 	odd      map[string]string // the members that were skipped, and why
 	state    string            // the state that was logged last
-	troubled bool              // a failure was logged, and no session has lasted since
-	causes   errline.Causes    // of the failures since a session lasted
+	troubled bool              // a failure was logged, and no session has lasted for steadyAfter since
+	causes   errline.Causes    // of the failures since a session last reached steadyAfter
 	backoff  wait.Backoff
 }
 
@@ -100,7 +100,8 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 	}
 }
 
-// logState logs a state once. After a failure, it logs only a state that lasts.
+// logState logs a new state at the given level, and a repeated one at debug level. After a failure (r.troubled), it
+// logs every state at debug level until a session has lasted for steadyAfter.
 func (r *run) logState(level hclog.Level, what, why string) {
 	if level != hclog.Warn {
 		why = ""

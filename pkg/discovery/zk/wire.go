@@ -118,8 +118,8 @@ func (e *encoder) acls(list []acl) {
 	}
 }
 
-// decoder reads a record. If the record is too short, it returns zeros and sets err. It allocates
-// nothing for a length that the record does not have.
+// decoder reads a record. If the record is too short, it returns zeros and sets err. A length field that exceeds the
+// record causes no allocation.
 type decoder struct {
 	rest []byte
 	err  error
