@@ -28,13 +28,13 @@ type Consumer struct {
 	InFlight, Waiting int
 }
 
-// IsRedrive reports whether a cursor marks how far dead letters were sent back. Its lag is no fault.
+// IsRedrive reports whether a cursor marks how far dead letters were sent back. Lag on such a cursor is normal.
 func IsRedrive(topic, cursor string) bool {
 	return strings.HasSuffix(topic, ".dead") && (strings.HasPrefix(cursor, "redrive.") || strings.HasPrefix(cursor, "redrive-"))
 }
 
-// ShowConsumers sets the source of the second table. The caller does so before Run. list may block, and returns at
-// least the consumers with the oldest lag.
+// ShowConsumers sets the function that lists the cursors and queues for the second table. Call it before Run. The
+// function may block, and must return at least the consumers with the oldest unfinished records.
 func (t *Topics) ShowConsumers(list func(context.Context) ([]Consumer, error)) { t.consumers = list }
 
 // lookAtConsumers returns the rows of the consumers that are furthest behind.

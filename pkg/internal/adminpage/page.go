@@ -28,11 +28,11 @@ const (
 	streamsMost   = 16               // streams of events at a time
 	tailsMost     = 4                // streams of records at a time
 	writePatience = 10 * time.Second // a write that takes longer ends the stream
-	eventsShown   = 50               // events on the page, and at the beginning of a stream without a last event
+	eventsShown   = 50               // events on the page, and at the beginning of a stream that does not resume
 )
 
-// policy stops the page from loading or running anything that is not its own, and its script from
-// turning text into markup.
+// policy is the Content-Security-Policy. It stops the page from loading or running anything from another origin, and
+// stops the page's script from turning text into markup.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
@@ -94,7 +94,7 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mux.ServeHTTP(w, r)
 }
 
-// Close ends the streams and refuses new ones. The owner of the server waits for them. To call
+// Close ends the streams and refuses new ones. The owner of the server waits for them. Calling
 // Close again is harmless.
 func (p *Page) Close() error {
 	p.closeOnce.Do(func() { close(p.closed) })
@@ -163,8 +163,9 @@ type stream struct {
 	control *http.ResponseController
 }
 
-// enter turns r into a stream and returns a function that ends it. If there are too many streams,
-// it answers r with an error and returns nil. It also returns nil if the viewer has gone.
+// enter takes a slot of the given semaphore and starts an event stream on w. It returns the stream and a function that
+// frees the slot. If the page is closed or there are too many streams, it answers with an error and returns nil. It
+// also returns nil if the viewer has gone.
 func (p *Page) enter(w http.ResponseWriter, places chan struct{}) (*stream, func()) {
 	select {
 	case <-p.closed:

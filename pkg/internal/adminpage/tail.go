@@ -18,7 +18,7 @@ const (
 	tailLook     = 250 * time.Millisecond // time between two checks for new records
 	tailReadWait = 2 * time.Second        // limit for reading one record
 	tailRest     = 2 * time.Second        // pause after a record that could not be read
-	tailPulse    = 15 * time.Second       // time between two signs of life on a quiet stream
+	tailPulse    = 15 * time.Second       // time between two keepalives on a quiet stream
 	valueMost    = 1024                   // bytes of a value or key that are shown
 )
 

@@ -62,8 +62,8 @@ type rows struct {
 
 func noRows(why string) rows { return rows{[]Row{}, why} }
 
-// NewTopics returns a table of what list returns. If measure is not nil, it sets Lowest, Bytes and
-// Held of the topics that are shown. Both functions may block.
+// NewTopics returns a Topics that gets its topics by calling list. The optional function measure sets Lowest, Bytes
+// and Held of each topic that is shown. Both functions may block.
 func NewTopics(list func(context.Context) ([]Topic, error), measure func(*Topic) error) *Topics {
 	t := &Topics{list: list, measure: measure, wanted: make(chan struct{}, 1)}
 	t.last.Store(&listing{replaced: make(chan struct{})})
@@ -87,7 +87,7 @@ func (t *Topics) Run(ctx context.Context) error {
 	}
 }
 
-// look returns a new listing, with the rates since was.
+// look returns a new listing. It computes the write rates against the given previous listing.
 func (t *Topics) look(ctx context.Context, was *listing) *listing {
 	ctx, cancel := context.WithTimeout(ctx, topicsTimeout)
 	defer cancel()

@@ -16,7 +16,7 @@ type View struct {
 	Facts   []Fact   `json:"facts"`
 }
 
-// Tone says whether something is as it should be. A text always says the same, so that no
+// Tone says whether something is as it should be. The accompanying text always conveys the same, so that no
 // information depends on colour.
 type Tone string
 

@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
-// WriteBufferBytes is the size for gRPC's write buffer above such a connection. With the headers of its records, it fits
-// a pooled buffer of 128 KiB. gRPC too has its buffer only while it writes.
+// WriteBufferBytes is the size for gRPC's write buffer on such a connection. That many bytes plus their TLS record
+// headers fit into a pooled buffer of 128 KiB. Like this package, gRPC holds its buffer only while it writes.
 const WriteBufferBytes = 112 << 10
 
 // joinBytes is the most that one system call sends. A connection has that memory only during a Write.
@@ -42,7 +42,7 @@ func Layers(raw net.Conn) (transport net.Conn, wrap func(secure net.Conn) net.Co
 // conn is the TLS connection. It tells the joiner below it how large each Write is.
 type conn struct {
 	net.Conn
-	writing sync.Mutex // held during a Write, so that below.expected belongs to one
+	writing sync.Mutex // held during a Write, so that below.expected describes a single Write
 	below   *joiner
 }
 

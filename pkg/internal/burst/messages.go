@@ -13,8 +13,9 @@ import (
 	"github.com/logd-io/logd/pkg/internal/buffers"
 )
 
-// MaxBytes is the largest size of a burst of several messages: one HTTP/2 frame. A slow client with gRPC's
-// default window grants as much at a time, so a server sees its progress as often as with single messages.
+// MaxBytes is the largest size of a burst of several messages: one HTTP/2 frame. A slow client with gRPC's default
+// flow-control window grants this many bytes at a time, so a server sees the client's progress as often as with single
+// messages.
 const MaxBytes = 16 << 10
 
 // prefixBytes is the size of what precedes each message in a gRPC stream:
@@ -83,7 +84,7 @@ func (b *Builder) Fits(size int) bool {
 	return b.count == 0 || len(*b.buf)+prefixBytes+size <= MaxBytes
 }
 
-// Add adds the message that encode appends to its argument, which should take at most size bytes.
+// Add adds one message. The function encode appends the message to its argument, and should append at most size bytes.
 func (b *Builder) Add(size int, encode func([]byte) []byte) {
 	if b.count == 0 {
 		b.buf = buffers.Pool.Get(max(MaxBytes, prefixBytes+size))
@@ -103,7 +104,8 @@ func (b *Builder) Take() Messages {
 	}
 	buf, count := b.buf, b.count
 	*b = Builder{}
-	// gRPC bounds the length of what it queues for a stream, so a short burst must not keep a long buffer.
+	// gRPC limits a stream's queue by length, not by capacity, so a short burst must not keep a large buffer
+	// allocated.
 	if len(*buf) <= cap(*buf)/2 {
 		short := buffers.Pool.Get(len(*buf))
 		copy(*short, *buf)

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// Send sends m with send, which leads to SendMsg of the stream whose context is ctx. If [Intercept] has
-// prepared that stream, send gets all of m in one call. Otherwise it gets each [Message]. The caller still
-// frees m.
+// Send passes m to the callback, which must end up calling SendMsg of the stream whose context is ctx. If [Intercept]
+// has prepared that stream, the callback gets all of m in one call. Otherwise it gets one [Message] per call. The
+// caller still frees m.
 func Send(ctx context.Context, m Messages, send func(any) error) error {
 	if m.count > 1 && ctx.Value(preparedKey{}) != nil {
 		return send(m)
@@ -36,7 +36,7 @@ func sendEach(m Messages, send func(any) error) error {
 	return nil
 }
 
-// Message is one encoded message. The server's codec has to know it.
+// Message is one encoded message. The server's codec has to support this type.
 type Message struct {
 	data    mem.Buffer
 	hasNext bool
@@ -56,7 +56,7 @@ func CountOf(v any) int {
 	return 1
 }
 
-// Intercept is the stream interceptor that prepares a stream for bursts. It has to be the first of its server.
+// Intercept is the stream interceptor that prepares a stream for bursts. It has to be the server's first interceptor.
 // Compressed streams, and calls within the process, get their messages one by one.
 func Intercept(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	transport, ok := grpc.ServerTransportStreamFromContext(ss.Context()).(interface{ SendCompress() string })

@@ -38,7 +38,7 @@ type Resolver interface {
 // Config is the configuration of Names. The zero value is right for a program.
 type Config struct {
 	Resolver Resolver // nil: the one of package lookup
-	// Connect opens a connection to an IP address and port; nil: the operating system does.
+	// Connect opens a connection to an IP address and port; if it is nil, a net.Dialer is used.
 	Connect func(ctx context.Context, network, address string) (net.Conn, error)
 
 	Registerer prometheus.Registerer // nil: not exported
@@ -54,7 +54,7 @@ type Names struct {
 
 	mu     sync.Mutex
 	closed bool             // guarded by mu
-	uses   uint64           // guarded by mu; counts, so that the oldest use is known
+	uses   uint64           // guarded by mu; a logical clock for finding the least recently used name
 	hosts  map[string]*host // by name; guarded by mu
 }
 
@@ -63,7 +63,7 @@ type host struct {
 	used   uint64         // value of Names.uses at the last use
 	answer []netip.Addr   // the result of the newest successful lookup; never changed in place
 	hint   netip.Addr     // see Names.Hint; the zero value: none
-	newer  bool           // hint came after answer
+	newer  bool           // the hint is more recent than the answer
 	now    *pendingLookup // the current lookup; may be nil
 }
 

@@ -9,8 +9,9 @@ import (
 // mostCauses bounds the memory of Causes, and the lines that its caller logs.
 const mostCauses = 16
 
-// Causes remembers the innermost errors of a series of failures, so that a caller can log each cause once. The first
-// failure is often harmless, and a later one lasts. The zero value has seen none.
+// Causes remembers the innermost errors of a series of failures, so that a caller can log each cause once. Logging
+// only the first failure is not enough: it is often harmless, while a later cause persists. The zero value is ready to
+// use.
 type Causes struct{ seen map[string]bool }
 
 // Add reports whether err has a cause that no earlier error had.

@@ -1,4 +1,4 @@
-// Package errline joins errors in one line, where errors.Join would put each on its own, and tells
+// Package errline joins errors in one line, where errors.Join would put each on its own, and decides
 // which errors are worth a line in the log.
 package errline
 

@@ -9,11 +9,11 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Serve passes each request of stream to answer. It returns nil when the client has closed its side, and otherwise
-// the first error. When stop ends, it returns the cause, but never in the middle of an answer. It holds one
-// request at a time.
+// Serve calls the function answer for each request on the stream. It returns nil when the client has closed its side,
+// and otherwise the first error. When the context ends, Serve returns its cause, but never in the middle of an answer.
+// It holds one request at a time.
 //
-// spawn has to start a goroutine, which ends when the stream's handler has returned.
+// spawn has to run its argument in a new goroutine. That goroutine ends once the stream's handler has returned.
 func Serve[Req any](stop context.Context, stream grpc.ServerStream, spawn func(func()), answer func(*Req) error) error {
 	wanted, received := make(chan *Req, 1), make(chan error, 1)
 	defer close(wanted)

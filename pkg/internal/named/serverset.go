@@ -5,7 +5,7 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/zk"
 )
 
-// Serverset returns where the serverset of a block is, and how to reach it. The caller sets Dial.
+// Serverset converts a configuration block into the zk.Config for its serverset. The caller sets Dial.
 func Serverset(r config.Register) zk.Config {
 	return zk.Config{
 		Servers: r.Servers, Path: r.Path, SessionTimeout: r.SessionTimeout,

@@ -5,7 +5,7 @@ import "syscall"
 // Budget is how many connections of each kind a listener may hold.
 type Budget struct {
 	New  int // connections without a finished handshake
-	Kept int // connections with one, except those of nodes
+	Kept int // connections with a finished handshake, except those of nodes
 }
 
 // unknownFiles is used if the system does not report its limit.
@@ -20,14 +20,14 @@ func Files() int {
 	return int(min(uint64(r.Cur), 1<<20)) //nolint:unconvert // its type differs between systems
 }
 
-// Clients returns the budget for the port that clients use: half of files for clients with a
+// Clients returns the budget for the port that clients use: half of the file descriptors for clients with a
 // finished handshake, and an eighth for those without. The rest is for gossip, the admin server,
 // files, and outgoing connections.
 func Clients(files int) Budget {
 	return Budget{New: within(files / 8), Kept: max(files/2, 1)}
 }
 
-// Aside returns how many connections a port may hold that is not for clients, such as gossip.
+// Aside returns the connection limit for a port that clients do not use, such as the gossip port.
 // Each of those connections is short.
 func Aside(files int) int { return within(files / 16) }
 

@@ -8,8 +8,8 @@
 //
 // If many clients connect at the same time, only a few handshakes compute at a time; see Turns.
 //
-// Invariant: of the connections of a Newest that were neither kept nor closed, at most its limit
-// are open.
+// Invariant: a Newest never holds more open connections than its limit. A connection leaves the Newest through Keep or
+// Close.
 //
 // Every listener uses the package. It starts no goroutine and does not depend on any protocol.
 package netlimit

@@ -29,14 +29,15 @@ type Gate struct {
 	most, each int
 
 	mu   sync.Mutex
-	open int            // never above most; guarded by mu
-	of   map[string]int // by client, never above each; without entries for 0; guarded by mu
+	open int            // never above g.most; guarded by mu
+	of   map[string]int // by client, never above g.each; without entries for 0; guarded by mu
 }
 
-// NewGate returns a Gate that allows most open connections.
+// NewGate returns a Gate with the given limit on open connections, and no separate limit per client.
 func NewGate(most int) *Gate { return NewFairGate(most, most) }
 
-// NewFairGate returns a Gate that allows most open connections, and each of them for one client.
+// NewFairGate returns a Gate with two limits on open connections: the first for all clients together, the second for
+// each client.
 func NewFairGate(most, each int) *Gate {
 	return &Gate{most: most, each: each, of: make(map[string]int)}
 }
@@ -139,7 +140,7 @@ func (g *gatedCredentials) handshake(raw net.Conn) (net.Conn, credentials.AuthIn
 // Held is the AuthInfo of a connection that came through Credentials.
 type Held struct {
 	credentials.AuthInfo          // from the inner credentials
-	Conn                 net.Conn // to close it ends every call on it
+	Conn                 net.Conn // closing it ends every call on it
 }
 
 func (g *gatedCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {

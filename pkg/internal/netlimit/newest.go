@@ -17,8 +17,8 @@ type Newest struct {
 	age list.List // of *Conn, oldest first; guarded by mu
 }
 
-// NewNewest returns a Newest for at most most connections. For each connection that it closes, it
-// calls closed without holding a lock.
+// NewNewest returns a Newest with the given limit on connections. Whenever the Newest closes a connection to make
+// room, it calls the callback without holding a lock.
 func NewNewest(most int, closed func()) *Newest {
 	return &Newest{most: max(most, 1), closed: closed}
 }
@@ -27,16 +27,16 @@ func NewNewest(most int, closed func()) *Newest {
 type Conn struct {
 	net.Conn
 	of     *Newest
-	place  *list.Element // its element of of.age; nil after it left; guarded by of.mu
+	place  *list.Element // its element in Newest.age; nil after Keep or Close; guarded by of.mu
 	gate   *Gate         // the gate that counts it; nil before Keep and after Close; guarded by of.mu
 	client string        // its client; guarded by of.mu
 
-	strikes int       // strikes at the time counted; guarded by of.mu
+	strikes int       // the number of strikes as of c.counted; guarded by of.mu
 	counted time.Time // guarded by of.mu
 }
 
-// strikeLasts is how long it takes to forget one strike. It is long because the cause of a strike
-// may leave something in this process that only goes with the connection.
+// strikeLasts is how long it takes to forget one strike. It is long because the misbehaviour may tie up resources in
+// this process that are freed only when the connection closes.
 const strikeLasts = time.Hour
 
 // Add adds c. If there are too many connections then, it closes the oldest.
@@ -104,7 +104,7 @@ func (c *Conn) Strike() int {
 	return c.strikes
 }
 
-// Close closes the connection. To call it again is harmless.
+// Close closes the connection. Calling it again is harmless.
 func (c *Conn) Close() error {
 	c.of.mu.Lock()
 	if c.place != nil {

@@ -20,7 +20,7 @@ type Turns struct {
 
 	mu      sync.Mutex
 	waiting int       // connections that wait for a token; guarded by mu
-	fewer   sync.Cond // waiting has fallen to crowded; its lock is mu
+	fewer   sync.Cond // signalled when t.waiting falls to the constant crowded; its lock is mu
 }
 
 // NewTurns returns Turns for this process's CPUs.
@@ -34,7 +34,7 @@ func NewTurns() *Turns {
 }
 
 // Accept blocks while many connections wait for their turn. Connections that are not accepted yet
-// wait in the queue of the system, where no deadline runs.
+// wait in the kernel's listen backlog, where no deadline runs.
 func (t *Turns) Accept() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -16,13 +16,13 @@ import (
 	"github.com/logd-io/logd/pkg/internal/series"
 )
 
-// Part is something that can be reloaded. Prepare does everything that can fail. use does the
-// rest; it is called at once or never.
+// Part is something that can be reloaded. Prepare does everything that can fail, and returns a function that applies
+// the new state. That function is called at once or never.
 type Part interface {
 	Prepare() (use func(), err error)
 }
 
-// Func is a function as a Part.
+// Func adapts a function to the Part interface.
 type Func func() (use func(), err error)
 
 // Prepare calls f.

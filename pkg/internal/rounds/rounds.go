@@ -42,8 +42,8 @@ type round[T any] struct {
 	err    error
 }
 
-// New returns a Group. run does the work of one round for that many calls. Its context ends when
-// all of them have given up, or at Close.
+// New returns a Group. The given function does the work of one round, and receives the number of calls that share the
+// round. Its context ends when all of these calls have given up, or at Close.
 func New[T any](run func(ctx context.Context, calls int) (T, error)) *Group[T] {
 	g := &Group[T]{run: run}
 	g.life, g.end = context.WithCancelCause(context.Background())
@@ -118,7 +118,7 @@ func (g *Group[T]) loop() {
 	}
 }
 
-// Close ends all rounds and waits for the goroutine. To call it again is harmless.
+// Close ends all rounds and waits for the goroutine. Calling it again is harmless.
 func (g *Group[T]) Close() {
 	g.mu.Lock()
 	g.closed = true

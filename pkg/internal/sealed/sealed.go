@@ -10,13 +10,13 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Seal returns the contents of a file with line, which has no line end.
+// Seal returns the file contents for line: the line and its checksum. The line must not contain a line ending.
 func Seal(line []byte) []byte {
 	return fmt.Appendf(nil, "%s\n%08x\n", line, crc32.Checksum(line, castagnoli))
 }
 
-// Open returns the line of a file. ok is false if the file does not verify. An editor may have added a byte-order
-// mark or changed the line ends.
+// Open returns the line of a file. ok is false if the file does not verify. Open tolerates a byte-order mark and CRLF
+// line endings, which an editor may have added.
 func Open(file []byte) (line []byte, ok bool) {
 	file = bytes.ReplaceAll(bytes.TrimPrefix(file, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
 	line, _, _ = bytes.Cut(file, []byte("\n"))

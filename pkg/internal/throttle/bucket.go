@@ -7,16 +7,16 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// streamPause is how long after its wait a stream is expected to wait again.
+// streamPause is how long a stream still counts as waiting after its wait ends, since it is likely to wait again.
 const streamPause = time.Second
 
-// bucket is one rate of one principal.
+// bucket is the token bucket for one rate limit of one principal.
 //
-// A stream that waits for the rate takes every token as it comes, so single calls would find none. They may go
-// ahead of it with up to half of the rate. The stream then waits longer.
+// A stream that waits for the rate takes every token as it comes, so single calls would find none. Single calls may
+// therefore go ahead of the stream with up to half of the rate. The stream then waits longer.
 type bucket struct {
 	all, ahead *rate.Limiter
-	streamsEnd atomic.Pointer[time.Time] // until when streams are taken to wait; nil: none has waited
+	streamsEnd atomic.Pointer[time.Time] // streams count as waiting until this time; nil: none has waited
 }
 
 // bucketFor returns the bucket for the rate perSecond, or nil if that is 0. If the rate equals oldRate, it returns the

@@ -1,16 +1,15 @@
 // Package throttle limits how much each principal produces, reads and asks per second.
 //
-// Rates are counted by principal, so a principal above its rate does not slow down others. A
-// stream has to wait, which keeps its order. A call is refused before it does anything, with the
-// time after which the client may try again: to let it wait would mean to keep its data in
-// memory. Reads are counted afterwards, when their size is known. A principal that has read too
-// much waits before its next read.
+// Rates are counted by principal, so a principal above its rate does not slow down others. A stream above the rate has
+// to wait, which keeps its messages in order. A single call is refused before it does anything, because a waiting call
+// would keep its data in memory. The error says when the client may try again. Reads are counted afterwards, when
+// their size is known. A principal that has read too much waits before its next read.
 //
 // Each rate allows bursts of one second's worth, and of at least [leastStore] bytes, so that one
 // message always fits.
 //
-// Invariant: the memory for principals is bounded. A principal is forgotten only when its rates
-// are unused. If there are too many principals, the new ones share one account.
+// Invariant: the memory for principals is bounded. A principal is forgotten only when it is idle and its token buckets
+// are full. If there are too many principals, the new ones share one account.
 //
 // The rates can be changed at any time. Without rates, a *Throttle costs one atomic load, and a
 // nil one a comparison.

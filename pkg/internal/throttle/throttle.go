@@ -68,13 +68,13 @@ type Throttle struct {
 	told     time.Time           // when the log last named a principal; guarded by mu
 }
 
-// terms are the rates until the next Set.
+// terms holds the rates that are in force until the next Set. It has nothing to do with Raft's terms.
 type terms struct {
 	Rates
 	ended chan struct{} // closed when other terms are in force, so that waiting calls check again
 }
 
-// account is the state of one principal under some terms. A bucket is nil if there is no limit.
+// account is the state of one principal under one set of rates. A bucket is nil if there is no limit.
 type account struct {
 	produce, consume, requests *bucket
 	ended                      <-chan struct{} // terms.ended
@@ -289,8 +289,8 @@ func (t *Throttle) wait(ctx context.Context, principal string, n int, maxWait ti
 	return nil
 }
 
-// sleep blocks a stream for d, the time that the bucket in account a demanded. It returns again as true
-// if another bucket is in force before that.
+// sleep blocks a stream for d, the delay that the account's bucket requires. If Set replaces that bucket meanwhile,
+// sleep returns true early, and the caller has to check again.
 func (t *Throttle) sleep(ctx context.Context, principal string, a *account, what limit, d time.Duration) (again bool, err error) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -345,7 +345,7 @@ func (t *Throttle) of(principal string) *account {
 	return a
 }
 
-// sweep forgets accounts that have no use on record, and returns whether there were any. The
+// sweep forgets idle accounts whose buckets are full, and returns whether there were any. The
 // caller holds mu.
 func (t *Throttle) sweep(now time.Time) bool {
 	if now.Sub(t.swept) < sweepEvery {
