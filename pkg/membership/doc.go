@@ -12,12 +12,12 @@
 // The keys change on all members together (keyring.go). A key is used only when every live member
 // has it, and removed only when no member encrypts with it.
 //
-// A file keeps the members (snapshot.go), so that this one finds them after a restart even if
+// A file stores the member list (snapshot.go), so that this member finds the others after a restart even if
 // none of the configured addresses answers.
 //
 // The agents of nodes and proxies use this package, and so does discovery/serf. It never touches
 // Raft and never ends the process: if gossip ends because another process has the same id, Run
-// returns an error. Only Join, Leave, Forget and the calls for keys block on the network.
+// returns an error. Only Join, Leave, Forget and the keyring methods block on the network.
 //
 // Importable, not promised.
 package membership

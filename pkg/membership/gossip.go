@@ -40,9 +40,9 @@ type Config struct {
 	// gossip. If it is nil, memberlist looks names up, and a silent name server delays it.
 	Names *dial.Names
 
-	// Ask finds out which process is at another address that other members know for this id, and
-	// which of the two processes keeps running. It must return within seconds, or when ctx ends. If it
-	// is nil, gossip assumes that no process is there.
+	// Ask is called when other members know this member's id at a different address. It finds out which process is at
+	// that address, and which of the two processes keeps running. It must return within seconds, or when ctx ends. If
+	// it is nil, gossip assumes that no process is there.
 	Ask func(ctx context.Context, c Claim) Answer
 	// Gone reports whether the storage node with this id will never come back, so that a change
 	// of keys need not wait for it. It must not block. If it is nil, every node may come back.
@@ -97,11 +97,11 @@ type Gossip struct {
 
 	events    chan serf.Event // from Serf; see pump
 	switches  switches        // the zero value in production
-	claimed   chan Claim      // holds one: another address that others know for this id; see moved.go
+	claimed   chan Claim      // capacity 1: another address that others know for this id; see moved.go
 	ask       func(context.Context, Claim) Answer
 	gone      func(string) bool // as in Config
 	dirty     chan struct{}     // one token: the members may differ from view
-	retag     chan struct{}     // one token: wanted may differ from announced
+	retag     chan struct{}     // one token: g.wanted may differ from g.announced
 	joining   chan struct{}     // holds a token during a join or Leave; see tryJoin
 	closing   chan struct{}     // closed by Close
 	stopPump  chan struct{}     // closed when Serf has ended; ends pump
@@ -114,11 +114,11 @@ type Gossip struct {
 
 	mu       sync.Mutex
 	answered map[string]bool // addresses of retryJoin that have answered; guarded by mu
-	closed   bool            // guarded by mu; once it is true, worker does not grow
-	result   error           // what Close returns; set within once
+	closed   bool            // guarded by mu; once it is true, nothing is added to g.worker
+	result   error           // what Close returns; set within g.once
 	once     sync.Once       // the work of Close
 	keysMu   sync.Mutex      // held during a change of the keys
-	tagsMu   sync.Mutex      // held while wanted is read, changed and stored
+	tagsMu   sync.Mutex      // held while g.wanted is read, changed and stored
 	worker   sync.WaitGroup  // calls and goroutines that may block on the network; Add under mu while not closed
 }
 
@@ -248,9 +248,9 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 	ml.BindPort = port // also the port of join addresses without one
 	ml.AdvertiseAddr, ml.AdvertisePort = adv.host, adv.port
 	if cfg.Role == RoleProxy {
-		// A proxy learns of changes from the nodes, so it probes rarely. But if all nodes have moved, no member
-		// confirms its suspicions, and it accepts a new address only once the old one is dead. So neither a
-		// failed probe nor a missing confirmation makes it wait longer.
+		// A proxy learns of changes from the nodes, so it probes rarely. But it accepts a node's new address only
+		// after it has declared the old one dead, and if all nodes have moved, no member confirms its suspicions.
+		// These settings keep failed probes and missing confirmations from lengthening its timeouts.
 		ml.SuspicionMult, ml.SuspicionMaxTimeoutMult, ml.AwarenessMaxMultiplier = 3, 1, 1
 	} else {
 		ml.GossipInterval = 100 * time.Millisecond // each tick wakes an idle node
@@ -277,16 +277,15 @@ func (g *Gossip) Addr() string { return g.bound }
 // must not be changed. It follows changes only while Run runs.
 func (g *Gossip) Members() []Member { return g.view.Load().members }
 
-// Unanswered returns the configured addresses that have not answered since Open. Members already
-// contains everything that the other addresses knew when they answered. The slice must not be
-// changed.
+// Unanswered returns the configured addresses that have not answered since Open. For every address that has answered,
+// Members already includes the members that it reported. The slice must not be changed.
 func (g *Gossip) Unanswered() []string { return g.view.Load().silent }
 
 // Changes returns a channel that is closed when Members or Unanswered change. Get the channel
 // first, then call them.
 func (g *Gossip) Changes() <-chan struct{} { return g.view.Load().changed }
 
-// SetTags lets change edit the tags that this member announces. It does not block: Run announces
+// SetTags calls the given function to edit the tags that this member announces. It does not block: Run announces
 // the newest result. Tags that are too long are logged, and the old ones stay.
 func (g *Gossip) SetTags(change func(*Tags)) {
 	g.tagsMu.Lock()
@@ -407,9 +406,9 @@ func (g *Gossip) begin() bool {
 	return true
 }
 
-// pump takes events from Serf at all times. Serf sends them while it holds its member lock, and
-// blocks when the channel is full, so pump must never wait for that lock, as Members of Serf
-// does. An event only says that something changed.
+// pump continuously drains Serf's events. Serf sends them while it holds its member lock, and blocks when the channel
+// is full. So pump must never call a method that takes that lock, such as Serf.Members. It treats an event only as a
+// signal that something changed.
 func (g *Gossip) pump() {
 	defer close(g.pumped)
 	if g.switches.held != nil {
@@ -433,14 +432,13 @@ func (g *Gossip) pump() {
 
 // refresh publishes the members that Serf knows, if they changed.
 func (g *Gossip) refresh() {
-	// Read this before the members, so that the members include all that these addresses knew when they
-	// answered.
+	// Read g.answered before the members, so that the list includes every member that an answered address reported.
 	g.mu.Lock()
 	silent := slices.DeleteFunc(slices.Clone(g.retryJoin), func(addr string) bool { return g.answered[addr] })
 	g.mu.Unlock()
 	var members []Member
 	for _, m := range g.serf.Members() {
-		if x, err := memberOf(m); err == nil { // guard has reported members with other tags
+		if x, err := memberOf(m); err == nil { // guard has already reported members with invalid tags
 			members = append(members, x)
 		}
 	}

@@ -25,14 +25,14 @@ func (g *Gossip) Refused() error {
 	return nil
 }
 
-// guard refuses members whose tags are not ours, and members of another cluster that happens to
-// use the same label and key. Serf calls it for every message that a member is alive, including
-// the messages that other members pass on.
+// guard refuses members without valid logd tags, and members of another cluster that happens to use the same label and
+// key. Serf calls it for every "alive" message, including those that other members forward.
 type guard struct{ g *Gossip }
 
 func (d guard) NotifyMerge(members []*serf.Member) error {
-	// Serf also asks about all members of an exchange at once. To refuse those because of one
-	// would keep out the others. Serf asks about each of them alone, too.
+	// Serf also calls NotifyMerge with the complete member list of an exchange. Refusing that list because of one bad
+	// member would keep out the good members. Accepting it is safe, since Serf also calls NotifyMerge for each member
+	// alone.
 	if len(members) != 1 {
 		return nil
 	}
@@ -59,7 +59,7 @@ func (d guard) NotifyMerge(members []*serf.Member) error {
 }
 
 // reconnectTimeout makes Serf forget failed proxies early: a new proxy has a new id, and there
-// can be many. For storage nodes, the configured time counts.
+// can be many. For storage nodes, the configured timeout applies.
 type reconnectTimeout struct{}
 
 const forgetProxyAfter = 10 * time.Minute

@@ -15,8 +15,8 @@ const (
 )
 
 // hedge contacts the other remembered and configured addresses if the join of addrs is slow and this member is still
-// alone. Serf joins one address at a time, and waits ten seconds for a silent one. The caller holds joining until it has
-// called stop, which waits for those contacts.
+// alone. Serf joins one address at a time, and waits ten seconds for a silent one. The returned function waits for the
+// extra contacts. The caller holds the g.joining token until it has called that function.
 func (g *Gossip) hedge(addrs []string) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var contacts sync.WaitGroup

@@ -10,7 +10,7 @@ import (
 // KeyBytes is the length of the keys that GenerateKey makes (AES-256).
 const KeyBytes = 32
 
-// KeyError reports that a text or a number of bytes is no gossip key. It never contains the key.
+// KeyError reports that a string or byte slice is not a valid gossip key. It never contains the key.
 type KeyError struct{ Reason string }
 
 func (e *KeyError) Error() string { return "gossip key: " + e.Reason }

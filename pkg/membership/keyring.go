@@ -18,8 +18,7 @@ import (
 )
 
 const (
-	// maxKeys bounds the ring, since memberlist tries every key on a packet that none of them
-	// opens.
+	// maxKeys limits the size of the keyring, since memberlist tries every key on a packet that it cannot decrypt.
 	maxKeys = 8
 	// keyTries is the number of attempts to reach members that do not answer.
 	keyTries = 3
@@ -213,7 +212,7 @@ func (r Keyring) find(id string) Key {
 	return Key{ID: id}
 }
 
-// beginKeys locks out all other calls for keys until the caller calls done.
+// beginKeys blocks all other keyring operations until the caller calls the returned function.
 func (g *Gossip) beginKeys() (done func(), err error) {
 	if g.ring == nil {
 		return nil, keyringErrorf("this cluster's gossip is not encrypted")

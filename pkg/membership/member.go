@@ -55,7 +55,7 @@ type Member struct {
 	Cluster    string // uuid; empty: in no cluster yet
 }
 
-// memberOf converts a member of Serf. It fails if the tags are not ours.
+// memberOf converts a member of Serf. It fails if the member lacks valid logd tags.
 func memberOf(m serf.Member) (Member, error) {
 	var state State
 	switch m.Status {

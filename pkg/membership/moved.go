@@ -13,7 +13,7 @@ import (
 // Other members may know this id at another address: the old one of a node that has moved, or
 // that of a second process with the same id. Serf would hold a vote, which ends both processes if
 // no answer arrives in time. So this package hides other addresses of this id from Serf, and
-// Config.Ask decides which process goes on. If no process answers at the old address, the other
+// Config.Ask decides which process keeps running. If no process answers at the old address, the other
 // members find it dead within seconds, and accept the new one.
 
 // Claim is another address that other members know for this member's id.
@@ -29,13 +29,13 @@ type Answer int
 // The values that Config.Ask returns.
 const (
 	NoAnswer Answer = iota // no process with this id answers
-	Myself                 // this process, which the other address leads to as well
+	Myself                 // this process, which is reachable at the other address as well
 	Weaker                 // another process, which has to end
-	Stronger               // another process, which goes on: this one ends
+	Stronger               // another process, which keeps running: this one ends
 )
 
-// claim passes on an address that gossip has for this member's id. It returns an error for any
-// other address than the own one, which makes Serf ignore it.
+// claim handles an address that gossip reports for this member's id. If it is not this member's own address, claim
+// passes it to keepPlace and returns an error, which makes Serf ignore the address.
 func (g *Gossip) claim(c Claim) error {
 	if c.Addr == g.own {
 		return nil
@@ -50,7 +50,7 @@ func (g *Gossip) claim(c Claim) error {
 const (
 	// pings is how often an address is tried before it counts as silent.
 	pings = 5
-	// askEvery is how long an answer for an address counts. Gossip repeats claims far more often.
+	// askEvery is how long an answer for an address is cached. Gossip repeats claims far more often.
 	askEvery = time.Second
 )
 
@@ -63,15 +63,15 @@ const (
 	introduceTo    = 16               // members per round; they tell the others
 )
 
-// keepPlace finds out which process is at another address that members know for this id, and
-// announces this member's own address. If that process goes on, keepPlace ends gossip.
+// keepPlace handles claims that this member's id is at another address. It finds out which process is there, and
+// announces this member's own address. If the other process is the one to keep running, keepPlace ends gossip.
 func (g *Gossip) keepPlace(ctx context.Context) {
 	told := ""
 	var until time.Time // introduce this member until then
 	tick := time.NewTimer(0)
 	<-tick.C
 	defer tick.Stop()
-	if g.moved { // a member that suspects the old address already makes no claim of it
+	if g.moved { // do not wait for a Claim: members that already suspect the old address do not repeat it
 		until = time.Now().Add(introduceFor)
 		tick.Reset(introduceEvery)
 	}
@@ -162,7 +162,7 @@ func (g *Gossip) concede(to string) {
 }
 
 // isGossipingAt returns whether a process with this member's id answers over UDP at addr. It
-// blocks for up to pings timeouts. A process with another id does not answer.
+// blocks until a ping is answered or all pings have timed out. A process with another id does not answer.
 func (g *Gossip) isGossipingAt(ctx context.Context, addr string) bool {
 	udp, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {

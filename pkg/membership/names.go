@@ -51,8 +51,8 @@ func (g *Gossip) resolveAll(addrs []string) (all []string, failure error) {
 	return nil, failure
 }
 
-// withIPs returns addr once per IP address of its host. It returns an addr that is no host:port
-// as it is.
+// withIPs returns one ip:port for each IP address of addr's host. If addr is not a host:port, it returns addr
+// unchanged.
 func withIPs(ctx context.Context, names *dial.Names, addr string) ([]string, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || host == "" || names == nil {

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// The rate at which complaints of memberlist are logged.
+// The rate at which memberlist's warnings and errors ("complaints") are logged.
 const (
-	pacedBurst = 50          // at once
-	pacedEvery = time.Second // for one more after that
+	pacedBurst = 50          // lines in a burst
+	pacedEvery = time.Second // the time between lines after a burst
 )
 
 // pacedWriter passes lines of Serf and memberlist to the log, but limits the complaints of
@@ -39,9 +39,8 @@ func (p *pacedWriter) end() {
 	p.over = true
 }
 
-// isProbe returns whether a line is about a connection without data, such as a health check that
-// tries the port. A member without a label still counts as a complaint, since it also sends
-// packets.
+// isProbe returns whether a line is about a connection without data, such as a health check that tries the port. A
+// member without a label causes the same line, but is still reported, since its UDP packets cause other complaints.
 func isProbe(line []byte) bool {
 	return bytes.Contains(line, []byte(`[ERR] memberlist: discarding stream with unacceptable label "":`)) ||
 		bytes.Contains(line, []byte("[ERR] memberlist: failed to receive and remove the stream label header: ")) && bytes.Contains(line, []byte("connection reset by peer"))

@@ -17,15 +17,15 @@ const (
 	joinBackoffMax = 10 * time.Second
 )
 
-// Run keeps Members current, joins the configured addresses, again whenever no other member is
-// alive, and announces the tags. It blocks until ctx ends or Close is called, and then returns
-// nil. If another process with this id goes on, it returns a *ConflictError. Gossip answers until
-// Close. Call Run once.
+// Run keeps Members current, announces the tags, and joins the configured addresses. It joins them again whenever no
+// other member is alive. It blocks until ctx ends or Close is called, and then returns nil. If this process has to
+// yield to another one with the same id, Run returns a *ConflictError. The member answers gossip until Close. Call Run
+// once.
 func (g *Gossip) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// These goroutines may block on the network where no context reaches. Close can interrupt
-	// them, so it waits for them, not Run.
+	// These goroutines may block in network calls that take no context. Only Close can interrupt those calls, so Close
+	// waits for the goroutines and Run does not.
 	for _, work := range []func(context.Context){g.keepJoined, g.keepTagged, g.keepPlace, g.keepSnapshot, g.watchUDP} {
 		if !g.begin() {
 			return nil
@@ -61,10 +61,9 @@ func (g *Gossip) Run(ctx context.Context) error {
 // keepJoined contacts every configured address until it has answered once. One answer in total is
 // not enough, since it may come from this process or from another new member.
 //
-// While no other member is alive, keepJoined tries all configured addresses again, and the
-// members in the snapshot. It also asks each member of the snapshot once after it has found
-// others, unless gossip shows it alive. Otherwise, if all nodes came back at new addresses, the
-// proxies would never learn of them.
+// While no other member is alive, keepJoined retries all configured addresses and the members in the snapshot. After
+// it has found a live member, it also contacts, once, each member of the snapshot that gossip does not show as alive.
+// Otherwise, if all nodes came back at new addresses, the proxies would never learn of them.
 func (g *Gossip) keepJoined(ctx context.Context) {
 	if len(g.retryJoin)+len(g.remembered) == 0 {
 		return

@@ -32,12 +32,12 @@ const (
 	snapshotPace = time.Second
 )
 
-// seedPrefix begins a seedLine. To Serf and older versions, that is a member that has gone.
+// seedPrefix begins a seedLine. Serf and older versions read such a line as a member that has gone.
 const seedPrefix = "not-alive: retry_join."
 
-// seedLine returns the line by which a proxy notices that its retry_join has changed. The remembered members may then
-// belong to another cluster, which the proxy would serve if it answered first. It returns "" for a node, since that
-// is bound to its cluster.
+// seedLine returns a snapshot line with a checksum of retry_join, by which a proxy notices that the setting has
+// changed. The remembered members may then belong to another cluster, and the proxy would serve that cluster if one of
+// them answered first. seedLine returns "" for a storage node, which is bound to its cluster.
 func seedLine(role Role, retryJoin []string) string {
 	if role != RoleProxy || len(retryJoin) == 0 {
 		return ""
@@ -81,7 +81,7 @@ func openSnapshot(path, id, ownAddr, seeds string, logger hclog.Logger) (remembe
 	return remembered, strings.Contains(string(text), self) && !strings.Contains(string(text), self+ownAddr+"\n"), nil
 }
 
-// keepSnapshot writes the file whenever members have changed. Serf's own snapshot does not serve:
+// keepSnapshot writes the file whenever members have changed. Serf's own snapshot is not enough:
 // Serf buffers it until the next change, which takes hours in a calm cluster, and a node that is
 // killed would remember no member.
 func (g *Gossip) keepSnapshot(ctx context.Context) {

@@ -28,9 +28,9 @@ const (
 	socketPause = 100 * time.Millisecond
 )
 
-// transport is the memberlist.Transport on a TCP and a UDP socket. It replaces the library's for
-// two reasons. That one allocates 64 KiB for each packet, which would be most of an idle process's
-// garbage. And it does not end its dials and connections, which would delay Close for ten seconds.
+// transport is the memberlist.Transport on a TCP and a UDP socket. It replaces the library's transport for two
+// reasons. The library's allocates 64 KiB for each packet, which would be most of an idle process's garbage. It also
+// does not abort its dials and connections, which would delay Close for ten seconds.
 type transport struct {
 	tcp    *net.TCPListener
 	udp    *net.UDPConn
@@ -66,7 +66,7 @@ func listen(ip net.IP, port int, logger *log.Logger) (*transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = udp.SetReadBuffer(socketBufferBytes) // if the system refuses, its default serves
+	_ = udp.SetReadBuffer(socketBufferBytes) // if the system refuses, its default is good enough
 	t := &transport{
 		tcp: tcp, udp: udp, logger: logger, born: time.Now(),
 		accepted: make(chan net.Conn), packets: make(chan *memberlist.Packet), open: map[net.Conn]struct{}{},
@@ -156,7 +156,7 @@ func (t *transport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error)
 	return addr, port, nil
 }
 
-// WriteTo sends a packet to an IP address and port, and returns when it did.
+// WriteTo sends a packet to an IP address and port, and returns the time of sending.
 func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	to, err := net.ResolveUDPAddr("udp", addr)
 	if err == nil {
@@ -198,7 +198,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	return t.DialTimeout(a.Addr, timeout)
 }
 
-// end is endDials, and lets the transport drop what it receives.
+// end calls endDials, and lets the transport drop incoming packets and connections.
 func (t *transport) end() {
 	t.cancel()
 	t.endDials()

@@ -9,7 +9,7 @@ import (
 const (
 	// udpCheck is the time between two checks whether packets come.
 	udpCheck = time.Second
-	// udpSilence is how long no packet comes before that is reported. A member probes another at
+	// udpSilence is the time without packets after which watchUDP warns. A member probes another at
 	// least once a second and gets an answer.
 	udpSilence = 5 * time.Second
 )
@@ -25,7 +25,7 @@ func (g *Gossip) watchUDP(ctx context.Context) {
 	silent := false
 	for waitFor(ctx, g, tick.C) {
 		now := time.Now()
-		// The view serves, since hasLiveOthers would copy a thousand members each second.
+		// Use the cached member list, since hasLiveOthers could copy a thousand members each second.
 		hasOthers := slices.ContainsFunc(g.Members(), func(m Member) bool { return m.ID != g.id && m.State == Alive })
 		if !hasOthers || now.Sub(last) > udpSilence/2 { // a long gap means that this process was paused
 			from = now
