@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	// probeTimeout bounds a call without payload at one node, and callTimeout any other.
+	// probeTimeout bounds one attempt of a call without payload, and callTimeout one attempt of any other call.
 	probeTimeout = 5 * time.Second
 	callTimeout  = 30 * time.Second
 	// retryPause is the first pause between two attempts. It doubles up to maxRetryPause.
 	retryPause    = 10 * time.Millisecond
 	maxRetryPause = 500 * time.Millisecond
-	// maxMessage is more than the description of a cluster whose state is full.
+	// maxMessage bounds a received message. It exceeds the description of a cluster whose state has its maximum size.
 	maxMessage = 16 << 20
 	// changeItems bounds the topics or consumers of one change, and changeBytes the consumers' size.
 	changeItems = 2000
@@ -40,14 +40,15 @@ type cluster struct {
 	tls      *tlsconf.Source
 	patience time.Duration // how long a call looks for a leader
 
-	id      string   // uuid, from the first answer on
+	id      string   // the cluster's uuid; empty until its first answer
 	learned []string // addresses of the nodes, as the cluster reports them
 	turn    int
 	conn    *client.Client // nil: the next call connects
 	address string         // of conn
 }
 
-// call runs do at the leader, for at most timeout each time. It tries every known address before it gives up.
+// call runs the given function against the leader, and limits each attempt to timeout. It tries every known address
+// before it gives up.
 func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(context.Context, nodev1.MirrorClient) error) error {
 	addresses := slices.Concat(c.given, slices.DeleteFunc(slices.Clone(c.learned), func(a string) bool { return slices.Contains(c.given, a) }))
 	if len(addresses) == 0 {
@@ -115,12 +116,12 @@ func (c *cluster) close() {
 	}
 }
 
-// probe returns the cluster without its topics, which is cheap.
+// probe returns the cluster's description without its topics, which is cheap.
 func (c *cluster) probe(ctx context.Context) (*nodev1.Description, error) {
 	return c.describe(ctx, &nodev1.DescribeRequest{})
 }
 
-// describe returns the cluster with the topics that match.
+// describe returns the cluster's description, with the topics that match the request's patterns.
 func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d *nodev1.Description, err error) {
 	timeout := callTimeout
 	if len(req.GetPatterns()) == 0 {
@@ -140,7 +141,7 @@ func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d 
 	return d, nil
 }
 
-// change commits a change. It returns why the cluster has refused it, or some item of it.
+// change commits a change. If the cluster refuses the change or one of its items, refusal is the reason.
 func (c *cluster) change(ctx context.Context, change entry.MirrorChange) (refusal string, err error) {
 	req := &nodev1.MirrorChangeRequest{ClusterId: c.id, Change: entry.ChangeMirror(change)}
 	err = c.call(ctx, callTimeout, func(ctx context.Context, leader nodev1.MirrorClient) error {

@@ -13,9 +13,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// copyConsumers copies the cursors and queues in a description of the source to the target. It does so
-// only once the target has the records of all topics in that description. So no cursor passes an input
-// whose output in another topic is missing, unless that topic is stopped. Queues wait for stopped dead letters.
+// copyConsumers copies the cursors and queues in a description of the source to the target. It does so only once the
+// target has the records of all topics in that description. So a copied cursor never passes an input record while the
+// target lacks the output that its consumer wrote to another topic, unless that topic is stopped. Queues are not
+// created or updated while their dead-letter topic is stopped.
 func (s *session) copyConsumers(ctx context.Context) (refusal string, _ error) {
 	flowing := make(map[uint64]*pair, len(s.now.pairs))
 	for _, p := range s.now.pairs {
@@ -72,14 +73,15 @@ func (s *session) setConsumers(ctx context.Context, version uint64, all []entry.
 	return refusal, nil
 }
 
-// version returns the version for the consumers of c. The target ignores lower versions than it has, which come
-// from slower mirrors. But the source was described after the target, so if its version is lower, it was restored
-// from older data, and its consumers are the newest.
+// version returns the version under which to send the consumers of c. The target ignores a version lower than its
+// stored one, since that comes from a slower mirror. But c described the source after the target. So if the source's
+// version is the lower one here, the source was restored from older data, and its consumers are still the newest.
 func (c *comparison) version() uint64 {
 	return max(c.source.GetVersion(), linkTo(c.target, c.link.GetPeer()).GetVersion())
 }
 
-// isBehind reports whether the source has less than in an earlier comparison, as it has on restored disks.
+// isBehind reports whether the source has a lower version or a shorter topic than in an earlier comparison. That
+// happens when its disks are restored from older copies.
 func (c *comparison) isBehind(earlier *comparison) bool {
 	isShorter := func(was *nodev1.MirrorTopic) bool {
 		return c.isFlowing(was) && c.find(was.GetName()).source.GetNext() < was.GetNext()
@@ -87,7 +89,7 @@ func (c *comparison) isBehind(earlier *comparison) bool {
 	return c.source.GetVersion() < earlier.source.GetVersion() || slices.ContainsFunc(earlier.source.GetTopics(), isShorter)
 }
 
-// isCopied reports whether the flowing topics have all records of a description.
+// isCopied reports whether the target has all records that description d lists for the flowing topics (see isFlowing).
 func isCopied(d *nodev1.Description, flowing map[uint64]*pair) bool {
 	for _, t := range d.GetTopics() {
 		if p := flowing[t.GetId()]; p != nil && p.next < t.GetNext() {
@@ -121,8 +123,9 @@ func differences(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedCons
 // skippingConsumer describes a consumer that would skip records after a promotion, because the copy has dropped
 // them. It returns "" if there is none.
 //
-// Retention never runs in step in both clusters, and an abandoned consumer always stands at the oldest record. So one
-// that retention has overtaken in the source counts only if the copy lacks more than a tenth of the records.
+// Retention never runs in step in both clusters, and an abandoned consumer always stands at the oldest record. So a
+// consumer that retention has already overtaken in the source is reported only if the copy lacks more than a tenth of
+// the records.
 func (p *pair) skippingConsumer() string {
 	if p.dropped() == 0 || p.state != Copying {
 		return ""
@@ -142,7 +145,7 @@ func (p *pair) skippingConsumer() string {
 }
 
 // createDeadLetterTopics creates the topics that the queues of a promoted target lack for their dead letters.
-// An operator may have deleted such a copy just before the source was lost.
+// An operator may have deleted the copy of a dead-letter topic just before the source was lost.
 func (m *Mirror) createDeadLetterTopics(ctx context.Context, c *comparison) error {
 	exists := make(map[string]bool)
 	for _, t := range c.target.GetTopics() {

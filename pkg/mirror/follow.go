@@ -15,23 +15,24 @@ import (
 )
 
 const (
-	// readAhead is how many messages of the source wait while the target commits. One has 256 KiB, plus the rest
-	// of an atomic batch.
+	// readAhead is how many messages from the source are buffered while the target commits. A message has 256 KiB, plus
+	// the rest of an atomic batch.
 	readAhead = 16
-	// copyBytes is the size at which a copy stops taking more messages.
+	// copyBytes is the size at which the mirror stops adding messages to a Copy request.
 	copyBytes = 768 << 10
 	// hurriedPeriod is the time between surveys while a promotion waits.
 	hurriedPeriod = 20 * time.Millisecond
 )
 
-// task says how a run of sessions copies.
+// task holds the options and the state that the sessions of one call of Mirror.run share.
 type task struct {
 	patterns  []string // to add to the link
 	rate      config.Size
 	isHurried bool // the run ends when it has caught up
-	// hasLink is set once the target follows. The run never makes that link again, even if it has missed a promotion.
+	// hasLink is set once the target has a link that follows the source. The run never creates that link again, even if
+	// a promotion has happened without the run noticing it.
 	hasLink bool
-	// awaited is the comparison whose consumers wait for their records; nil: there is none.
+	// awaited is the comparison whose consumers will be copied once the target has its records; nil: there is none.
 	awaited *comparison
 }
 
@@ -73,8 +74,8 @@ func (m *Mirror) run(ctx context.Context, t *task) error {
 	}
 }
 
-// follow copies and surveys in turn. One copy is in flight at a time, so the target always has a prefix of
-// the source's log.
+// follow alternates between copying records and surveying the clusters. Only one Copy request is in flight at a time,
+// so the target always has a prefix of the source's log.
 func (s *session) follow(ctx context.Context) error {
 	if err := s.survey(ctx); err != nil || s.isHurried && s.hasCaughtUp {
 		return err
@@ -130,7 +131,7 @@ func (s *session) pause() time.Duration {
 	return s.period + topics
 }
 
-// openStream reads the flowing topics at the node that has just described the source.
+// openStream opens a stream of the flowing topics' records from the node that has just described the source.
 func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, error) {
 	d := s.now.source
 	s.read = &nodev1.ReadRequest{
@@ -172,14 +173,14 @@ func receive(ctx context.Context, stream nodev1.Mirror_ReadClient, messages chan
 	}
 }
 
-// write copies a message and some that wait behind it, as one entry.
+// write copies the records of resp, and of some already buffered messages, to the target as one entry.
 func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-chan *nodev1.ReadResponse) error {
 	req, bind := &nodev1.CopyRequest{Source: s.source.id}, entry.MirrorChange{Op: entry.Bind, Peer: s.source.id}
 	var size, bytes, records int
 	for {
 		for _, t := range resp.GetTopics() {
 			switch p := s.now.find(t.GetName()); {
-			case s.now.isFlowing(t): // a survey has bound it, and the stream's age may be outdated
+			case s.now.isFlowing(t): // a survey has bound it, and the retention age in the stream may be outdated
 			case p != nil && p.target.GetWritten(): // a restored source may use the id of the old copy again
 				return errReplan
 			default:

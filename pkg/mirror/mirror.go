@@ -16,13 +16,13 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// Mirror joins a source and a target. Any goroutine may call Last; the other methods run one at a time.
+// Mirror copies from a source to a target. Any goroutine may call Last; the other methods run one at a time.
 type Mirror struct {
 	cfg            config.Mirror
 	source, target cluster
 	log            hclog.Logger
 	events         *events.Log
-	period         time.Duration // between two surveys of a few topics
+	period         time.Duration // between two surveys, before periodPerTopic is added
 	resume         time.Time     // when the rate allows the next copy
 
 	last                     atomic.Pointer[Status]
@@ -80,8 +80,8 @@ func (m *Mirror) Close() {
 	m.target.close()
 }
 
-// compare describes the topics of a link in both clusters. If only the source fails, it returns the
-// target's half with the error.
+// compare describes the topics of a link in both clusters. If only the source fails, it returns the error together with
+// a comparison that describes only the target.
 func (m *Mirror) compare(ctx context.Context, link *nodev1.MirrorLink) (*comparison, error) {
 	target, err := m.target.describe(ctx, &nodev1.DescribeRequest{Patterns: link.GetPatterns()})
 	if err != nil {

@@ -37,7 +37,8 @@ func (c *comparison) otherTargets() []string {
 		"the source is sealed for cluster %s, which may have taken over topic %q: the two would have different records at the same offsets")
 }
 
-// rivals formats the peer and one covered topic for each link of d in that state, except the one to peer.
+// rivals returns a message for each link of d that has the given state and covers a topic of c, except the link to
+// peer. The format takes the link's peer and the name of one covered topic.
 func (c *comparison) rivals(d *nodev1.Description, peer string, state entry.MirrorOp, format string) (found []string) {
 	named := map[string]bool{}
 	for _, p := range c.pairs {

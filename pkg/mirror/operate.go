@@ -16,7 +16,7 @@ import (
 var ErrIncomplete = errors.New("the target is not promoted")
 
 // look compares the clusters and changes nothing. peer chooses among the target's sources if the source does not
-// answer. In that case look returns the target's half with the error.
+// answer. In that case look returns the error together with a comparison that describes only the target.
 func (m *Mirror) look(ctx context.Context, peer string) (*comparison, error) {
 	target, err := m.target.probe(ctx)
 	if err != nil {
@@ -132,8 +132,8 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 	return s, nil
 }
 
-// drain seals the source and copies all that it has. The source takes records until the target has caught up
-// once, and stays open if a topic is stopped, unless force is set.
+// drain seals the source and copies all that it has. The source accepts records until the target has caught up once. If
+// a topic is stopped, drain does not seal the source unless force is set.
 func (m *Mirror) drain(ctx context.Context, link *nodev1.MirrorLink, force bool) error {
 	if err := m.catchUp(ctx); err != nil && (!force || errors.Is(err, ErrPromoted)) {
 		return err
@@ -177,7 +177,8 @@ func (m *Mirror) Seal(ctx context.Context) (Status, error) {
 	return report(m.compare(ctx, c.link))
 }
 
-// Unseal makes the source take records again. It needs no target; peer chooses among several.
+// Unseal makes the source accept records again. It does not contact the target. If the source is sealed for several
+// targets, peer selects one.
 func (m *Mirror) Unseal(ctx context.Context, peer string) (patterns []string, _ error) {
 	source, err := m.source.probe(ctx)
 	if err != nil {
@@ -198,9 +199,9 @@ type Skipped struct {
 	To     uint64 `json:"to"`
 }
 
-// Skip moves each matching copy that has a gap forward to the source's lowest offset, if confirm returns
-// nil. Offsets have no holes, so these copies give up their records. If a copy has not caught up, Skip
-// returns the gaps with an error.
+// Skip moves each matching copy that has a gap forward to the source's lowest offset, if the confirm callback returns
+// nil. A topic's offsets must be consecutive, so these copies drop the records that they have. If a copy fails to catch
+// up afterwards, Skip returns the gaps with an error.
 func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func([]Skipped) error) (gaps []Skipped, _ error) {
 	if err := patterns.Check(); err != nil {
 		return nil, err

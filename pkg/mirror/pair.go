@@ -35,7 +35,7 @@ type pair struct {
 	problem        string // why the topic is stopped
 	next           uint64 // the first offset of the source that the target lacks
 	isLost         bool   // the source has lost the topic, or records that the copy got from it
-	matchedStop    uint64 // an overtaken stop before which both clusters have the same record; 0: none
+	matchedStop    uint64 // offset of an overtaken stopCursor if both clusters have the same record before it; else 0
 }
 
 // comparison describes both clusters at about one moment. The target is described first, so that the
@@ -47,7 +47,8 @@ type comparison struct {
 	sourceIDs      map[uint64]bool     // of the described topics
 }
 
-// compare judges each topic of two descriptions. matchedStops has the matchedStop of the pairs, by name.
+// compare pairs the topics of two descriptions by name, and sets the state of each pair. matchedStops maps a topic's
+// name to its pair.matchedStop.
 func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matchedStops map[string]uint64) *comparison {
 	c, byName := &comparison{source: source, target: target, link: link}, map[string]*pair{}
 	for _, t := range target.GetTopics() {
@@ -124,7 +125,8 @@ func (c *comparison) judgePromoted(p *pair) {
 	}
 }
 
-// isBack reports whether the source's topic is a promoted copy of the target's, which is not a copy in turn.
+// isBack reports whether p is mirrored back: the source's topic is a promoted copy of the target's topic, and the
+// target's topic is not currently a copy itself.
 func (c *comparison) isBack(p *pair) bool {
 	back, own := p.source.GetOrigin(), p.target.GetOrigin()
 	return stateOf(c.link) != entry.Promote && (own == nil || own.GetPromoted()) &&
@@ -154,7 +156,7 @@ func (c *comparison) judgeNew(p *pair) {
 	case src == nil:
 	case dst.GetNext() > src.GetNext():
 		p.stop(Foreign, "the target has started it at offset %d, and the source ends at %d", dst.GetNext(), src.GetNext())
-	case src.GetId() >= c.link.GetNextTopicId(), dst.GetNext() > 0: // it is younger than the mirror or was started, so a missing beginning is a gap
+	case src.GetId() >= c.link.GetNextTopicId(), dst.GetNext() > 0: // created after the link, or started at an offset in the target, so missing first records are a gap
 		p.state, p.next = New, dst.GetNext()
 	default:
 		p.state, p.next = New, max(src.GetLowest(), dst.GetNext())
@@ -189,8 +191,8 @@ func (c *comparison) judgeCopy(p *pair) {
 	}
 }
 
-// isTopicLost reports whether the source has gone back to a time before it created the origin of a copy. Otherwise its
-// ids only rise, and each belongs to one name.
+// isTopicLost reports whether the source has gone back to a time before it created the origin of a copy. The topic ids
+// reveal that: normally they only rise, and each belongs to one name.
 func (c *comparison) isTopicLost(p *pair) bool {
 	id := p.target.GetOrigin().GetTopicId()
 	if c.source == nil || p.source.GetId() == id {
@@ -199,25 +201,27 @@ func (c *comparison) isTopicLost(p *pair) bool {
 	return id >= c.source.GetNextTopicId() || c.sourceIDs[id] || p.source != nil && p.source.GetId() < id
 }
 
-// isStoppedBy reports whether t has a stored stop at or below the target's next offset.
+// isStoppedBy reports whether t has a valid stop (see stopCursor) at or below the target's next offset.
 func (p *pair) isStoppedBy(t *nodev1.MirrorTopic) bool { return p.isStoppedAt(t, p.target.GetNext()) }
 
-// isStoppedAt reports whether t has a stored stop for a copy that ends before next. The stop is void if the source
-// proves that it has both the copy's last record and the one before the stop, or if the target never had a record.
+// isStoppedAt reports whether t has a valid stop (see stopCursor) at or below the given next offset of the copy. The
+// stop is void if the source proves that it has both the copy's last record and the record before the stop. It is also
+// void if the target's topic never had a record.
 func (p *pair) isStoppedAt(t *nodev1.MirrorTopic, next uint64) bool {
 	stop := storedStop(t)
 	isProved := p.endsMatch() && (stop == next || stop == p.matchedStop)
 	return p.target.GetWritten() && !isProved && stop > 0 && stop <= next
 }
 
-// endsMatch reports whether both clusters have given the same time for the record that they were asked about.
+// endsMatch reports whether both clusters have given the same append time for the record that they were asked about.
 func (p *pair) endsMatch() bool {
 	appended := p.source.GetAppendedUnixNano()
 	return appended != 0 && appended == p.target.GetAppendedUnixNano()
 }
 
-// endsDiffer reports whether the source has another record than the target at the copy's last offset. A copy keeps the
-// time at which its original was appended, so the times tell, unless the source has later records and has dropped that one.
+// endsDiffer reports whether the two clusters have different records at the copy's last offset. It compares their
+// append times, since a copied record keeps the time of its original. It cannot detect a difference if the source has
+// later records and has dropped the one at that offset.
 func (p *pair) endsDiffer() bool {
 	src, dst := p.source.GetAppendedUnixNano(), p.target.GetAppendedUnixNano()
 	return src != 0 && dst != 0 && src != dst

@@ -22,7 +22,7 @@ type Process struct {
 	certs []*certwatch.Watcher
 }
 
-// Listen binds the admin address of a mirror that has both clusters.
+// Listen binds the admin address. The mirror must be configured with the addresses of both clusters.
 func (m *Mirror) Listen(reg *prometheus.Registry) (_ *Process, err error) {
 	p := &Process{m: m}
 	for setting, source := range map[string]*tlsconf.Source{"mirror.from.tls": m.source.tls, "mirror.to.tls": m.target.tls} {
@@ -57,7 +57,7 @@ func (m *Mirror) Listen(reg *prometheus.Registry) (_ *Process, err error) {
 // AdminAddr returns the host:port of the admin server.
 func (p *Process) AdminAddr() string { return p.admin.Addr().String() }
 
-// Run is Mirror.Follow beside the admin server.
+// Run runs Mirror.Follow, the admin server and the certificate watchers until ctx ends or one of them fails.
 func (p *Process) Run(ctx context.Context) error {
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error { return p.admin.Run(ctx) })

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// maxProblems bounds a list of problems. Each topic still has its own.
+// maxProblems bounds a list of problems. Each TopicStatus still reports its topic's problem.
 const maxProblems = 20
 
 // Status is how far the target is behind the source.
@@ -29,7 +29,7 @@ type Status struct {
 	Topics        []TopicStatus `json:"topics"`
 	At            time.Time     `json:"at"` // of the comparison
 
-	failure string // why the mirror has not compared since
+	failure string // the error that has prevented a newer comparison
 }
 
 // TopicStatus is one topic of a Status. An offset is nil if there is no such record.
@@ -44,7 +44,8 @@ type TopicStatus struct {
 	Problem    string  `json:"problem,omitempty"`
 }
 
-// IsComplete reports whether the target is known to have copied every record that the source has acknowledged, and ever will.
+// IsComplete reports whether the target is known to have copied every record that the source has acknowledged, and the
+// source will acknowledge no more.
 func (s *Status) IsComplete() bool { return s.IsDrained() && len(s.Unchecked) == 0 }
 
 // IsDrained reports whether the source is sealed, and no copy is stopped or behind.
@@ -116,7 +117,8 @@ func abridge(problems []string) []string {
 	return append(problems[:maxProblems], fmt.Sprintf("and %d more topics", len(problems)-maxProblems))
 }
 
-// Last returns the status of the last survey of Follow. If the next one is overdue, the time since counts as lag.
+// Last returns the status from Follow's last survey. If the next survey is overdue or has failed, Last adds the age of
+// that status to the lag.
 func (m *Mirror) Last() Status {
 	s := *m.last.Load()
 	if since := time.Since(s.At); s.failure != "" || since > 2*(m.period+time.Duration(len(s.Topics))*periodPerTopic) {
@@ -136,7 +138,7 @@ func (m *Mirror) judgeLag(s Status) Status {
 	return s
 }
 
-// publish makes s the last status, and reports the topics that have stopped since the one before.
+// publish stores s as the last status, and reports the topics that have stopped since the previous status.
 func (m *Mirror) publish(s Status) {
 	s.At, s.failure = time.Now(), ""
 	was := m.last.Swap(&s)

@@ -8,11 +8,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// stopCursor names the cursor by which the target remembers that the source has lost the record before it. The source
-// shows such a loss only until it drops its own record at that offset, or reuses the topic's id.
+// stopCursor is the name of a cursor, called a stop, that the mirror stores in a copy. A stop records that the source
+// has lost the record just before the cursor's offset. The target must remember this, because a comparison reveals the
+// loss only until the source drops its own record at that offset or reuses the topic's id.
 //
-// To the nodes it is an ordinary cursor, so the records that a second mirror has already read can overtake it.
-// The mirror never copies it.
+// The nodes treat a stop as an ordinary cursor, so a second mirror can still append records that it has already read.
+// The copy then ends after the stop, and the stop is called overtaken. The mirror never copies a stop.
 const stopCursor = "logd-mirror.foreign"
 
 func stopOf(t *nodev1.MirrorTopic) record.Consumer {
@@ -35,8 +36,9 @@ func stopRemoval(t *nodev1.MirrorTopic) entry.CopiedConsumer {
 	return entry.CopiedConsumer{SourceID: t.GetOrigin().GetTopicId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(t)}}
 }
 
-// judgeOvertakenStops returns c without the overtaken stops before which both clusters have the same record.
-// If only the source fails, it returns the target's half with the error.
+// judgeOvertakenStops asks both clusters about the record just before each overtaken stop (see stopCursor). It returns
+// a comparison like c in which a stop is void if the two records match. If only the source fails, it returns the error
+// together with a comparison that describes only the target.
 func (m *Mirror) judgeOvertakenStops(ctx context.Context, c *comparison) (*comparison, error) {
 	req := &nodev1.DescribeRequest{Patterns: c.link.GetPatterns(), Dated: map[string]uint64{}}
 	for _, p := range c.pairs {
@@ -68,8 +70,8 @@ func (m *Mirror) judgeOvertakenStops(ctx context.Context, c *comparison) (*compa
 	return compare(c.source, c.target, c.link, matched), nil
 }
 
-// removeVoidStops removes the stopCursor of each copy that goes on. This cannot wait for copyConsumers, since
-// retention may take the proof while the copy catches up.
+// removeVoidStops removes the stopCursor of each topic that the mirror continues to copy. This cannot wait for
+// copyConsumers: while the copy catches up, retention may drop the records that prove the stop void.
 func (s *session) removeVoidStops(ctx context.Context, c *comparison) error {
 	var void []entry.CopiedConsumer
 	for _, p := range c.pairs {
@@ -93,7 +95,7 @@ func (s *session) storeStops(ctx context.Context, c *comparison) (refusal string
 			})
 		}
 	}
-	// A higher version would make the target ignore the awaited consumers.
+	// Keep the target's version. A higher one would make the target ignore the consumers of s.awaited.
 	refusal, err := s.setConsumers(ctx, linkTo(c.target, s.source.id).GetVersion(), stops)
 	if err != nil || stops == nil {
 		return "", err
@@ -101,9 +103,10 @@ func (s *session) storeStops(ctx context.Context, c *comparison) (refusal string
 	return refusal, s.withdrawStops(ctx, c)
 }
 
-// withdrawStops removes the stops of c from copies that have replaced those of c. A change of consumers names only
-// the origin, so the target cannot tell the two copies apart. It repeats until the stops are gone, since the target
-// ignores a removal if another mirror has copied consumers meanwhile.
+// withdrawStops removes the stops that storeStops has set on the wrong copy, because the copy described in c was
+// replaced meanwhile. A change of consumers names only the origin, so the target cannot tell the two copies apart.
+// withdrawStops repeats until the stops are gone, since the target ignores a removal if another mirror has copied
+// consumers meanwhile.
 func (s *session) withdrawStops(ctx context.Context, c *comparison) error {
 	for {
 		target, err := s.target.describe(ctx, &nodev1.DescribeRequest{Patterns: c.link.GetPatterns()})

@@ -78,8 +78,9 @@ func (s *session) survey(ctx context.Context) error {
 	return nil
 }
 
-// attach returns the target's link to the source, which it first makes or widens if need be. A link keeps
-// clients from writing, so a target with records of its own gets none: the clusters may have been swapped.
+// attach returns the target's link to the source. If the link is missing or lacks patterns, attach creates or extends
+// it and returns errReplan. A link keeps clients from writing, so attach refuses a target that has records of its own
+// in those topics: the operator may have swapped source and target.
 func (s *session) attach(ctx context.Context, source, target *nodev1.Description) (*nodev1.MirrorLink, error) {
 	link, back := linkTo(target, s.source.id), linkTo(source, s.target.id)
 	patterns := slices.Compact(slices.Sorted(slices.Values(slices.Concat(link.GetPatterns(), s.patterns))))
@@ -117,8 +118,9 @@ func (s *session) attach(ctx context.Context, source, target *nodev1.Description
 	return nil, errReplan
 }
 
-// bindings returns the changes that bind commits. A topic may have a stop from before a promotion, which says nothing
-// about its next origin. The change that makes the topic a copy removes that stop, so that no survey sees both.
+// bindings returns the changes that session.bind commits. A topic may have a stop from before a promotion, which does
+// not apply to its next origin. The change that makes the topic a copy also removes that stop, so that no survey sees
+// the new copy with the old stop.
 func (c *comparison) bindings() (changes []entry.MirrorChange) {
 	var last *entry.MirrorChange
 	for _, p := range c.pairs {
@@ -140,7 +142,7 @@ func (c *comparison) bindings() (changes []entry.MirrorChange) {
 	return changes
 }
 
-// bind turns the new topics of c into copies, and tells the target how far the source has come.
+// bind turns the new topics of c into copies, and stores the source's next offsets in the target.
 // Afterwards no pair is New.
 func (s *session) bind(ctx context.Context, c *comparison) error {
 	fresh := map[string]*pair{}
