@@ -7,26 +7,27 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// chunkOverhead is the memory that a chunk and its place in a ring take beside the messages, for the bounds.
+// chunkOverhead is the memory that a chunk and its slot in a ring take in addition to the messages. It counts towards
+// the rings' size limits.
 const chunkOverhead = 264
 
 // chunk has consecutive records, each encoded as the ConsumeResponse that every client gets.
 // It never changes, so any number of streams can send its messages at the same time.
 type chunk struct {
 	first record.Offset   // of the first record
-	shown record.Position // behind the last record
+	shown record.Position // the position after the last record
 	msgs  burst.Messages
 	by    string // the node that the records came from
 	size  int64  // in bytes, with the overhead
 
-	// holders are the ring and the tails that are sending the chunk. When the last one releases
-	// it, the memory is used again as soon as the transports have written it.
+	// holders is the reference count: one for the ring, and one for each tail that is sending the chunk. After the last
+	// release, the memory is reused as soon as the transports have written it.
 	holders atomic.Int32
 }
 
 func (c *chunk) end() record.Offset { return c.first + record.Offset(c.msgs.Count()) }
 
-// from returns the messages from cursor on, which the caller frees.
+// from returns the messages that start at the given offset. The caller frees them.
 func (c *chunk) from(cursor record.Offset) burst.Messages { return c.msgs.From(int(cursor - c.first)) }
 
 func (c *chunk) hold() { c.holders.Add(1) }
@@ -37,8 +38,8 @@ func (c *chunk) release() {
 	}
 }
 
-// nextChunk encodes the first of records, whose offsets are [first, end): as many as fit into one
-// burst, and at least one. It returns the others as rest. The caller releases the chunk.
+// nextChunk encodes a prefix of the given records, whose offsets are [first, end). It takes as many as fit into one
+// burst, and at least one. It also returns the remaining records. The caller releases the chunk.
 func nextChunk(records []byte, first, end record.Offset) (c *chunk, rest []byte, err error) {
 	var b burst.Builder
 	for at := first; at < end; at++ {

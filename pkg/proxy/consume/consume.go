@@ -97,12 +97,12 @@ func (svc *Service) Read(ctx context.Context, principal string, offset record.Of
 // answer is a node's answer to the read of one record.
 type answer struct {
 	reply []byte          // an encoded ConsumeResponse
-	shown record.Position // how much of the log the answer shows the client
+	shown record.Position // the position up to which the client has seen the log after this answer
 	next  record.Position // the node's position
 }
 
-// one returns the record at offset, from a node that has reached position. With OUT_OF_RANGE it
-// returns the positions too.
+// one reads the single record at offset from a node that has reached position. If the error is OUT_OF_RANGE, the
+// positions in the answer are still set.
 func (r *reader) one(ctx context.Context, offset record.Offset, position record.Position) (got answer, err error) {
 	// Without topics, every offset below the position exists. With them, the position says nothing
 	// about an offset, and a node gets the longer wait only after it has said that it lags.
@@ -121,7 +121,7 @@ func (r *reader) one(ctx context.Context, offset record.Offset, position record.
 	return got, err
 }
 
-// oneFrom returns the answer of up to req.
+// oneFrom sends the request for a single record to the given node, and returns its answer.
 func (r *reader) oneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest) (answer, error) {
 	req.Linearizable = r.linear
 	var m relay.Received

@@ -24,8 +24,8 @@ func (svc *Service) askedHold(req *logv1.TopicConsumeRequest) *hold {
 	}
 }
 
-// beginAtHold waits for t's hold, and moves t to where the leader says that it begins. It sets the
-// topic's id in key. The end of the hold calls end.
+// beginAtHold waits until the leader grants t's hold, and moves t to the start offset in the leader's answer. It sets
+// the topic's id in key. When the hold ends, it calls the given cancel function with the reason.
 func (t *tail) beginAtHold(ctx context.Context, end context.CancelCauseFunc, key *hubKey) error {
 	h, principal := t.hold, key.principal
 	if !h.relay.Go(func() { end(h.keep(ctx, principal)) }) {
@@ -54,7 +54,8 @@ func (t *tail) skip(err error) bool {
 	return true
 }
 
-// deliverWithDone sends each of msgs with its done, while t has its hold.
+// deliverWithDone sends each message with its done token, which the client uses to commit the record. Before each
+// message it waits until t's hold allows delivery.
 func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
 	var m relay.Encoded
 	for response := range msgs.All() {
@@ -70,7 +71,8 @@ func (t *tail) deliverWithDone(ctx context.Context, msgs burst.Messages) error {
 	return nil
 }
 
-// takeDone returns the fields that follow the next record of a tail with a hold.
+// takeDone returns the encoded fields to append to the next record of a tail with a hold: the done token and the number
+// of skipped records. It resets that number.
 func (t *tail) takeDone() mem.Buffer {
 	done := t.hold.mark(t.cursor + 1)
 	fields := record.AppendDone(make([]byte, 0, 64), &done, t.skipped)

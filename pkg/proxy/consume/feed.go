@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// How much of its records a feed keeps for readers that are behind: at most feedBytes, fewer
-// when all feeds together reach Config.ShareBytes, but not fewer than minFeedBytes.
+// A feed keeps up to feedBytes of records for readers that are behind. It keeps less when all feeds together reach
+// Config.ShareBytes, but not less than minFeedBytes.
 const (
 	feedBytes    = 4 << 20
 	minFeedBytes = 64 << 10
@@ -25,35 +25,34 @@ const (
 // staleAfter is how long a fetch may wait for its readers before new tails avoid its feed.
 const staleAfter = time.Second
 
-// feed has the records of one fetch, for all tails that read it.
+// feed buffers the records of one fetch for its readers, which are tails (the consume streams of clients).
 //
 // It is never ahead of its fastest reader by more than the chunk that is being read and the next one. So a feed
 // whose readers are all slow asks nothing of the node. It never waits for a slower reader, whose next record
 // may therefore leave the ring.
 //
-// run is its goroutine. It ends when the last reader leaves or when fetching ends, and
-// relay.Relay's Close waits for it.
+// Its goroutine, feed.run, ends when the last reader leaves or when fetching ends. relay.Relay's Close waits for it.
 type feed struct {
 	hub    *hub
-	asked  record.Position    // the position that its requests carry until a record has come
+	asked  record.Position    // the minimum position in its requests until a record has arrived
 	cancel context.CancelFunc // ends run
-	wake   chan struct{}      // has room for one: wanted became true
+	wake   chan struct{}      // capacity 1: signals that the field wanted has become true
 
 	// The rest is guarded by hub.mu.
 
 	ring    []*chunk                // consecutive, up to next
 	next    record.Offset           // the offset that comes next
 	bytes   int64                   // of ring
-	readers int                     // tails whose feed it is
+	readers int                     // the number of tails that read this feed
 	spans   map[trace.Span]struct{} // of the readers that have one
 	wanted  bool                    // a reader has the last chunk, or waits for another
-	parked  time.Time               // since when the fetch waits for a reader to want more; zero: it does not
-	changed wait.Signal             // fired when the readers at next should look again
-	err     error                   // why fetching ended; readers at next get it
-	carried record.Position         // the position of the request that ended with err
+	parked  time.Time               // when the fetch began to wait for a reader to want more; zero: not waiting
+	changed wait.Signal             // fired when the readers that have caught up should check again
+	err     error                   // why fetching ended; readers get it once they have caught up
+	carried record.Position         // the minimum position in the request that ended with err
 }
 
-// start returns a new feed at t's place. mu is held.
+// start returns a new feed that begins at t's cursor. mu is held.
 func (h *hub) start(t *tail) (*feed, error) {
 	ctx, cancel := context.WithCancel(relay.ForPrincipal(context.Background(), h.key.principal))
 	g := &feed{hub: h, asked: t.need(), cancel: cancel, wake: make(chan struct{}, 1), next: t.cursor}
@@ -66,7 +65,7 @@ func (h *hub) start(t *tail) (*feed, error) {
 	return g, nil
 }
 
-// run fetches from at on.
+// run fetches records, starting at the given offset, and ends the feed when fetching ends.
 func (g *feed) run(ctx context.Context, at record.Offset) {
 	defer g.cancel()
 	p := &fetch{feed: g, at: at, carried: g.asked}
@@ -82,8 +81,9 @@ func (g *feed) low() record.Offset {
 	return g.ring[0].first
 }
 
-// hasPlace returns whether t can read g. A parked fetch does not hear that the topic is deleted or the right to it
-// withdrawn, so a new tail gets its first record elsewhere.
+// hasPlace returns whether t can read from g, which must cover t's cursor. A fetch that waits for its readers does not
+// learn that the topic was deleted or the permission withdrawn. So once it has waited for staleAfter, a new tail must
+// get its first record from another feed.
 func (g *feed) hasPlace(t *tail) bool {
 	return g.low() <= t.cursor && t.cursor <= g.next && (t.started || g.parked.IsZero() || time.Since(g.parked) < staleAfter)
 }
@@ -113,7 +113,7 @@ func (g *feed) want() {
 	wait.Wake(g.wake)
 }
 
-// drop empties the ring. Readers that are not at next lose their place.
+// drop empties the ring. Readers that have not caught up must then move to another feed.
 func (g *feed) drop() {
 	g.hub.fan.bytes.Add(-g.bytes)
 	for _, c := range g.ring {
@@ -186,7 +186,7 @@ func (g *feed) end(err error, carried record.Position) {
 	switch status.Code(err) {
 	case codes.PermissionDenied, codes.Unauthenticated, codes.NotFound:
 		// The principal may no longer see what has been fetched, or the topic is deleted.
-		// Readers that are behind ask for themselves, and are refused.
+		// Readers that are behind start their own fetch, which the node refuses.
 		g.drop()
 	}
 	g.changed.Fire()

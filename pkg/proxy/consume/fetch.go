@@ -16,23 +16,23 @@ import (
 
 var fetchDesc = grpc.StreamDesc{StreamName: "FetchStream", ServerStreams: true}
 
-// Why a fetch leaves a node without an error of the node.
+// Reasons for a fetch to leave a node that has not returned an error.
 var (
 	errStalled = errors.New("no data and no heartbeat")
 	errClosed  = errors.New("the stream has ended")
 )
 
-// fetch gets the records of a feed, from one node after another. It owns the cursor, so after
-// any error of a node it goes on there at another node. Only the feed's goroutine uses it.
+// fetch gets the records of a feed, from one node after another. It tracks the next offset itself, so after a node's
+// error it resumes at that offset on another node. Only the feed's goroutine uses it.
 type fetch struct {
 	*feed
 	at      record.Offset   // the offset that comes next
-	carried record.Position // the position that the latest request carried
+	carried record.Position // the minimum position in the latest request
 	by      string          // the node that is fetched from
 	home    home
 }
 
-// run fetches until it must not go on, and returns the reason as clients get it.
+// run fetches until ctx ends or an error is final, and returns the error for the clients.
 func (p *fetch) run(ctx context.Context) error {
 	svc := p.hub.fan.svc
 	log, name := svc.relay.Logger, p.hub.key.topic.String()
@@ -76,7 +76,7 @@ func (p *fetch) run(ctx context.Context) error {
 	}
 }
 
-// follow fetches from one node until that fails or should be left, and returns the reason.
+// follow fetches from one node until the stream fails or should move to another node, and returns the reason.
 func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err error) {
 	svc := p.hub.fan.svc
 	ctx, end := p.segment(ctx, up.ID())
@@ -126,12 +126,12 @@ func (p *fetch) follow(ctx context.Context, r *reader, up route.Upstream) (err e
 		if r.chosen = p.home.elsewhere(r, up); r.chosen != nil {
 			return errResettle
 		}
-		// While all readers are slow, nothing is asked of the node, so it is not late.
+		// The fetch does not receive while it waits for slow readers, so that time must not count as a stall of the node.
 		stall.stop()
 		before := p.at
 		err := record.EachBatch(m.Bytes(), func(b record.Batch) error {
 			if first {
-				up.Answered() // heartbeats alone are no answer
+				up.Answered() // heartbeats alone do not count as an answer
 			}
 			err := p.take(ctx, b, first)
 			first = false
@@ -177,7 +177,7 @@ func (p *fetch) take(ctx context.Context, b record.Batch, first bool) error {
 		c.by, c.shown = p.by, b.PositionOf(c.end())
 		p.publish(c)
 		p.at = c.end()
-		p.carried = c.shown // delivered, so it exists
+		p.carried = c.shown // a node has delivered these records, so the position exists
 	}
 	if len(rest) != 0 {
 		return fmt.Errorf("%w: %d bytes follow the last record", apierr.ResumeFailed{Offset: uint64(p.at)}, len(rest))

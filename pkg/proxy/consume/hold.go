@@ -16,12 +16,12 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// hold is a tail's right to deliver the records of a named cursor. A goroutine keeps it at one leader
-// after another.
+// hold is a tail's right to deliver the records of a named cursor. The leader grants it, and a goroutine requests it
+// again from each new leader.
 type hold struct {
 	relay     *relay.Relay
 	name      record.Consumer
-	done      string // as the client sent it
+	done      string // the done token, as the client sent it
 	exclusive bool
 
 	start   *nodev1.HoldCursorResponse // the first answer; set before the first grant
@@ -29,7 +29,7 @@ type hold struct {
 	news    chan struct{}              // capacity 1: granted has changed
 }
 
-// grant is an open HoldCursor that a leader has answered.
+// grant is an open HoldCursor stream that a leader has answered.
 type grant struct {
 	node string
 	open context.Context //nolint:containedctx // ends with the call
@@ -48,11 +48,11 @@ func (h *hold) keep(ctx context.Context, principal string) error {
 	})
 }
 
-// keepAt asks one leader for the hold, and returns why it has ended.
+// keepAt asks one leader for the hold, blocks while that leader's stream is open, and returns the error that ends it.
 func (h *hold) keepAt(ctx context.Context, node string, conn grpc.ClientConnInterface) error {
 	req := &nodev1.HoldCursorRequest{Topic: h.name.Topic, Cursor: h.name.Name, Done: h.done, Exclusive: h.exclusive}
 	if h.start != nil {
-		at := h.mark(record.Offset(h.start.GetOffset())) // only its epoch counts: the tail knows where it is
+		at := h.mark(record.Offset(h.start.GetOffset())) // only the mark's epoch matters: the tail tracks its own offset
 		req.Done = at.Token()
 	}
 	stream, err := nodev1.NewNodeClient(conn).HoldCursor(ctx, req)
@@ -72,7 +72,7 @@ func (h *hold) keepAt(ctx context.Context, node string, conn grpc.ClientConnInte
 	}
 }
 
-// mark returns the mark that commits the records below next.
+// mark returns the mark that commits the records below the given offset.
 func (h *hold) mark(next record.Offset) record.Mark {
 	return record.Mark{Consumer: h.name, Epoch: h.start.GetEpoch(), Offset: next}
 }

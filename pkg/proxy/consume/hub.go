@@ -12,11 +12,10 @@ import (
 // principal what may be read, and reads are spread by the routing key.
 type hubKey struct {
 	principal, routing string
-	topic              topic // a named one has its id, unless the tails wait for it
+	topic              topic // a named topic includes its id, unless the tails are still waiting to learn it
 }
 
-// fanout lets consume streams at the same place of the log share one fetch. It has a hub for
-// each key that has streams.
+// fanout lets consume streams at the same offset share one fetch. It has a hub for each key that has streams.
 type fanout struct {
 	svc   *Service
 	bytes atomic.Int64 // of the chunks in all rings
@@ -27,7 +26,7 @@ type fanout struct {
 
 func newFanout(svc *Service) *fanout { return &fanout{svc: svc, hubs: make(map[hubKey]*hub)} }
 
-// enter returns the hub of key. The caller gives it back to leave.
+// enter returns the hub for key, and creates it if needed. The caller must pass it to fanout.leave when it is done.
 func (o *fanout) enter(key hubKey) *hub {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -126,8 +125,8 @@ func (h *hub) look(t *tail) (c *chunk, news <-chan struct{}, err error) {
 		case g.err != nil:
 			err, carried := g.err, g.carried
 			h.leave(t)
-			// A node's error about offsets holds only for the position that the request carried. It may be out
-			// of date for a tail that joined later.
+			// A node's error about offsets is valid only for the minimum position in the request. It may be out of date
+			// for a tail that joined later.
 			t.doubts = t.doubts || isBeyondEnd(err)
 			if carried == t.need() && (t.started || t.own) || !isAboutOffsets(err) {
 				return nil, nil, err
@@ -178,7 +177,7 @@ func (h *hub) better(g *feed, t *tail) (best *feed) {
 		switch {
 		case o == g || !o.hasPlace(t):
 		case o.next == g.next && o.readers < g.readers:
-			o.changed.Fire() // they move to g
+			o.changed.Fire() // wake o's readers, so that they move to g
 		case best == nil || o.isAheadOf(best):
 			best = o
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// metrics are the figures of reads. Without a registerer they are counted and not exported.
+// metrics are the counters for reads. Without a registerer they are counted and not exported.
 type metrics struct {
 	readRetries  prometheus.Counter
 	sessionWaits prometheus.Counter
@@ -42,7 +42,7 @@ type Counts struct {
 	SessionWaits float64 // reads for which a node was behind
 	Resumes      float64 // fetches continued on another node
 	Stalls       float64 // fetches whose node stopped answering
-	Slow         float64 // streams too slow for those they shared a fetch with
+	Slow         float64 // streams that fell behind the other streams of a shared fetch
 }
 
 // Counts returns the current counts. It does not block.

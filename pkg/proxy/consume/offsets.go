@@ -31,7 +31,7 @@ func (svc *Service) TopicOffsets(ctx context.Context, req *logv1.TopicOffsetsReq
 	return svc.getOffsets(ctx, t, req.Time, by)
 }
 
-// getOffsets returns the offsets of t to a client, with that of the time at unless it is nil.
+// getOffsets returns the offsets of t for a client. If a time is given, the answer includes the offset at that time.
 func (svc *Service) getOffsets(ctx context.Context, t topic, at *int64, by *string) (*logv1.TopicOffsetsResponse, error) {
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
@@ -60,7 +60,7 @@ func (svc *Service) getOffsets(ctx context.Context, t topic, at *int64, by *stri
 	return got, nil
 }
 
-// Extent returns the offsets of the listener's topic at position or later. Like Read, it is for the
+// Extent returns the offsets of the listener's topic from a node that has reached position. Like Read, it is for the
 // proxy itself and belongs to no session.
 func (svc *Service) Extent(ctx context.Context, principal string, position record.Position) (*logv1.TopicOffsetsResponse, error) {
 	ctx, cancel := svc.relay.Bounded(ctx)
@@ -73,8 +73,8 @@ func (svc *Service) Extent(ctx context.Context, principal string, position recor
 	return got, err
 }
 
-// offsets returns the offsets of r's topic, and the position of the node that told them. It asks the
-// leader. While there is none, it asks a follower that has reached position.
+// offsets returns the offsets of r's topic, and the position of the node that reported them. It asks the leader. While
+// there is none, it asks a follower that has reached position.
 func (r *reader) offsets(ctx context.Context, position record.Position, at *int64) (*logv1.TopicOffsetsResponse, record.Position, error) {
 	r.leaderOnly = r.table.Leader != nil
 	req := &nodev1.OffsetsRequest{Topic: r.topic.name, Time: at, Positions: true}
@@ -99,7 +99,7 @@ func (r *reader) offsets(ctx context.Context, position record.Position, at *int6
 	}
 	resp := &logv1.TopicOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime, TopicId: got.GetTopicId()}
 	if got.Next == nil {
-		resp.Next = got.GetVisible() // a node leaves it out if both are the same number
+		resp.Next = got.GetVisible() // a node omits Next if it equals Visible
 	}
 	if !r.topic.isNamed() {
 		resp.TopicId = record.DefaultTopicID

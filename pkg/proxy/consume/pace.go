@@ -9,16 +9,16 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// A node says at each heartbeat that it has nothing new. The n-th open fetch of a named topic asks
-// for one every n times heartbeatStep, so 10,000 idle ones cost about 500 messages a second.
+// A node sends heartbeats on a fetch while it has no new records. The n-th open fetch of a named topic asks for an
+// interval of n*heartbeatStep, so 10,000 idle fetches cost about 500 messages a second.
 const (
-	heartbeat     = 250 * time.Millisecond // the shortest, and that of "default"
+	heartbeat     = 250 * time.Millisecond // the shortest interval; the topic "default" always uses it
 	heartbeatStep = 25 * time.Millisecond
 	maxHeartbeat  = 30 * time.Second // the longest that nodes grant
 )
 
-// pacer gives fetches their heartbeats. A fetch with a slow one would notice late that its node
-// hangs, so the pacer watches the routing table for it.
+// pacer assigns heartbeat intervals to fetches. A fetch with a long interval would notice late that its node hangs, so
+// the pacer watches the routing table on its behalf.
 type pacer struct {
 	open atomic.Int64 // fetches of named topics
 
@@ -26,15 +26,15 @@ type pacer struct {
 	watches map[string]*watch // by the node's id; guarded by mu
 }
 
-// watch waits until fetches should leave a node.
+// watch follows the routing table until the fetches from one node should leave it, or the last of them has ended.
 type watch struct {
 	over    context.Context //nolint:containedctx // ends when they should, or when the last has left
 	end     context.CancelFunc
 	fetches int // guarded by the pacer's mu
 }
 
-// begin returns the heartbeat of r's fetch from up. Until done is called, it may call leave to report that the
-// table no longer lists up.
+// begin returns the heartbeat interval for r's fetch from the given node. Until the returned function is called, the
+// pacer may call the leave callback to report that the routing table no longer lists the node.
 func (p *pacer) begin(r *reader, up route.Upstream, leave func()) (every time.Duration, done func()) {
 	if !r.topic.isNamed() {
 		return heartbeat, func() {}
@@ -56,7 +56,7 @@ func (p *pacer) begin(r *reader, up route.Upstream, leave func()) (every time.Du
 	}
 }
 
-// join counts a fetch into the watch of up, which it starts if none runs.
+// join adds a fetch to the watch of the given node, and starts that watch if none is running.
 func (p *pacer) join(r *reader, up route.Upstream) *watch {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -15,9 +15,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// readPosition returns the session of a read, the position that a node must have reached to
-// answer it, and whether the client named the session. If the session may have seen more
-// before this proxy started, the leader is asked first. A linearizable read asks by itself.
+// readPosition returns the session of a read, the position that a node must have reached to answer it, and whether the
+// client named the session. If the session may have seen more before this proxy started, readPosition first asks the
+// leader for its position. A linearizable read skips that step, since the read itself consults the leader.
 func (svc *Service) readPosition(ctx context.Context, t topic, principal string, linear bool) (s *session.Session, position record.Position, named bool, err error) {
 	s, named, err = svc.sessions.Of(ctx, principal)
 	if err != nil {
@@ -38,8 +38,8 @@ func (svc *Service) readPosition(ctx context.Context, t topic, principal string,
 	return s, max(s.Position(), sent), named, nil
 }
 
-// learnShared asks the leader for the position of the shared session, as Config.AskAhead
-// describes, on a goroutine of its own. It does nothing while another one asks.
+// learnShared asks the leader for the position of the shared session, as Config.AskAhead describes, on a new goroutine.
+// It does nothing while such a goroutine is already running.
 func (svc *Service) learnShared(t topic, principal string) {
 	if !svc.learning.CompareAndSwap(false, true) {
 		return
@@ -61,9 +61,9 @@ func (svc *Service) learnShared(t topic, principal string) {
 // unreachable is a position beyond every record there can be.
 const unreachable = record.Position(math.MaxUint64)
 
-// askPosition asks the leader how far the log goes. It cannot use the Offsets call, which a deposed leader
-// answers too, as does a node that has just started and not caught up. But a node refuses an unreachable
-// position as unknown only after it has made sure that it leads. The question names t, since the principal may
+// askPosition asks the leader for its position. It cannot use the Offsets call, which a deposed leader answers too, as
+// does a node that has just started and not caught up. Instead it requests an unreachable position: a node refuses that
+// with POSITION_UNKNOWN only after it has confirmed that it leads. The request names topic t, since the principal may
 // have no right on any other topic.
 func (svc *Service) askPosition(ctx context.Context, t topic) (next record.Position, err error) {
 	r := svc.reader(t, routingKey(ctx))
@@ -75,7 +75,8 @@ func (svc *Service) askPosition(ctx context.Context, t topic) (next record.Posit
 	return next, err
 }
 
-// leaderPosition returns how far the log goes if up leads and the log has not reached position.
+// leaderPosition returns the given node's position if that node leads and its log has not reached the requested
+// position. Otherwise it returns an error.
 func (r *reader) leaderPosition(ctx context.Context, up route.Upstream, position record.Position) (next record.Position, err error) {
 	err = up.Conn().Invoke(ctx, r.topic.methods().fetch, r.topic.request(0, position, time.Millisecond), new(nodev1.FetchResponse), grpc.StaticMethod())
 	switch {

@@ -16,19 +16,19 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// minPatience is the time that a node must have had for a client's passed deadline to count
-// as the node's failure.
+// minPatience is the least time that a node must have had to answer before an expired client deadline counts as a
+// failure of that node.
 const minPatience = 250 * time.Millisecond
 
-// deadlineSkew is how much earlier than here a node may see a deadline pass: the deadline
-// reaches it rounded, and it has a clock of its own.
+// deadlineSkew is how much earlier than the proxy a node may see a deadline expire. The node receives a rounded
+// deadline, and has its own clock.
 const deadlineSkew = 10 * time.Millisecond
 
 // errNoNode means that no node is left to try for now.
 var errNoNode = errors.New("no node to read from")
 
-// reader takes one read through the nodes. It tries the followers by policy and then the leader, and starts
-// again when there is a newer table or after a pause.
+// reader chooses the nodes for the attempts of one read. It tries the followers by policy and then the leader, and
+// starts again when there is a newer table or after a pause.
 type reader struct {
 	svc   *Service
 	topic topic
@@ -41,7 +41,7 @@ type reader struct {
 	// had, so it may give answers that otherwise only the leader may give.
 	linear bool
 	rounds int
-	chosen route.Upstream // the node that next picks, once; nil: any
+	chosen route.Upstream // the node for the next attempt only; nil: any
 	by     *string        // gets the id of the node that was asked last; may be nil
 }
 
@@ -107,12 +107,12 @@ func (r *reader) backOff(ctx context.Context) error {
 	return nil
 }
 
-// reload takes the newest table. Nodes that were tried stay tried.
+// reload switches to the newest table. It keeps the list of nodes that were already tried.
 func (r *reader) reload() { r.table = r.svc.relay.Tables.Load() }
 
-// shouldLeave returns whether the newest table lacks up, which is being read from, and has another node. It
-// also returns true if none of the cluster's nodes answers. It is called for every message, and is cheap while
-// the table stays the same.
+// shouldLeave returns whether a fetch should leave the given node, because the newest table lacks that node and offers
+// another. It also returns true if only nodes of another cluster answer. It is called for every message, and is cheap
+// while the table stays the same.
 func (r *reader) shouldLeave(up route.Upstream) bool {
 	t := r.svc.relay.Tables.Load()
 	if t == r.table {
@@ -138,7 +138,8 @@ func (r *reader) shouldLeave(up route.Upstream) bool {
 	return another
 }
 
-// each tries nodes with call until one answers, an error is the client's answer, or ctx ends.
+// each runs the given function against one node after another. It stops when an attempt succeeds, when an error must go
+// to the client, or when ctx ends.
 func (r *reader) each(ctx context.Context, call func(ctx context.Context, up route.Upstream, isLeader bool) error) error {
 	var last error
 	for tries := 0; ; {
@@ -176,8 +177,8 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 			last = err
 		}
 		if info, _ := apierr.From(err); info.Metadata[apierr.KeyLimit] != "" {
-			// The principal is past a rate. The other nodes would soon say so too, and all
-			// principals pay for the retries.
+			// The principal has exceeded a rate limit. The other nodes would soon refuse it too, and retries use a
+			// budget that all principals share.
 			up.Answered()
 			return relay.Refusal(err)
 		}
@@ -190,8 +191,8 @@ func (r *reader) each(ctx context.Context, call func(ctx context.Context, up rou
 // errLate ends an attempt whose node is silent.
 var errLate = status.Error(codes.DeadlineExceeded, "the node has not answered in time")
 
-// attempt runs call at up, and ends it when the node is silent for AttemptTimeout. On a busy link the call gets
-// half of the remaining time, so that another node can still answer if it is stuck.
+// attempt runs the given call against one node, and cancels it when the node is silent for AttemptTimeout. On a busy
+// link the call gets half of the remaining time, so that another node can still answer if the call is stuck.
 func (r *reader) attempt(ctx context.Context, up route.Upstream, call func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(r.svc.relay.ForCluster(ctx))
 	defer cancel(nil)

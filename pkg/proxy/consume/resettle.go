@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// Streams spread again a while after a follower has joined or returned. Each picks a random time between these
-// two, so that they do not all move at once.
+// Streams are rebalanced some time after a follower has joined or returned. Each picks a random delay between these two
+// values, so that they do not all move at once.
 const (
 	resettleAfter  = 10 * time.Second
 	resettleWithin = 30 * time.Second
@@ -25,12 +25,12 @@ var errResettle = errors.New("streams are spread again")
 type home struct {
 	id    string       // empty: none is chosen yet
 	among []string     // the followers that it was chosen from
-	table *route.Table // the newest table that elsewhere has seen
-	at    string       // the node that was read from then
+	table *route.Table // the routing table at the last check
+	at    string       // the node that the feed read from at the last check
 	again time.Time    // when to look again; zero: when there is another table
 }
 
-// elsewhere returns the node to move to if it is time to leave up, else nil. It is called for every message.
+// elsewhere returns the node to move to if it is time to leave the current node, else nil. It is called for every message.
 func (h *home) elsewhere(r *reader, up route.Upstream) route.Upstream {
 	if h.id == "" {
 		h.choose(r.table, up)
@@ -72,13 +72,13 @@ func (h *home) choose(t *route.Table, up route.Upstream) {
 	}
 }
 
-// isUnsettled returns whether the policy may have a better node than up.
+// isUnsettled returns whether the policy may prefer another node to the current one.
 func (h *home) isUnsettled(t *route.Table, up route.Upstream) bool {
 	back := func(f route.Upstream) bool { return f.ID() == h.id }
 	return h.hasNewFollower(t) || up.ID() != h.id && slices.ContainsFunc(t.Followers, back)
 }
 
-// hasNewFollower returns whether t has a follower that there was not when home was chosen.
+// hasNewFollower returns whether t has a follower that was absent when the home node was chosen.
 func (h *home) hasNewFollower(t *route.Table) bool {
 	return slices.ContainsFunc(t.Followers, func(f route.Upstream) bool { return !slices.Contains(h.among, f.ID()) })
 }

@@ -14,18 +14,18 @@ const (
 	longestTransfer = time.Minute
 )
 
-// silenceTimer is a timeout for one message of a node, which waits while the node's link is busy. On a slow or
-// shared link the message is then still arriving, and asking again would only begin it anew.
+// silenceTimer is a timeout for one message from a node. It is extended while the node's link is busy: on a slow or
+// shared link the message is then still arriving, and a retry would only restart its transmission.
 type silenceTimer struct {
 	up      route.Upstream
 	timeout time.Duration
-	longest time.Duration // of the wait on a busy link
+	longest time.Duration // the limit of the wait on a busy link
 	expire  func()
 
 	mu       sync.Mutex
 	timer    *time.Timer // guarded by mu
 	began    time.Time   // zero while it is stopped; guarded by mu
-	received int64       // of up, when the timer was last set; guarded by mu
+	received int64       // bytes received from the node when the timer was last set; guarded by mu
 }
 
 // startSilenceTimer returns a running timer, which calls expire at most once for each start.
@@ -60,7 +60,7 @@ func (s *silenceTimer) check() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch received, waited := s.up.Received(), time.Since(s.began); {
-	case s.began.IsZero() || waited < s.timeout: // stop or restart came between
+	case s.began.IsZero() || waited < s.timeout: // the timer was stopped or restarted after it fired
 	case received-s.received >= busyBytes && waited < s.longest:
 		s.received = received
 		s.timer.Reset(s.timeout)

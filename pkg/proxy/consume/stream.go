@@ -20,20 +20,20 @@ import (
 type tail struct {
 	hub     *hub
 	feed    *feed // the feed that it reads; nil: none now; guarded by hub.mu
-	own     bool  // feed was started for it; guarded by hub.mu
+	own     bool  // the feed was started for this tail; guarded by hub.mu
 	down    grpc.ServerStream
 	session *session.Session
 	cursor  record.Offset   // the offset that the client gets next
 	started bool            // a record has been delivered
-	by      string          // the node that the record came from
+	by      string          // the node that the latest record came from
 	span    trace.Span      // of the stream; nil: none is recorded
 	asked   record.Position // the session's position at the start
-	doubts  bool            // a node said that the cursor is beyond the end, so fetches carry asked; until started
-	shown   record.Position // behind the last record that was delivered
-	alone   bool            // the next fetch must be its own; until a record is delivered
+	doubts  bool            // a node reported the cursor as beyond the topic's end; see tail.need
+	shown   record.Position // the position after the last record that was delivered
+	alone   bool            // the tail must not join an existing feed; cleared when a record is delivered
 
 	hold    *hold  // nil unless the client names a cursor
-	skipped uint64 // with a hold: records before the next one that retention took unread
+	skipped uint64 // with a hold: the unread records that retention dropped just before the next record
 }
 
 // ConsumeStream answers Log.ConsumeStream.
@@ -69,8 +69,8 @@ func (svc *Service) stream(of topic, offset record.Offset, h *hold, linear bool,
 	if err != nil {
 		return err
 	}
-	// A stream waits for each offset to exist, so it cannot show an older log. So only unary
-	// reads must ask for an unknown session's position.
+	// A stream waits for each offset to exist, so it cannot show an older log. Only unary reads need the leader's
+	// position for an unknown session. AskAhead fetches that position for them in advance.
 	if svc.cfg.AskAhead && s == svc.sessions.Shared() && !s.IsKnown() {
 		svc.learnShared(of, principal)
 	}
@@ -159,8 +159,9 @@ func (t *tail) send(m any) error {
 	return nil
 }
 
-// need returns the position that a fetch for t must have reached. The session's position would hold back
-// records that a slow follower has, so it is used only after a node has said that the records do not exist.
+// need returns the position that a node must have reached to serve a fetch for t. Requiring the session's position
+// would delay records that a slow follower already has. So it is required only after a node has reported that the
+// records do not exist, and only until the first record is delivered.
 func (t *tail) need() record.Position {
 	if t.doubts && !t.started {
 		return t.asked

@@ -20,8 +20,8 @@ import (
 type topic struct {
 	name string
 	id   uint64 // the id that it must have; 0: any
-	// implied says that the listener names the topic. Its client knows no topics, and sees an
-	// empty log while the topic does not exist.
+	// implied is true if the topic comes from the listener's configuration and not from the request. Such a client is
+	// unaware of topics, and sees an empty log while the topic does not exist.
 	implied bool
 }
 
@@ -81,15 +81,15 @@ func (t topic) request(offset record.Offset, position record.Position, wait time
 	}
 }
 
-// identify sets the id in key to that of the topic which the name means for t's session. Without
-// it, a feed or a slow follower could show t a deleted topic of that name. It waits while no node
-// answers, and for the creation of an implied topic.
+// identify resolves the topic's name to its id, at the position of t's session or later, and stores the id in key.
+// Without the id, a feed or a slow follower could serve t a deleted topic of the same name. identify waits while no
+// node answers, and while an implied topic does not exist.
 func (svc *Service) identify(ctx context.Context, t *tail, key *hubKey) error {
 	again, err := svc.askID(ctx, t, key)
 	if !again {
 		return err
 	}
-	// Nodes do not announce topics, so one of the waiting tails asks at the pace of heartbeats.
+	// Nodes do not announce new topics, so one of the waiting tails polls at the heartbeat interval.
 	waiting := svc.fanout.enter(*key)
 	defer svc.fanout.leave(waiting)
 	select {

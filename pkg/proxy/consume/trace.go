@@ -7,9 +7,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// segment starts the span of what consume streams read from one node, and returns the function
-// that ends it. The span is below that of one stream, and has a link to each stream that reads
-// along by now.
+// segment starts the span that covers the fetch from one node, and returns the function that ends it. The span is a
+// child of one consume stream's span, and links to the span of each stream that currently shares the fetch.
 func (p *fetch) segment(ctx context.Context, node string) (context.Context, func(error)) {
 	tracer := p.hub.fan.svc.relay.Tracer
 	if tracer == nil {

@@ -11,12 +11,12 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// verdict is what follows from a node's error for the read.
+// verdict says how a read continues after a node's error.
 type verdict int
 
 const (
 	tryAnother verdict = iota // another node may answer
-	askLeader                 // only the leader may tell the client so
+	askLeader                 // the client may get this error only from the leader
 	tellClient                // the error is the client's answer
 )
 
@@ -34,7 +34,7 @@ func isAnswer(err error) bool {
 	return false
 }
 
-// isAboutOffsets returns whether err says what the log holds.
+// isAboutOffsets returns whether err reports an offset or a position outside the log.
 func isAboutOffsets(err error) bool {
 	switch apierr.ReasonOf(err) {
 	case apierr.ReasonOutOfRange, apierr.ReasonPositionUnknown:
@@ -54,7 +54,7 @@ func (r *reader) isTooOldForTopic(err error) bool {
 	return r.topic.isNamed() && status.Code(err) == codes.Unimplemented
 }
 
-// refusal returns err of node up, whose verdict is tellClient, as the client gets it.
+// refusal converts a node's error, whose verdict is tellClient, to the error for the client.
 func (r *reader) refusal(up route.Upstream, err error) error {
 	if r.isTooOldForTopic(err) {
 		return relay.NoTopics(up.ID())
@@ -62,8 +62,8 @@ func (r *reader) refusal(up route.Upstream, err error) error {
 	return relay.Refusal(err)
 }
 
-// moveOn prepares the next attempt after err of node up. If no other node would answer differently, it returns
-// the error for the client.
+// moveOn prepares the next attempt after the given node has returned err. If no other node would answer differently, it
+// returns the error for the client.
 func (r *reader) moveOn(up route.Upstream, isLeader bool, err error) error {
 	switch r.judge(up, isLeader, err) {
 	case tellClient:
@@ -75,7 +75,7 @@ func (r *reader) moveOn(up route.Upstream, isLeader bool, err error) error {
 	return nil
 }
 
-// judge returns the verdict on err of node up, and tells control what err says about the node.
+// judge returns the verdict on a node's error. It sends package control a hint if the node has failed or does not lead.
 func (r *reader) judge(up route.Upstream, isLeader bool, err error) verdict {
 	switch {
 	case errors.Is(err, errClosed):

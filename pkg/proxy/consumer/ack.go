@@ -74,8 +74,8 @@ func (svc *Service) prepareNext(principal string, req *logv1.AckRequest) bool {
 	return true
 }
 
-// ack takes req to the leader, together with other calls if it can. A traced call goes alone, and so keeps its
-// span on the node.
+// ack sends req to the leader, grouped with other clients' acks if possible. A traced call is sent alone, so that its
+// trace continues on the node.
 func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckRequest, by *string) (a answer, _ error) {
 	request, err := proto.Marshal(req)
 	if err != nil {
@@ -83,7 +83,7 @@ func (svc *Service) ack(ctx context.Context, principal string, req *logv1.AckReq
 	}
 	isDone := req.GetAction() == logv1.AckAction_ACK_ACTION_UNSPECIFIED || req.GetAction() == logv1.AckAction_ACK_ACTION_DONE
 	shares := isDone && len(req.GetReceipts()) > 0 && len(request) <= groupBytes && svc.relay.Span(ctx) == nil
-	req.Reset() // decoded, it can take ten times the bytes
+	req.Reset() // the decoded request can take ten times the memory of the encoded one
 	call := svc.call(leader.Repeatable, by)
 	err = call.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		if shares {

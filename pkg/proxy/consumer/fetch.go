@@ -20,9 +20,10 @@ import (
 )
 
 const (
-	// lastLook is the time that the leader gets to answer a call whose wait a drain has ended.
+	// lastLook is the timeout of the final attempt after a drain has interrupted a call's wait (see fetch.collect).
 	lastLook = time.Second
-	// smallAnswer is the largest answer that is passed on while memory is short. The call itself uses as much.
+	// smallAnswer is the largest answer that is passed on while memory is short. The open call already uses that much
+	// memory.
 	smallAnswer = 16 << 10
 )
 
@@ -42,7 +43,7 @@ func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest,
 // Receive answers Topics.Receive. It changes req.
 func (svc *Service) Receive(ctx context.Context, req *logv1.ReceiveRequest, by *string) (any, error) {
 	if req.GetWorker() == "" {
-		req.Worker = rand.Text() // a repeat then gets the records of a lost answer
+		req.Worker = rand.Text() // with a worker name, a retry gets the records of a lost answer again
 	}
 	f := fetch{Call: svc.call(leader.Read, by), method: logv1.Topics_Receive_FullMethodName, req: req, waitMs: &req.WaitMs}
 	resp, err := svc.read(ctx, &f)
@@ -90,7 +91,7 @@ func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
 // answer is the leader's encoded response.
 type answer struct {
 	response mem.Buffer
-	position record.Position // how much of the log the leader shows; 0: not reported
+	position record.Position // the leader's position; 0: not reported
 }
 
 func (a answer) encoded() *relay.Encoded { return &relay.Encoded{Data: mem.BufferSlice{a.response}} }
@@ -101,7 +102,7 @@ func (f *fetch) take() answer {
 	return answer{f.reply.Take(), position}
 }
 
-// inSession returns the response that ask gets, as a read of the client's session.
+// inSession runs the given function as a read in the client's session, and returns its encoded response.
 func (svc *Service) inSession(ctx context.Context, principal string, ask func() (answer, error)) (any, error) {
 	s, _, err := svc.sessions.Of(ctx, principal)
 	if err != nil {
@@ -120,7 +121,7 @@ func (svc *Service) inSession(ctx context.Context, principal string, ask func() 
 	return a.encoded(), nil
 }
 
-// hasRead counts the bytes of a as read, and advances the session.
+// hasRead counts the answer's bytes towards the principal's read rate, and advances the session.
 func (svc *Service) hasRead(principal string, s *session.Session, a answer) {
 	svc.relay.Rates.HasRead(principal, a.response.Len())
 	if a.position > 0 {
@@ -128,7 +129,7 @@ func (svc *Service) hasRead(principal string, s *session.Session, a answer) {
 	}
 }
 
-// await repeats f until a leader has answered. All attempts together wait at most wait for a record.
+// await repeats f until a leader has answered. The given duration bounds how long all attempts together wait for a record.
 func (f *fetch) await(client context.Context, principal string, wait time.Duration) error {
 	most, granted := wait+f.Relay.HoldTimeout, wait
 	if deadline, ok := client.Deadline(); ok {

@@ -21,13 +21,13 @@ import (
 )
 
 const (
-	// groupBytes bounds the requests of a group.
+	// groupBytes bounds the total size of the requests in a group.
 	groupBytes = 256 << 10
-	// longestGather bounds how long a group waits for the workers that were just answered.
+	// longestGather bounds how long a group waits for the next acks of the workers that were just answered.
 	longestGather = 4 * time.Millisecond
 )
 
-// gatherer takes concurrent acks to a node in one call of Node.Finish.
+// gatherer combines concurrent acks for a node into one call of Node.Finish.
 type gatherer struct {
 	relay *relay.Relay
 
@@ -41,18 +41,18 @@ type way struct {
 	node      grpc.ClientConnInterface
 }
 
-// line has the acks that wait while a group is under way.
+// line queues the acks for one principal and node while the previous group is in flight.
 type line struct {
 	waiting []*ack
 	enough  int           // gathering ends when this many acks wait
-	full    chan struct{} // capacity 1: there may be enough
+	full    chan struct{} // capacity 1: signals that enough acks may be waiting
 }
 
 // ack is one client's request.
 type ack struct {
 	request []byte
 	group   *group // nil while the ack waits in its line
-	place   int    // in the group
+	place   int    // its index in the group
 	done    chan struct{}
 }
 
@@ -80,7 +80,7 @@ func (g *gatherer) ask(ctx context.Context, to way, request []byte) (answer, err
 	}
 }
 
-// join puts a into its line. It returns false if the proxy is closed.
+// join adds the ack to its line. It returns false if the proxy is closed.
 func (g *gatherer) join(to way, a *ack) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -98,7 +98,8 @@ func (g *gatherer) join(to way, a *ack) bool {
 	return true
 }
 
-// leave takes a out of its line. The last caller to leave a group ends its call.
+// leave removes the ack from its line, or stops waiting for its group. The last caller to leave a group cancels the
+// group's call.
 func (g *gatherer) leave(to way, a *ack) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -152,8 +153,8 @@ func (g *gatherer) fill(to way, l *line, gr *group) *nodev1.FinishRequest {
 	return req
 }
 
-// land answers the acks of gr, whose call lasted took. It then waits briefly for their workers' next acks.
-// Otherwise two halves of the workers would take turns, and each would wait for the other's commit.
+// land answers the acks of gr. It then waits briefly for their workers' next acks, at most as long as the group's call
+// took. Otherwise two halves of the workers would take turns, and each would wait for the other's commit.
 func (g *gatherer) land(l *line, gr *group, took time.Duration) {
 	g.mu.Lock()
 	l.enough = min(len(l.waiting)+len(gr.acks), record.MaxFinishes)
@@ -173,7 +174,7 @@ func (g *gatherer) land(l *line, gr *group, took time.Duration) {
 	}
 }
 
-// answer returns the outcome of the ack at that place.
+// answer returns the outcome of the ack with the given index in the group.
 func (gr *group) answer(place int) (answer, error) {
 	if gr.err != nil {
 		return answer{}, gr.err
