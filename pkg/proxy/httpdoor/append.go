@@ -20,10 +20,10 @@ import (
 
 const (
 	linesType = "application/x-ndjson"
-	// atomicLines is how many lines are never split into batches.
+	// atomicLines is the number of lines up to which a body is never split into several batches.
 	atomicLines = 64
-	// batchLines is how many lines a batch has at most. A repeated request must be cut at the same
-	// lines, also by a proxy of another version, so this number stays.
+	// batchLines is the maximum number of lines in a batch. A repeated request must be split at the same lines, even by
+	// a proxy of another version, so this number must not change.
 	batchLines = 1000
 )
 
@@ -87,7 +87,7 @@ func (x *exchange) appendLines(ctx context.Context, expected *uint64, done strin
 	result := appendResult{Topic: x.topic}
 	for i, b := range batches {
 		part := &logv1.TopicRecords{Topic: x.topic}
-		part.ProtoReflect().SetUnknown(b.records) // which Marshal writes as they are
+		part.ProtoReflect().SetUnknown(b.records) // Marshal writes unknown fields unchanged
 		if expected != nil {
 			part.ExpectedOffset = new(*expected + uint64(result.Count))
 		}
@@ -106,8 +106,9 @@ func (x *exchange) appendLines(ctx context.Context, expected *uint64, done strin
 	return x.answer(http.StatusOK, result)
 }
 
-// appendBatch appends batch number i of the body, and returns its first offset. A later batch
-// waits at a limit, as a stream does: otherwise a body beyond a rate's burst could never get in.
+// appendBatch appends batch number i of the body, and returns its first offset. If a limit refuses a batch after the
+// first, it waits and retries, as a stream does. Otherwise a body larger than a rate limit's burst could never be
+// appended.
 func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBatchRequest) (record.Offset, error) {
 	if md, _ := metadata.FromIncomingContext(ctx); i > 0 && len(md[record.MetadataRequestID]) == 1 {
 		md.Set(record.MetadataRequestID, fmt.Sprintf("%x/%d", sha256.Sum256([]byte(md[record.MetadataRequestID][0])), i))
@@ -139,7 +140,7 @@ func (x *exchange) appendBatch(ctx context.Context, i int, req *logv1.ProduceBat
 type batch struct {
 	records []byte // a TopicRecords that has only records
 	count   int
-	size    int // towards record.MaxProduceBatch
+	size    int // the bytes that count towards record.MaxProduceBatch
 }
 
 // cutBatches returns the records of JSON lines in batches. It skips empty lines.
@@ -149,7 +150,7 @@ func (d *Door) cutBatches(text []byte) ([]*batch, error) {
 	batches, number, count := []*batch{b}, 0, 0
 	for line := range bytes.Lines(text) {
 		number++
-		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))); len(line) == 0 { // joined files have a mark each
+		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))); len(line) == 0 { // each of several concatenated files may have a byte order mark
 			continue
 		}
 		var encoded []byte

@@ -23,7 +23,7 @@ const (
 	maxBodiesBytes = 64 << 20 // of all requests that are under way
 )
 
-// budget bounds the bytes of bodies, in all and for each caller.
+// budget bounds the bytes of request bodies in memory, in total and for each caller.
 type budget struct {
 	each int
 
@@ -44,7 +44,7 @@ func (b *budget) take(caller string, n int) bool {
 	return true
 }
 
-// give uncounts n bytes that take has counted.
+// give releases n bytes that budget.take has counted.
 func (b *budget) give(caller string, n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -54,8 +54,8 @@ func (b *budget) give(caller string, n int) {
 	}
 }
 
-// countedBody reads the body of an exchange. Bytes count when they arrive, so that a length that a
-// client only announces takes nothing from others.
+// countedBody reads the body of an exchange, and charges its bytes to the budget as they arrive. So a client cannot use
+// up the budget just by announcing a large Content-Length.
 type countedBody struct{ *exchange }
 
 var errBodies = apierr.Overloaded{RetryAfter: time.Second, Why: "the proxy has reached its memory limit for the bodies of HTTP requests"}
@@ -69,7 +69,7 @@ func (c countedBody) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// readBody returns the whole body, which may have limit bytes.
+// readBody returns the complete body, or an error if its size exceeds the limit.
 func (x *exchange) readBody(limit int) ([]byte, error) {
 	if x.r.ContentLength > int64(limit) {
 		return nil, tooLarge("the body", limit)
@@ -91,15 +91,15 @@ func (x *exchange) readBody(limit int) ([]byte, error) {
 	return body, nil
 }
 
-// discardBody reads a refused body of moderate size. Many clients write all before they read, and
-// would see a broken connection or a reset stream in place of the answer.
+// discardBody reads the body of a refused request, if its size is moderate. Many clients send the complete request
+// before they read, and would otherwise see a broken connection or a reset stream in place of the answer.
 func (x *exchange) discardBody() {
 	if x.r.Header.Get("Expect") == "" && x.r.ContentLength <= 2*maxLinesBytes {
 		_, _ = io.CopyN(io.Discard, x.r.Body, x.r.ContentLength) // the refusal stands anyway
 	}
 }
 
-// readText returns the body in UTF-8, whichever editor wrote it.
+// readText returns the body converted to UTF-8, since editors also write other encodings (see textfile.UTF8).
 func (x *exchange) readText(limit int) ([]byte, error) {
 	body, err := x.readBody(limit)
 	if err != nil {
@@ -111,7 +111,7 @@ func (x *exchange) readText(limit int) ([]byte, error) {
 	return body, nil
 }
 
-// readJSON decodes the body into v, whatever its Content-Type: curl -d calls everything a form.
+// readJSON decodes the body into v, whatever its Content-Type, since curl -d labels every body as a form.
 // An empty body leaves v as it is.
 func (x *exchange) readJSON(v any) error {
 	body, err := x.readText(maxJSONBytes)

@@ -24,7 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 )
 
-// compressFrom is the size of the smallest answer that is worth gzip's time.
+// compressFrom is the size of the smallest answer that is worth compressing.
 const compressFrom = 4 << 10
 
 type exchangeKey struct{}
@@ -134,8 +134,8 @@ func (d *Door) unaryRPC(ctx context.Context, req *connect.Request[wireMessage]) 
 	return resp, nil
 }
 
-// burstWriter drops the flush that connect-go makes after each message of a server stream. It passes on those of
-// the header and the trailer.
+// burstWriter drops the flush that connect-go makes after each message of a server stream. It still flushes after the
+// header and the trailer.
 type burstWriter struct {
 	http.ResponseWriter
 	x *exchange
@@ -171,7 +171,7 @@ func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *conn
 	return nil
 }
 
-// duplexRPC serves a client stream. Its service ends it in a drain, after the last answers.
+// duplexRPC serves a client stream. In a drain, the service itself ends the stream after its last answers.
 func duplexRPC(ctx context.Context, both *connect.BidiStream[wireMessage, wireMessage]) error {
 	x := ctx.Value(exchangeKey{}).(*exchange)
 	trailer, err := x.door.cfg.Services.Stream(ctx, both.Spec().Procedure, inproc.Source{
@@ -208,7 +208,7 @@ func addMetadata(h http.Header, md metadata.MD) {
 	}
 }
 
-// connectError returns the status err with its details.
+// connectError converts a gRPC status error, including its details, to a Connect error.
 func connectError(err error) *connect.Error {
 	st := status.Convert(err)
 	out := connect.NewError(connect.Code(st.Code()), errors.New(st.Message()))
@@ -225,7 +225,7 @@ type wireMessage []byte
 
 // codec converts the messages of one method between wireMessage and the client's encoding.
 type codec struct {
-	name   string // "proto", or a name of JSON
+	name   string // "proto", or one of the names of the JSON codec
 	method protoreflect.MethodDescriptor
 	door   *Door
 }
@@ -260,7 +260,8 @@ func (c codec) Unmarshal(data []byte, v any) (err error) {
 	return err
 }
 
-// fromJSON refuses an unknown field, which may be a misspelt condition.
+// fromJSON converts a JSON request to protobuf's encoding. It refuses an unknown field, which may be a misspelt
+// condition such as the expected offset.
 func (c codec) fromJSON(text []byte) (message wireMessage, err error) {
 	if text, err = textfile.UTF8(text); err != nil {
 		return nil, err

@@ -26,7 +26,7 @@ func showCursor(c *logv1.Cursor) shownCursor {
 // name returns the cursor or the queue in the path.
 func (x *exchange) name() string { return x.r.PathValue("name") }
 
-// listRequest asks for the consumer in the path, or for a page of the topic's.
+// listRequest returns the request for the consumer named in the path, or else for a page of the topic's consumers.
 func (x *exchange) listRequest() *logv1.ListConsumersRequest {
 	req := &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name(), Limit: or(x.params.count("n"), 0)}
 	if after := x.params.Get("after"); after != "" {
@@ -43,8 +43,8 @@ func (x *exchange) getCursors(ctx context.Context) error {
 	return answerConsumers(x, "cursors", showAll(resp.GetCursors(), showCursor), resp.GetMore(), apierr.CursorNotFound{Topic: x.topic, Cursor: x.name()})
 }
 
-// answerConsumers answers the result of listRequest: a page under key, or the consumer in the path. It returns
-// notFound if that one is missing.
+// answerConsumers writes the result of a listRequest: a page under the given JSON key, or the one consumer named in the
+// path. It returns notFound if that consumer does not exist.
 func answerConsumers[T any](x *exchange, key string, page []T, more bool, notFound error) error {
 	switch {
 	case x.name() == "":

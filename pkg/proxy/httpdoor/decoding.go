@@ -17,7 +17,7 @@ type decodeBudget struct {
 	turn sync.Mutex // held while a text with more than manyItems is decoded
 }
 
-// run calls decode, unless text has too many items. Texts with many items take turns.
+// run calls decode, unless text has too many items. Texts with many items are decoded one at a time.
 func (d *decodeBudget) run(text []byte, decode func() error) error {
 	switch {
 	case bytes.Count(text, []byte{','}) <= manyItems:

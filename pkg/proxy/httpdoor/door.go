@@ -24,26 +24,27 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 )
 
-// Config is what a Door is made of.
+// Config holds the dependencies and settings of a Door.
 type Config struct {
 	Services *inproc.Server
-	// Admit returns the refusal of a new call of that path while the proxy is full. The door asks
-	// before it reads a body.
+	// Admit returns an error if the proxy is too loaded to accept a new call of that path. The door calls it before it
+	// reads a body.
 	Admit func(path string) error
-	// Enter and Leave enclose an append, so that a drain waits for it before and between its calls too.
+	// The door calls Enter before an append and Leave after it. A drain then waits for the complete append, including
+	// the time before and between its gRPC calls.
 	Enter, Leave func()
 
 	TLS           bool                   // callers need a certificate or a token
 	Tokens        *tokens.File           // nil: there are none
 	IsOwnHost     func(name string) bool // for names other than localhost and IP addresses
-	Origins       []string               // of the pages that may call
+	Origins       []string               // the origins of the web pages that may call the proxy
 	RequireHeader string                 // the header that every request needs; empty: none
 
 	MaxHeaderBytes  int
 	MaxMessageBytes int
 	MaxStreams      int // of an HTTP/2 connection
-	// HeaderTimeout is the time for the headers of a request. A whole request and each write have
-	// three times as long, and an idle connection six times.
+	// HeaderTimeout limits the time for reading a request's headers. The limit for a complete request, and for each
+	// write, is three times as long. The limit for an idle connection is six times as long.
 	HeaderTimeout time.Duration
 
 	Logger     hclog.Logger
@@ -57,7 +58,7 @@ type Door struct {
 	server   *http.Server
 	arrivals *arrivals
 	conns    sync.WaitGroup
-	handlers sync.RWMutex          // each holds it for reading: on HTTP/2 they outlive their connection
+	handlers sync.RWMutex          // each handler holds a read lock: on HTTP/2, handlers outlive their connection
 	mux      func() *http.ServeMux // made for the first request: many proxies never get one
 	origins  http.CrossOriginProtection
 	bodies   budget
@@ -131,7 +132,7 @@ func (d *Door) serve(w http.ResponseWriter, r *http.Request) {
 	}()
 	if r.ProtoMajor == 2 {
 		stream := timedStream{w, d.timeout}
-		defer stream.arm() // for what the server has buffered
+		defer stream.arm() // bounds the write of the data that is still buffered when the handler returns
 		w = stream
 	}
 	if r.URL.Path != path.Clean(r.URL.Path) { // the mux would redirect, which curl takes for a success
@@ -149,7 +150,7 @@ func (d *Door) Run() error {
 	return nil
 }
 
-// Take serves c and closes it in the end. It blocks until Run has c.
+// Take passes c to the server, which serves it and then closes it. It blocks until Run has accepted c.
 func (d *Door) Take(c *Conn) {
 	c.timeout = d.timeout
 	select {
@@ -168,7 +169,7 @@ func (d *Door) Drain() {
 
 // Close ends all connections and waits for their handlers.
 func (d *Door) Close() {
-	_ = d.server.Close() // the error would be that of arrivals
+	_ = d.server.Close() // it only returns the error of arrivals.Close, which is nil
 	d.close()
 	d.handlers.Lock()
 	defer d.handlers.Unlock()
@@ -179,8 +180,8 @@ func (d *Door) Close() {
 type Conn struct {
 	net.Conn
 	Caller string // the name in the client's certificate; empty: it showed none
-	// Keep counts the connection as one of that caller, or returns the refusal. The door calls it
-	// for the first request that passes the guards.
+	// Keep counts the connection towards the given caller's connection limit, or returns an error if it is refused. The
+	// door calls it for the first request that passes the guards.
 	Keep func(caller string) error
 	// Abort closes the connection without sending anything more.
 	Abort func()
@@ -192,7 +193,8 @@ type Conn struct {
 
 type connKey struct{}
 
-// Write fails if the client does not take b in time. A deadline for a whole answer would end tails.
+// Write fails if the client does not accept b in time. Each write has its own deadline, since one deadline for the
+// complete answer would end live tails.
 func (c *Conn) Write(b []byte) (int, error) {
 	if err := c.SetWriteDeadline(time.Now().Add(c.timeout)); err != nil {
 		return 0, err
@@ -200,7 +202,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// arrivals is the listener from which the server gets the connections of Take.
+// arrivals is the listener from which the server accepts the connections passed to Door.Take.
 type arrivals struct {
 	conns  chan net.Conn
 	closed <-chan struct{}

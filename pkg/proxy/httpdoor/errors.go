@@ -23,7 +23,7 @@ type problem struct {
 	Reason   string            `json:"reason"`
 	Message  string            `json:"message"`
 	Metadata map[string]string `json:"metadata,omitempty"`
-	Count    *int              `json:"count,omitempty"`  // of JSON lines: how many are in the topic for certain
+	Count    *int              `json:"count,omitempty"`  // for JSON lines: how many are known to be appended
 	Routes   []string          `json:"routes,omitempty"` // for a wrong path
 
 	status int
@@ -57,7 +57,7 @@ var statusByCode = map[codes.Code]int{
 	codes.DeadlineExceeded:   http.StatusGatewayTimeout,
 }
 
-// problemOf describes err. An error without a reason gets the name of its code as one.
+// problemOf converts err to a problem. If err has no reason, the name of its code serves as the reason.
 func problemOf(err error) *problem {
 	if p, ok := errors.AsType[*problem](err); ok {
 		return p
@@ -77,14 +77,14 @@ func problemOf(err error) *problem {
 	return p
 }
 
-// withStatus describes err, with another HTTP status than its own.
+// withStatus converts err to a problem, and overrides its HTTP status.
 func withStatus(code int, err error) *problem {
 	p := problemOf(err)
 	p.status = code
 	return p
 }
 
-// withHint describes err, and adds hint if err refuses the content of a request.
+// withHint converts err to a problem, and appends hint to its message if the status is 400 Bad Request.
 func withHint(err error, hint string) error {
 	p := problemOf(err)
 	if p.status == http.StatusBadRequest {
@@ -93,7 +93,7 @@ func withHint(err error, hint string) error {
 	return p
 }
 
-// invalidAs returns an INVALID with that HTTP status.
+// invalidAs returns an error with the reason INVALID and the given HTTP status.
 func invalidAs(code int, format string, args ...any) error {
 	return withStatus(code, apierr.Invalid{Why: fmt.Sprintf(format, args...)})
 }
@@ -112,7 +112,7 @@ func (x *exchange) fail(err error) {
 	p := problemOf(err)
 	switch {
 	case p.isTransient() && x.isTail():
-		// After any other status than 200, a browser never connects again.
+		// Send the error as an event: after any status other than 200, a browser never reconnects.
 		_ = (&events{w: x.w}).send(eventFailure, "", p) // fails only when the client has gone
 		return
 	case p.status == http.StatusTooManyRequests, p.status == http.StatusServiceUnavailable:

@@ -10,12 +10,12 @@ import (
 const (
 	eventsType = "text/event-stream"
 
-	// The events beside records, each with a problem as its data. A browser uses "error" itself.
+	// The names of the events that carry a problem and not a record. Browsers use the name "error" themselves.
 	eventReset   = "reset"   // records are gone, and the tail goes on at the earliest one
 	eventFailure = "failure" // the tail ends
 
-	openWithin = time.Second      // a tail says 200 after that, even if no node has answered
-	beatEvery  = 15 * time.Second // keeps the proxies on the way from closing a quiet tail
+	openWithin = time.Second      // a tail sends status 200 after this time, even if no node has answered
+	beatEvery  = 15 * time.Second // keeps intermediate HTTP proxies from closing an idle tail
 )
 
 // events writes server-sent events. The first write answers 200.
@@ -24,10 +24,10 @@ type events struct {
 	w     http.ResponseWriter // guarded by mu
 	open  bool                // guarded by mu
 	beat  *time.Timer         // nil: stopped; guarded by mu
-	cause string              // of the wait that the client was told last; guarded by mu
+	cause string              // the reason for waiting that the client last received; guarded by mu
 }
 
-// startEvents returns events that write a comment now and then, until stop.
+// startEvents returns an event writer that sends periodic keepalive comments until its stop method is called.
 func startEvents(w http.ResponseWriter) *events {
 	e := &events{w: w}
 	e.mu.Lock()
@@ -42,7 +42,7 @@ func startEvents(w http.ResponseWriter) *events {
 	return e
 }
 
-// stop ends the comments. No other goroutine writes after it.
+// stop ends the keepalive comments. Once it returns, the timer's goroutine writes nothing more.
 func (e *events) stop() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -117,7 +117,7 @@ func (e *events) write(head string, data any) error {
 			e.beat.Reset(beatEvery)
 		}
 	}
-	fmt.Fprint(e.w, head) // after a failed write, the last one fails too
+	fmt.Fprint(e.w, head) // if this write fails, the final write below fails too
 	if data != nil {
 		fmt.Fprint(e.w, "data: ")
 		if err := writeJSON(e.w, data); err != nil {

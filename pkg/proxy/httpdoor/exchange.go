@@ -27,14 +27,14 @@ type exchange struct {
 	r      *http.Request
 	conn   *Conn
 	caller string
-	held   int // bytes of door.bodies
+	held   int // the bytes that this request has taken from door.bodies
 
 	isInBurst bool // streamRPC is writing a message, and will flush by itself
 
 	// Of a plain route:
 	topic    string
 	params   params
-	position []string // the logd-position of the last call that told one
+	position []string // the logd-position of the last call that reported one
 }
 
 // passedHeaders are the headers that become metadata of a call. No other header reaches a service.
@@ -101,7 +101,7 @@ func (x *exchange) stream(ctx context.Context, method string, req []byte, sink i
 	return trailer, explain(ctx, err)
 }
 
-// explain returns err of a call, or the door's own reason if the door has cancelled the call.
+// explain returns a call's error unchanged, unless the door has cancelled the call. It then returns the door's reason.
 func explain(ctx context.Context, err error) error {
 	if st, ok := status.FromError(context.Cause(ctx)); ok && st != nil && status.Code(err) == codes.Canceled {
 		return st.Err()
@@ -109,7 +109,7 @@ func explain(ctx context.Context, err error) error {
 	return err
 }
 
-// begin writes the head of the answer.
+// begin writes the status and the headers of the answer.
 func (x *exchange) begin(code int, contentType string) {
 	x.w.Header().Set("Content-Type", contentType)
 	if x.position != nil {
@@ -145,7 +145,7 @@ func (x *exchange) isAccepted(mediaType string) bool {
 	return strings.Contains(strings.ToLower(strings.Join(x.r.Header["Accept"], ",")), mediaType)
 }
 
-// showAll returns what show makes of each item. The result is never null in JSON.
+// showAll converts each item with the given function. The result is never null in JSON.
 func showAll[T, S any](items []T, show func(T) S) []S {
 	shown := make([]S, len(items))
 	for i, item := range items {

@@ -29,7 +29,7 @@ const refusedBodyTime = time.Second
 
 var errRevoked = apierr.Unauthenticated{Why: "the token was revoked"}
 
-// guarded returns h behind the guards. fail writes the errors of both.
+// guarded returns a handler that runs the guards and then h. The fail callback writes an error from either to the client.
 func (d *Door) guarded(h handler, fail func(*exchange, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		x := &exchange{door: d, w: w, r: r, conn: r.Context().Value(connKey{}).(*Conn)}
@@ -91,7 +91,8 @@ func (x *exchange) refuse(guard string, err error) error {
 	return err
 }
 
-// checkHost refuses a name that a stranger could have pointed at this machine. It never resolves one.
+// checkHost refuses a host name that an attacker could have pointed at this machine (DNS rebinding). It never resolves
+// a name.
 func (x *exchange) checkHost() error {
 	name := strings.TrimSuffix(strings.ToLower((&url.URL{Host: x.r.Host}).Hostname()), ".")
 	if x.r.Host == "" || name == "localhost" { // HTTP/1.0 needs no host, and every browser sends one
@@ -103,8 +104,8 @@ func (x *exchange) checkHost() error {
 	return apierr.PermissionDenied{Why: fmt.Sprintf("this proxy does not answer to the name %.100q: use localhost or an IP address, or add the name to listener { hosts }", name)}
 }
 
-// checkOrigin refuses every request that a page of another origin causes, except a link to our
-// page. Reads count as writes here: their timing alone tells something, and a tail takes a call.
+// checkOrigin refuses every request that a page of another origin causes, except a link to the index page. It checks
+// reads as strictly as writes: their timing alone leaks information, and a tail counts towards the limit of open calls.
 func (x *exchange) checkOrigin() error {
 	asWrite := http.Request{Method: http.MethodPost, Host: x.r.Host, URL: x.r.URL, Header: x.r.Header}
 	if x.isForIndex() || x.door.origins.Check(&asWrite) == nil {
@@ -126,8 +127,8 @@ func (x *exchange) checkHeader() error {
 func (x *exchange) shareWith(origin string) {
 	h := x.w.Header()
 	h.Set("Access-Control-Allow-Origin", origin)
-	h.Set("Access-Control-Allow-Credentials", "true") // a browser shows a certificate only then
-	// With credentials, * does not count.
+	h.Set("Access-Control-Allow-Credentials", "true") // otherwise a browser sends no client certificate
+	// With credentials, browsers do not treat * as a wildcard, so the headers are also listed by name.
 	h.Set(exposeHeaders, "*, Logd-Position, Logd-Offset, Logd-Time, Logd-Key, Logd-Omitted, Logd-Next, Logd-Topic-Id, "+
 		"Logd-Done, Logd-Skipped, Logd-Receipt, Logd-Attempt, Logd-Lease-Ms, Retry-After, Grpc-Status, Grpc-Message, Grpc-Status-Details-Bin")
 	h.Set("Vary", "Origin")
@@ -161,12 +162,12 @@ func (x *exchange) findGrant() (*tokens.Grant, error) {
 	return nil, apierr.Unauthenticated{Why: "this proxy does not know the token"}
 }
 
-// lasting returns the context for an answer that a drain does not wait for.
+// lasting returns the context for a long-lived answer. A drain cancels it instead of waiting for the answer.
 func (x *exchange) lasting(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	return until(ctx, x.door.draining, apierr.Draining{})
 }
 
-// until returns a child of ctx that ends with cause when end does.
+// until returns a child of ctx that is cancelled with the given cause when the second context ends.
 func until(ctx, end context.Context, cause error) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(end, func() { cancel(cause) })

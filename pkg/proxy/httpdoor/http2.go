@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// A client may send so much before a handler reads it. A client stream that is held back keeps its
-// share, so a connection has room for many.
+// The flow-control windows: how much a client may send before a handler reads it. A client stream that is held back
+// keeps its share of the connection's window, so that window has room for many streams.
 const (
 	streamWindowBytes = 128 << 10
 	connWindowBytes   = 3 << 20
 )
 
-// timedStream is the answer on an HTTP/2 stream. A client can stall one stream while it reads the
-// connection, so each write has a deadline of its own. Between writes there is none, since a
-// deadline ends even an idle stream.
+// timedStream is the ResponseWriter of an HTTP/2 stream. A client can stall one stream while it keeps reading the
+// connection, so each write has its own deadline. Between writes there is none, since a deadline ends even an idle
+// stream.
 type timedStream struct {
 	http.ResponseWriter
 	timeout time.Duration

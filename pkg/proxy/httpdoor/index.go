@@ -37,7 +37,7 @@ func (x *exchange) getRoot(ctx context.Context) error {
 	for _, r := range routes() {
 		fmt.Fprintf(table, "%s\t%s\t%s\n", r.method, r.path, r.about)
 	}
-	_ = table.Flush() // a buffer takes everything
+	_ = table.Flush() // writing to a buffer cannot fail
 	return x.send("text/plain; charset=utf-8", text.Bytes())
 }
 
@@ -53,7 +53,7 @@ func (x *exchange) showPage() error {
 	return x.send("text/html; charset=utf-8", []byte(filled))
 }
 
-// hashOfElement returns the source with which a policy allows the page's element of that name.
+// hashOfElement returns the Content-Security-Policy hash source that allows the page's inline element of that name.
 func hashOfElement(name string) string {
 	_, text, _ := strings.Cut(page, "<"+name+">")
 	text, _, _ = strings.Cut(text, "</"+name+">")

@@ -16,11 +16,11 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// params are the parameters of a request. A getter returns nil for one that is absent. It notes a
-// mistake in err, and exchange.call makes no call after one.
+// params are the parameters of a request. A getter returns nil for an absent parameter, and records an invalid one in
+// err. Once err is set, exchange.call returns it and makes no call.
 type params struct {
 	url.Values
-	known string // the names that the route takes, between spaces
+	known string // the names that the route takes, separated by spaces
 	err   error  // the first mistake
 }
 
@@ -30,7 +30,7 @@ func (p *params) refuse(name, format string, args ...any) {
 	}
 }
 
-// add adds a parameter. It refuses an unknown one, which may be a misspelt condition.
+// add adds a parameter. It refuses an unknown one, which may be a misspelt condition such as expected_offset.
 func (p *params) add(name string, values ...string) {
 	switch known := strings.Fields(p.known); {
 	case !slices.Contains(known, name):
@@ -42,7 +42,8 @@ func (p *params) add(name string, values ...string) {
 	}
 }
 
-// param returns what parse makes of the parameter. want describes a valid one.
+// param returns the parsed value of a parameter, or nil if it is absent. The want argument describes a valid value, for
+// the error message.
 func param[T any](p *params, name, want string, parse func(string) (T, error)) *T {
 	if !p.Has(name) {
 		return nil
@@ -58,7 +59,7 @@ func (p *params) number(name string) *uint64 {
 	return param(p, name, "a whole number from 0 on", func(text string) (uint64, error) { return strconv.ParseUint(text, 10, 64) })
 }
 
-// count is number for a field of 32 bits. The service judges a number that is too large.
+// count is like params.number, but caps the value to 32 bits. The service decides whether it is too large.
 func (p *params) count(name string) *uint32 {
 	if n := p.number(name); n != nil {
 		return new(uint32(min(*n, math.MaxUint32)))
@@ -79,7 +80,8 @@ func (p *params) millis(name string) *uint32 {
 	})
 }
 
-// start returns the point at which reading begins. It parses the parameter, or otherwise if that is absent.
+// start returns the point at which reading begins. It parses the named parameter, or the fallback if the parameter is
+// absent.
 func (p *params) start(name, otherwise string) startat.Start {
 	text := cmp.Or(p.Get(name), otherwise)
 	start, err := startat.Parse(text, time.Now().UTC())
@@ -92,7 +94,7 @@ func (p *params) start(name, otherwise string) startat.Start {
 	return start
 }
 
-// or returns *v, or otherwise if v is nil.
+// or returns *v, or the fallback if v is nil.
 func or[T any](v *T, otherwise T) T {
 	if v == nil {
 		return otherwise
@@ -100,7 +102,7 @@ func or[T any](v *T, otherwise T) T {
 	return *v
 }
 
-// withBody returns h for a route whose parameters may also be the fields of a JSON body.
+// withBody wraps h for a route whose parameters may also be the fields of a JSON body.
 func withBody(h handler) handler {
 	return func(x *exchange, ctx context.Context) error {
 		var fields map[string]json.RawMessage

@@ -82,10 +82,10 @@ func (x *exchange) receive(ctx context.Context) error {
 func (x *exchange) ack(ctx context.Context) error {
 	p := &x.params
 	action := logv1.AckAction(logv1.AckAction_value["ACK_ACTION_"+strings.ToUpper(p.Get("action"))])
-	if action == 0 && p.Has("action") { // an empty one too: a script's unset variable must not finish a record
+	if action == 0 && p.Has("action") { // also refuse an empty action: a script's unset variable must not finish a record
 		p.refuse("action", "%.40q: write done, retry, give_up or extend", p.Get("action"))
 	}
-	const tooMany = 1000 // the service refuses fewer already
+	const tooMany = 1000 // above the service's own limit of receipts
 	req := &logv1.AckRequest{
 		Topic: x.topic, Queue: x.name(), Receipts: strings.SplitN(p.Get("receipts"), ",", tooMany),
 		Action: cmp.Or(action, logv1.AckAction_ACK_ACTION_DONE), DelayMs: or(p.millis("delay"), 0), Reason: strings.ToValidUTF8(p.Get("reason"), "?"),

@@ -83,7 +83,7 @@ func (x *exchange) locate(ctx context.Context, sel selection) (span, error) {
 	if s.topicID == got.GetTopicId() && record.Offset(got.GetLowest()) <= s.first && s.first <= s.next {
 		return s, nil
 	}
-	// The offsets may come from a follower that lags. Only the leader refuses a read.
+	// The offsets may come from a follower that lags. So try a read, which only the leader can refuse as out of range.
 	err := x.call(ctx, logv1.Topics_Consume_FullMethodName, &logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: uint64(s.first)}, new(logv1.ConsumeResponse))
 	if outside, ok := asOutOfRange(err); ok && record.Offset(outside.Next) == s.first {
 		return span{s.topicID, s.first, s.first}, nil
@@ -97,8 +97,8 @@ func asOutOfRange(err error) (apierr.OutOfRange, bool) {
 	return outside, ok
 }
 
-// follow calls each for n records, from the first of s on. It waits for records that do not exist yet.
-// It calls flush, which may be nil, before it waits for more.
+// follow passes n records to the given callback, starting at offset s.first. It waits for records that do not exist
+// yet. It calls flush, which may be nil, before it waits for more.
 func (x *exchange) follow(ctx context.Context, s span, n uint64, flush func() error, each func(*logv1.Record) error) error {
 	req, err := proto.Marshal(&logv1.TopicConsumeRequest{Topic: x.topic, TopicId: s.topicID, Offset: uint64(s.first)})
 	if err != nil {
@@ -133,13 +133,14 @@ func (x *exchange) listRecords(ctx context.Context) error {
 		return err
 	}
 	err = x.list(ctx, sel)
-	if _, ok := asOutOfRange(err); ok && !sel.from.Exact { // retention came between the two calls
+	if _, ok := asOutOfRange(err); ok && !sel.from.Exact { // retention dropped the start between locating and reading it
 		err = x.list(ctx, sel)
 	}
 	return err
 }
 
-// cutLine ends a failed list where the protocol cannot. It is no JSON, so no client takes it for a record.
+// cutLine ends a failed list on HTTP/1.0, which cannot signal a truncated body. It is not valid JSON, so no client
+// mistakes it for a record.
 const cutLine = "the list is incomplete\n"
 
 // list answers with the selected records that exist, as JSON lines.

@@ -18,7 +18,7 @@ import (
 // route is a plain route. openapi.json describes each, and a test compares the two.
 type route struct {
 	method, path string
-	params       string // that its query may have, between spaces
+	params       string // the names of the allowed query parameters, separated by spaces
 	about        string
 	handle       handler
 }

@@ -26,12 +26,12 @@ const (
 // earliestID is the event id that resumes at the earliest record of whichever topic has the name.
 const earliestID = "-1"
 
-// eventID returns the id that resumes at the offset next: <the offset before it>@<topic's id>.<cluster>.
+// eventID returns the event id that resumes at the given offset: <the offset before it>@<topic's id>.<cluster>.
 func (t *liveTail) eventID(next record.Offset) string {
 	return fmt.Sprintf("%d@%d.%s", int64(next)-1, t.sel.topicID, t.cluster)
 }
 
-// servedCluster returns the first group of the cluster's uuid, or "" until a call has told it.
+// servedCluster returns the cluster's uuid up to the first hyphen, or "" until a call has reported the uuid.
 func (x *exchange) servedCluster() (tag string) {
 	if x.position != nil {
 		tag, _, _ = strings.Cut(x.position[0], "-")
@@ -39,7 +39,7 @@ func (x *exchange) servedCluster() (tag string) {
 	return tag
 }
 
-// resume makes sel begin behind the event with that id. An offset alone is an id too.
+// resume makes sel begin after the event with that id. It also accepts a bare offset as an id.
 func (sel *selection) resume(id string) error {
 	if id == earliestID {
 		sel.from = startat.Start{}
@@ -57,7 +57,8 @@ func (sel *selection) resume(id string) error {
 	return nil
 }
 
-// isTail returns whether the client asks for events. A generated client accepts both forms, and wants the list.
+// isTail returns whether the client asks for server-sent events. A client generated from the OpenAPI description
+// accepts both events and JSON lines, and expects the lines.
 func (x *exchange) isTail() bool {
 	return x.r.Method == http.MethodGet && x.isAccepted(eventsType) && !x.isAccepted(linesType)
 }
@@ -66,8 +67,8 @@ func (x *exchange) isTail() bool {
 type liveTail struct {
 	*exchange
 	out     *events
-	sel     selection // what the client has still to get
-	cluster string    // in which the offsets of sel count; "": any
+	sel     selection // the records that remain to be sent
+	cluster string    // the cluster that the offsets of sel belong to; "": any
 	began   time.Time
 	pinned  bool // the query names a topic's id, so the tail ends with that topic
 	placed  bool // sel comes from an event's id, not from the query
@@ -125,8 +126,8 @@ func (t *liveTail) deliver(ctx context.Context) error {
 		}
 	}
 	if err == nil && t.sel.from == (startat.Start{FromEnd: true}) && t.out.isOpen() {
-		// The client was already listening while no node reported the end, and expects the records appended
-		// since then.
+		// The client was already listening before any node reported the topic's next offset. It expects the records
+		// appended since it connected.
 		t.sel.from = startat.Start{Time: t.began}
 		s, err = t.locate(ctx, t.sel)
 	}
@@ -141,8 +142,9 @@ func (t *liveTail) deliver(ctx context.Context) error {
 	return t.sendRecords(ctx)
 }
 
-// sendRecords sends the records from the tail's place on. At the principal's rate it repeats only its own call: a
-// crowd of tails that each needed two calls in a row would spend the whole rate on the first.
+// sendRecords sends the records from the tail's current offset on. If the principal's rate limit refuses the stream, it
+// retries only that call and does not locate the start again. If many tails each needed two successful calls in a row,
+// their first calls would use up the entire rate.
 func (t *liveTail) sendRecords(ctx context.Context) error {
 	for {
 		err := t.follow(ctx, span{topicID: t.sel.topicID, first: record.Offset(t.sel.from.Offset)}, t.sel.n, t.out.flush, func(r *logv1.Record) error {
@@ -183,7 +185,7 @@ func (t *liveTail) prepareRetry(err error) error {
 			}
 		}
 	case reason == apierr.ReasonOverloaded && p.Metadata[apierr.KeyLimit] == "":
-		return err // a full proxy sheds its tails; a principal's own rate only delays them
+		return err // an overloaded proxy ends its tails; a principal's rate limit only delays them
 	case !p.isTransient():
 		return err
 	}

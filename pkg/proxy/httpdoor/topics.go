@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// shownOffsets and shownTopic have the names that the command line prints.
+// shownOffsets and shownTopic use the same JSON field names as the command line's output.
 type shownOffsets struct {
 	Name   string        `json:"name"`
 	ID     uint64        `json:"id"`

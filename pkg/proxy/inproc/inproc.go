@@ -1,7 +1,7 @@
 // Package inproc calls gRPC services inside the process. A call passes the same handlers,
 // interceptors and stats handler as one that a grpc.Server has read from a connection.
 //
-// Messages come and go encoded. The caller puts the peer and the incoming metadata into the context.
+// Requests and answers are passed as encoded bytes. The caller puts the peer and the incoming metadata into the context.
 package inproc
 
 import (
@@ -35,7 +35,7 @@ type Server struct {
 	methods map[string]method // by full name
 }
 
-// method has one of the two handlers.
+// method is a registered method. It has either a unary or a stream handler.
 type method struct {
 	service any
 	unary   grpc.MethodHandler
@@ -81,7 +81,8 @@ type Reply struct {
 	Header, Trailer metadata.MD
 }
 
-// Unary calls the method with that full name, which owns request from then on. The error is a status.
+// Unary calls the method with that full name. The method takes ownership of the request's bytes. The error is a gRPC
+// status.
 func (s *Server) Unary(ctx context.Context, name string, request []byte) (reply Reply, err error) {
 	m := s.methods[name]
 	if m.unary == nil {

@@ -24,7 +24,7 @@ type Sink struct {
 	Header  func(metadata.MD) error // called once, before the first message; may be nil
 	Message func([]byte) error
 	Flush   func() error // called after each successful Message, unless the next follows at once; may be nil
-	// Abort makes a blocked call of the others return. Stream calls it if an interceptor has ended the stream
+	// Abort unblocks a running call of Header, Message or Flush. Stream calls it if an interceptor has ended the stream
 	// while its handler still runs.
 	Abort func()
 }
@@ -138,7 +138,7 @@ func hasNext(m any) bool {
 	return ok && part.HasNext()
 }
 
-// begin gives the sink the header if it lacks it, and fails after the stream's end. mu is held.
+// begin passes the header to the sink, unless it has already done so. It fails once the stream has ended. mu is held.
 func (s *stream) begin() error {
 	if s.ended {
 		return context.Canceled
@@ -166,8 +166,8 @@ func (s *stream) end() {
 	s.mu.Unlock()
 }
 
-// asStatus returns the error that a handler gets for err of a sink. An error that is no status
-// means that the client has gone.
+// asStatus converts a sink's error to the error that the handler gets. An error that is not a gRPC status means that
+// the client has gone.
 func asStatus(err error) error {
 	if _, ok := status.FromError(err); ok || errors.Is(err, ErrEnough) {
 		return err
