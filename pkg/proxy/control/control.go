@@ -90,8 +90,8 @@ func New(cfg Config) (*Control, error) {
 	return c, nil
 }
 
-// NotLeader records that node from answered that it does not lead. leader (an id), addr and term are from its
-// answer, and are empty or 0 if it gave none. NotLeader does not block.
+// NotLeader records that a node answered that it does not lead. The first argument is that node's id. The leader's id,
+// its address and the term come from the answer, and are empty or 0 if it gave none. NotLeader does not block.
 func (c *Control) NotLeader(from, leader, addr string, term uint64) {
 	c.hint(func(l *loop) { l.notLeader(from, leader, addr, term) })
 }

@@ -6,8 +6,8 @@ import (
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
-// tell adds an event for each difference between before and now. It compares complete states, so the events
-// describe the result and not the steps that led to it.
+// tell adds an event for each difference between the previous and the current status. It compares complete states, so
+// the events describe the result and not the steps that led to it.
 func (l *loop) tell(before, now *Status) {
 	log := l.c.cfg.Events
 	if log == nil {

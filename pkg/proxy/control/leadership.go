@@ -8,13 +8,12 @@ package control
 type leadership struct {
 	term     uint64 // the highest reported; never falls
 	leader   string // the leader of term; empty: no node has named one
-	own      bool   // leader named itself, so it stays for the term
-	resigned bool   // leader itself reported that it does not lead term
+	own      bool   // the leader named itself, so no other node replaces it in this term
+	resigned bool   // the leader itself reported that it does not lead in this term
 }
 
-// hear records that node from names leader ("" for none) as the leader of term. It reports a contradiction if
-// two nodes are named for one term, which Raft rules out. A node that names itself then wins over one that
-// only other nodes have named.
+// hear records one node's report of the leader ("" for none) of a term. It returns true if two nodes are named for one
+// term, which Raft rules out. A node that names itself then wins over one that only other nodes have named.
 func (l *leadership) hear(from string, term uint64, leader string) (contradiction bool) {
 	switch {
 	case term < l.term:

@@ -22,7 +22,7 @@ import (
 type loop struct {
 	c       *Control
 	ctx     context.Context //nolint:containedctx // Run's; loop lives inside Run
-	workers *sync.WaitGroup // everything started for a link
+	workers *sync.WaitGroup // the goroutines of all links
 	log     hclog.Logger
 
 	sets    [][]discovery.Node // newest of each source
@@ -45,7 +45,7 @@ type loop struct {
 // peers is the Raft configuration from the best view so far.
 type peers struct {
 	term       uint64
-	fromLeader bool // the leader of term sent it; within term, only the leader can replace it
+	fromLeader bool // the leader of this term sent it; within the term, only the leader can replace it
 	list       []*nodev1.Peer
 }
 
@@ -66,7 +66,7 @@ func (l *loop) close() {
 	}
 }
 
-// open starts to follow the connection to n.
+// open returns a link to n, and starts the goroutine that reports its connection state.
 func (l *loop) open(n *upstream.Node) *link {
 	k := &link{node: n, state: connectivity.Idle}
 	k.ctx, k.cancel = context.WithCancel(l.ctx)
@@ -291,7 +291,7 @@ func (l *loop) addresses() map[string]string {
 	for _, p := range l.peers.list {
 		add(p.Id, p.RpcAddr)
 		if m := l.members[p.Id]; m != nil {
-			add(p.Id, m.node.Addr()) // a node that no longer serves announces none
+			add(p.Id, m.node.Addr()) // a node that no longer serves announces no address
 		}
 	}
 	for addr, s := range l.seeds {

@@ -49,8 +49,9 @@ type seed struct {
 type member struct {
 	*link
 	id string
-	// found is the discovered address at the time since, when the connection was made. The connection may
-	// use the node's other address (see place). swings counts the consecutive switches between the two.
+	// found is the address that discovery gave when the connection was made, and the field since holds that time. The
+	// connection may use the node's other address (see loop.place). swings counts the consecutive switches between the
+	// two addresses.
 	found  string
 	since  time.Time
 	swings int
@@ -62,8 +63,8 @@ type member struct {
 	term       uint64 // the highest term that it has reported
 	// alien is why the node's views are ignored: it has another cluster or another id.
 	alien string
-	// chosen is true if the node should be watched. For an unwatched node, control knows only the
-	// connection's state and met.
+	// chosen is true if the node should be watched. For an unwatched node, control knows only the connection's state
+	// and whether the node has identified itself (link.met).
 	chosen bool
 	// failure is the error that caused its last ejection.
 	failure string
@@ -116,7 +117,8 @@ func (m *member) isTrusted(now time.Time) bool {
 	return (m.live || !m.chosen) && !m.isEjected(now)
 }
 
-// isCutOff reports whether m has known no leader for at least after. The delay excludes a node that has just voted.
+// isCutOff reports whether m has known no leader for at least the given duration. The delay excludes a node that has
+// just voted.
 func (m *member) isCutOff(now time.Time, after time.Duration) bool {
 	return !m.leaderless.IsZero() && now.Sub(m.leaderless) >= after
 }
@@ -134,10 +136,10 @@ func newest(members []*member) (highest record.Position) {
 	return highest
 }
 
-// followers returns the members to read from, without leader. A maxLag of 0 means no limit. While there is a
-// leader, a member that has known none for patience is distrusted, since its log does not grow. If no member
-// qualifies, followers returns the best distrusted one. Failing that, it returns the one that lags least, but
-// only if there is no leader to read from.
+// followers returns the members to read from, excluding the leader. A maxLag of 0 means no limit. While there is a
+// leader, a member that has known none for the given duration is distrusted, since its log does not grow. If no member
+// qualifies, followers returns the best distrusted one. Failing that, it returns the one that lags least, but only if
+// there is no leader to read from.
 func followers(members []*member, leader string, haveLeader bool, maxLag uint64, patience time.Duration, now time.Time) []route.Upstream {
 	top := newest(members)
 	var good []route.Upstream

@@ -2,9 +2,9 @@ package control
 
 import "time"
 
-// place returns the address at which to connect to m. found is its discovered address, which may be stale
-// after a node has moved. While m is unreachable, place alternates between found and the address that the
-// other nodes have for it.
+// place returns the address at which to connect to m, given its discovered address. That address may be stale after a
+// node has moved. So while m is unreachable, the result alternates between the discovered address and the one that the
+// other nodes have for m.
 func (l *loop) place(m *member, found string, now time.Time) string {
 	at := m.node.Addr()
 	switch {

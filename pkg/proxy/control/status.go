@@ -55,7 +55,7 @@ type NodeStatus struct {
 	Ready      bool
 	Draining   bool
 	Ejected    bool // suspended after requests failed on it
-	CutOff     bool // there is a leader, and it has known none for a while
+	CutOff     bool // there is a leader, but this node has known none for a while
 	InNone     bool // it answers, and is in no cluster yet
 	Readable   bool // among the followers of the table
 	Leader     bool // the leader of the table

@@ -26,7 +26,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	if !slices.ContainsFunc(ms, func(m *member) bool { return m.met }) {
 		spec.OtherID = l.otherCluster(ms)
 	}
-	if position := newest(ms); position > 0 { // without views, the last one stays
+	if position := newest(ms); position > 0 { // without views, the last known position stays
 		l.c.cfg.Holder.SetPosition(position)
 	}
 	old := l.c.cfg.Holder.Load()

@@ -25,9 +25,8 @@ type trust struct {
 	ejectedUntil time.Time
 }
 
-// fail records a failed request and reports whether it ejects the node. The first ejection lasts base.
-// answers is the node's count of answers so far. A request that its caller abandoned counts as neither a
-// failure nor an answer.
+// fail records a failed request and reports whether it ejects the node. It takes the node's count of answers so far,
+// and the duration of a first ejection. A request that its caller abandoned counts as neither a failure nor an answer.
 func (t *trust) fail(now time.Time, answers int64, base time.Duration) bool {
 	if answers > t.answers {
 		t.inARow = 0

@@ -36,7 +36,7 @@ func (c *Control) follow(k *link) {
 func (c *Control) watch(ctx context.Context, k *link) {
 	err := c.views(ctx, k)
 	if ctx.Err() != nil {
-		err = nil // stopWatch
+		err = nil // the loop has stopped the watch
 	}
 	c.post(k.ctx, func(l *loop) { l.watchEnded(k, err) })
 }

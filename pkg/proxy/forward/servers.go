@@ -12,8 +12,8 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// getServers tells clients that balance by themselves where to connect: to the proxy as the
-// leader, so that they stay with it, or to the cluster's nodes.
+// getServers tells clients that do their own load balancing where to connect. Depending on Config.GetServers, it lists
+// the cluster's nodes, or only the proxy, marked as the leader so that clients stay with it.
 func (f *Forwarder) getServers(ctx context.Context) (*logv1.GetServersResponse, error) {
 	if _, err := f.relay.Principal(ctx); err != nil {
 		return nil, err
@@ -32,8 +32,8 @@ func (f *Forwarder) getServers(ctx context.Context) (*logv1.GetServersResponse, 
 	return resp, nil
 }
 
-// asReached returns addr. If its host stands for all addresses of the machine, it returns the
-// address that the connection of this call came to.
+// asReached returns addr, unless its host is a wildcard such as 0.0.0.0. In that case it returns the local address of
+// the call's connection.
 func asReached(ctx context.Context, addr string) string {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil || !lookup.IsUnspecified(host) {

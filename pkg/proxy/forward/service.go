@@ -59,7 +59,7 @@ func (f *Forwarder) topicsService() *grpc.ServiceDesc {
 	return &desc
 }
 
-// topicConsume answers Topics.Consume, which only the leader can do for a cursor.
+// topicConsume answers Topics.Consume. A request that names a cursor goes to the leader, since no other node can answer it.
 func (f *Forwarder) topicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, by *string) (any, error) {
 	if req.GetCursor() != "" {
 		return f.Consumers.Consume(ctx, req, by)
@@ -100,13 +100,13 @@ func unary[Req, Resp any](method string, answer func(ctx context.Context, req *R
 	return grpc.MethodDesc{MethodName: path.Base(method), Handler: handler}
 }
 
-// call is the request that interceptors see of a unary call.
+// call wraps the request of a unary call. Interceptors receive it in place of the request.
 type call[Req any] struct {
 	req Req
 	by  string
 }
 
-// ServedBy makes call a relay.Served.
+// ServedBy implements relay.Served.
 func (c *call[Req]) ServedBy() string { return c.by }
 
 func (c *call[Req]) canWait() bool {

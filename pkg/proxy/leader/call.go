@@ -1,5 +1,5 @@
-// Package leader takes a call to the leader. It holds the call while there is none, and repeats it at
-// the next one. It starts no goroutine while the leader stays the same.
+// Package leader sends a call to the leader. It holds the call while there is no leader, and repeats it at the next
+// leader. It starts no goroutine while the leader stays the same.
 package leader
 
 import (
@@ -20,11 +20,11 @@ import (
 type Kind int
 
 const (
-	// Read is repeated. If no leader answers, it ends with NOT_READ.
+	// Read calls are repeated. If no leader answers, they end with NOT_READ.
 	Read Kind = iota
-	// Repeatable is repeated. If no leader answers, it ends with NOT_SENT or OUTCOME_UNKNOWN.
+	// Repeatable calls are repeated. If no leader answers, they end with NOT_SENT or OUTCOME_UNKNOWN.
 	Repeatable
-	// Once ends with OUTCOME_UNKNOWN.
+	// Once marks calls that are not repeated after an unknown outcome. They end with OUTCOME_UNKNOWN.
 	Once
 )
 
@@ -44,7 +44,7 @@ type Call struct {
 // Attempt asks one leader. Its ctx ends when another node leads, or when the Attempt returns.
 type Attempt func(ctx context.Context, conn grpc.ClientConnInterface) error
 
-// ErrAgain from an Attempt asks for another one, and says nothing about the node.
+// ErrAgain is returned by an Attempt to request another attempt. It does not count as a failure of the node.
 var ErrAgain = errors.New("ask the leader again")
 
 // IsUnsure returns whether an attempt may have made the change.
@@ -71,7 +71,7 @@ func InvokeAs[Resp any](ctx context.Context, c Call, principal, method string, r
 	return resp, nil
 }
 
-// Run is Repeat for a short call. It ends within the hold timeout, and when the proxy ends.
+// Run is like Repeat, but for a short call. It ends within the hold timeout, or earlier if the proxy stops.
 func (c *Call) Run(ctx context.Context, principal string, try Attempt) error {
 	ctx, cancel := c.Relay.Bounded(ctx)
 	defer cancel()
@@ -79,7 +79,7 @@ func (c *Call) Run(ctx context.Context, principal string, try Attempt) error {
 	return relay.WithPushback(ctx, c.Repeat(ctx, principal, try))
 }
 
-// Repeat runs try until a leader answers or ctx ends. The error is for the client.
+// Repeat runs the given Attempt until a leader answers or ctx ends. The error is for the client.
 func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error {
 	ctx = relay.ForPrincipal(ctx, principal)
 	since := time.Now() // start of the wait for a leader
@@ -126,7 +126,7 @@ func (c *Call) unanswered(ctx context.Context) error {
 	return apierr.NotSent{}
 }
 
-// ask runs try at the leader of table.
+// ask runs one attempt against the table's leader.
 func (c *Call) ask(ctx context.Context, table *route.Table, try Attempt) error {
 	*c.By = table.Leader.ID()
 	defer table.Leader.Acquire()()
@@ -159,15 +159,16 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 	case !ours && info.Code == codes.Unavailable:
 		c.Relay.Hints.Failed(leader.ID(), err)
 	case isUnknown(err), info.Reason == apierr.ReasonDraining, info.Reason == apierr.ReasonBehind, info.Reason == apierr.ReasonNotSent:
-	case c.unsure && info.Reason == apierr.ReasonOverloaded: // it would tell the client that nothing has changed
+	case c.unsure && info.Reason == apierr.ReasonOverloaded: // OVERLOADED would tell the client that nothing has changed
 	default:
 		return info.Err()
 	}
 	return nil
 }
 
-// awaitsRepair returns whether the call continues after an attempt, started at began, has failed with err. A
-// leader with damaged data repairs it or hands over within seconds, and no other node can answer.
+// awaitsRepair returns whether the call should continue because err reports damaged data. It takes the start time of
+// the failed attempt. Within seconds, a leader with damaged data repairs it or starts a handover, and no other node can
+// answer.
 func (c *Call) awaitsRepair(err error, began time.Time) bool {
 	if c.Kind == Once || status.Code(err) != codes.DataLoss {
 		return false
@@ -178,8 +179,8 @@ func (c *Call) awaitsRepair(err error, began time.Time) bool {
 	return time.Since(c.damaged) < c.Relay.HoldTimeout/2
 }
 
-// backOff waits for a newer table, or only for a backoff if table has a leader. It returns false if the call has
-// waited too long for a leader, counted from since.
+// backOff waits for a newer table. If the table has a leader, it waits at most for this round's backoff. It returns
+// false if the call has waited too long for a leader since the given time.
 func (c *Call) backOff(ctx context.Context, table *route.Table, round int, since time.Time) bool {
 	var pause, over <-chan time.Time
 	if table.Leader != nil {

@@ -1,9 +1,9 @@
 // Package manage lists, creates, sets and deletes topics for a proxy's clients. Only the leader
 // answers these calls, so the package holds them while there is none, and repeats them at the next.
 //
-// After an attempt with an unknown outcome, only a creation is repeated. It succeeds if it then finds
-// the topic empty and set as asked. Another change ends with OUTCOME_UNKNOWN, since the name may mean
-// a new topic by then. A change that reaches no leader in time ends with NOT_SENT.
+// After an attempt with an unknown outcome, the only change that is repeated is a creation. It succeeds if it then
+// finds the topic empty and with the requested settings. Any other change ends with OUTCOME_UNKNOWN, since the name may
+// belong to a new topic by then. A change that reaches no leader in time ends with NOT_SENT.
 //
 // The leader checks permissions. It allows no client of a proxy to administer.
 package manage
@@ -64,7 +64,7 @@ func (svc *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicReque
 	return leader.Invoke[logv1.DeleteTopicResponse](ctx, svc.call(leader.Once, by), logv1.Topics_DeleteTopic_FullMethodName, req)
 }
 
-// create is one attempt of CreateTopic. unsure says that an earlier one may have created the topic.
+// create is one attempt of CreateTopic. The unsure flag says that an earlier attempt may have created the topic.
 func create(ctx context.Context, node logv1.TopicsClient, req *logv1.CreateTopicRequest, unsure bool) (*logv1.Topic, error) {
 	created, refusal := node.CreateTopic(ctx, req)
 	if !unsure || apierr.ReasonOf(refusal) != apierr.ReasonTopicExists {
