@@ -53,7 +53,7 @@ func (a *admission) early(method string) error {
 	return overloaded()
 }
 
-// earlyStream applies early to streams, including passed-through calls.
+// earlyStream applies admission.early to streams, including passed-through calls.
 func (a *admission) earlyStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	if err := a.early(info.FullMethod); err != nil {
 		return err
@@ -61,7 +61,7 @@ func (a *admission) earlyStream(srv any, ss grpc.ServerStream, info *grpc.Stream
 	return handler(srv, ss)
 }
 
-// guardedRegistrar registers services so that their unary methods call early before they read the request. An
+// guardedRegistrar registers services so that their unary methods call admission.early before they read the request. An
 // interceptor would run only after the read.
 type guardedRegistrar struct {
 	grpc.ServiceRegistrar
@@ -97,7 +97,7 @@ func growStack(i int) byte {
 	return frame[i]
 }
 
-// enter counts a call in gate until leave.
+// enter admits a call, and counts it in gate until the returned function is called.
 func (a *admission) enter(ctx context.Context, gate *netlimit.Gate) (leave func(), err error) {
 	client, err := a.principalOf(ctx)
 	if err != nil {
@@ -170,8 +170,8 @@ func newMemory(limit uint64) *memory {
 
 func (m *memory) isOverLimit() bool { return m != nil && m.over.Load() }
 
-// look updates over. If the heap exceeds the limit, it collects garbage and measures again, since the excess
-// may be only garbage.
+// look measures the heap and stores the result in m.over. If the heap exceeds the limit, it collects garbage and
+// measures again, since the excess may be only garbage.
 func (m *memory) look() {
 	if m == nil {
 		return

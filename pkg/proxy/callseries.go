@@ -16,8 +16,8 @@ const (
 	// mostUpstreams bounds the values of the label upstream. Nodes that have left make room for new ones,
 	// since their ids never come back.
 	mostUpstreams = 64
-	// none labels calls in whose outcome no node had a part. other labels methods and nodes that have no
-	// label of their own.
+	// The label value "none" is for calls that no node is known to have served. The value "other" is for methods and
+	// nodes that have no label value of their own.
 	none  = "none"
 	other = "other"
 )
@@ -32,7 +32,7 @@ type callSeries struct {
 	known atomic.Pointer[map[callKey]callHandles] // immutable; replaced under mu
 
 	mu        sync.Mutex
-	upstreams map[string]bool // that have series; guarded by mu
+	upstreams map[string]bool // the ids of the nodes that have series; guarded by mu
 }
 
 type callKey struct {
@@ -44,7 +44,7 @@ type callKey struct {
 type callHandles struct {
 	total   prometheus.Counter
 	seconds prometheus.Observer // nil for a stream
-	past    prometheus.Counter  // nil except for RESOURCE_EXHAUSTED
+	past    prometheus.Counter  // calls refused at a rate limit; nil except for RESOURCE_EXHAUSTED
 }
 
 // count counts a call that ended with err.
@@ -64,7 +64,7 @@ func (s *callSeries) init(calls *prometheus.CounterVec, seconds *prometheus.Hist
 	s.upstreams = map[string]bool{}
 }
 
-// of returns the series in which such a call is counted. unary must always be the same for a method.
+// of returns the series for calls with these labels. The unary flag must always be the same for a method.
 func (s *callSeries) of(method string, unary bool, code codes.Code, upstream string) callHandles {
 	key := callKey{method, code, upstream}
 	if h, ok := (*s.known.Load())[key]; ok {

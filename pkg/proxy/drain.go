@@ -26,9 +26,9 @@ const leaderPatience = 5 * time.Second
 // errDraining is the cause with which a drain ends a stream.
 var errDraining = errors.New("the proxy is shutting down")
 
-// drainServer stops the server in the order of the package's invariant. Endless streams end at once.
-// Produces, unary calls and passed-through calls get the drain timeout. deaf is closed if the server has
-// already stopped accepting connections.
+// drainServer stops the server in the order that the package comment gives. Endless streams end at once. Produces,
+// unary calls and passed-through calls get the drain timeout. The channel deaf is closed if the server has already
+// stopped accepting connections.
 func (p *Proxy) drainServer(deaf <-chan struct{}) {
 	p.draining.Store(true)
 	p.log.Info("draining", "drain_delay", p.cfg.DrainDelay, "drain_timeout", p.cfg.DrainTimeout)
@@ -176,7 +176,8 @@ type ending struct {
 
 func (e ending) Context() context.Context { return e.ctx }
 
-// repeatableStream is a stream whose requests the client may repeat, so a drain does not wait until it reads the answers.
+// repeatableStream is a stream whose requests the client may repeat. A drain therefore does not wait for the client to
+// read the answers.
 type repeatableStream struct {
 	grpc.ServerStream
 	open *openCalls

@@ -24,8 +24,8 @@ const (
 // errUnused ends a connection on which no request came. That is not a failure: clients connect in advance.
 var errUnused = errors.New("the client has made no request")
 
-// firstRequest reads an HTTP/2 connection up to its first request, and returns whether that is a
-// call of gRPC. A server can take the returned connection as a new one.
+// firstRequest reads an HTTP/2 connection up to its first request, and reports whether that is a gRPC call. The
+// returned connection replays the bytes read, so a server can treat it as a new connection.
 //
 // Some clients wait for the server's settings, so firstRequest sends some. It removes the client's
 // acknowledgement, which net/http would refuse. gRPC ignores an acknowledgement that comes later.

@@ -30,7 +30,7 @@ type greeting struct {
 	credentials.TransportCredentials
 	tls     *tls.Config // nil: plaintext
 	http    bool        // the HTTP door is enabled
-	streams int         // of an HTTP/2 connection of the door
+	streams int         // limit of concurrent streams on an HTTP/2 connection of the door
 }
 
 // newGreeting returns the handshake of the listener. If source is nil, it is plaintext.
@@ -48,7 +48,7 @@ func (p *Proxy) newGreeting(source *tlsconf.Source) greeting {
 	return g
 }
 
-// httpHandoff takes a connection out of gRPC's handshake.
+// httpHandoff is the error that carries an HTTP client's connection out of gRPC's handshake.
 type httpHandoff struct {
 	conn   net.Conn
 	caller string // empty without a certificate
@@ -65,7 +65,7 @@ func (g greeting) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 		}
 		return g.TransportCredentials.ServerHandshake(conn)
 	}
-	// gRPC's own handshake would refuse a client without ALPN, as many HTTP clients are.
+	// gRPC's own handshake would refuse a client without ALPN, and many HTTP clients do not use ALPN.
 	conf, mayBeHTTP := g.tls.Clone(), false
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		mayBeHTTP = g.http && tlsconf.IsHTTPClient(hello)
@@ -138,8 +138,8 @@ func (a *replayConn) Read(b []byte) (int, error) {
 type fork struct {
 	credentials.TransportCredentials
 	take func(*netlimit.Conn, *httpHandoff)
-	// stopping ends the handshakes, which gRPC's stop would wait for. Browsers open connections in advance
-	// and send nothing on them.
+	// When this context ends, the open handshakes are aborted. Otherwise stopping the gRPC server would wait for them,
+	// and browsers open connections in advance and send nothing on them.
 	stopping context.Context //nolint:containedctx // an event, not a request
 }
 

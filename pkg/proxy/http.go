@@ -49,8 +49,8 @@ func (p *Proxy) isOwnHost(tls *tlsconf.Source, name string) bool {
 	})
 }
 
-// takeHTTP gives a connection to the door. It counts as unknown until a request has passed the guards, so
-// that unidentified peers cannot use up the clients' connections.
+// takeHTTP passes a connection to the HTTP door. The connection counts as unidentified until a request has passed the
+// door's guards, so that unidentified peers cannot use up the clients' connection limit.
 func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *httpHandoff) {
 	if tcp, ok := raw.Conn.(*net.TCPConn); ok {
 		// A busy HTTP/1 client can only pause a stream by not reading. The door bounds each write.
@@ -58,7 +58,7 @@ func (p *Proxy) takeHTTP(raw *netlimit.Conn, client *httpHandoff) {
 	}
 	p.door.Take(&httpdoor.Conn{
 		Conn: client.conn, Caller: client.caller,
-		Abort: func() { _ = raw.Close() }, // its user gets the error
+		Abort: func() { _ = raw.Close() }, // the goroutine that uses the connection gets an error
 		Keep: func(caller string) error {
 			err := raw.KeepFor(p.bounds.conns, caller)
 			if full, ok := errors.AsType[*netlimit.FullError](err); ok {

@@ -42,12 +42,12 @@ func listen(l config.Listener) (net.Listener, error) {
 	return lis, nil
 }
 
-// acceptListener is a listener that keeps its connections in fresh until they are identified. When fresh is full,
-// its oldest connection is closed.
+// acceptListener is a listener that tracks its connections in a bounded set until their clients are identified. When
+// the set is full, its oldest connection is closed.
 type acceptListener struct {
 	net.Listener
 	fresh *netlimit.Newest
-	turns *netlimit.Turns // of the handshakes; nil without TLS
+	turns *netlimit.Turns // limits concurrent handshakes; nil without TLS
 }
 
 // Accept returns a *netlimit.Conn. A peer that does not accept sent data within pingTimeout loses the
@@ -62,7 +62,7 @@ func (a acceptListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	if tcp, ok := c.(*net.TCPConn); ok {
-		_ = setUserTimeout(tcp, pingTimeout) // where this is unsupported, keepalive has to do
+		_ = setUserTimeout(tcp, pingTimeout) // where this is unsupported, only keepalive detects a dead peer
 	}
 	return a.fresh.Add(c), nil
 }
@@ -128,8 +128,8 @@ func readAddrs(dir string) (a Addrs) {
 	return a
 }
 
-// reuse returns addr with the port of before if its own port is 0. Clients then find a restarted proxy at the
-// same address.
+// reuse returns addr, but replaces port 0 with the port of the previously bound address. Clients then find a restarted
+// proxy at the same address.
 func reuse(addr, before string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port != "0" {
@@ -141,8 +141,8 @@ func reuse(addr, before string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// write replaces dir's addrs.json with a, atomically. The file tells the ports of a process that was started
-// with port 0, and is not worth a sync.
+// write atomically replaces addrs.json in dir with these addresses. The file only reports the ports of a process that
+// was started with port 0, so it is not worth a sync.
 func (a Addrs) write(dir string) error {
 	if dir == "" {
 		return nil

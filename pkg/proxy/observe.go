@@ -23,7 +23,7 @@ const (
 	rateOver = 10
 	// holdShown is how long a hold must last before it is reported as ongoing. An election takes less.
 	holdShown = time.Second
-	// waitsShown is how often per second a routine occurrence must happen to be worth an event.
+	// waitsShown is how often per second something routine, such as a retried read, must happen to cause an event.
 	waitsShown = 20
 )
 
@@ -35,7 +35,7 @@ type observer struct {
 	holder   *route.Holder
 	newest   func() record.Position // the highest position that a node has reported
 	metrics  *metrics
-	throttle *throttle.Throttle // nil: there are no rates
+	throttle *throttle.Throttle // nil: there are no rate limits
 
 	rates   atomic.Pointer[observation]
 	samples []sample // the newest last, at most rateOver+1; only run uses it
@@ -51,7 +51,7 @@ type observation struct {
 	now                    tallies // per second
 }
 
-// nodeRates describes the unary calls that a node had a part in.
+// nodeRates describes the calls that a node served. The durations cover only unary calls.
 type nodeRates struct {
 	calls, errors float64 // per second
 	p50, p99      time.Duration
@@ -88,17 +88,17 @@ func (o *observer) tallies() tallies {
 	}
 }
 
-// over returns t per second, given that t was counted in that many seconds.
+// over returns the counters of t divided by the given number of seconds.
 func (t tallies) over(seconds float64) tallies {
 	return t.with(t, func(a, _ float64) float64 { return a / seconds })
 }
 
-// minus returns what t has counted since o.
+// minus returns the increase of each counter from o to t.
 func (t tallies) minus(o tallies) tallies {
 	return t.with(o, func(a, b float64) float64 { return a - b })
 }
 
-// with returns the results of f for each counter of t and o.
+// with applies f to each counter of t and the same counter of o, and returns the results.
 func (t tallies) with(o tallies, f func(a, b float64) float64) tallies {
 	return tallies{
 		Held: f(t.Held, o.Held), Refused: f(t.Refused, o.Refused), Expired: f(t.Expired, o.Expired),
@@ -140,7 +140,7 @@ func (o *observer) look() {
 	o.rates.Store(ratesOf(o.samples[0], s))
 }
 
-// tell adds events for d, the counts since the last look.
+// tell adds events for d, the increase of the counters since the last sample.
 func (o *observer) tell(d tallies) {
 	since, held := o.forward.Produces.Holding()
 	switch {
@@ -196,12 +196,12 @@ func ratesOf(from, to sample) *observation {
 	if seconds <= 0 {
 		return r
 	}
-	if from.newest > 0 && to.newest > from.newest { // at 0 it was not known
+	if from.newest > 0 && to.newest > from.newest { // 0 means that the position was unknown
 		r.records = float64(to.newest-from.newest) / seconds
 	}
 	r.now = to.tallies.minus(from.tallies).over(seconds)
 	for id, c := range to.nodes {
-		b := from.nodes[id] // none: it was never asked before
+		b := from.nodes[id] // zero if the node had served no call by then
 		n := nodeRates{calls: max(0, c.calls-b.calls) / seconds, errors: max(0, c.errors-b.errors) / seconds}
 		buckets := slices.Clone(c.buckets)
 		if slices.Equal(b.le, c.le) {
@@ -239,8 +239,8 @@ var failures = map[string]bool{
 	"Unimplemented": false, "Internal": true, "Unavailable": true, "DataLoss": true,
 }
 
-// byNode adds up the calls by the node that had a part in them. Calls without a node are under the key none.
-// A call that was refused for a client's rate does not count as an error.
+// byNode adds up the calls by the node that served them. Calls without a node are under the key "none". A call that was
+// refused at a client's rate limit does not count as an error.
 func (m *metrics) byNode() map[string]nodeCounts {
 	nodes := map[string]nodeCounts{}
 	series.Each(m.calls, func(x *dto.Metric) {

@@ -29,8 +29,8 @@ func (p *Proxy) newPage() (*adminpage.Page, error) {
 	return adminpage.New(conf)
 }
 
-// principal returns the principal of the proxy's own reads: that of its clients without a certificate, or
-// else its own name.
+// principal returns the principal for the proxy's own reads. That is the configured principal if there is one and the
+// listener is plaintext, and the proxy's name otherwise.
 func (p *Proxy) principal() string {
 	if p.cfg.Principal != "" && p.cfg.Listener.TLS.IsZero() {
 		return p.cfg.Principal

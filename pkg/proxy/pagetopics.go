@@ -59,7 +59,7 @@ func (p *Proxy) boundsForPage() (id uint64, lowest, next record.Offset) {
 	return e.id, e.lowest, e.next
 }
 
-// topic returns the topic that log.v1.Log means on the listener.
+// topic returns the topic that calls of log.v1.Log on the listener read and write.
 func (p *Proxy) topic() string { return cmp.Or(p.cfg.Listener.Topic, record.DefaultTopic) }
 
 // topicsForPage returns all topics on which the proxy's own principal has a right.

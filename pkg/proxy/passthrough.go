@@ -76,7 +76,7 @@ func allowed(method string) error {
 	return nil
 }
 
-// led waits for a table with a leader, like a produce.
+// led waits for a routing table that has a leader, for at most the hold timeout, as a produce does.
 func (p *passthrough) led(ctx context.Context) (*route.Table, error) {
 	t := p.holder.Load()
 	if t.Leader != nil {
@@ -127,12 +127,12 @@ func (c *passthroughConn) Invoke(ctx context.Context, method string, args, reply
 // downstream is the client's end of a passed-through call.
 type downstream struct {
 	grpc.ServerStream
-	// failed is the error of receiving from the client or sending to the node, if that ended the call. The
+	// failed is the error of receiving from the client or sending to the node, if that ended the call. The grpcproxy
 	// library would report it as Internal.
 	failed atomic.Pointer[error]
 }
 
-// noteFailure keeps the first error other than io.EOF in failed, and returns err.
+// noteFailure stores the first error other than io.EOF in d.failed, and returns err.
 func (d *downstream) noteFailure(err error) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		d.failed.CompareAndSwap(nil, &err)

@@ -51,7 +51,7 @@ import (
 // Deps are what a Proxy shares with the process around it.
 type Deps struct {
 	Logger   hclog.Logger         // nil: quiet
-	Registry *prometheus.Registry // nil: one of its own
+	Registry *prometheus.Registry // nil: the Proxy creates its own
 	Version  string
 	Tracing  *telemetry.Tracing // nil: nothing is traced. The Proxy closes it.
 	// Nameserver connects to a nameserver; nil: the operating system does.

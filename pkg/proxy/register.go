@@ -18,7 +18,7 @@ func (p *Proxy) openRegister(reg prometheus.Registerer) (err error) {
 	return err
 }
 
-// keepMember keeps the proxy's member while the proxy is ready, until ctx ends.
+// keepMember keeps the proxy registered in ZooKeeper while it is ready, until ctx ends.
 func (p *Proxy) keepMember(ctx context.Context) error {
 	if p.registrar == nil {
 		return nil

@@ -111,14 +111,13 @@ func (p *Proxy) Run(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// SkipLeave makes Run end without announcing that by gossip, which takes seconds. It is for a caller that ends
-// the whole cluster.
+// SkipLeave makes Run end without announcing the proxy's departure by gossip, which takes seconds. It is for a caller
+// that stops the whole cluster.
 func (p *Proxy) SkipLeave() { p.skipsLeave.Store(true) }
 
 func (p *Proxy) isAborted() bool { return wait.IsClosed(p.abort) }
 
-// Drain makes Run drain and return, and waits for that or for ctx. Without Run
-// it waits for ctx.
+// Drain makes Run drain, and waits until Run returns or ctx ends. If Run is never called, it waits until ctx ends.
 func (p *Proxy) Drain(ctx context.Context) error {
 	p.beginDrain()
 	select {

@@ -49,7 +49,7 @@ const (
 type bounds struct {
 	conns  *netlimit.Gate   // connections that have finished their handshake
 	fresh  *netlimit.Newest // connections that have not finished it yet
-	turns  *netlimit.Turns  // of their handshakes; nil without TLS
+	turns  *netlimit.Turns  // limits concurrent handshakes; nil without TLS
 	calls  *admission
 	unread *unreadStreams
 }
@@ -158,8 +158,8 @@ func (p *Proxy) register(s grpc.ServiceRegistrar) {
 	healthv1.RegisterHealthServer(s, p.health)
 }
 
-// caller returns a function that names the caller of a call. Without TLS the name is always sidecar, the
-// workload that the listener serves.
+// caller returns a function that gives the name of a call's caller. Without TLS that function always returns the
+// sidecar argument, which names the workload that the listener serves.
 func caller(tls *tlsconf.Source, sidecar string) func(context.Context) (string, error) {
 	if tls == nil {
 		return func(context.Context) (string, error) { return sidecar, nil }

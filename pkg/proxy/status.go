@@ -51,7 +51,7 @@ type NodeStatus struct {
 	Ready      bool   `json:"ready"`
 	Draining   bool   `json:"draining"`
 	Ejected    bool   `json:"ejected"` // suspended after failed requests
-	CutOff     bool   `json:"cut_off"` // there is a leader, and it has known none for a while
+	CutOff     bool   `json:"cut_off"` // there is a leader, but this node has known none for a while
 	// Position, Next and Lag are from the node's last view, and null without one. Next is also null in
 	// a cluster with topics, where each topic has its own next offset.
 	Position *record.Position `json:"position"`
@@ -61,7 +61,7 @@ type NodeStatus struct {
 	Problem  string           `json:"problem,omitempty"` // why it gets no request at all
 	Failure  string           `json:"failure,omitempty"` // why it is ejected
 
-	// These cover the clients' unary calls that the node had a part in, over the last ten seconds.
+	// These cover the clients' calls that the node served in the last ten seconds. The durations cover only unary calls.
 	Calls  float64  `json:"calls_per_second"`
 	Errors float64  `json:"errors_per_second"`
 	P50    *float64 `json:"p50_seconds"` // null: there were none
@@ -107,7 +107,7 @@ func (n NodeStatus) State() string {
 
 func (n NodeStatus) isConnected() bool { return n.Connection == "READY" }
 
-// Can says whether an operation is possible now. Why names the nodes that serve it, or the obstacle.
+// Can says whether an operation is possible now. The field Why names the nodes that serve it, or the obstacle.
 type Can struct {
 	OK  bool   `json:"ok"`
 	Why string `json:"why"`
@@ -233,8 +233,8 @@ func (p *Proxy) unreachable() string {
 	return ""
 }
 
-// strayed returns a remark with advice if nodes belong to another cluster than the served one, or to none
-// yet. Otherwise it returns the result of unreachable.
+// strayed returns a remark with advice if nodes belong to a different cluster than the proxy serves, or to no cluster
+// yet. Otherwise it returns p.unreachable().
 func (p *Proxy) strayed() string {
 	st := p.control.Status()
 	if st.OtherID == "" {

@@ -15,7 +15,7 @@ import (
 
 // unreadStreams bounds the streams whose clients do not read. Each makes the proxy hold a call's flow-control
 // windows for as long as its client likes. A few are allowed, since a consumer may be busy with a record.
-// When there are more than most, it ends the streams that have been stuck longest.
+// When their number exceeds the limit, the proxy ends the streams that have been stuck longest.
 //
 // A send blocks inside gRPC, and only the end of the stream interrupts it. So each handler runs on its own
 // goroutine, and the stream can end while the handler is blocked. gRPC keeps the queued data until the client
@@ -28,7 +28,7 @@ type unreadStreams struct {
 	streams map[*watchedStream]struct{} // guarded by mu
 
 	handlers sync.WaitGroup // the running handlers
-	stuck    atomic.Int64   // at the last look
+	stuck    atomic.Int64   // the number of stuck streams at the last check
 }
 
 // endedOfOne is how many streams of one connection are ended before the connection is closed. The count drops
@@ -39,11 +39,11 @@ const endedOfOne = 64
 type watchedStream struct {
 	grpc.ServerStream
 	turns atomic.Uint64 // odd: in a send
-	end   chan struct{} // closed to end the stream; only look closes it
+	end   chan struct{} // closed to end the stream, only by unreadStreams.look
 	conn  *netlimit.Conn
 
-	seen  uint64 // turns at the last look; only look uses it
-	looks int    // looks that found it in the same send; only look uses it
+	seen  uint64 // the value of turns at the last check; only unreadStreams.look uses it
+	looks int    // checks that found the stream in the same send; only unreadStreams.look uses it
 }
 
 func (s *watchedStream) SendMsg(m any) error {
@@ -67,8 +67,8 @@ func (u *unreadStreams) stream(srv any, ss grpc.ServerStream, info *grpc.StreamS
 	u.mu.Lock()
 	u.streams[s] = struct{}{}
 	u.mu.Unlock()
-	done := make(chan error, 1) // buffered, since stream may have returned
-	u.handlers.Go(func() {      // waited for by wait; ends with the stream
+	done := make(chan error, 1) // buffered, since this function may have returned
+	u.handlers.Go(func() {      // ends with the stream; u.wait waits for it
 		done <- handler(srv, s)
 		u.mu.Lock()
 		delete(u.streams, s)
@@ -110,7 +110,7 @@ func (u *unreadStreams) look() {
 		close(s.end)
 		if s.conn != nil && s.conn.Strike() == endedOfOne {
 			u.m.refusedConns.WithLabelValues("unread").Inc()
-			_ = s.conn.Close() // its reader tells gRPC
+			_ = s.conn.Close() // gRPC notices when its read fails
 		}
 	}
 }
