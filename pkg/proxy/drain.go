@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
-// lastWords is how long a client may take to read the final status of its calls.
-const lastWords = 2 * time.Second
+// finalStatusTimeout is how long a client may take to read the final status of its calls.
+const finalStatusTimeout = 2 * time.Second
 
 // leaderPatience is the longest that a drain waits for a leader that calls need. It is longer than an
 // election, and short enough for the whole stop to fit into the 10 s that Docker allows.
@@ -27,9 +27,9 @@ const leaderPatience = 5 * time.Second
 var errDraining = errors.New("the proxy is shutting down")
 
 // drainServer stops the server in the order that the package comment gives. Endless streams end at once. Produces,
-// unary calls and passed-through calls get the drain timeout. The channel deaf is closed if the server has already
+// unary calls and passed-through calls get the drain timeout. The channel serveDone is closed if the server has already
 // stopped accepting connections.
-func (p *Proxy) drainServer(deaf <-chan struct{}) {
+func (p *Proxy) drainServer(serveDone <-chan struct{}) {
 	p.draining.Store(true)
 	p.log.Info("draining", "drain_delay", p.cfg.DrainDelay, "drain_timeout", p.cfg.DrainTimeout)
 	p.health.Shutdown()
@@ -38,7 +38,7 @@ func (p *Proxy) drainServer(deaf <-chan struct{}) {
 		t := time.NewTimer(p.cfg.DrainDelay)
 		select {
 		case <-t.C:
-		case <-deaf:
+		case <-serveDone:
 		case <-p.abort:
 		}
 		t.Stop()
@@ -81,10 +81,10 @@ func (p *Proxy) drainServer(deaf <-chan struct{}) {
 	p.bounds.unread.wait()
 }
 
-// flush waits until the server is done, for at most lastWords. A client that does not read would keep its
+// flush waits until the server is done, for at most finalStatusTimeout. A client that does not read would keep its
 // connection open for ever.
 func (p *Proxy) flush(done <-chan struct{}) {
-	t := time.NewTimer(lastWords)
+	t := time.NewTimer(finalStatusTimeout)
 	defer t.Stop()
 	select {
 	case <-done:

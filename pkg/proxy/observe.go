@@ -88,18 +88,18 @@ func (o *observer) tallies() tallies {
 	}
 }
 
-// over returns the counters of t divided by the given number of seconds.
-func (t tallies) over(seconds float64) tallies {
-	return t.with(t, func(a, _ float64) float64 { return a / seconds })
+// perSecond returns the counters of t divided by the given number of seconds.
+func (t tallies) perSecond(seconds float64) tallies {
+	return t.combine(t, func(a, _ float64) float64 { return a / seconds })
 }
 
 // minus returns the increase of each counter from o to t.
 func (t tallies) minus(o tallies) tallies {
-	return t.with(o, func(a, b float64) float64 { return a - b })
+	return t.combine(o, func(a, b float64) float64 { return a - b })
 }
 
-// with applies f to each counter of t and the same counter of o, and returns the results.
-func (t tallies) with(o tallies, f func(a, b float64) float64) tallies {
+// combine applies f to each counter of t and the same counter of o, and returns the results.
+func (t tallies) combine(o tallies, f func(a, b float64) float64) tallies {
 	return tallies{
 		Held: f(t.Held, o.Held), Refused: f(t.Refused, o.Refused), Expired: f(t.Expired, o.Expired),
 		Retries: f(t.Retries, o.Retries), Resent: f(t.Resent, o.Resent), AckTimeouts: f(t.AckTimeouts, o.AckTimeouts),
@@ -131,7 +131,7 @@ func (o *observer) look() {
 	if len(o.samples) == 0 {
 		o.before = s.tallies
 	}
-	o.tell(s.tallies.minus(o.before))
+	o.addEvents(s.tallies.minus(o.before))
 	o.before = s.tallies
 	if len(o.samples) > rateOver {
 		o.samples = slices.Delete(o.samples, 0, 1)
@@ -140,8 +140,8 @@ func (o *observer) look() {
 	o.rates.Store(ratesOf(o.samples[0], s))
 }
 
-// tell adds events for d, the increase of the counters since the last sample.
-func (o *observer) tell(d tallies) {
+// addEvents adds events for d, the increase of the counters since the last sample.
+func (o *observer) addEvents(d tallies) {
 	since, held := o.forward.Produces.Holding()
 	switch {
 	case since == 0:
@@ -199,7 +199,7 @@ func ratesOf(from, to sample) *observation {
 	if from.newest > 0 && to.newest > from.newest { // 0 means that the position was unknown
 		r.records = float64(to.newest-from.newest) / seconds
 	}
-	r.now = to.tallies.minus(from.tallies).over(seconds)
+	r.now = to.tallies.minus(from.tallies).perSecond(seconds)
 	for id, c := range to.nodes {
 		b := from.nodes[id] // zero if the node had served no call by then
 		n := nodeRates{calls: max(0, c.calls-b.calls) / seconds, errors: max(0, c.errors-b.errors) / seconds}

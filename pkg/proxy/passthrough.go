@@ -51,7 +51,7 @@ func (p *passthrough) direct(ctx context.Context, method string, down *downstrea
 	if err != nil {
 		return nil, nil, err
 	}
-	t, err := p.led(ctx)
+	t, err := p.awaitLeader(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -76,8 +76,8 @@ func allowed(method string) error {
 	return nil
 }
 
-// led waits for a routing table that has a leader, for at most the hold timeout, as a produce does.
-func (p *passthrough) led(ctx context.Context) (*route.Table, error) {
+// awaitLeader waits for a routing table that has a leader, for at most the hold timeout, as a produce does.
+func (p *passthrough) awaitLeader(ctx context.Context) (*route.Table, error) {
 	t := p.holder.Load()
 	if t.Leader != nil {
 		return t, nil

@@ -162,7 +162,7 @@ func (p *Proxy) canWrite() Can {
 	case p.draining.Load():
 		return Can{Why: "the proxy is draining"}
 	case t.OtherID != "":
-		return Can{Why: "no leader can be reached" + p.strayed()}
+		return Can{Why: "no leader can be reached" + p.clusterRemark()}
 	case leader == nil && held > 0:
 		return Can{Why: fmt.Sprintf("no leader can be reached; %d produces are held", held)}
 	case leader == nil:
@@ -190,7 +190,7 @@ func (p *Proxy) canRead() Can {
 	case len(t.Nodes) == 0:
 		return Can{Why: "no node has been found" + p.unreachable()}
 	}
-	return Can{Why: "no node can be read from" + p.strayed()}
+	return Can{Why: "no node can be read from" + p.clusterRemark()}
 }
 
 // canReadLeaderless is canRead while no leader is reachable. A follower can then answer only if the proxy
@@ -233,9 +233,9 @@ func (p *Proxy) unreachable() string {
 	return ""
 }
 
-// strayed returns a remark with advice if nodes belong to a different cluster than the proxy serves, or to no cluster
+// clusterRemark returns a remark with advice if nodes belong to a different cluster than the proxy serves, or to no cluster
 // yet. Otherwise it returns p.unreachable().
-func (p *Proxy) strayed() string {
+func (p *Proxy) clusterRemark() string {
 	st := p.control.Status()
 	if st.OtherID == "" {
 		if slices.ContainsFunc(st.Nodes, func(n control.NodeStatus) bool { return n.InNone }) {
@@ -268,7 +268,7 @@ func (p *Proxy) unready(t *route.Table) string {
 	case len(t.Nodes) == 0:
 		return "no node has been found" + p.unreachable()
 	case len(t.Followers) == 0:
-		return "no node can be written to or read from" + p.strayed()
+		return "no node can be written to or read from" + p.clusterRemark()
 	case p.leaderDue() > 0:
 		return ""
 	}

@@ -31,9 +31,9 @@ type unreadStreams struct {
 	stuck    atomic.Int64   // the number of stuck streams at the last check
 }
 
-// endedOfOne is how many streams of one connection are ended before the connection is closed. The count drops
+// maxEndedPerConn is how many streams of one connection are ended before the connection is closed. The count drops
 // by one every hour.
-const endedOfOne = 64
+const maxEndedPerConn = 64
 
 // watchedStream is a stream that notes when it is in a send.
 type watchedStream struct {
@@ -108,7 +108,7 @@ func (u *unreadStreams) look() {
 	for _, s := range stuck[:len(stuck)-u.most] {
 		delete(u.streams, s)
 		close(s.end)
-		if s.conn != nil && s.conn.Strike() == endedOfOne {
+		if s.conn != nil && s.conn.Strike() == maxEndedPerConn {
 			u.m.refusedConns.WithLabelValues("unread").Inc()
 			_ = s.conn.Close() // gRPC notices when its read fails
 		}

@@ -81,10 +81,10 @@ func (g *feed) low() record.Offset {
 	return g.ring[0].first
 }
 
-// hasPlace returns whether t can read from g, which must cover t's cursor. A fetch that waits for its readers does not
+// canServe returns whether t can read from g, which must cover t's cursor. A fetch that waits for its readers does not
 // learn that the topic was deleted or the permission withdrawn. So once it has waited for staleAfter, a new tail must
 // get its first record from another feed.
-func (g *feed) hasPlace(t *tail) bool {
+func (g *feed) canServe(t *tail) bool {
 	return g.low() <= t.cursor && t.cursor <= g.next && (t.started || g.parked.IsZero() || time.Since(g.parked) < staleAfter)
 }
 

@@ -149,7 +149,7 @@ func (h *hub) attach(t *tail) error {
 	var best *feed
 	if !t.alone {
 		for _, g := range h.feeds {
-			if g.hasPlace(t) && (best == nil || g.isAheadOf(best)) {
+			if g.canServe(t) && (best == nil || g.isAheadOf(best)) {
 				best = g
 			}
 		}
@@ -175,7 +175,7 @@ func (h *hub) better(g *feed, t *tail) (best *feed) {
 	}
 	for _, o := range h.feeds {
 		switch {
-		case o == g || !o.hasPlace(t):
+		case o == g || !o.canServe(t):
 		case o.next == g.next && o.readers < g.readers:
 			o.changed.Fire() // wake o's readers, so that they move to g
 		case best == nil || o.isAheadOf(best):

@@ -52,7 +52,7 @@ func (svc *Service) AckStream(stream grpc.ServerStream) error {
 			return err
 		}
 		if reads {
-			svc.hasRead(principal, s, a)
+			svc.noteRead(principal, s, a)
 		}
 		return stream.SendMsg(a.encoded())
 	})

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// lastLook is the timeout of the final attempt after a drain has interrupted a call's wait (see fetch.collect).
-	lastLook = time.Second
+	// finalAttemptTimeout is the timeout of the final attempt after a drain has interrupted a call's wait (see fetch.collect).
+	finalAttemptTimeout = time.Second
 	// smallAnswer is the largest answer that is passed on while memory is short. The open call already uses that much
 	// memory.
 	smallAnswer = 16 << 10
@@ -117,12 +117,12 @@ func (svc *Service) inSession(ctx context.Context, principal string, ask func() 
 	if err != nil {
 		return nil, err
 	}
-	svc.hasRead(principal, s, a)
+	svc.noteRead(principal, s, a)
 	return a.encoded(), nil
 }
 
-// hasRead counts the answer's bytes towards the principal's read rate, and advances the session.
-func (svc *Service) hasRead(principal string, s *session.Session, a answer) {
+// noteRead counts the answer's bytes towards the principal's read rate, and advances the session.
+func (svc *Service) noteRead(principal string, s *session.Session, a answer) {
 	svc.relay.Rates.HasRead(principal, a.response.Len())
 	if a.position > 0 {
 		s.Learn(a.position) // the node has made sure that it leads
@@ -154,7 +154,7 @@ func (f *fetch) await(client context.Context, principal string, wait time.Durati
 
 // collect asks once more without a wait, since a drain may have cut off an answer with leased records.
 func (f *fetch) collect(ctx context.Context, principal string) error {
-	ctx, cancel := context.WithTimeout(ctx, lastLook)
+	ctx, cancel := context.WithTimeout(ctx, finalAttemptTimeout)
 	defer cancel()
 	f.until = time.Now()
 	if f.Relay.Tables.Load().Leader == nil || f.Repeat(ctx, principal, f.attempt) != nil {

@@ -124,7 +124,7 @@ func (g *gatherer) serve(to way, l *line) {
 		}
 		gr.resp, gr.err = node.Finish(ctx, req)
 		cancel()
-		g.land(l, gr, time.Since(began))
+		g.answerAndGather(l, gr, time.Since(began))
 	}
 }
 
@@ -153,9 +153,9 @@ func (g *gatherer) fill(to way, l *line, gr *group) *nodev1.FinishRequest {
 	return req
 }
 
-// land answers the acks of gr. It then waits briefly for their workers' next acks, at most as long as the group's call
+// answerAndGather answers the acks of gr. It then waits briefly for their workers' next acks, at most as long as the group's call
 // took. Otherwise two halves of the workers would take turns, and each would wait for the other's commit.
-func (g *gatherer) land(l *line, gr *group, took time.Duration) {
+func (g *gatherer) answerAndGather(l *line, gr *group, took time.Duration) {
 	g.mu.Lock()
 	l.enough = min(len(l.waiting)+len(gr.acks), record.MaxFinishes)
 	isFull := len(l.waiting) >= l.enough

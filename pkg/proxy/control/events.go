@@ -6,9 +6,9 @@ import (
 	"github.com/logd-io/logd/pkg/internal/events"
 )
 
-// tell adds an event for each difference between the previous and the current status. It compares complete states, so
+// addEvents adds an event for each difference between the previous and the current status. It compares complete states, so
 // the events describe the result and not the steps that led to it.
-func (l *loop) tell(before, now *Status) {
+func (l *loop) addEvents(before, now *Status) {
 	log := l.c.cfg.Events
 	if log == nil {
 		return
@@ -34,7 +34,7 @@ func (l *loop) tell(before, now *Status) {
 			log.Addf("found", events.Info, n.ID, "found at %s", n.Addr)
 			was = &NodeStatus{Connection: connectivity.Idle.String(), Addr: n.Addr}
 		}
-		l.tellOf(was, n)
+		l.addNodeEvents(was, n)
 		if n.Leader {
 			leads = n.ID
 		}
@@ -51,7 +51,7 @@ func (l *loop) tell(before, now *Status) {
 	}
 }
 
-func (l *loop) tellOf(was, n *NodeStatus) {
+func (l *loop) addNodeEvents(was, n *NodeStatus) {
 	log := l.c.cfg.Events
 	down := func(n *NodeStatus) bool { return n.Connection == connectivity.TransientFailure.String() }
 	// change adds an event when a state begins or ends.

@@ -53,7 +53,7 @@ func TestEachChangeCausesItsEvents(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			log := events.New()
 			l := &loop{c: &Control{cfg: Config{Events: log, MaxLag: 100}}}
-			l.tell(c.before, c.now)
+			l.addEvents(c.before, c.now)
 			var got []string
 			for _, e := range log.Last(99) {
 				text := e.Kind

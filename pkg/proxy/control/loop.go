@@ -136,7 +136,7 @@ func (l *loop) viewed(k *link, v *nodev1.ClusterView) {
 	k.live = true
 	m, s := l.owner(k)
 	if k.isBroken() {
-		l.lastWords(m, s, v)
+		l.viewedLate(m, s, v)
 		return
 	}
 	k.met, k.other = false, ""
@@ -173,10 +173,10 @@ func (l *loop) viewed(k *link, v *nodev1.ClusterView) {
 	l.learn(v)
 }
 
-// lastWords handles a view that the node sent before its connection broke, but that arrived after the loop
+// viewedLate handles a view that the node sent before its connection broke, but that arrived after the loop
 // noticed the break. The view may name the leader. It must not mark the node as reachable: a connection that
 // stays broken has no further state change that would clear the mark.
-func (l *loop) lastWords(m *member, s *seed, v *nodev1.ClusterView) {
+func (l *loop) viewedLate(m *member, s *seed, v *nodev1.ClusterView) {
 	switch {
 	case m != nil && l.alien(m.id, v) == "":
 		l.rewind(m, v)
@@ -311,7 +311,7 @@ func (l *loop) settle(now time.Time) (next time.Time) {
 	if leader := l.lead.current(); leader != l.leader {
 		l.leader = leader
 		for _, m := range ms {
-			m.mayHear(now)
+			m.restartLeaderless(now)
 		}
 	}
 	sooner := func(t time.Time) {

@@ -105,8 +105,8 @@ func (m *member) saw(v *nodev1.ClusterView, now time.Time) {
 	}
 }
 
-// mayHear restarts the time for which m has known no leader. The loop calls it when the leader changes or is lost.
-func (m *member) mayHear(now time.Time) {
+// restartLeaderless restarts the time for which m has known no leader. The loop calls it when the leader changes or is lost.
+func (m *member) restartLeaderless(now time.Time) {
 	if !m.leaderless.IsZero() {
 		m.leaderless = now
 	}

@@ -21,7 +21,7 @@ func TestCutOff(t *testing.T) {
 	m.saw(alone, t0.Add(patience/2))
 	require.False(t, m.isCutOff(t0.Add(patience-1), patience))
 	require.True(t, m.isCutOff(t0.Add(patience), patience), "the second view says nothing new")
-	m.mayHear(t0.Add(patience))
+	m.restartLeaderless(t0.Add(patience))
 	require.False(t, m.isCutOff(t0.Add(2*patience-1), patience), "there has been a leader for less than that")
 	require.True(t, m.isCutOff(t0.Add(2*patience), patience))
 	m.saw(led, t0.Add(patience))

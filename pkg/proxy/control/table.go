@@ -33,7 +33,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	if spec.Leader != nil || old.Leader != nil {
 		l.ledAt = now
 	}
-	l.tell(l.c.status.Swap(l.describe(ms, &spec, now)), l.c.status.Load())
+	l.addEvents(l.c.status.Swap(l.describe(ms, &spec, now)), l.c.status.Load())
 
 	if hasSameRoutes(&old.Spec, &spec) {
 		return

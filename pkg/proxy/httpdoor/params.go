@@ -82,8 +82,8 @@ func (p *params) millis(name string) *uint32 {
 
 // start returns the point at which reading begins. It parses the named parameter, or the fallback if the parameter is
 // absent.
-func (p *params) start(name, otherwise string) startat.Start {
-	text := cmp.Or(p.Get(name), otherwise)
+func (p *params) start(name, fallback string) startat.Start {
+	text := cmp.Or(p.Get(name), fallback)
 	start, err := startat.Parse(text, time.Now().UTC())
 	if i := strings.LastIndexByte(text, ' '); err != nil && i > 0 { // in a query, the + of a zone becomes a space
 		start, err = startat.Parse(text[:i]+"+"+text[i+1:], time.Now().UTC())
@@ -95,9 +95,9 @@ func (p *params) start(name, otherwise string) startat.Start {
 }
 
 // or returns *v, or the fallback if v is nil.
-func or[T any](v *T, otherwise T) T {
+func or[T any](v *T, fallback T) T {
 	if v == nil {
-		return otherwise
+		return fallback
 	}
 	return *v
 }
