@@ -16,13 +16,12 @@ import (
 )
 
 // appender appends one principal's records to the log in order. It has a queue of records, and at most record.Window
-// batches without an outcome. Records with a request id go through an appender of their own, because a node may
-// refuse any of them for its id, and the outcomes of the others then depend on their ids too. Records that need
-// parts go through a third one, so the others never wait for topics to be enabled.
+// batches without an outcome. A principal has up to three appenders (see kind). Records with a request id have their
+// own, because a node may refuse any of them for its id, and the outcomes of the batches after it then depend on their
+// ids too. Records that need parts have the third one, so that other records never wait for topics to be enabled.
 //
-// While it has work, an appender has one goroutine that chooses the leader (run). With an open
-// stream it has two more (appendStream's send and recv). It keeps its producer id when it is
-// idle.
+// While it has work, an appender has one goroutine that chooses the leader (run). With an open stream it has two more:
+// the sender (appendStream.send) and the receiver (appendStream.recv). An idle appender keeps its producer id.
 type appender struct {
 	svc *Service
 	appenderKey
@@ -31,35 +30,35 @@ type appender struct {
 	queue     fairQueue            // guarded by mu
 	clients   map[net.Addr]*client // of unary produces, by connection; guarded by mu
 	sweepAt   int                  // with this many clients, idle ones are removed; guarded by mu
-	inflight  []*batch             // frozen, oldest first, at most record.Window; guarded by mu
+	inflight  []*batch             // frozen (see batch), oldest first, at most record.Window; guarded by mu
 	producer  [16]byte             // guarded by mu
-	epoch     uint32               // guarded by mu; moves only while inflight is empty, or with request ids
+	epoch     uint32               // changes only while inflight is empty, unless the kind is keyed; guarded by mu
 	seq       uint64               // of the next batch in epoch; guarded by mu
-	running   bool                 // run has been started and has not ended; guarded by mu
-	retired   bool                 // no longer in the registry: nothing may be queued; guarded by mu
+	running   bool                 // the run goroutine has started and has not ended; guarded by mu
+	retired   bool                 // removed from Service.appenders: nothing may be queued; guarded by mu
 	paused    bool                 // no leader is known: no new batch is sent; guarded by mu
 	stream    *appendStream        // the open one, or nil; guarded by mu
-	maxRecord int                  // bytes of a record that the node of the stream takes; 0: not known; guarded by mu
+	maxRecord int                  // largest record that the stream's node accepts, in bytes; 0: unknown; guarded by mu
 	greeted   bool                 // the header of the open stream has come, so maxRecord is final; guarded by mu
 	cramped   bool                 // the last batch reached the limit on parts; guarded by mu
-	idle      bool                 // the sender sleeps on work; guarded by mu
-	waiting   bool                 // run sleeps on news without a stream; guarded by mu
-	// stalled is when the leader stopped making progress. It is 0 while the leader makes some,
-	// and then nothing expires. setStalled sets it. Guarded by mu.
+	idle      bool                 // the sender is blocked on the work channel; guarded by mu
+	waiting   bool                 // the run goroutine has no stream and is blocked on the news channel; guarded by mu
+	// stalled is the time at which the leader stopped making progress. While the leader makes progress, it is 0 and no
+	// record expires. setStalled sets it. Guarded by mu.
 	stalled    int64
-	overloaded *apierr.Overloaded // the last refusal, if it was one; guarded by mu
-	nextDue    int64              // run wakes by then; guarded by mu
+	overloaded *apierr.Overloaded // the node's last refusal, if that was OVERLOADED; guarded by mu
+	nextDue    int64              // the latest time at which the run goroutine wakes; guarded by mu
 	lastAck    int64              // guarded by mu
 	acks       int                // batches acknowledged on the open stream; guarded by mu
 
 	linger   linger    // guarded by mu
 	crowd    peak      // records waiting and in flight; guarded by mu
 	heaviest peak      // bytes held by the client that held most; guarded by mu
-	lights   []*client // light clients, those with a waiting record among them; guarded by mu
-	spared   []*client // the newest clients that were light at a record, and have not grown heavy since; guarded by mu
+	lights   []*client // light clients (see light.go); includes all that have a waiting record; guarded by mu
+	spared   []*client // recently light clients, for which batches stay small; guarded by mu
 
-	work chan struct{} // has room for one: the sender should look again
-	news chan struct{} // has room for one: run should look again
+	work chan struct{} // capacity 1: wakes the sender
+	news chan struct{} // capacity 1: wakes the run goroutine
 }
 
 func newAppender(svc *Service, k appenderKey) *appender {
@@ -77,9 +76,9 @@ func newProducer() (id [16]byte) {
 
 var errRetired = errors.New("appender is retired")
 
-// enqueue takes o, which came over the connection from. After an error o still belongs to the caller, and
-// isNoRoom reports whether a bound was the cause. If the appender is idle, the caller's goroutine sends o,
-// which does not block.
+// enqueue takes ownership of o and queues it. The address identifies the client's connection. After an error, o still
+// belongs to the caller, and isNoRoom reports whether a bound was the cause. If the appender is idle, the caller's
+// goroutine sends o, without blocking.
 func (a *appender) enqueue(o *op, from net.Addr) error {
 	o.queued = a.svc.now()
 	a.mu.Lock()
@@ -91,8 +90,8 @@ func (a *appender) enqueue(o *op, from net.Addr) error {
 	return err
 }
 
-// push queues o. Either it wakes the sender, or it returns the stream on which the caller must
-// send, and locks the turn to send there. mu is held.
+// push queues o. Then it either wakes the sender, or returns the stream on which the caller must send, with the
+// stream's turn mutex locked. mu is held.
 func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	if a.retired {
 		return nil, errRetired
@@ -141,8 +140,8 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 	return nil, nil
 }
 
-// noteMaxRecord notes how large a record may be, from the header of the open stream. A larger
-// one is refused here, since a refusal by the node would end the stream for all.
+// noteMaxRecord reads the node's limit on record size from the header of the open stream. The proxy itself refuses
+// larger records, since a refusal by the node would end the stream for all clients.
 func (a *appender) noteMaxRecord(header metadata.MD) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -159,9 +158,10 @@ func (a *appender) noteMaxRecord(header metadata.MD) {
 // isTooLarge returns whether the node is known to refuse a record of n bytes. mu is held.
 func (a *appender) isTooLarge(n int) bool { return a.maxRecord > 0 && n > a.maxRecord }
 
-// idleStream returns the open stream and locks its turn if the caller should send on it, else nil. The caller
-// sends if no batch is in flight, and too few records are expected to fill a larger batch. A lone call then
-// saves the time to wake the sender. gRPC has room in this case, so sending does not block. mu is held.
+// idleStream returns the open stream, with its turn mutex locked, if the caller should send on it. Otherwise it returns
+// nil. The caller sends if no batch is in flight, and too few records are expected to fill a larger batch. A single
+// call then saves the time that it takes to wake the sender. gRPC's send buffer has room in this case, so sending does
+// not block. mu is held.
 func (a *appender) idleStream(now int64) *appendStream {
 	s := a.stream
 	if !a.idle || s == nil || s.ctx.Err() != nil || len(a.inflight) > 0 || a.admits() == admitNone ||
@@ -171,7 +171,7 @@ func (a *appender) idleStream(now int64) *appendStream {
 	return s
 }
 
-// wake wakes the goroutine that the queue waits for: the sender, or run. mu is held.
+// wake wakes the goroutine that has to handle the queued records: the sender or the run goroutine. mu is held.
 func (a *appender) wake() {
 	if a.idle && a.admits() != admitNone {
 		a.idle = false
@@ -183,8 +183,8 @@ func (a *appender) wake() {
 	}
 }
 
-// abandon gives up on o for its client. If done is true, o has its outcome and the signal is on
-// its way. Otherwise err is the client's answer, and o belongs to the appender.
+// abandon is called when the handler of o stops waiting for it. If done is true, o already has its outcome, and the
+// handler must still receive from o.done. Otherwise err is the answer for the client, and o belongs to the appender.
 func (a *appender) abandon(o *op) (done bool, err error) {
 	a.mu.Lock()
 	switch o.state {
@@ -207,8 +207,8 @@ func (a *appender) abandon(o *op) (done bool, err error) {
 	return false, err
 }
 
-// abandonLane drops the waiting records of a lane whose client has gone. It returns whether
-// records of the lane are in flight. These finish, and no client is told.
+// abandonLane drops the waiting records of a lane whose client has gone. It returns whether the lane has records in
+// flight. Those records still get their outcomes, but no client receives them.
 func (a *appender) abandonLane(l *lane) (inFlight bool) {
 	var res results
 	a.mu.Lock()
@@ -221,7 +221,7 @@ func (a *appender) abandonLane(l *lane) (inFlight bool) {
 	return inFlight
 }
 
-// drop ends the waiting records of a client that is over. mu is held.
+// drop ends the waiting records of a client that has failed or left. mu is held.
 func (a *appender) drop(c *client, res *results) {
 	for o := c.waiting.head; o != nil; o = c.waiting.head {
 		a.queue.remove(o)
@@ -230,8 +230,8 @@ func (a *appender) drop(c *client, res *results) {
 	}
 }
 
-// close ends all records: the proxy closes, and no stream is open. A record that is queued
-// later starts run again, which is refused.
+// close fails all records when the proxy closes. No stream is open. A later record is refused, because a closed relay
+// does not start the run goroutine again.
 func (a *appender) close() {
 	var res results
 	a.mu.Lock()

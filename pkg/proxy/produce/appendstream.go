@@ -18,7 +18,7 @@ import (
 
 var appendDesc = grpc.StreamDesc{StreamName: "Append", ClientStreams: true, ServerStreams: true}
 
-// Why the proxy itself ends an append stream.
+// These errors are the reasons for which the proxy itself ends an append stream.
 var (
 	errMoved      = errors.New("another node leads now")
 	errAckTimeout = errors.New("the leader does not acknowledge")
@@ -34,21 +34,21 @@ type appendStream struct {
 	ctx    context.Context //nolint:containedctx // the stream's life
 	cancel context.CancelCauseFunc
 	began  int64
-	opened bool              // the node's connection took the stream; guarded by a.mu
-	cs     grpc.ClientStream // set with opened
+	opened bool              // gRPC has opened the stream; guarded by a.mu
+	cs     grpc.ClientStream // valid once the stream is opened
 	turn   sync.Mutex        // held from taking a batch until it is sent; taken before a.mu, or tried under it
 	done   chan struct{}     // closed when no goroutine sends or receives any more
 	err    error             // how it ended; readable after done
 }
 
-// open starts a stream to up. It never blocks.
+// open starts a stream to the given node. It never blocks.
 func (a *appender) open(up route.Upstream) *appendStream {
 	ctx, cancel := context.WithCancelCause(a.svc.relay.ForCluster(relay.ForPrincipal(context.Background(), a.principal)))
 	s := &appendStream{a: a, up: up, ctx: ctx, cancel: cancel, began: a.svc.now(), done: make(chan struct{})}
 	a.mu.Lock()
 	a.acks, a.idle, a.paused = 0, false, false
 	if len(a.inflight) == 0 && a.seq != 0 {
-		// No batch depends on the old numbers, and the log may have forgotten them.
+		// No batch depends on the old sequence numbers, and the log may have forgotten them.
 		a.renumber()
 	}
 	if len(a.inflight) > 0 && a.inflight[0].tainted && a.inflight[0].first == 0 && a.kind != keyed {
@@ -113,8 +113,8 @@ func (s *appendStream) sendNext() (sent bool, err error) {
 	return true, s.cs.SendMsg(m)
 }
 
-// sendNow is sendNext for a caller that has locked the turn, and unlocks it. The sender takes
-// care of the remaining records. If sending fails, recv has the reason.
+// sendNow is like sendNext, but the caller has already locked s.turn, and sendNow unlocks it. The sender goroutine
+// sends the remaining records. If sending fails, recv returns the reason.
 func (s *appendStream) sendNow() {
 	defer s.turn.Unlock()
 	if m := s.next(); m != nil {
@@ -122,9 +122,8 @@ func (s *appendStream) sendNow() {
 	}
 }
 
-// next returns the next batch to send: the oldest one in flight from an earlier stream, or a
-// new one if the window allows it. After nil, the sender has to be woken for the next batch.
-// The turn is held.
+// next returns the next batch to send: the oldest one in flight from an earlier stream, or a new one if the window
+// allows it. If next returns nil, the sender has to be woken for the next batch. s.turn is held.
 func (s *appendStream) next() *relay.Encoded {
 	a := s.a
 	var res results

@@ -10,9 +10,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// batch has records under consecutive sequence numbers. From the time it is first sent until
-// it has an outcome or no client, its bytes stay the same, and it is sent again as it is. The exception is
-// a batch with a request id, which may get other numbers: the log knows it by its id.
+// batch holds records with consecutive sequence numbers. A batch is frozen from the time it is first sent until it has
+// an outcome or no client waits for it: its bytes stay the same, and it is resent unchanged. Only a batch with a
+// request id may get new sequence numbers, because the log recognises it by that id.
 //
 //	AppendRequest = head (all fields but the records, then field 5's tag and length) | records
 //	AppendRequest = head (all fields but the parts) | parts
@@ -34,9 +34,10 @@ type batch struct {
 	built   bool            // head and records are set
 	sent    bool            // on the open stream
 	tainted bool            // an attempt ended without an outcome, so it may be appended
-	sentAt  int64           // the last time; before the first time, when it was made
-	// kept counts the bytes of records whose clients were told already. They count in the
-	// bounds for as long as the batch is here. keptOfStreams is the part of streams.
+	sentAt  int64           // when it was last sent; until the first send, when it was created
+	// kept counts the bytes of the records whose clients already have an answer. These bytes count against the
+	// limiter's bounds for as long as the batch exists. keptOfStreams is the share of them that came from
+	// ProduceStreams.
 	kept, keptOfStreams load
 }
 
@@ -56,9 +57,9 @@ func (b *batch) free() {
 	b.head, b.records = nil, nil
 }
 
-// build copies the ops' records into one buffer and releases their own: gRPC's message would
-// otherwise have two pieces a record, and each small record would keep a whole buffer until
-// its outcome is known. The ops are in flight, so no other goroutine touches either.
+// build copies the ops' records into one buffer and releases the ops' buffers. Otherwise gRPC's message would have two
+// pieces per record, and each small record would hold on to a whole buffer until its outcome is known. The ops are in
+// flight, so no other goroutine touches their records or buffers.
 func (b *batch) build(producer [16]byte, epoch uint32) {
 	if b.parts != nil {
 		b.buildParts()
@@ -97,7 +98,7 @@ func (b *batch) number(producer [16]byte, epoch uint32) {
 	b.head = mem.SliceBuffer(head.Head(b.bytes))
 }
 
-// unbuild gives the ops their records back, as parts of the batch's bytes.
+// unbuild gives the ops their records back, as slices of the batch's buffer.
 func (b *batch) unbuild() {
 	if b.parts != nil {
 		for _, o := range b.ops {

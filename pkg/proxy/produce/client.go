@@ -15,23 +15,22 @@ type client struct {
 	// Guarded by the appender's mu.
 	waiting     opQueue
 	start       uint64   // the bytes it has been served, in fairQueue's virtual time
-	owed        int      // bytes served that are not in start yet
+	owed        int      // bytes served that have not been added to the start field yet
 	slot        int      // its index in fairQueue.line while a record waits
 	held        load     // its ops without an outcome, waiting or in flight
-	most        peak     // bytes held
-	listed      bool     // it is in the appender's lights
-	sparedUntil int64    // until when batches stay small for it; 0: it is not in the appender's spared
+	most        peak     // recent peak of the bytes held
+	listed      bool     // it is in appender.lights
+	sparedUntil int64    // until when batches stay small for it; 0: it is not in appender.spared
 	over        bool     // it failed or left, so none of its records is sent; never false again
-	refusal     *refusal // of a stream's record; nil: the leader has refused no part of it
+	refusal     *refusal // the first refusal of a ProduceStream's record; nil: the leader has refused none
 }
 
 // idleClients is how many connections an appender remembers before it first removes the idle
 // ones.
 const idleClients = 64
 
-// clientOf returns the client of the unary produces that come from a connection. It removes
-// idle clients now and then, so that there are at most about twice as many as ever had a record
-// at the same time. mu is held.
+// clientOf returns the client for the unary produces of a connection. It occasionally removes idle clients, which keeps
+// their number below about twice the peak number of clients with records. mu is held.
 func (a *appender) clientOf(from net.Addr) *client {
 	c := a.clients[from]
 	if c != nil {

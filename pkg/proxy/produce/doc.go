@@ -6,9 +6,9 @@
 // which the log recognises a batch that comes again. While no leader makes progress, records
 // are held. Records for many topics share a batch, as its parts.
 //
-// Invariant: a record that a client was told is appended is in the log once, at the offset
-// told. A record of unknown outcome is never sent again under another sequence number.
-// ../DESIGN.md numbers all invariants, and DESIGN.md explains the design.
+// Invariant: a record that was acknowledged to a client is in the log once, at the acknowledged offset. A record of
+// unknown outcome is never sent again under another sequence number. ../DESIGN.md numbers all invariants, and DESIGN.md
+// explains the design.
 //
-// The package forward makes one Service and registers it with the clients' gRPC server.
+// Package forward creates one Service and registers it with the gRPC server for clients.
 package produce

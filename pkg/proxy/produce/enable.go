@@ -15,9 +15,9 @@ import (
 // the leader waits for a node that is down, because only the leader's answer names that node.
 const enableTime = 2 * time.Second
 
-// enableTopics has the leader enable topics before s carries parts, unless the proxy knows that
-// the cluster has them. It asks on behalf of the oldest op, and after a refusal on behalf of the
-// next. Its error ends s, so the ops are held like those of any stream that does not open.
+// enableTopics asks the leader to enable topics before s carries parts, unless the proxy knows that they are enabled.
+// It asks on behalf of the oldest op, and after a refusal on behalf of the next one. If it returns an error, s ends,
+// and the ops are held as after any other failure to open a stream.
 func (s *appendStream) enableTopics() error {
 	a := s.a
 	for a.kind == inParts && !a.svc.hasTopics.Load() {
@@ -35,7 +35,7 @@ func (s *appendStream) enableTopics() error {
 		case !isFinal(info):
 			return err
 		case frozen:
-			return nil // only the answer to the batch tells whether it was appended
+			return nil // only the answer to the batch shows whether it was appended
 		case info.Code == codes.Unimplemented:
 			a.refuseWaiting(nil, relay.NoTopics(s.up.ID()), s.up.ID())
 		case info.Reason == apierr.ReasonFailed:
@@ -85,8 +85,9 @@ func (a *appender) oldestTopics() (topics []string, frozen bool) {
 	return oldest.topics(), false
 }
 
-// refuseWaiting ends waiting ops with err, the answer of node by: all of them if topics is nil, else
-// those for these topics at the head of each client's queue. The answer counts as progress.
+// refuseWaiting ends waiting ops with err, which is the answer of the given node. If topics is nil, it ends all of
+// them. Otherwise it ends the ops at the head of each client's queue that write exactly these topics. The answer counts
+// as progress of the leader.
 func (a *appender) refuseWaiting(topics []string, err error, by string) {
 	res := results{by: by}
 	a.mu.Lock()

@@ -8,8 +8,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// expireStep is the shortest time between two looks for expired records. Each look goes
-// through all waiting records, and every client may have a deadline of its own.
+// expireStep is the shortest time between two scans for expired records. It is needed because each scan visits all
+// waiting records, and every client may have a different deadline.
 const expireStep = 5 * time.Millisecond
 
 // expire ends the records that have waited too long for a leader, and all records if the nodes
@@ -57,7 +57,7 @@ func (a *appender) expire(now int64) (next int64) {
 		}
 	}
 	if building {
-		// The waiting records are behind those ops, and the outcomes of a stream stay in order.
+		// The waiting records come after the ops of that batch, and a stream must get its outcomes in order.
 		return now + int64(expireStep)
 	}
 	var expired []*op

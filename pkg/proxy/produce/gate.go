@@ -5,19 +5,21 @@ import "hash/maphash"
 // maxProven bounds the topics that a gate remembers, to about 300 KB.
 const maxProven = 1 << 14
 
-// gate decides how the records of one ProduceStream travel. The refusal of a part does not stop the parts
-// behind it. So a record that may well be refused must be the only one of its stream without an outcome. That
-// applies to a conditional record, one with a done, and the first record for a topic.
+// gate decides which appender takes the records of one ProduceStream, and when a record must wait for earlier ones.
+// When the leader refuses a part, it still appends the later parts. So a record that is at risk of refusal must be the
+// only one of its stream without an outcome. That applies to a conditional record, a record with a done token, and the
+// first record for a topic.
 type gate struct {
 	kind     kind   // changes once, to inParts, while the stream has no other record under way
 	topic    string // of the last record
-	doubtful bool   // the last record may well be refused
+	doubtful bool   // the last record is at risk of refusal
 
 	seed   maphash.Seed
 	proven map[uint64]struct{} // hashes of the topics for which the stream has sent a part
 }
 
-// pass notes the stream's next record. It returns whether o must wait for all outcomes before it.
+// pass registers o as the stream's next record. It returns whether o must wait until all earlier records have their
+// outcomes.
 func (g *gate) pass(o *op) (waits bool) {
 	repeats := o.topic == g.topic
 	g.topic = o.topic

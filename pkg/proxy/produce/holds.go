@@ -9,18 +9,18 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// holds knows when produces wait because no leader makes progress. It counts as one hold,
+// holds tracks the periods in which produces wait because no leader makes progress. Such a period counts as one hold,
 // however many principals and records wait.
 type holds struct {
 	mu      sync.Mutex
-	stalled int     // appenders whose leader makes no progress; guarded by mu, as are those below
+	stalled int     // appenders whose leader makes no progress; guarded by mu, like the fields below
 	began   int64   // when the first of them stalled; 0: none has
 	waiting int     // records that the appenders had when they stalled
-	before  float64 // metrics.held when the first stalled
+	before  float64 // the value of metrics.held when the first appender stalled
 }
 
-// setStalled notes that the leader has made no progress since at, or that it makes some if at
-// is 0. a.mu is held.
+// setStalled records the time since which the leader has made no progress. The time 0 means that the leader makes
+// progress. a.mu is held.
 func (a *appender) setStalled(at int64) {
 	if (a.stalled == 0) == (at == 0) {
 		return
@@ -87,7 +87,7 @@ func produces(n uint64) string {
 	return fmt.Sprintf("%d produces", n)
 }
 
-// lasted returns d in words.
+// lasted formats d for the text of an event.
 func lasted(d time.Duration) string {
 	if d < time.Second {
 		return fmt.Sprintf("%d ms", max(d.Milliseconds(), 1))

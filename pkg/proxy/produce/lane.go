@@ -16,7 +16,7 @@ type lane struct {
 
 	mu          sync.Mutex
 	outcomes    []outcome       // finished, not yet taken by the handler; guarded by mu
-	err         error           // the end of the stream, after outcomes; guarded by mu
+	err         error           // ends the stream once the outcomes have been sent; guarded by mu
 	failedAt    record.Position // the position that came with err; guarded by mu
 	outstanding int             // records admitted and not yet answered; guarded by mu
 	bytes       int             // of these records; guarded by mu
@@ -24,15 +24,15 @@ type lane struct {
 	by          string          // the node that decided the last outcome; guarded by mu
 	endErr      error           // how the stream ends if no record fails; guarded by mu
 
-	ready chan struct{} // has room for one: outcomes, err or ended have changed
-	room  chan struct{} // has room for one: outstanding shrank, or the lane ended
+	ready chan struct{} // capacity 1: signals a change of l.outcomes, l.err or l.ended
+	room  chan struct{} // capacity 1: signals that l.outstanding has decreased, or the lane has ended
 }
 
-// outcome is an appended record.
+// outcome is the result for a record that was appended.
 type outcome struct {
 	offset    record.Offset
 	position  record.Position
-	size      int  // what it counted in the lane's bound
+	size      int  // the bytes that it counted against the lane's bound
 	duplicate bool // it was in the log before it was sent
 }
 
@@ -40,7 +40,7 @@ func newLane() *lane {
 	return &lane{ready: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 }
 
-// clientAt returns the client that l is for a.
+// clientAt returns the client that represents the lane in the given appender.
 func (l *lane) clientAt(a *appender) *client {
 	if a.kind == inParts {
 		return &l.inParts
@@ -126,8 +126,8 @@ func (l *lane) hasEnded() bool {
 	return l.ended
 }
 
-// taken returns the finished outcomes, and keeps buf, which is empty, for the next ones. If err
-// is not nil, it ends the stream after them.
+// taken removes and returns the finished outcomes. The lane collects the next ones in buf, which must be empty. If err
+// is not nil, the caller must end the stream with it after sending the outcomes.
 func (l *lane) taken(buf []outcome) (_ []outcome, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -136,8 +136,8 @@ func (l *lane) taken(buf []outcome) (_ []outcome, err error) {
 	return got, l.err
 }
 
-// answered notes that the client was told outcomes os. It returns whether these were the last,
-// and how the stream ends then.
+// answered records that the given outcomes were sent to the client. It returns whether they were the stream's last ones
+// and, if so, the error with which the stream ends.
 func (l *lane) answered(os []outcome) (over bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,8 +8,9 @@ import (
 // A client is light if its recent peak of held bytes is at most 1/lightPart of the heaviest client's, and the
 // heaviest held at least heavyBytes. "Recent" means within the last one to two periods of peakFor.
 //
-// For unevenFor after a light client's record came, a batch has at most unevenBytes, unless one
-// record is larger. That ends early if the client grows heavy itself, since every new stream begins light.
+// After a record of a light client arrives, batches are limited to unevenBytes for the duration unevenFor, unless a
+// single record is larger. The limit ends early if that client becomes heavy itself, since every new stream starts out
+// light.
 const (
 	lightPart   = 8
 	heavyBytes  = 32 << 10
@@ -19,7 +20,7 @@ const (
 	maxSpared   = 64 // bounds appender.spared
 )
 
-// peak is the greatest recent value: that of this period of peakFor and of the one before.
+// peak tracks the greatest value seen in the current period and the previous one. A period lasts peakFor.
 type peak struct {
 	period      int64
 	now, before int64
@@ -74,7 +75,7 @@ func (a *appender) spare(c *client, now int64) {
 	c.sparedUntil = now + int64(unevenFor)
 }
 
-// stopSparing removes the client at index i from spared. mu is held.
+// stopSparing removes the client at index i from a.spared. mu is held.
 func (a *appender) stopSparing(i int) {
 	a.spared[i].sparedUntil = 0
 	a.spared = slices.Delete(a.spared, i, i+1)
@@ -87,9 +88,9 @@ func (a *appender) isLight(c *client, now int64) bool {
 	return most >= heavyBytes && max(c.most.lately(now), c.held.bytes)*lightPart <= most
 }
 
-// isUneven returns whether light clients recently sent beside heavy ones. The batches in flight are then kept
-// small, since the next light record waits for them. Clients that hold about the same wait for each other
-// whatever the size of a batch is, and large batches cost less. mu is held.
+// isUneven returns whether both light and heavy clients have sent records recently. The batches in flight are then kept
+// small, since the next record of a light client waits for them. Otherwise batches may be large, which costs less:
+// clients with similar loads wait for each other whatever the size of a batch. mu is held.
 func (a *appender) isUneven(now int64) bool {
 	for len(a.spared) > 0 && a.spared[0].sparedUntil <= now {
 		a.stopSparing(0)

@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// Why there is no room for a record.
+// These errors are the reasons why there is no room for a record.
 var (
 	errFull  = errors.New("the proxy has reached its limit of held produces")
 	errShare = errors.New("this client has reached its share of the proxy's held produces")
@@ -27,24 +27,23 @@ func (l *load) sub(m load) { l.count -= m.count; l.bytes -= m.bytes }
 
 // limiter bounds the records without an outcome that the proxy holds for its clients.
 //
-// One client may hold as much as is still free, and no more. So a client alone gets half of
-// the bounds, two that send all they can get a third each, and there is always room for one
-// more. (Dynamic thresholds: Choudhury and Hahne, IEEE/ACM ToN 1998, with factor 1.) Streams
-// share half of the bounds in the same way: they can be made to wait, so they leave room for
-// calls, which cannot.
+// One client may hold at most as much as is still free. So a single client gets half of the bounds, two clients that
+// send at full speed get a third each, and there is always room for another client. (Dynamic thresholds: Choudhury and
+// Hahne, IEEE/ACM ToN 1998, with factor 1.) Streams share half of the bounds in the same way. The proxy can make a
+// stream wait but not a unary call, so streams leave room for unary calls.
 type limiter struct {
 	most load
 
 	mu      sync.Mutex
 	all     load        // guarded by mu
-	streams load        // of all; guarded by mu
+	streams load        // the share of the total that came from streams; guarded by mu
 	opened  wait.Signal // fired when records are released; guarded by mu
 }
 
 func newLimiter(most load) *limiter { return &limiter{most: most} }
 
-// take counts one record of n bytes for a client whose current load is has, or returns errFull or errShare. One
-// record always fits if there is no other.
+// take counts one more record of n bytes for a client with the given load, or returns errFull or errShare. A record
+// always fits if the proxy holds no other.
 func (l *limiter) take(has load, n int, stream bool) error {
 	one := load{1, int64(n)}
 	l.mu.Lock()
@@ -76,7 +75,7 @@ func checkFits(has, one, all, most load) error {
 	return nil
 }
 
-// release subtracts the load of finished records. streams is the part of all that came from streams.
+// release subtracts the load of finished records: their total, and the share of it that came from streams.
 func (l *limiter) release(all, streams load) {
 	if all == (load{}) {
 		return

@@ -11,8 +11,9 @@ const (
 	longestLinger = 5 * time.Millisecond
 )
 
-// A wait in vain loses lingerTrips round trips, and any other wait wins one. Whenever the loss reaches maxLingerLoss,
-// the appender skips lingerRest chances to linger.
+// The appender estimates the time that it loses by lingering. A useless wait (see expireLinger) adds lingerTrips round
+// trips to the loss, and any other wait subtracts one. Whenever the loss reaches maxLingerLoss, the appender skips the
+// next lingerRest chances to linger.
 const (
 	maxLingerLoss = 8
 	lingerRest    = 32
@@ -22,16 +23,16 @@ const (
 // first of them gets a commit of its own, and the others wait for that commit and then for theirs.
 // The appender's mu guards it.
 type linger struct {
-	answered int         // unary calls, since the newest batch was made
+	answered int         // unary calls answered since the newest batch was made
 	want     int         // the next batch waits for this many records; 0: it does not wait
 	from, to int64       // the start of that wait, and its latest end
 	arrival  int64       // when the newest record was queued
-	loss     int         // in round trips
-	rest     int         // chances left to skip
-	timer    *time.Timer // ends the wait; nil before the first
+	loss     int         // estimated time lost by lingering, in round trips
+	rest     int         // how many more chances to linger are skipped
+	timer    *time.Timer // ends the wait; nil before the first wait
 }
 
-// end ends the wait, if there is one, and counts it as a win.
+// end ends the wait, if there is one, and counts it as useful, which lowers the loss.
 func (l *linger) end() {
 	if l.want > 0 {
 		l.timer.Stop()
@@ -62,8 +63,8 @@ func (a *appender) noteAnswered(b *batch, calls int) {
 	}
 }
 
-// expireLinger lets the next batch go without the callers that have not come back. The wait was in vain if
-// its second half delayed records and brought none.
+// expireLinger releases the next batch although some callers have not called again. The wait counts as useless if
+// records were waiting during its second half, and no new record arrived in that half.
 func (a *appender) expireLinger() {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// opCost is what a held record costs beside its bytes.
+// opCost is the memory, in bytes, that a held record takes in addition to its own size.
 const opCost = 256
 
 type opState uint8
@@ -22,8 +22,8 @@ const (
 	opDone                    // offset, duplicate and err are final
 )
 
-// op is one request on its way: a record, or a ProduceBatch. Its appender's mu guards everything but
-// msg until state is opDone. From then on the op belongs to the handler that waits for it.
+// op is one request in progress: a record, or a ProduceBatch. Its appender's mu guards every field but msg until the
+// state is opDone. From then on the op belongs to the handler that waits for it.
 type op struct {
 	next, prev *op // in client's queue while opWaiting
 
@@ -31,14 +31,14 @@ type op struct {
 
 	state  opState
 	gone   bool       // no handler waits any more; the goroutine that ends the op recycles it
-	keyed  bool       // it has a key
-	alone  bool       // travels alone, since a batch with it was refused as invalid
+	keyed  bool       // it has a request id
+	alone  bool       // gets a batch of its own, since a batch that contained it was refused as invalid
 	buf    mem.Buffer // holds rec; nil once rec was copied into a batch
-	rec    []byte     // the encoded Record; nil with buf
+	rec    []byte     // the encoded Record; nil when buf is nil
 	key    [16]byte
 	client *client // set from the time it is queued
 	lane   *lane   // nil for a unary produce
-	size   int     // what it counts in the bounds
+	size   int     // the bytes that it counts against the bounds
 	cost   int     // what its client was charged for it in the queue
 	// Times are nanoseconds since the Service was made. due is 0 if the client has no
 	// deadline.
@@ -47,13 +47,13 @@ type op struct {
 	topic       string        // of rec
 	expected    record.Offset // the offset that rec must get, if conditional
 	conditional bool
-	input       *record.Mark  // the done that the append of rec finishes; nil: none
-	group       []record.Part // of a ProduceBatch, in place of rec and the four above
+	input       *record.Mark  // the done token of the input that appending rec finishes; nil: none
+	group       []record.Part // the parts of a ProduceBatch; replaces rec and the four fields above
 	place       place
 
 	offset    record.Offset
 	offsets   []record.Offset // of the parts of group
-	position  record.Position // a node that has reached it shows the outcome; 0: the leader has not judged the op
+	position  record.Position // a node that has reached it reflects the outcome; 0: the leader has not decided
 	duplicate bool
 	err       error
 	span      trace.Span // of the client's call; nil: none is recorded
@@ -61,7 +61,7 @@ type op struct {
 	// done has room for the one signal that the op is done, so that sending it never blocks.
 	// Lanes do not use it.
 	done  chan struct{}
-	alarm *time.Timer // of the handler, kept with done; nil before the first
+	alarm *time.Timer // the handler's timer, recycled like the done channel; nil before its first use
 }
 
 // opPool recycles ops with their channels. An op goes back only when its done channel is empty
@@ -113,7 +113,8 @@ func (o *op) kind() kind {
 	return plain
 }
 
-// hasCondition returns whether the leader appends rec only at an offset, or only for an open input.
+// hasCondition returns whether the leader appends the record only at an expected offset, or only if its input (o.input)
+// is not finished yet.
 func (o *op) hasCondition() bool { return o.conditional || o.input != nil }
 
 // topics returns the topics that o writes.
@@ -135,7 +136,7 @@ func (o *op) count() (n uint32) {
 	return max(n, 1)
 }
 
-// bytes returns how many bytes the records that o holds take in a batch.
+// bytes returns the size of o's records in a batch.
 func (o *op) bytes() (n int) {
 	if o.group == nil {
 		return record.SizeInBatch(len(o.rec))
@@ -157,7 +158,7 @@ func (o *op) release() {
 	}
 }
 
-// load returns what o counts in the bounds of all records, and in those of streams.
+// load returns how much o counts against the bounds for all records, and against the bounds for streams.
 func (o *op) load() (all, streams load) {
 	all = load{1, int64(o.size)}
 	if o.lane != nil {

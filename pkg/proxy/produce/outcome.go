@@ -12,7 +12,7 @@ import (
 // errProtocol means that a node acknowledged a batch that it did not get.
 var errProtocol = errors.New("the leader's acknowledgement matches no batch that the proxy sent")
 
-// acknowledge gives the oldest batch in flight its outcome, as node by has answered it.
+// acknowledge gives the oldest batch in flight its outcome from r, the response of the given node.
 func (a *appender) acknowledge(r *nodev1.AppendResponse, by string) error {
 	refusals, err := refusalsOf(r)
 	if err != nil {
@@ -80,8 +80,9 @@ func (a *appender) pop() {
 	a.inflight = a.inflight[:n]
 }
 
-// renumber begins the next epoch, in which the batches in flight come first. mu is held.
-// Without request ids there must be none: a record would get a second number.
+// renumber begins the next epoch, and gives the batches in flight its first sequence numbers. Only a keyed appender may
+// have batches in flight here: without a request id, a record with a second sequence number could be appended twice. mu
+// is held.
 func (a *appender) renumber() {
 	if len(a.inflight) != 0 && a.kind != keyed {
 		panic("produce: renumbering with batches of unknown outcome")
@@ -95,8 +96,8 @@ func (a *appender) renumber() {
 	}
 }
 
-// settle decides what the end of a stream to node by means for the batches that were on it,
-// and returns the verdict on err. The stream's goroutines have ended.
+// settle decides what happens to the batches in flight after the stream to the given node has ended with err. It
+// returns the verdict on err. The stream's goroutines have ended.
 func (a *appender) settle(err error, by string) verdict {
 	res := results{by: by}
 	a.mu.Lock()
@@ -115,13 +116,14 @@ func (a *appender) settle(err error, by string) verdict {
 		tainted = tainted || b.tainted
 	}
 	if v == refusedContent && tainted && isUnderWay(err) {
-		// The other record with its id may turn out to repeat one that was appended.
+		// Another record with the same request id is in flight. It may turn out to be a duplicate of an appended
+		// record, so this refusal is not final.
 		v = refusedForNow
 	}
 	switch apierr.ReasonOf(err) {
 	case apierr.ReasonFenced, apierr.ReasonUnknownProducer:
-		// Another proxy has the id, or the log has forgotten it. With a new id the first batch
-		// is taken.
+		// Another proxy uses this producer id, or the log has forgotten it. The leader accepts the first batch of a new
+		// id.
 		a.producer = newProducer()
 	}
 	switch {
@@ -150,8 +152,8 @@ func (a *appender) settle(err error, by string) verdict {
 	return v
 }
 
-// refuseFirst handles the oldest batch in flight, whose content a node has refused. A single
-// record gets its outcome. The records of a larger batch will travel alone. mu is held.
+// refuseFirst handles the oldest batch in flight, whose content a node has refused. If the batch has a single op, that
+// op gets its outcome. Otherwise each op is marked to be resent in a batch of its own. mu is held.
 func (a *appender) refuseFirst(res *results, err error) {
 	first := a.inflight[0]
 	switch {
@@ -162,14 +164,14 @@ func (a *appender) refuseFirst(res *results, err error) {
 			}
 		}
 	case first.tainted && apierr.ReasonOf(err) != apierr.ReasonRequestIDReused:
-		a.fail(res, 1, apierr.OutcomeUnknown{}) // the node before may have had other limits
+		a.fail(res, 1, apierr.OutcomeUnknown{}) // the node of an earlier attempt may have had other limits
 	default:
 		a.fail(res, 1, relay.Refusal(err))
 	}
 }
 
-// failTainted ends the batches that may have been appended, which are the oldest, with
-// OUTCOME_UNKNOWN. Sent under other numbers they might be in the log twice. mu is held.
+// failTainted ends the batches that may have been appended, which are the oldest, with OUTCOME_UNKNOWN. Resending them
+// with new sequence numbers could append them twice. mu is held.
 func (a *appender) failTainted(res *results) {
 	for len(a.inflight) > 0 && a.inflight[0].tainted {
 		a.fail(res, 1, apierr.OutcomeUnknown{})

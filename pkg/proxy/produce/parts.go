@@ -20,15 +20,15 @@ import (
 // part is a part of a batch. Its Records are nil: they are in the batch's buffer.
 type part struct {
 	record.Part
-	at, size int  // of its records in that buffer; at is set when the batch is built
+	at, size int  // start and length of its records in that buffer; the start is set when the batch is built
 	shared   bool // it takes the plain records of any client
 }
 
-// place is where an op in flight is in a batch with parts.
+// place locates the records of an op within a batch with parts.
 type place struct {
-	part int    // its first one
-	nth  uint32 // records before it in that part
-	at   int    // their bytes
+	part int    // index of the op's first part
+	nth  uint32 // number of records before the op in that part
+	at   int    // size of those records, in bytes
 }
 
 // canShare returns whether o may be in one part with other ops. The node judges a part as a whole,
@@ -142,7 +142,7 @@ func refusalsOf(r *nodev1.AppendResponse) (errs []error, _ error) {
 	return errs, nil
 }
 
-// judgeParts gives the ops of b the outcomes of their parts. errs are the refusals of r. mu is held.
+// judgeParts gives the ops of b the outcomes of their parts. errs is the result of refusalsOf(r). mu is held.
 func (a *appender) judgeParts(b *batch, r *nodev1.AppendResponse, errs []error, res *results) {
 	var again []*op
 	for _, o := range b.ops {

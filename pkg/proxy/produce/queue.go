@@ -1,22 +1,22 @@
 package produce
 
-// fairQueue has the waiting ops of an appender: each client's in their order, and the client
-// that has been served least is next. That is start-time fair queueing (Goyal, Vin and Cheng,
-// SIGCOMM 1996) with equal weights. A client's start grows by the bytes it is served. A client
-// that had no waiting op starts at the present. So it goes before clients that have been served
-// since, and cannot save up time in which it sent nothing.
+// fairQueue holds the waiting ops of an appender. Each client's ops stay in order, and the client that has been served
+// least goes next. That is start-time fair queueing (Goyal, Vin and Cheng, SIGCOMM 1996) with equal weights. A client's
+// start tag (client.start) grows by the bytes that it is served. A client that had no waiting op starts no earlier than
+// the current virtual time. So it goes before clients that have been served since, but earns no credit for the time in
+// which it sent nothing.
 //
 // The appender's mu guards all of it.
 type fairQueue struct {
 	n      int       // ops
-	bytes  int       // of their records, as they stand in a batch
-	line   []*client // a heap: the clients with a waiting op, the least start first
-	now    uint64    // virtual time: the start of the client served last
-	latest uint64    // the greatest start there has been; no start in line is greater, nor is now
+	bytes  int       // size of their records in a batch
+	line   []*client // a min-heap of the clients with a waiting op, ordered by start tag
+	now    uint64    // virtual time: the start tag of the client served last
+	latest uint64    // the greatest start tag so far; an upper bound for q.now and for all tags in q.line
 }
 
-// chargeStep is the number of bytes by which a start moves at least, so that not every small
-// record costs a step through the heap.
+// chargeStep is the smallest number of bytes by which a start tag advances, so that not every small record reorders the
+// heap.
 const chargeStep = 1 << 10
 
 // first returns the client whose turn it is, or nil if no op waits.
@@ -27,8 +27,8 @@ func (q *fairQueue) first() *client {
 	return q.line[0]
 }
 
-// serve removes and returns the oldest op of c, and charges c for cost bytes. It is the turn of
-// c, or c goes ahead of others.
+// serve removes and returns the oldest op of c, and charges c the given cost in bytes. c is either the next client in
+// fair order, or a light client that goes ahead of the others.
 func (q *fairQueue) serve(c *client, cost int) *op {
 	o := c.waiting.head
 	o.cost = cost
@@ -52,9 +52,9 @@ func (q *fairQueue) pushBack(o *op) {
 	q.added(o)
 }
 
-// pushFront puts back the last op that was served and not put back, and returns what its client
-// was charged. The present moves back to when the op was served, or the client would lose its
-// turn.
+// pushFront undoes serve: it puts o back at the head of its client's queue, and refunds what the client was charged.
+// Ops must be put back in the reverse order of serving. The virtual time moves back to when o was served, since the
+// client would otherwise lose its turn.
 func (q *fairQueue) pushFront(o *op) {
 	c := o.client
 	if c.owed -= o.cost; c.owed < 0 {
@@ -75,7 +75,7 @@ func (q *fairQueue) added(o *op) {
 	if c.waiting.n > 1 {
 		return
 	}
-	// A client from another appender may have any start, so clamp it between now and latest.
+	// A client from another appender may have any start tag, so clamp it between q.now and q.latest.
 	c.start = min(max(c.start, q.now), q.latest)
 	c.slot = len(q.line)
 	q.line = append(q.line, c)
@@ -137,8 +137,7 @@ func (q *fairQueue) down(i int) {
 	}
 }
 
-// opQueue is a linked list of waiting ops, oldest first, from which an op in the middle can be
-// removed at once.
+// opQueue is a doubly linked list of waiting ops, oldest first. Removing any op takes constant time.
 type opQueue struct {
 	head, tail *op
 	n          int

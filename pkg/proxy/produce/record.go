@@ -11,9 +11,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// recordOf returns the encoded Record of an encoded ProduceRequest, as a part of req if it
-// came in one piece. It checks the record although nodes do the same: a node refuses the
-// whole batch, which also has the records of other clients.
+// recordOf returns the encoded Record of an encoded ProduceRequest, as a slice of req if the record came in one piece.
+// It checks the record although nodes do the same, because a node would refuse the whole batch, which also has the
+// records of other clients.
 func recordOf(req []byte, limit int) ([]byte, error) {
 	rec, err := record.OfRequest(req)
 	if err != nil {
@@ -39,7 +39,7 @@ func tooLarge(n, limit int) error {
 
 var errMalformed = apierr.Invalid{Why: "malformed request"}
 
-// malformed returns the refusal that a client gets for an error of a parser of package record.
+// malformed converts a parse error from package record to the error for the client.
 func malformed(err error) error {
 	if e := new(record.InvalidError); errors.As(err, &e) {
 		return recorderr.ToAPI(e)
@@ -67,7 +67,7 @@ func malformed(err error) error {
 // produceResponse is an encoded ProduceResponse.
 type produceResponse record.Offset
 
-// Encode makes produceResponse a relay.Encoder.
+// Encode implements relay.Encoder.
 func (p produceResponse) Encode() mem.BufferSlice {
 	b := make([]byte, 0, record.MaxProduceResponse)
 	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceResponse(b, record.Offset(p)))}
@@ -76,7 +76,7 @@ func (p produceResponse) Encode() mem.BufferSlice {
 // producedBatch is an encoded ProduceBatchResponse.
 type producedBatch []record.Offset
 
-// Encode makes producedBatch a relay.Encoder.
+// Encode implements relay.Encoder.
 func (p producedBatch) Encode() mem.BufferSlice {
 	return mem.BufferSlice{mem.SliceBuffer(record.AppendProduceBatchResponse(nil, p))}
 }

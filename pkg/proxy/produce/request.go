@@ -6,11 +6,11 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// partCost is what a part of a held ProduceBatch costs beside its bytes.
+// partCost is the memory, in bytes, that each part of a held ProduceBatch takes in addition to its own size.
 const partCost = 128
 
-// A parser checks the request in o.msg, and moves its records and their destination to o. o.topic
-// may be that of the client's last request. The error is for the client.
+// A parser checks the request in o.msg, and moves its records and their destination to o. On entry, o.topic may hold
+// the topic of the client's previous request, which saves an allocation. The error is for the client.
 type parser func(svc *Service, o *op) error
 
 // parseProduce is the parser of a ProduceRequest, whose record goes to the listener's topic.

@@ -14,7 +14,7 @@ type results struct {
 	unary   []*op
 	spent   []*op // ops that no handler waits for
 	all     load
-	streams load   // of all
+	streams load   // the share of the total load that came from streams
 	by      string // the node that decided the outcomes
 }
 
@@ -38,14 +38,14 @@ func (res *results) add(o *op, offset record.Offset, duplicate bool, err error) 
 	}
 }
 
-// refusal is the first refused part of a ProduceStream. The client takes it to mean that no later
-// record is appended, so it is told only when the records in flight behind it have their outcomes.
+// refusal is the first refused part of a ProduceStream. To the client, a refusal means that no later record was
+// appended. So the proxy reports it only after the stream's later records in flight have their outcomes.
 type refusal struct {
 	err       error
 	overtaken bool // a later record is appended, or may be
 }
 
-// refuse is add for an op whose part the leader has refused with err.
+// refuse calls res.add for an op whose part the leader has refused with err.
 func (res *results) refuse(o *op, err error) {
 	if c := o.client; o.lane != nil && c.refusal == nil && !isUnknown(err) {
 		c.refusal = &refusal{err: err}
@@ -76,8 +76,8 @@ func (o *op) finishInLane() {
 	o.lane.finish(outcome{o.offset, o.position, o.size, o.duplicate}, o.by, err)
 }
 
-// keep leaves the bytes of o, which was added, counted. They are part of b, which may have to
-// be sent again for as long as its outcome is unknown.
+// keep makes the bytes of o continue to count against the bounds, although o has been passed to res.add. They are still
+// in b, which may have to be resent for as long as its outcome is unknown.
 func (res *results) keep(b *batch, o *op) {
 	rec := load{bytes: int64(o.size - opCost)}
 	b.kept.add(rec)
@@ -88,7 +88,7 @@ func (res *results) keep(b *batch, o *op) {
 	}
 }
 
-// end releases b, of which all ops have been added or queued again.
+// end releases b. Each of its ops has been passed to res.add or queued again.
 func (res *results) end(b *batch) {
 	b.failSpan("the batch was not appended, or its outcome is not known") // unless it has ended
 	res.all.add(b.kept)

@@ -12,8 +12,9 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// sendPerKiB is the time that a batch gets for its way to the leader, besides AckTimeout. Otherwise a large
-// batch on a slow link would be sent again and again. Half of the hold timeout is left for a second try.
+// sendPerKiB is the time per KiB that a batch gets to reach the leader, in addition to AckTimeout. Without it, a large
+// batch on a slow link would be resent again and again. The extra time never raises the total above half of the hold
+// timeout, which leaves the other half for a second try.
 const sendPerKiB = time.Second / 64
 
 // hint is the leader that a node named in a refusal. It applies until a table has that leader or a later term.
@@ -22,7 +23,7 @@ type hint struct {
 	term uint64
 }
 
-// leader returns the node to append to by table t, or nil.
+// leader returns the node to append to, according to the hint and table t, or nil.
 func (h *hint) leader(t *route.Table) route.Upstream {
 	if h.id == "" {
 		return t.Leader
@@ -45,7 +46,7 @@ func (a *appender) run() {
 	var (
 		h        hint
 		failures int          // streams in a row without an acknowledgement
-		tried    *route.Table // the table of the last of them
+		tried    *route.Table // the routing table used for the last of those streams
 		hop      bool         // the next try follows a fresh hint
 		after    time.Duration
 	)
@@ -97,8 +98,8 @@ func (a *appender) run() {
 			hop, after = a.learn(up, err, &h)
 		}
 		if v == refusedCaller || v == refusedContent {
-			// The refusal answered all records there were. The next ones are no retry, so the
-			// budget does not pay for them.
+			// The refusal was the final answer for its records. Sending the next records is not a retry, so it takes
+			// nothing from the retry budget.
 			failures = 0
 		}
 		a.stall()
@@ -106,8 +107,8 @@ func (a *appender) run() {
 	}
 }
 
-// learn updates h from err, which ended a stream, and passes the news on to control. It returns whether there
-// is a new leader to go to at once, and for how long the node asks not to be called.
+// learn updates h from err, which ended a stream, and reports what it has learned to package control. It returns
+// whether there is a new leader to try at once, and how long the node has asked the proxy to wait.
 func (a *appender) learn(up route.Upstream, err error, h *hint) (hop bool, after time.Duration) {
 	info, _ := apierr.From(err)
 	from := up.ID()
@@ -121,7 +122,7 @@ func (a *appender) learn(up route.Upstream, err error, h *hint) (hop bool, after
 			return false, 0
 		}
 		if from == h.id && nl.Term < h.term {
-			*h = hint{} // the node that it names does not know its term
+			*h = hint{} // the hinted node has not reached the term of the hint
 		}
 		next := hint{nl.Leader, nl.Term}
 		hop = next != *h && nl.Term >= h.term
@@ -181,9 +182,8 @@ func (a *appender) watch(s *appendStream, t *route.Table, h *hint, timer *time.T
 	}
 }
 
-// check ends the records that have expired. It returns why the stream should end, or when to
-// check again. A batch may be sent between two checks, so no check is further away than the
-// shortest of the timeouts.
+// check ends the records that have expired. It returns why the stream should end, or how long to wait before the next
+// check. A batch may be sent between two checks, so that wait never exceeds the shortest of the timeouts.
 func (a *appender) check(s *appendStream) (pause time.Duration, cause error) {
 	now := a.svc.now()
 	due := a.expire(now)
@@ -254,8 +254,8 @@ func (a *appender) stall() {
 	a.mu.Unlock()
 }
 
-// awaitWork waits for a record to send. It returns false if run has to end: after the idle
-// time, or when the proxy closes.
+// awaitWork waits for a record to send. It returns false if the run goroutine has to end: after IdleTimeout, or when
+// the proxy closes.
 func (a *appender) awaitWork(timer *time.Timer) bool {
 	timer.Reset(a.svc.cfg.IdleTimeout)
 	for idle := false; ; {
@@ -289,8 +289,8 @@ func (a *appender) awaitWork(timer *time.Timer) bool {
 	}
 }
 
-// hold waits until table t is superseded, or for pause unless that is negative. Meanwhile it
-// ends the records that expire. It returns early if none is left.
+// hold waits until table t is superseded or the pause has passed. A negative pause means no time limit. Meanwhile hold
+// ends the records that expire, and it returns early if no record is left.
 func (a *appender) hold(timer *time.Timer, t *route.Table, pause time.Duration) {
 	until := int64(-1)
 	if pause >= 0 {

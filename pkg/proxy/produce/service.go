@@ -47,11 +47,11 @@ func orDefault[T int | int64 | time.Duration](v *T, def T) {
 	}
 }
 
-// pushback is how long a client that met a bound is asked to stay away.
+// pushback is how long a client that has reached a bound is asked to wait before it retries.
 const pushback = 250 * time.Millisecond
 
-// lastChance is how long calls still wait for their outcome after streams were ended. Then
-// each call ends, if necessary with an unknown outcome.
+// lastChance is how long calls still wait for their outcome after Relay.EndStreams. Then each call ends, if necessary
+// with an unknown outcome.
 const lastChance = time.Second
 
 // Service answers the produces of clients.
@@ -63,7 +63,7 @@ type Service struct {
 	start     time.Time
 	limit     *limiter
 	holds     holds
-	retries   *relay.Budget // of append streams; reads have one of their own, so they hold up no produce
+	retries   *relay.Budget // for append streams; reads have a separate budget, so they cannot delay produces
 	ops       opPool
 	hasTopics atomic.Bool // a leader has said that the cluster has enabled topics
 
@@ -94,7 +94,7 @@ type appenderKey struct {
 	kind      kind
 }
 
-// kind is the form in which an appender's records travel.
+// kind is the form in which an appender sends its records.
 type kind uint8
 
 const (

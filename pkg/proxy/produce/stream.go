@@ -111,11 +111,11 @@ func (svc *Service) receive(ss grpc.ServerStream, parse parser, principal string
 	}
 }
 
-// queueInLane is queue for an op in a lane. If there is no room it waits, for as long as a
-// produce is held. It sets *at to the appender before it queues o there: either the handler
-// that leaves finds the appender, or queueInLane sees that the lane has ended.
+// queueInLane is like svc.queue, for an op of a ProduceStream. If there is no room, it waits for up to HoldTimeout. It
+// stores the appender in *at before it queues o there. So if the stream's handler returns concurrently, either the
+// handler finds the appender, or queueInLane sees that the lane has ended.
 func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, at *atomic.Pointer[appender]) error {
-	var released <-chan struct{} // since before the last try
+	var released <-chan struct{} // obtained before the last try, so that no release is missed
 	var timeout <-chan time.Time
 	for {
 		a, err := svc.appenderOf(k)
@@ -200,7 +200,7 @@ func (svc *Service) answer(ss grpc.ServerStream, l *lane, s *session.Session, at
 func tell(ss grpc.ServerStream, s *session.Session, told []outcome) error {
 	var b burst.Builder
 	for i, o := range told {
-		s.Appended(o.position, o.duplicate) // before the client can know
+		s.Appended(o.position, o.duplicate) // before the client can receive the outcome
 		b.Add(record.MaxProduceResponse, func(to []byte) []byte { return record.AppendProduceResponse(to, o.offset) })
 		if i == len(told)-1 || !b.Fits(record.MaxProduceResponse) {
 			if err := b.Flush(ss.Context(), ss.SendMsg); err != nil {

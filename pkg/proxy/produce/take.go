@@ -2,8 +2,8 @@ package produce
 
 import "github.com/logd-io/logd/pkg/record"
 
-// The first two batches in flight (ahead) may have any size, and each further one must be full. If the recent
-// peak of records is at least crowded, the second one waits for more records (isGathering).
+// The constant ahead is how many batches in flight may have any size. Each further batch must be full. If the recent
+// peak number of records reaches the constant crowded, the second batch waits for more records (see isGathering).
 const (
 	ahead   = 2
 	crowded = 8
@@ -18,14 +18,14 @@ type admission int
 
 const (
 	admitNone  admission = iota // no batch may be made
-	admitLight                  // those of light clients
+	admitLight                  // only the records of light clients
 	admitAll
 )
 
-// admits returns whose records may go into a new batch now. Two batches in flight keep the leader busy: it
-// writes one while the other is on its way. More batches would each be smaller, and cost both sides just as
-// much. So a third batch must be full, or have a record that travels alone. Beside heavy clients it is
-// reserved for light ones, so that these do not wait for the records of others. mu is held.
+// admits returns whose records may go into a new batch now. Two batches in flight keep the leader busy: it writes one
+// while the other is in transit. More batches would each be smaller, but cost proxy and leader just as much. So a third
+// batch must be full, or hold a record that needs a batch of its own. While both light and heavy clients send, further
+// batches are reserved for the light clients, so that they do not wait for the records of heavy ones. mu is held.
 func (a *appender) admits() admission {
 	switch n := len(a.inflight); {
 	case a.paused || n >= record.Window || a.queue.n == 0:
@@ -56,10 +56,10 @@ func (a *appender) isSolo(o *op) bool { return o.alone || o.keyed && a.kind != i
 // as the last one was. mu is held.
 func (a *appender) hasPartsWaiting() bool { return a.cramped && a.queue.n >= record.MaxParts }
 
-// isGathering returns whether the next batch should wait for more records. Many clients that each wait for an
-// answer come back at about the same time. A batch for the first of them alone would cost both sides as much as
-// a batch for half of them. So the next batch waits for half of them while batches are in flight, and
-// otherwise it may linger. mu is held.
+// isGathering returns whether the next batch should wait for more records. Clients that each wait for an answer send
+// their next records at about the same time. A batch for only the first client would cost proxy and leader as much as a
+// batch for half of the clients. So while batches are in flight, the next batch waits for half of the recent peak
+// number of records. With no batch in flight, it may linger (see linger). mu is held.
 func (a *appender) isGathering() bool {
 	if len(a.inflight) == 0 {
 		return a.queue.n < a.linger.want
@@ -77,9 +77,9 @@ func (a *appender) recordsInFlight() (n int) {
 	return n
 }
 
-// take makes the next batch of the waiting records that admitted allows, or returns nil if
-// there are none. Up to half of it is for light clients. The rest is for all clients in fair
-// order, so that many light ones cannot keep the heavy ones out. mu is held.
+// take makes the next batch from the waiting records that the admission allows, or returns nil if there are none. With
+// admitAll, up to half of the batch is for light clients. The rest is for all clients in fair order, so that many light
+// clients cannot starve the heavy ones. mu is held.
 func (a *appender) take(admitted admission, res *results) *batch {
 	now, limit := a.svc.now(), a.svc.cfg.BatchBytes
 	if a.isUneven(now) {
@@ -112,10 +112,10 @@ func (a *appender) take(admitted admission, res *results) *batch {
 	return b
 }
 
-// put moves the oldest op of c to b, and returns false if it does not fit into the first room
-// bytes of b. An op that travels alone fits only into an empty batch. Since batches are scarce,
-// its client is charged for a full one. Parts are scarce too, so a new one costs at least its share
-// of a full batch. mu is held.
+// put moves the oldest op of c to b, and returns false if the op does not fit. The parameter room is the size to which
+// b may grow, and the parameter full is the size of a full batch, both in bytes. An op that needs a batch of its own
+// fits only into an empty batch. Since the number of batches in flight is limited, its client is charged for a full
+// one. The number of parts is limited too, so a new part costs at least its share of a full batch. mu is held.
 func (a *appender) put(b *batch, c *client, room, full int) bool {
 	o := c.waiting.head
 	n, count := o.bytes(), o.count()
@@ -132,7 +132,7 @@ func (a *appender) put(b *batch, c *client, room, full int) bool {
 	if a.kind == inParts {
 		before := len(b.parts)
 		if room < full && before >= record.MaxParts/2 {
-			return false // light clients get half of the parts, as of the bytes
+			return false // light clients get half of the parts, just as they get half of the bytes
 		}
 		if !b.assign(o, a.canShare(o)) {
 			a.cramped = true

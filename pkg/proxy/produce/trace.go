@@ -11,8 +11,8 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// startSpan starts the batch's span if a call that waits for the batch has one: below the first
-// of these, and with a link to each. The ops are in flight, so no other goroutine touches them.
+// startSpan starts the batch's span if any call that waits for the batch has a span. The new span is a child of the
+// first call's span, and links to the span of each call. The ops are in flight, so no other goroutine touches them.
 func (b *batch) startSpan(tracer trace.Tracer) {
 	if tracer == nil {
 		return
@@ -20,7 +20,7 @@ func (b *batch) startSpan(tracer trace.Tracer) {
 	var first, last trace.Span
 	var links []trace.Link
 	for _, o := range b.ops {
-		if o.span == nil || o.span == last { // the records of a stream are side by side
+		if o.span == nil || o.span == last { // the records of a stream are adjacent
 			continue
 		}
 		if last = o.span; first == nil {
@@ -46,7 +46,7 @@ func (b *batch) noteSent(node string) {
 	}
 }
 
-// endSpan ends the span of a batch that node has answered with r.
+// endSpan ends the span of a batch that the given node has answered with r.
 func (b *batch) endSpan(node string, r *nodev1.AppendResponse) {
 	if b.span != nil {
 		where := attribute.Int64("logd.offset", int64(r.GetFirstOffset()))

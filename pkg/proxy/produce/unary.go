@@ -17,14 +17,14 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// call is the request that interceptors see of a Produce. It does not refer to the op, which
-// may belong to another call when they look.
+// call is the request value that interceptors get for a Produce. It does not refer to the op, which may have been
+// recycled for another call by the time they read it.
 type call struct {
 	handled bool
 	by      string
 }
 
-// ServedBy makes call a relay.Served.
+// ServedBy implements relay.Served.
 func (c *call) ServedBy() string { return c.by }
 
 // Produce is the [grpc.MethodHandler] of log.v1.Log/Produce. It appends one record to the
@@ -43,7 +43,7 @@ func (svc *Service) ProduceBatch(srv any, ctx context.Context, decode func(any) 
 	return svc.unary(ctx, logv1.Topics_ProduceBatch_FullMethodName, parseBatch, srv, decode, intercept)
 }
 
-// unary answers a call of method, whose request parse understands.
+// unary handles a call of the named method, and decodes its request with the given parser.
 func (svc *Service) unary(ctx context.Context, method string, parse parser, srv any, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
 	o := svc.ops.get()
 	if err := decode(&o.msg); err != nil {
@@ -65,8 +65,8 @@ func (svc *Service) unary(ctx context.Context, method string, parse parser, srv 
 	return reply, err
 }
 
-// produce appends the records in o.msg, and owns o. It sets *by to the node that had a part in
-// the outcome.
+// produce appends the records in o.msg, and takes ownership of o. It sets *by to the id of the node that decided the
+// outcome.
 func (svc *Service) produce(ctx context.Context, parse parser, o *op, by *string) (any, error) {
 	principal, err := svc.relay.Principal(ctx)
 	if err == nil {
@@ -125,8 +125,8 @@ func (svc *Service) reply(ctx context.Context, o *op, s *session.Session) (any, 
 	return produceResponse(o.offset), nil
 }
 
-// await waits for o's outcome. It returns false if the client should not wait any longer: it
-// has gone, its deadline is near, or streams were ended a while ago.
+// await waits for o's outcome. It returns false if the call should not wait any longer: the client has gone, its
+// deadline is near, or lastChance has passed since Relay.EndStreams.
 func (svc *Service) await(ctx context.Context, o *op) bool {
 	alarm := o.setAlarm(svc.now())
 	defer o.stopAlarm()
@@ -151,7 +151,7 @@ func (svc *Service) await(ctx context.Context, o *op) bool {
 	return false
 }
 
-// queue gives o, which came over the connection from, to the principal's appender.
+// queue gives o to the principal's appender. The address identifies the client's connection.
 func (svc *Service) queue(principal string, o *op, from net.Addr) (*appender, error) {
 	k := o.kind()
 	if k == keyed && svc.relay.Tables.Load().Topics {
@@ -168,7 +168,7 @@ func (svc *Service) queue(principal string, o *op, from net.Addr) (*appender, er
 	}
 }
 
-// refusal returns the error that a client gets for err of enqueue.
+// refusal converts an error of enqueue to the error for the client.
 func (svc *Service) refusal(err error) error {
 	if isNoRoom(err) {
 		svc.metrics.refused.Inc()

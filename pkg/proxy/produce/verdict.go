@@ -17,7 +17,7 @@ type verdict int
 const (
 	unknown        verdict = iota // may have been appended
 	refusedForNow                 // was not appended; another node may take it, or the same one later
-	refusedNumber                 // was not appended under these numbers
+	refusedNumber                 // was not appended under this producer id, epoch and sequence number
 	refusedContent                // was not appended and never will be
 	refusedCaller                 // was not appended: the principal may not produce
 )
