@@ -17,9 +17,9 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// OtherCluster returns the error for all calls while only nodes of another cluster than t's answer. Otherwise
-// it returns nil. Waiting does not help: only another proxy, or this one after a restart, can serve that
-// cluster.
+// OtherCluster returns the error that every call gets while all nodes that answer belong to a cluster other than
+// t.ClusterID. Otherwise it returns nil. Waiting does not help: only another proxy, or this one after a restart, can
+// serve that cluster.
 func OtherCluster(t *route.Table) error {
 	if t.OtherID == "" {
 		return nil
@@ -27,14 +27,14 @@ func OtherCluster(t *route.Table) error {
 	return apierr.OtherCluster{Served: t.ClusterID, Found: t.OtherID}
 }
 
-// Refusal returns a node's definite refusal as its client gets it.
+// Refusal converts a node's definite refusal to the error for the proxy's client.
 func Refusal(err error) error {
 	info, _ := apierr.From(err)
 	return info.Err()
 }
 
-// AdmitRead returns the principal of a unary read, or the error for a client that has no identity or is past its
-// rate of reading.
+// AdmitRead returns the principal of a unary read. It returns an error if the client has no identity or has exceeded
+// its read rate.
 func (r *Relay) AdmitRead(ctx context.Context) (principal string, err error) {
 	if principal, err = r.Principal(ctx); err != nil {
 		return "", err
@@ -47,7 +47,7 @@ func (r *Relay) AdmitRead(ctx context.Context) (principal string, err error) {
 
 // PastRate converts a throttle's err to the error for the client. Nil stays nil.
 func PastRate(err error) error {
-	if err == nil { // before e, which is on the heap
+	if err == nil { // return before e is declared, since e is allocated on the heap
 		return nil
 	}
 	var e *throttle.Error
@@ -57,8 +57,7 @@ func PastRate(err error) error {
 	return err
 }
 
-// Pushback returns the trailer that tells gRPC clients when to come again after err, or nil
-// if err is not OVERLOADED.
+// Pushback returns the trailer that tells gRPC clients when to retry after err, or nil if err is not OVERLOADED.
 func Pushback(err error) metadata.MD {
 	if apierr.ReasonOf(err) != apierr.ReasonOverloaded {
 		return nil
@@ -67,7 +66,7 @@ func Pushback(err error) metadata.MD {
 	return metadata.Pairs(record.MetadataPushback, strconv.FormatInt(max(info.RetryAfter().Milliseconds(), 1), 10))
 }
 
-// WithPushback returns err, the error of the unary call of ctx, and sets its Pushback trailer.
+// WithPushback sets the Pushback trailer for err on the unary call that ctx belongs to, and returns err.
 func WithPushback(ctx context.Context, err error) error {
 	if md := Pushback(err); md != nil {
 		_ = grpc.SetTrailer(ctx, md) // fails only when the client has gone
@@ -85,8 +84,8 @@ func NoTopics(leader string) error {
 	return status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without topics; upgrade all nodes first", leader)
 }
 
-// Bounded returns ctx with the time that a unary call may take: a little less than the client
-// has, and never more than the hold timeout.
+// Bounded returns ctx with the timeout for a unary call: a little less than the time until the client's deadline, and
+// never more than the hold timeout.
 func (r *Relay) Bounded(ctx context.Context) (context.Context, context.CancelFunc) {
 	left := r.HoldTimeout
 	if dl, ok := ctx.Deadline(); ok {

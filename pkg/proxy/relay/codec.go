@@ -15,13 +15,13 @@ func ServerCodec() grpc.ServerOption { return grpc.ForceServerCodecV2(newCodec()
 // Codec returns the codec of ServerCodec.
 func Codec() encoding.CodecV2 { return newCodec() }
 
-// NodeCodec is the option of calls to nodes whose messages pass as bytes.
+// NodeCodec returns the option for calls to nodes that send or receive messages as raw bytes.
 func NodeCodec() grpc.CallOption { return nodeCodec }
 
 var nodeCodec = grpc.ForceCodecV2(newCodec())
 
-// codec leaves a Received and an Encoder as they are, and encodes other messages as
-// protobuf. Its name is that of protobuf, since the bytes are the same.
+// codec passes the bytes of a Received or an Encoder through unchanged, and treats other messages as protobuf. It has
+// the name of the protobuf codec, since the bytes on the wire are the same.
 type codec struct {
 	protobuf encoding.CodecV2
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// ForPrincipal returns ctx for calls to nodes on behalf of principal. Nothing else that the
-// client sent goes along.
+// ForPrincipal returns a context for calls to nodes on behalf of the principal. It carries none of the client's
+// metadata.
 func ForPrincipal(ctx context.Context, principal string) context.Context {
 	return metadata.NewOutgoingContext(ctx, metadata.Pairs(record.MetadataPrincipal, HeaderSafe(principal)))
 }
 
-// ForCluster returns ctx for one call to a node, which names the cluster that the answer must
-// come from. Use it when the call begins: the address may by now belong to a node of another
-// cluster, and that node then refuses.
+// ForCluster returns a context for one call to a node. The context names the cluster that the answer must come from.
+// Call ForCluster when the call begins: the address may meanwhile belong to a node of another cluster, and that node
+// then refuses the call.
 func (r *Relay) ForCluster(ctx context.Context) context.Context {
 	if id := r.Tables.Load().ClusterID; id != "" {
 		return metadata.AppendToOutgoingContext(ctx, record.MetadataCluster, id)

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Tables has the newest routing table. A *route.Holder is one.
+// Tables provides the newest routing table. *route.Holder implements it.
 type Tables interface {
 	Load() *route.Table
 	// Position returns a position that the log has reached.
@@ -27,7 +27,8 @@ type Tables interface {
 
 // Hints receives what the data path learns about the cluster. Its methods never block.
 type Hints interface {
-	// NotLeader records that node from named leader, at addr, as the leader of term. leader and addr may be empty.
+	// NotLeader records a NOT_LEADER answer. Its arguments are the id of the answering node, and the id, address and
+	// term of the leader that the answer names. The leader's id and address may be empty.
 	NotLeader(from, leader, addr string, term uint64)
 	// Failed records that node id did not answer as a healthy node does.
 	Failed(id string, err error)
@@ -36,15 +37,15 @@ type Hints interface {
 // Config is what produces and reads have in common.
 type Config struct {
 	Tables Tables // required
-	Hints  Hints  // nil: they are dropped
+	Hints  Hints  // nil: hints are dropped
 	// Principal returns the principal of a client's call. An error refuses the call.
 	// Nil: it is "local" for every call.
 	Principal func(context.Context) (string, error)
-	// Topic is the topic that log.v1.Log reads and writes; record.DefaultTopic.
+	// Topic is the topic that log.v1.Log reads and writes. The default is record.DefaultTopic.
 	Topic string
-	// HoldTimeout is the longest that a call waits for a leader, or a read for any node; 10 s.
+	// HoldTimeout is the longest that a call waits for a leader, or a read for any node. The default is 10 s.
 	HoldTimeout time.Duration
-	Rates       *throttle.Throttle // of each principal; calls are counted before they come here; nil: none
+	Rates       *throttle.Throttle // rate limits per principal; calls are counted before they get here; nil: none
 
 	Tracer     trace.Tracer          // nil: nothing is traced
 	Logger     hclog.Logger          // nil: quiet
@@ -61,7 +62,7 @@ type Relay struct {
 	ending    context.Context //nolint:containedctx // over once EndStreams was called
 	endStream context.CancelFunc
 
-	mu      sync.Mutex     // orders Go with Close
+	mu      sync.Mutex     // serialises the methods Go and Close
 	closed  chan struct{}  // closed by Close, under mu
 	running sync.WaitGroup // goroutines that Go has started
 }

@@ -7,15 +7,15 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Served is the request that interceptors see of a unary call. After the handler it knows
-// which node served the call.
+// Served is the request value that interceptors get for a unary call. Once the handler has returned, it reports which
+// node served the call.
 type Served interface {
-	// ServedBy returns the node's id. It is empty if no node was asked, or none is known to
-	// have had a part in the outcome.
+	// ServedBy returns the node's id. It is empty if no node was asked, or if no node is known to have decided the
+	// outcome.
 	ServedBy() string
 }
 
-// StreamServed knows which node served a stream last. The stream may still be open.
+// StreamServed holds the id of the node that last served a stream. It may be read while the stream is open.
 type StreamServed struct{ by atomic.Pointer[string] }
 
 type servedKey struct{}

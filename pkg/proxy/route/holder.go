@@ -36,8 +36,8 @@ func (h *Holder) Load() *Table {
 	}
 }
 
-// Publish puts t in place and then closes Superseded of the one before. The
-// control loop alone calls it. A table is published once.
+// Publish makes t the newest table, and then closes the Superseded channel of the previous one. Only the control loop
+// calls it. A table is published once.
 func (h *Holder) Publish(t *Table) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

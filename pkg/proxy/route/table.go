@@ -24,14 +24,15 @@ type Upstream interface {
 	Received() int64
 }
 
-// Lasting is the option of a unary call that may take long. Conn keeps room for short calls beside these.
+// Lasting is a call option that marks a unary call as possibly long-running. Upstream.Conn limits the number of such
+// calls per connection, so that short calls still have room.
 type Lasting struct{ grpc.EmptyCallOption }
 
 // Spec is what a Table is made of.
 type Spec struct {
-	// ClusterID is the uuid all of this belongs to; empty while none is known.
+	// ClusterID is the uuid of the cluster that the table describes. It is empty while no cluster is known.
 	ClusterID string
-	// OtherID is the cluster of the nodes that answer, if none of ours does. Otherwise it is empty.
+	// OtherID is set if only nodes of another cluster answer. It is the uuid of that cluster.
 	OtherID string
 	// Topics is true if the cluster has enabled topics, so that offsets and positions differ.
 	Topics bool
@@ -53,7 +54,7 @@ type Table struct {
 	Spec
 	picker     balance.Picker // over Followers
 	superseded chan struct{}  // closed by Holder when a newer Table is in place
-	tenure     *tenure        // of the last node that led; set by Holder; nil: none has
+	tenure     *tenure        // of the last known leader; set by Holder; nil: no leader was known yet
 }
 
 // tenure lasts from the first table with a given leader until a table has another leader.
@@ -76,9 +77,9 @@ func New(s Spec) *Table {
 	return &Table{Spec: s, picker: s.Policy.Build(cs), superseded: make(chan struct{})}
 }
 
-// PickReader returns the node to read from: a follower chosen by the policy, or else the leader. It never
-// returns a node that skip refuses, and ok is false if none is left. The policy may send equal keys to the
-// same node. skip may be nil.
+// PickReader returns the node to read from: a follower chosen by the policy, or else the leader. It leaves out the
+// nodes for which the skip function, which may be nil, returns true. ok is false if no node is left. The policy may
+// send equal keys to the same node.
 func (t *Table) PickReader(key string, skip func(id string) bool) (u Upstream, ok bool) {
 	if i, ok := t.picker.Pick(key, skip); ok {
 		return t.Followers[i], true

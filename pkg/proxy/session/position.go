@@ -46,7 +46,7 @@ func parse(values []string) (cluster string, position record.Position, ok bool) 
 	return cluster, record.Position(number), err == nil
 }
 
-// Metadata returns position as replies carry it, or nil while the cluster is not known.
+// Metadata encodes a position as the metadata of a reply. It returns nil while the cluster is not known.
 func (s *Store) Metadata(position record.Position) metadata.MD {
 	id := s.cluster()
 	if id == "" {
@@ -57,8 +57,8 @@ func (s *Store) Metadata(position record.Position) metadata.MD {
 	return metadata.MD{record.MetadataPosition: {string(strconv.AppendUint(b, uint64(position), 10))}}
 }
 
-// SetHeader puts the position of sess, or asked if that is higher, into the header of a unary reply. A client
-// that always sends the last position it received must never fall behind one that it has sent.
+// SetHeader puts a position into the header of a unary reply: the position of sess or the one that the client sent
+// (asked), whichever is higher. So a client that always sends back the last position it received never goes backwards.
 func (s *Store) SetHeader(ctx context.Context, sess *Session, asked record.Position) {
 	if md := s.Metadata(max(sess.Position(), asked)); md != nil {
 		_ = grpc.SetHeader(ctx, md) // fails only when the client has gone

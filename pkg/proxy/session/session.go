@@ -1,5 +1,5 @@
-// Package session knows how far clients have seen the log, so that they read their writes and
-// never see an older log than before, whichever nodes their reads go to.
+// Package session tracks how far each client has seen the log, so that clients read their own writes and never see an
+// older log than before, whichever nodes their reads go to.
 //
 // A call belongs to a [Session]: the one that its client names, that of its connection, or
 // the one that all other calls share. A read asks nodes for a log that has reached the
@@ -34,7 +34,7 @@ type Session struct {
 	forgotten atomic.Pointer[place]
 }
 
-// Position returns how much of the log the client was told of.
+// Position returns the position up to which the client has seen the log.
 func (s *Session) Position() record.Position { return record.Position(s.position.Load()) }
 
 // IsKnown returns whether Position covers what the client saw before this proxy started. If
@@ -54,9 +54,9 @@ func (s *Session) Advance(position record.Position) {
 	}
 }
 
-// Appended notes that the leader has accepted or refused a write of the client. A node that has reached
-// position shows the outcome. Unless the write is a duplicate, it is ordered after every record that was
-// readable when it was sent.
+// Appended records that the leader has accepted or refused a write of the client. Reads from a node that has reached
+// the given position reflect that outcome. Unless the write is a duplicate, it is ordered after every record that was
+// readable when it was sent, so IsKnown becomes true.
 func (s *Session) Appended(position record.Position, duplicate bool) {
 	s.Advance(position)
 	if !duplicate && !s.known.Load() {
@@ -64,14 +64,14 @@ func (s *Session) Appended(position record.Position, duplicate bool) {
 	}
 }
 
-// Learn notes that every record that any client was told of lies below position.
+// Learn advances the session to a position above every record that any client has seen, so IsKnown becomes true.
 func (s *Session) Learn(position record.Position) {
 	s.Advance(position)
 	s.known.Store(true)
 }
 
-// Confirm notes that a node has shown the client the log up to position. For a session that
-// the client named, it also proves asked, the position that the client sent.
+// Confirm records that a node has served the client a read at the given position. That answer also confirms the
+// position that the client sent (asked), which the session adopts only if the client has named the session.
 func (s *Session) Confirm(position record.Position, named bool, asked record.Position) {
 	s.Advance(position)
 	if s.shrunk.Load() != nil {

@@ -29,8 +29,9 @@ type Config struct {
 	Max   int // sessions remembered; 0: 10,000
 }
 
-// Store remembers sessions, and forgets the least recently used first. A session that comes
-// back after that is new, so its first read asks the leader. Calls that are still open on the old one advance it too.
+// Store remembers sessions, and evicts the least recently used first. If the client of an evicted session returns, it
+// gets a new session, whose first read asks the leader. Calls that are still open on the evicted session advance the
+// new one too.
 type Store struct {
 	cfg     Config
 	cluster func() string
@@ -93,13 +94,14 @@ func (s *Store) get(k key) *Session {
 	return &n.Session
 }
 
-// place is where a Store keeps a session.
+// place identifies a session by its Store and key, so that an evicted session can find its replacement.
 type place struct {
 	store *Store
 	key   key
 }
 
-// advance advances the session that has the place now. If there is none, the next one asks the leader.
+// advance advances the session that is currently stored under p.key. If there is none, it does nothing: a later session
+// with that key starts by asking the leader.
 func (p *place) advance(position record.Position) {
 	p.store.mu.Lock()
 	e := p.store.byID[p.key]
@@ -126,6 +128,6 @@ func (s *Store) Seen() (position record.Position, known bool) {
 	if s.cfg.Scope != PerProxy {
 		return 0, false
 	}
-	known = s.shared.IsKnown() // before the position, which covers it
+	known = s.shared.IsKnown() // read first: the position is advanced before this flag is set
 	return s.shared.Position(), known
 }

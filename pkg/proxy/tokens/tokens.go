@@ -31,7 +31,7 @@ type hash = [sha256.Size]byte
 // Grant is one line of the file.
 type Grant struct {
 	Principal string
-	// Valid ends when the file no longer has the line.
+	// Valid is a context that is cancelled when the line is removed from the file.
 	Valid context.Context //nolint:containedctx // an event, not a request
 
 	hash   hash
@@ -68,7 +68,7 @@ func (f *File) Find(token string) (found *Grant) {
 	return found
 }
 
-// Prepare reads the file again. Calling use activates its tokens.
+// Prepare reads the file again, and returns a function that activates its tokens.
 func (f *File) Prepare() (use func(), err error) {
 	lines, err := read(f.path)
 	if err != nil {
@@ -95,7 +95,7 @@ func (f *File) Run(ctx context.Context, log hclog.Logger) error {
 		case <-ctx.Done():
 			return nil
 		}
-		f.mu.Lock() // or these lines could replace newer ones of a reload
+		f.mu.Lock() // held during the read, so that these lines cannot replace newer ones from a reload
 		lines, err := read(f.path)
 		changed := err == nil && before != nil && maps.Equal(lines, before) && f.use(lines)
 		f.mu.Unlock()
@@ -112,7 +112,7 @@ func (f *File) Run(ctx context.Context, log hclog.Logger) error {
 	}
 }
 
-// use makes lines the grants, and returns whether that changed any. mu is held.
+// use replaces the grants with those of the given lines, and returns whether any grant changed. mu is held.
 func (f *File) use(lines map[hash]string) (changed bool) {
 	added := maps.Clone(lines)
 	var grants []*Grant
@@ -134,7 +134,8 @@ func (f *File) use(lines map[hash]string) (changed bool) {
 	return changed || len(added) > 0
 }
 
-// read returns the principals in a file by hash. Its errors quote no line, which could hold a token.
+// read returns the principals in a file, by token hash. Its errors never quote a line, since the line could contain a
+// token.
 func read(path string) (map[hash]string, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {

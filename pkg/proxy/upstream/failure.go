@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/internal/errline"
 )
 
-// failures remembers why the attempts to connect to a node fail. gRPC tells that only to calls, and a node without
-// a connection gets none.
+// failures remembers why the attempts to connect to a node fail. gRPC reports the reason only in the errors of calls,
+// and the proxy makes no calls to a node without a connection.
 type failures struct {
 	report func(error) // gets the first error of each cause; may be nil
 
@@ -43,7 +43,7 @@ func (n *Node) Failure() error {
 	return n.failures.last
 }
 
-// dialer returns a dialer for gRPC that notes the errors of dial.
+// dialer wraps a dial function for gRPC, and records its errors.
 func (f *failures) dialer(dial func(ctx context.Context, network, address string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := dial(ctx, "tcp", address)

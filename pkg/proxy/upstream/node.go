@@ -52,7 +52,7 @@ type Node struct {
 	calls    atomic.Int64
 	answers  atomic.Int64  // never decreases
 	received atomic.Int64  // bytes, on all its connections
-	idle     chan struct{} // capacity 1: inFlight has come down to 0 since it was last drained
+	idle     chan struct{} // capacity 1: signals that inFlight has dropped to 0
 }
 
 // Name returns the certificate name in a node id, which is the part before the last dot.

@@ -25,7 +25,7 @@ type Config struct {
 	DrainTimeout time.Duration
 	// DialOptions are added to every connection, for stats handlers and interceptors.
 	DialOptions []grpc.DialOption
-	// Dial connects to a node; nil: the operating system does.
+	// Dial connects to a node. The default is net.Dialer.DialContext.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Failed, if set, gets the errors of attempts to connect, each cause once until an attempt succeeds. id is
 	// empty for a node that is not known yet.
