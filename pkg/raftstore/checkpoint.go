@@ -22,9 +22,8 @@ const MaxStateBytes = 4 << 20
 //	| body crc32c u32 | header crc32c u32, of all before it
 //	| configuration (as hashicorp/raft encodes it) | state
 //
-// Its name is `<index, 20 digits>-<term>.ckp`. The checkpoint at which the log starts has a
-// second copy with the suffix .copy, since no other node can be brought up from this one without
-// it.
+// Its name is `<index, 20 digits>-<term>.ckp`. The checkpoint at which the log starts has a second copy with the suffix
+// .copy, since this node cannot bring up a new node without that checkpoint.
 const (
 	checkpointMagic  = "logdckp1"
 	checkpointHeader = 8 + 3*4 + 5*8 + 2*4

@@ -22,20 +22,21 @@ import (
 const (
 	// keepNewest is how many of the newest checkpoints are kept in any case.
 	keepNewest = 3
-	// keepSteps is the number of steps of equal size, in bytes of the log, between the other
-	// checkpoints that are kept.
+	// keepSteps spaces out the older checkpoints: the log's bytes are divided into this many equal steps, and one
+	// checkpoint is kept per step.
 	keepSteps = 32
 )
 
-// checkpoints is the set of checkpoint files. Writing and removing files happens under change. mu
-// guards list and is never held during I/O.
+// checkpoints is the set of checkpoint files. The change mutex is held while files are written or removed. mu guards
+// the list and is never held during I/O.
 type checkpoints struct {
 	fs     vfs.FS
 	dir    string
 	logger hclog.Logger
-	// onLoss is called when the checkpoint at base is discarded. It may be nil, and must not block.
+	// onLoss is called when the checkpoint at the log's start is discarded. It may be nil, and must not block.
 	onLoss func()
-	// isReplacing is set while PutCheckpoint replaces the files that keep has spared. The store stays blocked meanwhile.
+	// isReplacing is set while PutCheckpoint replaces the unreadable files that checkpoints.keep has left in place. The
+	// store stays blocked meanwhile.
 	isReplacing atomic.Bool
 
 	change   sync.Mutex
@@ -64,7 +65,7 @@ func openCheckpoints(fsys vfs.FS, dir string, logger hclog.Logger) (*checkpoints
 		}
 		h, err := c.readHeader(n)
 		if err == nil && !h.hasName(n) {
-			err = fmt.Errorf("it is checkpoint %s", h.id()) // either damaged, or its right file exists
+			err = fmt.Errorf("it is checkpoint %s", h.id()) // it is damaged, or a file with the correct name exists
 		}
 		if isOutOfReach(err) {
 			return nil, fmt.Errorf("read checkpoint: %w", err)
@@ -99,10 +100,10 @@ func (h *checkpoint) hasName(name string) bool {
 	return strings.TrimSuffix(name, copySuffix) == h.id()+checkpointSuffix
 }
 
-// rename corrects checkpoints with a wrong name, for instance after two files were swapped. It
-// skips a checkpoint whose right file is valid. It reads all of them before it writes the first,
-// since two may have each other's name. A crash between two writes loses one checkpoint, but the
-// one at the log's start has a copy.
+// rename corrects checkpoints with a wrong file name, for instance after two files were swapped. It skips a checkpoint
+// that also has a valid file under the correct name. It reads all misnamed files before it writes the first, since two
+// may have each other's name. A crash between two writes loses one checkpoint, but the one at the log's start has a
+// copy.
 func (c *checkpoints) rename() error {
 	names, err := c.fs.List(c.dir)
 	if err != nil {
@@ -191,8 +192,8 @@ func (c *checkpoints) read(h *checkpoint) (raft.Configuration, []byte, error) {
 	return raft.Configuration{}, nil, errors.Join(errs...)
 }
 
-// settle fits the set to the opened log, and removes the checkpoints below its start. It fails if
-// the set and the log contradict each other.
+// settle reconciles the set with the opened log, and removes the checkpoints below the log's start. It fails if the set
+// and the log contradict each other.
 func (c *checkpoints) settle(start commitlog.Start, last uint64, damage bool) error {
 	newest := c.newest()
 	if newest != nil && newest.index > last {
@@ -209,7 +210,7 @@ func (c *checkpoints) settle(start commitlog.Start, last uint64, damage bool) er
 	if h := c.at(start.Index); h != nil {
 		if err := c.repair(h, true); err != nil && !vfs.IsFull(err) {
 			return err
-		} // after a full disk, retention repairs it
+		} // if the disk is full, retention repairs the checkpoint later
 	}
 	return nil
 }
@@ -225,7 +226,7 @@ func (c *checkpoints) at(index uint64) *checkpoint {
 	return nil
 }
 
-// snapshot returns the current list, which is immutable, and base.
+// snapshot returns the current list, which is immutable, and the index of the checkpoint at the log's start.
 func (c *checkpoints) snapshot() (list []*checkpoint, base uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -239,8 +240,8 @@ func (c *checkpoints) newest() *checkpoint {
 	return nil
 }
 
-// covered returns the newest checkpoint whose records are all below next, the end of the
-// offset index. It returns nil if there is none.
+// covered returns the newest checkpoint whose records are all below the given position, which is the end of the offset
+// index. It returns nil if there is none.
 func (c *checkpoints) covered(next record.Position) *checkpoint {
 	list, _ := c.snapshot()
 	for i := len(list) - 1; i >= 0; i-- {
@@ -261,7 +262,7 @@ func (c *checkpoints) find(id string) *checkpoint {
 	return nil
 }
 
-// put writes a checkpoint durably and adds it to the set. The caller holds change.
+// put writes a checkpoint durably and adds it to the set. The caller holds c.change.
 func (c *checkpoints) put(h *checkpoint, config, state []byte) error {
 	h.name = h.id() + checkpointSuffix
 	if err := vfs.WriteFileAtomic(c.fs, path.Join(c.dir, h.name), h.encode(config, state)); err != nil {
@@ -282,9 +283,8 @@ func (c *checkpoints) put(h *checkpoint, config, state []byte) error {
 	return nil
 }
 
-// forget durably removes a checkpoint that was just put. If a checkpoint that empties the log
-// came back after a crash, records that are acknowledged from now on would be lost. The caller
-// holds change.
+// forget removes a checkpoint that was just written. The removal is durable: if a checkpoint that empties the log
+// reappeared after a crash, the records acknowledged in the meantime would be lost. The caller holds c.change.
 func (c *checkpoints) forget(h *checkpoint) error {
 	c.mu.Lock()
 	var list []*checkpoint
@@ -304,7 +304,7 @@ func (c *checkpoints) forget(h *checkpoint) error {
 	return nil
 }
 
-// writeCopy writes the second copy of a checkpoint. The caller holds change.
+// writeCopy writes the second copy of a checkpoint. The caller holds c.change.
 func (c *checkpoints) writeCopy(h *checkpoint) error {
 	name := path.Join(c.dir, h.id()+checkpointSuffix+copySuffix)
 	if b, err := vfs.ReadFile(c.fs, name); err == nil && h.same(b) == nil {
@@ -323,9 +323,9 @@ func (c *checkpoints) writeCopy(h *checkpoint) error {
 	return nil
 }
 
-// newestBelow returns the newest readable checkpoint above the entry start whose records are all
-// below the position lowest. The log will start there. newestBelow discards checkpoints that turn
-// out to be damaged.
+// newestBelow returns the checkpoint at which the log can start next, or nil. That is the newest readable checkpoint
+// that lies above the log's current start index, and covers only records below the lowest retained position.
+// newestBelow discards checkpoints that turn out to be damaged.
 func (c *checkpoints) newestBelow(lowest record.Position, start uint64) *checkpoint {
 	list, _ := c.snapshot()
 	for _, h := range slices.Backward(list) {
@@ -354,8 +354,8 @@ func (c *checkpoints) dropBelow(index uint64) error {
 	})
 }
 
-// thin removes checkpoints. It keeps the newest ones, the oldest one, and of the others one in
-// each step of the log's bytes.
+// thin removes surplus checkpoints. It keeps the keepNewest newest ones, the oldest one, and between them one per step
+// (see keepSteps).
 func (c *checkpoints) thin() error {
 	_, base := c.snapshot()
 	return c.keep(base, func(list []*checkpoint) []*checkpoint {
@@ -373,11 +373,13 @@ func (c *checkpoints) thin() error {
 	})
 }
 
-// keep replaces the set by the result of choose and removes all other files. Only the removal of an unreadable
-// file is synced: it may be of an interrupted Install, and would empty the log if a power loss brought it back.
+// keep reduces the set to the checkpoints that the choose function returns, and removes all other files. It syncs only
+// the removal of an unreadable file. Such a file may come from an interrupted Install, and would empty the log if a
+// power loss brought it back.
 //
-// If the log needs a checkpoint and none is readable, keep spares the unreadable ones: the read may have failed only
-// once. The store then takes no entries, so an installed checkpoint that becomes readable again discards none.
+// If the log needs a checkpoint and none is readable, the unreadable files stay, since the read error may be transient.
+// The store then accepts no entries, so no entry is lost if an installed checkpoint becomes readable again and empties
+// the log.
 func (c *checkpoints) keep(base uint64, choose func([]*checkpoint) []*checkpoint) error {
 	c.mu.Lock()
 	c.list, c.base = choose(c.list), base

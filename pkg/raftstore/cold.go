@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// coldBytes is the size of the cache, unless coldEntries take more.
+	// coldBytes is the size limit of the cache. The cache may exceed it to hold coldEntries entries.
 	coldBytes = 16 << 20
 	// coldEntries is how many entries Raft reads for one AppendEntries: 64, and the one before them. Raft holds
 	// them during its call anyway, and a cache for fewer would drop each just before its next use.
@@ -19,9 +19,9 @@ const (
 	coldOverhead = 96
 )
 
-// coldCache caches the entries that were last read from disk, for Raft's next call. Raft reads a
-// number of entries, but the transport sends a number of bytes, so Raft reads the rest again at
-// once. Without the cache, every entry for a slow follower would be read from disk many times.
+// coldCache caches the entries that were last read from disk, for Raft's next call. Raft limits an AppendEntries by the
+// number of entries, but the transport limits it by bytes, so Raft at once reads the unsent entries again. Without the
+// cache, every entry for a slow follower would be read from disk many times.
 //
 // The cache holds only applied entries. They never change, so that nothing has to be removed when
 // the log is cut or emptied.

@@ -52,8 +52,8 @@ type CheckpointInfo struct {
 	header      *checkpoint
 }
 
-// Inspect reads all files of the store in dir, but only the headers of segments and offset files.
-// It calls found for each piece of damage. It returns an error only if the disk cannot be read.
+// Inspect reads all files of the store in dir. From segments and offset files it reads only the headers. It passes each
+// piece of damage to the callback, and returns an error only if the disk cannot be read.
 func Inspect(fsys vfs.FS, dir string, found func(commitlog.Finding)) (_ *Inspection, err error) {
 	n := &Inspection{fs: fsys, dir: dir}
 	if err := n.readStable(found); err != nil {

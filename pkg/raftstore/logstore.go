@@ -34,9 +34,9 @@ func (s *Store) LastIndex() (uint64, error) {
 	return s.log.Last(), nil
 }
 
-// GetLog reads an entry. Of the entry just below the first one, it knows only index and term and
-// returns a no-op, which a leader needs to begin replication there. Outside [first-1, last], the
-// error is exactly raft.ErrLogNotFound, since Raft compares with ==.
+// GetLog reads an entry. For the entry just before the log's first one, only the index and term are known, so GetLog
+// returns a no-op with them. A leader needs that entry to begin replication there. Outside [first-1, last], the error
+// is exactly raft.ErrLogNotFound, since Raft compares with ==.
 func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	s.enter()
 	defer s.leave()
@@ -49,7 +49,7 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	e, err := s.entry(index)
 	switch {
 	case errors.Is(err, commitlog.ErrNotFound):
-		// The log's start may have moved to it in between.
+		// The log's start may have moved to this index since the check above.
 		if s.dummy(index, out) {
 			return nil
 		}
@@ -106,8 +106,8 @@ func isDamage(err error) bool {
 	return errors.As(err, &corrupt) || errors.As(err, &damaged)
 }
 
-// dummy returns whether index is the entry after which the log starts. If so, it sets out to a
-// no-op with its term.
+// dummy returns whether index is the entry after which the log starts. If so, it stores a no-op with that entry's term
+// in *out.
 func (s *Store) dummy(index uint64, out *raft.Log) bool {
 	start := s.log.Start()
 	if index != start.Index {
@@ -162,8 +162,8 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	case isDamage(err):
 		s.Fail(&DamageError{Err: fmt.Errorf("store entries: %w", err)})
 	case err != nil:
-		// After a cut, even a full disk is fatal: Raft believes that it still has the entries
-		// that were cut, until others replace them.
+		// After a truncation, even a full disk is fatal: Raft believes that it still has the truncated entries, until
+		// others replace them.
 		s.Fail(fmt.Errorf("store entries: %w", err))
 	}
 	s.cut = false
@@ -199,7 +199,7 @@ func (s *Store) DeleteRange(first, last uint64) error {
 	case err != nil:
 		s.Fail(fmt.Errorf("truncate from entry %d: %w", first, err))
 	}
-	if s.dead.Load() { // it hung
+	if s.dead.Load() { // the truncation hung, and the node has failed meanwhile
 		runtime.Goexit()
 	}
 	s.cut = true

@@ -8,8 +8,7 @@ import (
 
 // These methods answer other nodes, not Raft. After Close they return an error.
 
-// Checkpoint returns the newest valid checkpoint at or below the entry max. ok is false if there
-// is none.
+// Checkpoint returns the newest valid checkpoint at or below the given entry index. ok is false if there is none.
 func (s *Store) Checkpoint(max uint64) (c Installed, ok bool, err error) {
 	s.gate.RLock()
 	defer s.gate.RUnlock()
@@ -51,8 +50,8 @@ func (s *Store) Term() uint64 {
 // make Raft panic, so the store ends Raft's goroutine instead.
 func (s *Store) Starting(yes bool) { s.starting.Store(yes) }
 
-// HasFailed returns whether the store has had a fatal fault. If it has not, damage has ended Raft's
-// goroutine.
+// HasFailed returns whether the store has had a fatal fault. If the store has ended a goroutine and HasFailed is false,
+// the cause was damage that can be repaired.
 func (s *Store) HasFailed() bool { return s.dead.Load() }
 
 // TakeInterrupted returns whether damage has ended a goroutine of Raft since the last call. If so,

@@ -66,7 +66,7 @@ func (s *Store) Damage() Damage {
 
 // missingBase returns the error for Damage.Base.
 func (s *Store) missingBase() error {
-	list, _ := s.checks.snapshot() // before the start, which only rises
+	list, _ := s.checks.snapshot() // read before the log's start, which only rises
 	if start := s.log.Start().Index; start == 0 || len(list) == 0 || list[0].index <= start || !s.coversRecords(list[0]) {
 		return nil
 	}
@@ -148,9 +148,9 @@ func (s *Store) RepairStable(term uint64) error {
 	return nil
 }
 
-// PutCheckpoint adds a checkpoint from another node. It is for a store that has none left, or
-// lacks the one at its start. The checkpoint must be at a committed entry of this log, or at the
-// one just below its first. The log does not change.
+// PutCheckpoint adds a checkpoint from another node. It is for a store that has no checkpoint left, or lacks the one at
+// the log's start. The checkpoint must be at a committed entry of this log, or at the entry just before the log's first
+// one. The log does not change.
 func (s *Store) PutCheckpoint(in Installed) error {
 	s.enter()
 	defer s.leave()
@@ -171,7 +171,7 @@ func (s *Store) PutCheckpoint(in Installed) error {
 	c.isReplacing.Store(isFirst)
 	err := c.put(h, raft.EncodeConfiguration(in.Config), in.State)
 	if err == nil && isFirst {
-		// The store is about to take entries again, so the unreadable files that keep has spared must go.
+		// The store is about to accept entries again, so remove the unreadable files that checkpoints.keep has left.
 		if err := c.dropBelow(start.Index); err != nil {
 			s.Fail(err)
 		}

@@ -44,8 +44,8 @@ func (s *Store) scrubCheckpoint(h *checkpoint) error {
 	return s.failUnlessFull(c.repair(h, h.index == base))
 }
 
-// repair verifies h and, if twice is set, its copy. It restores a damaged file from the other
-// one. If both are damaged, it discards h. The caller holds change.
+// repair verifies the file of h and, if the flag is set, its copy. It restores a damaged file from the other one. If no
+// file is valid, it discards h. The caller holds c.change.
 func (c *checkpoints) repair(h *checkpoint, twice bool) error {
 	names := []string{h.id() + checkpointSuffix}
 	if twice {
@@ -98,8 +98,8 @@ func (h *checkpoint) same(file []byte) error {
 	return err
 }
 
-// discard removes a checkpoint from the set, unless err shows that it is only out of reach. The next
-// checkpoint that is written removes its file.
+// discard removes a checkpoint from the set, unless err shows only that this process cannot access the file (see
+// isOutOfReach). The file itself is removed when the next checkpoint is written.
 func (c *checkpoints) discard(h *checkpoint, err error) {
 	if isOutOfReach(err) {
 		c.logger.Warn("checkpoint cannot be opened", "file", h.name, "err", err)

@@ -29,10 +29,10 @@ func (s *Store) Snapshots() *Snapshots { return &Snapshots{s: s} }
 // other nodes up: the one at which the log starts.
 func (v *Snapshots) Flip() { v.flipped.Store(true) }
 
-// List returns the checkpoints for Raft. Until Flip, Raft restores this node, so the newest comes
-// first. After Flip, List returns only the oldest: an empty node gets that one, and then every
-// entry of the log as ordinary AppendEntries. If that checkpoint is lost, List returns none, since a
-// node that installs a later one would lack records.
+// List returns the checkpoints for Raft. Until Flip is called, Raft is restoring this node, so the newest comes first.
+// After Flip, List returns only the oldest: an empty node gets that one, and then every entry of the log as ordinary
+// AppendEntries. If that checkpoint is lost, List returns none, since a node that installs a later one would lack
+// records.
 func (v *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	v.s.enter()
 	defer v.s.leave()
@@ -134,9 +134,9 @@ func (k *Sink) Close() error {
 	return s.failUnlessFull(err)
 }
 
-// Retain moves the start of the log to the newest checkpoint whose records are all below the
-// position lowest. It returns whether the log became shorter. After a failed write it does not
-// return, so the caller must be a goroutine that may end.
+// Retain moves the start of the log to the newest checkpoint whose records are all below the given position. It returns
+// whether the log became shorter. A failed write ends the calling goroutine (see Fail), unless the cause is a full
+// disk.
 func (s *Store) Retain(lowest record.Position) (bool, error) {
 	s.enter()
 	defer s.leave()
@@ -263,9 +263,9 @@ func (s *Store) Install(in Installed) error {
 	return nil
 }
 
-// Holds returns whether the entry (index, term) is in the log or just below its first entry, and
-// whether index is even lower. An entry that cannot be read is an error, not a missing entry,
-// since it may have been acknowledged. After a *DamageError, ask again when the entry is
+// Holds looks for the entry (index, term). The first result is true if the entry is in the log, or is the one just
+// before the log's first entry. The second result is true if index is lower than that. An entry that cannot be read is
+// an error, not a missing entry, since it may have been acknowledged. After a *DamageError, ask again when the entry is
 // repaired.
 func (s *Store) Holds(index, term uint64) (holds, below bool, err error) {
 	e, err := s.log.Entry(index)

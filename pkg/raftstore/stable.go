@@ -48,7 +48,7 @@ var errKeyNotFound = errors.New("not found")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// stable implements raft.StableStore. mu guards all fields but shown.
+// stable implements raft.StableStore. mu guards all fields except the atomic pointer.
 type stable struct {
 	mu   sync.Mutex
 	file vfs.File
@@ -66,7 +66,7 @@ type stableView struct {
 	bad  error
 }
 
-// show updates shown after a change of vals or bad. The caller holds mu.
+// show updates s.shown after a change of s.vals or s.bad. The caller holds mu.
 func (s *stable) show() {
 	sh := &stableView{bad: s.bad}
 	if v := s.vals[keyCurrentTerm]; len(v) == 8 {
@@ -75,9 +75,9 @@ func (s *stable) show() {
 	s.shown.Store(sh)
 }
 
-// openStable opens the file, or makes it if it does not exist. With damage, it also opens a file
-// with an invalid slot, which replace can repair. With lost, the file should exist, and a missing
-// one counts as damaged.
+// openStable opens the file, or creates it if it does not exist. If the damage flag is set, it also opens a file with
+// an invalid slot, which stable.replace can repair. If the lost flag is set, the file is expected to exist, and a
+// missing one counts as damaged.
 func openStable(fsys vfs.FS, name string, damage, lost bool) (_ *stable, err error) {
 	s := &stable{path: name, vals: make(map[string][]byte)}
 	_, err = fsys.Stat(name)
@@ -237,7 +237,7 @@ func (s *stable) term() uint64 { return s.uint64(keyCurrentTerm) }
 
 func (s *stable) hasVoted() bool {
 	if s.damage() != nil {
-		return true // it may have
+		return true // the node may have voted
 	}
 	_, ok := s.get(keyLastVoteCand)
 	return ok || s.uint64(keyLastVoteTerm) != 0
@@ -315,8 +315,8 @@ func (s *stable) close() error {
 	return s.file.Close()
 }
 
-// enterStable is enter for calls that need the term and the vote. It ends the goroutine if they
-// cannot be read.
+// enterStable is like s.enter, for calls that need the term and the vote. It also ends the goroutine if they cannot be
+// read.
 func (s *Store) enterStable() {
 	s.enter()
 	if bad := s.stable.damage(); bad != nil {

@@ -48,8 +48,8 @@ type Options struct {
 	// error, and calls OnRefused, which has to start Raft again.
 	IsLeader  func() bool
 	OnRefused func()
-	// OnCut is called on Raft's goroutine before a leader's entries replace those above the entry
-	// below. It may be nil.
+	// OnCut is called on Raft's goroutine before a leader's entries replace the end of this node's log. Its argument is
+	// the last entry that stays. OnCut may be nil.
 	OnCut func(below EntryID)
 
 	// OnFatal is called once, with the first fatal fault, on the goroutine that had it. It must
@@ -62,7 +62,7 @@ type Options struct {
 	Switches Switches // zero in production
 }
 
-// Switches hold everything by which a test changes a store.
+// Switches are the hooks that tests use to change the behaviour of a store.
 type Switches struct {
 	Planted   planted.Storage // deliberate bugs of the log
 	afterRead func()          // called when an entry has been read from disk; may be nil
@@ -107,7 +107,7 @@ type Store struct {
 	noop   atomic.Pointer[EntryID] // the newest no-op that Raft has stored
 	full   atomic.Uint64           // calls of Raft that failed because of a full disk
 	fullAt atomic.Uint64           // the newest entry that a full disk has refused
-	cut    bool                    // the end was cut and nothing was stored since; used only by Raft's main goroutine
+	cut    bool                    // the log was truncated and nothing was stored since; used only by Raft's main goroutine
 }
 
 // EntryID identifies an entry by its index and term.
