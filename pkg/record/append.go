@@ -42,15 +42,15 @@ type InvalidError struct{ Field, Why string }
 
 func (e *InvalidError) Error() string { return e.Field + ": " + e.Why }
 
-// Head encodes r up to the bytes of its records, which r need not have: size is how many
-// bytes the sender writes behind the head. Records are thus sent from where they are.
+// Head encodes everything in r that precedes the bytes of its records. It ignores r.Records: size is the number of
+// record bytes that the sender writes after the head. So the sender does not have to copy the records.
 func (r *AppendRequest) Head(size int) []byte {
 	b := protowire.AppendTag(r.HeadOfParts(), appendRecords, protowire.BytesType)
 	return protowire.AppendVarint(b, uint64(size))
 }
 
-// HeadOfParts encodes r up to its parts, which r need not have: the sender adds them with
-// AppendPartHead. Such a request lacks the field records, so a node without topics refuses it.
+// HeadOfParts encodes everything in r that precedes its parts. It ignores r.Parts: the sender adds them with
+// AppendPartHead. Such a request has no "records" field, so a node without topics refuses it.
 func (r *AppendRequest) HeadOfParts() []byte {
 	b := make([]byte, 0, 80+len(r.Traceparent))
 	b = protowire.AppendTag(b, appendProducer, protowire.BytesType)
@@ -72,9 +72,9 @@ func (r *AppendRequest) HeadOfParts() []byte {
 	return b
 }
 
-// ParseAppend decodes an AppendRequest, whose records and Traceparent refer to b. It checks
-// the names of topics, but not the records. The error is a *StructureError or an *InvalidError.
-// A malformed done becomes the zero Mark.
+// ParseAppend decodes an AppendRequest, whose records and Traceparent are slices of b. It checks the names of topics,
+// but not the records. The error is a *StructureError or an *InvalidError. A malformed done token becomes the zero
+// Mark.
 func ParseAppend(b []byte) (r AppendRequest, err error) {
 	for len(b) > 0 {
 		f := firstField(b)
@@ -127,8 +127,7 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 	return r, nil
 }
 
-// id16 returns the id in the value of a bytes field. An id is absent, empty, or 16 bytes
-// other than zero.
+// id16 returns the id in the value of a bytes field. A valid id is absent, empty, or 16 bytes that are not all zero.
 func id16(value []byte, field string) (id [16]byte, err error) {
 	b, _ := protowire.ConsumeBytes(value)
 	return asID(b, field)

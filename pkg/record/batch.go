@@ -16,10 +16,10 @@ type Batch struct {
 	Timestamp int64  // when the leader accepted it, in unix ns; 0 if the node does not send it
 }
 
-// Next returns the offset behind the batch.
+// Next returns the offset after the batch's last record.
 func (b Batch) Next() Offset { return b.First + Offset(b.Count) }
 
-// End returns the position behind the batch.
+// End returns the position after the batch's last record.
 func (b Batch) End() Position { return b.Position + Position(b.Count) }
 
 // Has reports whether the record at offset is in the batch.
@@ -27,8 +27,8 @@ func (b Batch) Has(offset Offset) bool {
 	return offset >= b.First && offset-b.First < Offset(b.Count)
 }
 
-// CheckBatch returns an *InvalidError unless records are count records. It looks at their
-// lengths only.
+// CheckBatch returns an *InvalidError unless the bytes hold exactly the given number of records. It checks only their
+// length prefixes.
 func CheckBatch(records []byte, count uint32) error {
 	if count == 0 {
 		return &InvalidError{"count", "a batch holds at least one record"}
@@ -78,9 +78,9 @@ func SizeInBatch(size int) int { return protowire.SizeBytes(size) }
 // tag, and a longer length in front.
 const stampSize = 1 + 10 + 1
 
-// Store checks a record of at most limit bytes and returns it as a batch of one, in new
-// memory: the length goes in front of the record, and most records need a timestamp, which
-// is now.
+// Store checks that a record is valid and within the size limit, and returns it as a batch of one. It copies the
+// record, because the length goes in front of it, and most records need a timestamp. A record without a timestamp gets
+// the given time.
 func Store(rec []byte, limit int, now int64) ([]byte, error) {
 	f, err := checkSized(rec, limit)
 	if err != nil {
@@ -90,9 +90,9 @@ func Store(rec []byte, limit int, now int64) ([]byte, error) {
 	return appendStored(buf, rec, f, now), nil
 }
 
-// StoreBatch checks count records of at most limit bytes each and returns them as the log
-// stores them: without offset, term and type, and with a timestamp. It always copies
-// them, since records may grow and the caller reuses its buffer. The error is an *InvalidError.
+// StoreBatch checks that a batch has the given number of records, each valid and within the size limit. It returns them
+// as the log stores them: without offset, term and type, and with a timestamp. It always copies them, since records may
+// grow and the caller reuses its buffer. The error is an *InvalidError.
 func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, error) {
 	var out []byte // nil while no record needed a change
 	rest := records
@@ -114,7 +114,7 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 			out = append(out, records[at:at+n]...)
 		default:
 			if out == nil {
-				// A false count does not decide how much memory is taken.
+				// Bound the allocation by the size of the input, since the count may be wrong.
 				grow := min(int(count-i)*stampSize, len(records)-at+stampSize)
 				out = append(make([]byte, 0, len(records)+grow), records[:at]...)
 			}
@@ -130,11 +130,12 @@ func StoreBatch(records []byte, count uint32, limit int, now int64) ([]byte, err
 	return out, nil
 }
 
-// redriveRoom is the most by which a record grows on its way back from the dead letters: the timestamp that the log
-// gave it, and HeaderOnlyQueue with its three tags and lengths.
+// redriveRoom is the most by which a dead letter has grown when it is sent back to its topic: the timestamp that the
+// log gave it, and HeaderOnlyQueue with its three tags and lengths.
 const redriveRoom = stampSize + 3*3 + len(HeaderOnlyQueue) + 2*MaxTopicName + 1
 
-// checkSized is inspect for a record of at most limit bytes. A dead letter that is sent back may have redriveRoom more.
+// checkSized checks the size of rec against the limit, and then calls inspect. A dead letter that is sent back to its
+// topic may exceed the limit by redriveRoom bytes.
 func checkSized(rec []byte, limit int) (facts, error) {
 	if over := len(rec) - limit; over > redriveRoom || over > 0 && Header(rec, HeaderOnlyQueue) == nil {
 		return facts{}, fmt.Errorf("record of %d bytes, at most %d", len(rec), limit)

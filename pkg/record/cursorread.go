@@ -15,8 +15,8 @@ type ReadRequest interface {
 	GetExclusive() bool
 }
 
-// CheckCursorFields returns an *InvalidError if the fields of req do not go with its cursor, or with the lack
-// of one. stream is true if req is for ConsumeStream.
+// CheckCursorFields returns an *InvalidError if req has a field that is not allowed with a cursor, without a cursor, or
+// in its kind of call. stream is true if req is for ConsumeStream.
 func CheckCursorFields(req ReadRequest, stream bool) error {
 	switch {
 	case req.GetCursor() == "":

@@ -14,11 +14,11 @@
 //
 //	records   count times {uvarint length, log.v1.Record without offset, term and type}
 //
-// Records are never decoded on their way, and parsers return parts of what they are given.
-// Each function that copies records says why.
+// Records are never decoded in transit, and parsers return slices of their input. Each function that copies records
+// says why.
 //
 // Nodes and proxies of different versions work together, so nothing here changes its
 // meaning. The package does no I/O, and knows neither gRPC nor the log.
 //
-// Not promised to importers outside this repository.
+// Its API is not stable for importers outside this repository.
 package record

@@ -10,7 +10,7 @@ import (
 // Field numbers of node.v1.FetchResponse and Batch.
 const (
 	fetchBatches = 1
-	fetchNext    = 2 // visible
+	fetchNext    = 2 // named "visible" in the .proto file
 	fetchLowest  = 3
 	fetchCluster = 4
 	fetchTopicID = 5
@@ -38,7 +38,7 @@ func TopicFetchResponse(batches []Batch, next Position, topicID uint64, cluster 
 	return fetchResponse(batches, next, fetchTopicID, topicID, cluster)
 }
 
-// fetchResponse returns a response that has value in the given field.
+// fetchResponse encodes a FetchResponse with one extra varint field: the lowest offset or the topic's id.
 func fetchResponse(batches []Batch, next Position, field protowire.Number, value uint64, cluster string) [][]byte {
 	out := make([][]byte, 0, 2*len(batches)+1)
 	for _, b := range batches {
@@ -71,8 +71,8 @@ func fetchResponse(batches []Batch, next Position, field protowire.Number, value
 	return append(out, tail)
 }
 
-// EachBatch calls fn for each batch of an encoded FetchResponse, in order, and returns
-// ErrFetched or the first error of fn. The records are parts of resp.
+// EachBatch calls fn for each batch of an encoded FetchResponse, in order, and returns ErrFetched or the first error of
+// fn. The records are slices of resp.
 func EachBatch(resp []byte, fn func(Batch) error) error {
 	for len(resp) > 0 {
 		num, typ, n := protowire.ConsumeTag(resp)
@@ -103,8 +103,8 @@ func EachBatch(resp []byte, fn func(Batch) error) error {
 	return nil
 }
 
-// NextPosition returns the position up to which the answering node shows the log, from a
-// FetchResponse that EachBatch accepted, or 0 if the response does not say.
+// NextPosition returns the position below which records are readable on the node that sent resp, or 0 if the response
+// lacks that field. resp must be a FetchResponse that EachBatch has accepted.
 func NextPosition(resp []byte) (next Position) {
 	for len(resp) > 0 {
 		num, typ, n := protowire.ConsumeTag(resp)
@@ -124,8 +124,8 @@ func NextPosition(resp []byte) (next Position) {
 	return next
 }
 
-// parseBatch accepts fields that nodes of later versions may add, groups among them, since
-// a node's answer is not stored.
+// parseBatch decodes a node.v1.Batch. It skips unknown fields that nodes of later versions may add, even protobuf
+// groups. That is safe because a node's answer is never stored.
 func parseBatch(v []byte) (b Batch, err error) {
 	hasPosition := false
 	for len(v) > 0 {
@@ -167,8 +167,8 @@ func parseBatch(v []byte) (b Batch, err error) {
 	return b, nil
 }
 
-// At returns the record at offset in an encoded FetchResponse, as a part of resp, and the
-// position behind it.
+// At returns the record at the given offset in an encoded FetchResponse, as a slice of resp, and the position after
+// that record.
 func At(resp []byte, offset Offset) (found []byte, end Position, err error) {
 	ok := false
 	err = EachBatch(resp, func(b Batch) error {

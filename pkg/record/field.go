@@ -44,8 +44,8 @@ func (e *StructureError) Error() string {
 
 func (e *StructureError) Unwrap() error { return e.Err }
 
-// A field is the first one of a message b. Its value is b[start:end], and the other fields
-// begin at end. The value of a bytes field begins with its length.
+// field describes the first field of an encoded message b. Its value is b[start:end], and the other fields are in
+// b[end:]. The value of a bytes field begins with its length.
 type field struct {
 	num        protowire.Number // 0 if the tag is malformed
 	typ        protowire.Type
@@ -62,7 +62,7 @@ func firstField(b []byte) field {
 	n := -1
 	switch {
 	case num > protowire.MaxValidNumber:
-	case typ == protowire.BytesType: // the usual types first, without a detour: this is the hot path
+	case typ == protowire.BytesType: // handle the common types directly: this is the hot path
 		_, n = protowire.ConsumeBytes(b[start:])
 	case typ == protowire.VarintType:
 		_, n = protowire.ConsumeVarint(b[start:])
@@ -92,8 +92,9 @@ func (f field) refusal(in Message, want protowire.Type) error {
 // A schema has the wire types of a request's fields, which are numbered from 1 without gaps.
 type schema []protowire.Type
 
-// each calls fn with the number and value of each field of the request b that s knows, until fn
-// fails. The value is in data or in n, by the field's type. Its own error is a *StructureError.
+// each calls fn with the number and value of every field of the request b that is in the schema, until fn fails. fn
+// gets the value of a bytes field as data, and the value of a varint as n. If b is malformed, the error is a
+// *StructureError.
 func (s schema) each(b []byte, fn func(num protowire.Number, data []byte, n uint64) error) error {
 	for len(b) > 0 {
 		f := firstField(b)

@@ -12,9 +12,9 @@ const (
 	HeaderDeadPrefix   = "logd-dead-"
 	HeaderDeadQueue    = HeaderDeadPrefix + "queue"    // the queue that gave the record up
 	HeaderDeadOffset   = HeaderDeadPrefix + "offset"   // of the record in its topic
-	HeaderDeadAttempts = HeaderDeadPrefix + "attempts" // how many there were
+	HeaderDeadAttempts = HeaderDeadPrefix + "attempts" // the number of delivery attempts
 	HeaderDeadCause    = HeaderDeadPrefix + "cause"    // how the last one ended: "given-up", "failed" or "lease-ended"
-	HeaderDeadReason   = HeaderDeadPrefix + "reason"   // the worker's words, if it gave any
+	HeaderDeadReason   = HeaderDeadPrefix + "reason"   // the reason that the worker gave, if any
 )
 
 // HeaderOnlyQueue names, as <topic>/<queue>, the only queue of that topic that delivers a record. A dead letter
@@ -34,7 +34,8 @@ func fields(b []byte) iter.Seq2[field, []byte] {
 	}
 }
 
-// bytesField returns the value of the bytes field num of the message b; the last one, as decoders do.
+// bytesField returns the value of the bytes field num of the message b. If the field is repeated, the last value wins,
+// as in protobuf decoders.
 func bytesField(b []byte, num protowire.Number) (value []byte) {
 	for f, raw := range fields(b) {
 		if f.num == num {

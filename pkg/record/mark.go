@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// DeadSuffix turns the name of a topic into that of the topic for its dead letters.
+// DeadSuffix is appended to the name of a topic to get the name of its dead-letter topic.
 const DeadSuffix = ".dead"
 
 // Consumer names a cursor or a queue.
@@ -47,21 +47,22 @@ const (
 	Done   Action = iota // finishes the record; on a cursor, all records below the offset
 	Retry                // counts a failed attempt
 	GiveUp               // finishes the record as a dead letter
-	Skip                 // finishes all records below the offset, since retention has taken them
+	Skip                 // finishes all records below the offset, since retention has deleted them
 )
 
-// Mark tells a cursor or a queue about a record. Clients get it as a token: the `done` of a cursor, or the
-// receipt of a queue.
+// Mark reports to a cursor or a queue what has happened to a record. Clients get it as a token: the `done` token of a
+// cursor, or the receipt of a queue.
 type Mark struct {
 	Consumer
-	// Epoch is the consumer's. It changes with a rewind or a takeover, and no later consumer of the name has it.
+	// Epoch is the consumer's epoch. It changes with a rewind or a takeover, and a later consumer with the same name
+	// never reuses it.
 	Epoch uint64
-	// Offset is that of the record on a queue, and the one behind it on a cursor.
+	// Offset is the record's offset for a queue, and the offset after the record for a cursor.
 	Offset  Offset
 	Attempt uint8  // of the delivery, from 1
-	Term    uint64 // of the leader that delivered it; entries leave it out
+	Term    uint64 // of the leader that delivered the record; not stored in log entries
 
-	// Tokens leave these out.
+	// These fields are not encoded in tokens.
 	Action Action
 	Due    uint32 // Retry: the unix second of the next attempt; 0: at once
 }
@@ -74,7 +75,7 @@ const MaxToken = 2*MaxTopicName + 64
 //	topic~cursor~epoch~offset~c
 //	topic~queue~epoch~offset~attempt~term~q
 //
-// The last letter shows that the token is whole.
+// The last letter shows that the token has not been truncated.
 func (m *Mark) AppendToken(b []byte) []byte {
 	b = append(append(append(b, m.Topic...), '~'), m.Name...)
 	numbers := []uint64{m.Epoch, uint64(m.Offset), uint64(m.Attempt), m.Term}
@@ -95,7 +96,7 @@ func ParseToken(field, token string) (Mark, error) {
 	if f := strings.SplitN(token, "~", 8); len(token) <= MaxToken && (len(f) == 5 || len(f) == 7) {
 		var n [4]uint64
 		for i, digits := range f[2 : len(f)-1] {
-			n[i], _ = strconv.ParseUint(digits, 36, 64) // a wrong number gives another token below
+			n[i], _ = strconv.ParseUint(digits, 36, 64) // a malformed number fails the comparison with m.Token below
 		}
 		m := Mark{Consumer: Consumer{f[0], f[1], len(f) == 7}, Epoch: n[0], Offset: Offset(n[1]), Attempt: uint8(n[2]), Term: n[3]}
 		if m.Check() == nil && m.Token() == token {
@@ -105,7 +106,7 @@ func ParseToken(field, token string) (Mark, error) {
 	return Mark{}, &InvalidError{field, "it is neither the done of a cursor nor the receipt of a queue; send it back unchanged"}
 }
 
-// ParseToken is the function of that name for a token that must belong to c.
+// ParseToken is like the package-level ParseToken, but also refuses a token that does not belong to c.
 func (c Consumer) ParseToken(field, token string) (Mark, error) {
 	m, err := ParseToken(field, token)
 	if err == nil && m.Consumer != c {

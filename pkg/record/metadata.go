@@ -12,8 +12,8 @@ const (
 	// clients may send it back.
 	MetadataPosition = "logd-position"
 
-	// MetadataPrincipal is the principal that a proxy calls for, percent-encoded. Nodes
-	// believe proxies only, so a proxy never passes on what a client sends under this name.
+	// MetadataPrincipal is the principal on whose behalf a proxy calls, percent-encoded. Nodes trust this value only
+	// from proxies, so a proxy never forwards what a client sends under this name.
 	MetadataPrincipal = "logd-original-principal"
 	// MetadataCluster is the uuid of the cluster that a proxy means to call.
 	MetadataCluster = "logd-cluster"

@@ -24,14 +24,14 @@ var partSchema = schema{
 	protowire.BytesType,
 }
 
-// MaxPartHead is the most that AppendPartHead appends beside the name of the topic and a done.
+// MaxPartHead is the most bytes that AppendPartHead appends, not counting the topic's name and a done token.
 const MaxPartHead = 56
 
-// MaxDone is the most that a done adds to the head of a part, and the most that AppendDone appends.
+// MaxDone is the most bytes that a done token adds to the head of a part, and the most that AppendDone appends.
 const MaxDone = MaxToken + 16
 
-// AppendPartHead appends p to an encoded AppendRequest, up to the bytes of its records, which p
-// need not have: size is how many bytes the sender writes behind the head.
+// AppendPartHead appends the head of p to an encoded AppendRequest: everything that precedes the bytes of its records.
+// It ignores p.Records: size is the number of record bytes that the sender writes after the head.
 //
 //	AppendRequest = HeadOfParts | part's head | its records | part's head | its records ...
 func AppendPartHead(b []byte, p *Part, size int) []byte {
@@ -65,7 +65,7 @@ func AppendPartHead(b []byte, p *Part, size int) []byte {
 
 var errTooManyParts = &InvalidError{"parts", fmt.Sprintf("a batch has at most %d parts", MaxParts)}
 
-// addPart decodes the value of a field parts, and appends the part to r.Parts.
+// addPart decodes one value of the "parts" field, and appends the part to r.Parts.
 func (r *AppendRequest) addPart(value []byte) error {
 	if len(r.Parts) == MaxParts {
 		return errTooManyParts
@@ -89,7 +89,7 @@ func (r *AppendRequest) addPart(value []byte) error {
 		case partJoined:
 			p.Joined = n != 0
 		case partDone:
-			p.Done, _ = parseDone(data) // a malformed one fails only its group
+			p.Done, _ = parseDone(data) // a malformed token fails only its group
 		}
 		return err
 	})
@@ -137,8 +137,8 @@ func (p *Part) checkComplete() error {
 	return nil
 }
 
-// setTopic sets *topic, which is empty or valid, to name if that is valid. It allocates only if
-// the two differ.
+// setTopic validates the name and stores it in *topic, which must be empty or valid already. It allocates only if the
+// two differ.
 func setTopic(topic *string, name []byte) error {
 	if *topic == string(name) {
 		return nil

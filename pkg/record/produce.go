@@ -5,10 +5,9 @@ import "google.golang.org/protobuf/encoding/protowire"
 // FieldRecord is the number of the field that holds a log.v1.ProduceRequest's record.
 const FieldRecord = 1
 
-// OfRequest returns the record of a log.v1.ProduceRequest, unchecked, or a *StructureError.
-// The record is a part of req, which does not change. Only a record that comes in several
-// fields is copied: protobuf merges messages by joining them. A request without a record
-// has an empty one.
+// OfRequest returns the record of a log.v1.ProduceRequest, unchecked, or a *StructureError. The record is a slice of
+// req, which OfRequest never modifies. It copies only a record whose field occurs several times, since protobuf merges
+// such messages by concatenating them. A request without a record yields an empty one.
 func OfRequest(req []byte) ([]byte, error) {
 	var rec []byte
 	parts := 0
@@ -28,7 +27,7 @@ func OfRequest(req []byte) ([]byte, error) {
 				rec = part
 			case 2: // without spare capacity, so that append copies and req stays as it is
 				rec = append(rec[:len(rec):len(rec)], part...)
-			default: // with it, so that a thousand parts are not copied a thousand times
+			default: // with spare capacity, so that a thousand pieces are not copied a thousand times
 				rec = append(rec, part...)
 			}
 		}

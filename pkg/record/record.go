@@ -41,7 +41,7 @@ type facts struct {
 	reserved bool // it has an offset, a term or a type, which only the log may set
 }
 
-// inspect is Check that also returns facts.
+// inspect checks rec as Check does, and also returns the facts about it.
 func inspect(rec []byte) (facts, error) {
 	var is facts
 	for len(rec) > 0 {
@@ -66,7 +66,7 @@ func inspect(rec []byte) (facts, error) {
 			}
 		case fieldTimestamp:
 			timestamp, _ := protowire.ConsumeVarint(rec[f.start:f.end])
-			is.stamped = timestamp != 0 // of a field that comes twice, decoders take the last
+			is.stamped = timestamp != 0 // if a field occurs twice, decoders take the last value
 		}
 		rec = rec[f.end:]
 	}

@@ -64,7 +64,8 @@ func AppendConsumeResponse(b, rec []byte, offset Offset) []byte {
 	return appendRecordField(b, consumeResponseRecord, rec, offset)
 }
 
-// AppendDelivery appends a delivery of rec to a log.v1.ReceiveResponse. The receipt has its offset and attempt.
+// AppendDelivery appends a delivery of rec to a log.v1.ReceiveResponse. It takes the record's offset and the attempt
+// number from the receipt.
 func AppendDelivery(b, rec []byte, receipt *Mark, lease time.Duration) []byte {
 	return appendDelivery(b, receiveResponseDeliveries, rec, receipt, lease)
 }

@@ -45,15 +45,15 @@ func checkName(field, name string) error {
 	return nil
 }
 
-// Part is the records of a batch for one topic. A part and the joined parts behind it are a group,
-// which is appended as a whole or not at all.
+// Part holds the records of a batch for one topic. A part and the Joined parts that follow it form a group, which is
+// appended completely or not at all.
 type Part struct {
 	Topic   string
 	Count   uint32
 	Records []byte // Count times {uvarint length, record}
 
 	Key         Key    // of the group's request id, on its first part; zero: it has none
-	Done        *Mark  // finishes the group's input in the same step; only on its first part
+	Done        *Mark  // finishes a record of a cursor or queue, atomically with the group; only on its first part
 	Expected    Offset // the offset that the first record must get, if Conditional
 	Conditional bool
 	Joined      bool // the part belongs to the group of the part before it

@@ -39,12 +39,12 @@ type TopicRequest struct {
 	Record      []byte // unchecked, as OfRequest returns it
 	Expected    Offset // the offset that the record must get, if Conditional
 	Conditional bool
-	Done        *Mark // nil: it finishes no input
+	Done        *Mark // nil: the request finishes no record of a cursor or queue
 }
 
-// ParseTopicProduce decodes a TopicProduceRequest and checks the name of its topic. last is the
-// Topic of an earlier result, or empty: the same name again costs no allocation. The error is a
-// *StructureError or an *InvalidError.
+// ParseTopicProduce decodes a TopicProduceRequest and checks the name of its topic. The second argument is the Topic of
+// an earlier result, or empty. If the request names the same topic, that string is reused, which saves an allocation.
+// The error is a *StructureError or an *InvalidError.
 func ParseTopicProduce(req []byte, last string) (r TopicRequest, err error) {
 	if r.Record, err = OfRequest(req); err != nil {
 		return r, err
@@ -67,10 +67,9 @@ func ParseTopicProduce(req []byte, last string) (r TopicRequest, err error) {
 	return r, err
 }
 
-// ParseProduceBatch decodes a log.v1.ProduceBatchRequest into one group of parts. It checks the
-// names, the limits of a batch, and each record, which has at most limit bytes. It copies the
-// records, since a batch has no tags between them, and does not stamp them. The error is a
-// *StructureError or an *InvalidError.
+// ParseProduceBatch decodes a log.v1.ProduceBatchRequest into one group of parts. It checks the topic names, the limits
+// of a batch, and each record, including its size against the given limit. It copies the records, since a batch has no
+// protobuf tags between them. It adds no timestamps. The error is a *StructureError or an *InvalidError.
 func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
 	b := batchParser{limit: limit, records: make([]byte, 0, min(len(req), MaxProduceBatch))}
 	var parts []Part
@@ -103,7 +102,7 @@ func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
 
 // batchParser gathers the records of a ProduceBatchRequest.
 type batchParser struct {
-	limit   int    // bytes of a record
+	limit   int    // largest allowed record, in bytes
 	records []byte // of all parts so far
 	counted int    // towards MaxProduceBatch
 }
