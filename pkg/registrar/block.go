@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/named"
 )
 
-// Process is the node or proxy that has register blocks.
+// Process describes the node or proxy whose configuration has the "register" blocks.
 type Process struct {
 	Program    string                 // the prefix of its metrics
 	Address    func() (string, error) // returns the host:port to register
@@ -25,7 +25,8 @@ type Process struct {
 	Events     *events.Log
 }
 
-// Open returns the Registrar of validated blocks, or nil if there is none. It adds the metrics in both cases.
+// Open returns the Registrar for the validated "register" blocks, or nil if there is no block. It registers the metrics
+// in both cases.
 func Open(blocks []config.Register, p Process) (r *Registrar, _ error) {
 	failures := prometheus.NewCounter(prometheus.CounterOpts{
 		Namespace: p.Program, Name: "registration_failures_total", Help: "Times the process could not be registered in ZooKeeper, or lost its session.",

@@ -56,9 +56,9 @@ type Registrar struct {
 
 	// Used only by Run:
 	stale    string         // the member of a lost session, still to be removed
-	warned   bool           // that a stale member could not be removed
-	troubled bool           // a failure was logged, and no member has lasted since
-	causes   errline.Causes // of the failures since a member lasted
+	warned   bool           // a warning was logged that a stale member could not be removed
+	troubled bool           // a failure was logged, and no member has existed for steadyAfter since
+	causes   errline.Causes // of the failures since a member last reached the age steadyAfter
 	backoff  wait.Backoff
 }
 
@@ -194,7 +194,7 @@ func (r *Registrar) runSession(ctx context.Context) (err error) {
 	}
 }
 
-// created notes a new member. After a failure, it is logged only once it has lasted.
+// created records a new member. After a failure, the member is logged only once it has existed for steadyAfter.
 func (r *Registrar) created(member string) {
 	r.setMember(member)
 	if !r.troubled {
@@ -219,8 +219,8 @@ func (r *Registrar) logMember(member string) {
 // errRemoved means that the member was removed while its session is alive.
 var errRemoved = errors.New("the member was removed")
 
-// watch blocks while the member exists and the process is ready. It returns nil when the node is no
-// longer ready, and errRemoved when the member was removed.
+// watch blocks while the member exists and the process is ready. It returns nil when the process is no longer ready,
+// and errRemoved when the member was removed.
 func (r *Registrar) watch(ctx context.Context, s Session, member string, changed <-chan struct{}) error {
 	lasts := time.NewTimer(steadyAfter)
 	defer lasts.Stop()
@@ -255,10 +255,10 @@ func (r *Registrar) watch(ctx context.Context, s Session, member string, changed
 	}
 }
 
-// removeStale removes the member of the last session, if it still exists and has this node's
-// data. If the path was made anew, another node's member may have the same number. A member that
-// cannot be removed goes when its session times out. removeStale fails only if the connection is
-// lost or ctx ends.
+// removeStale removes the member of the previous session, if it still exists and has this process's data. The data is
+// compared because, if the serverset was recreated, another process's member may have the same sequence number. A
+// member that cannot be removed disappears when its session times out. removeStale fails only if the connection is lost
+// or ctx ends.
 func (r *Registrar) removeStale(ctx context.Context, s Session) error {
 	if r.stale == "" || r.stale == r.Member() {
 		r.stale = ""
