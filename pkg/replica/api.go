@@ -56,20 +56,20 @@ type Config struct {
 	// ScrubRate is how many bytes a second are read to find damage. 0: none.
 	ScrubRate int64
 
-	// Retain is what the cluster keeps while this node leads. Give all nodes the same.
+	// Retain has the retention limits that apply while this node leads. Give all nodes the same.
 	Retain Retain
-	// AgreedRetain returns the limits that a majority of voters agrees to. The leader applies them in place of a
-	// Retain that has limits. It may be nil.
+	// AgreedRetain returns the retention limits that a majority of voters agrees to. If Retain sets any limit, the
+	// leader applies the agreed limits instead. AgreedRetain may be nil.
 	AgreedRetain func() Retain
-	// OutdatedAges returns the ages by which the leader must delete nothing for now, because a topic is about to
-	// get a longer one. The age 0 stands for Retain. It may be nil.
+	// OutdatedAges returns the retention ages that the leader must not enforce for now, because a topic with such an
+	// age is about to get a longer one. The age 0 stands for the limits in Retain. OutdatedAges may be nil.
 	OutdatedAges func() []time.Duration
 	// TopicLimits apply while this node leads. Give all nodes the same.
 	TopicLimits TopicLimits
 	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.
 	FormatOf func(ctx context.Context, id string) (uint32, error)
-	// Witnesses returns nodes that may belong to the cluster, by a source other than this node's log. A node
-	// that starts asks them too whether its data is outdated. Nil: there are none.
+	// Witnesses returns nodes that may belong to the cluster, according to a source other than this node's log. A
+	// starting node asks them, as well as its peers, whether its data is outdated. Nil: there are none.
 	Witnesses func() []string
 	// Announce is how often a leader announces its state, so that the others
 	// compare theirs; negative: never.
@@ -79,8 +79,8 @@ type Config struct {
 	// ReadIndex asks the node with that id, which leads, for its ReadIndex. A follower
 	// is not ready before it has an answer. Nil: it does not ask.
 	ReadIndex func(ctx context.Context, leader string) (record.Position, error)
-	// HasReaders reports whether clients read from this node. While no follower has readers, they
-	// learn of a commit up to 10 ms later. Nil: always.
+	// HasReaders reports whether clients read from this node. While no follower has readers, the followers learn of a
+	// commit up to 10 ms later. Nil: the node always has readers.
 	HasReaders func() bool
 	// Clock returns the time by which records age. Nil: the system's clock. It may jump.
 	Clock func() time.Time
@@ -142,7 +142,7 @@ type Stats struct {
 	CommitIndex  uint64
 	AppliedIndex uint64          // by the state machine; Raft's no-ops count
 	LastContact  time.Duration   // since the leader was last heard from; 0 on the leader, -1 never
-	Next         record.Position // that the next record gets
+	Next         record.Position // the position that the next record gets
 	Lowest       record.Position // lowest that any topic keeps
 	FirstIndex   uint64
 	LogBytes     int64

@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// candidacyDelay is the length of a delay in heartbeat timeouts. It covers two election timeouts, each
-	// of which Raft draws between one and two heartbeat timeouts. The other nodes need that long to elect a
-	// leader when they wait for each other's timers.
+	// candidacyDelay is how long a node delays its candidacy, in heartbeat timeouts. It covers two election timeouts,
+	// each of which Raft picks at random between one and two heartbeat timeouts. The other nodes need that long to
+	// elect a leader when they wait for each other's timers.
 	candidacyDelay = 4
 	// candidacyRest is the least time between the starts of two delays, in lengths of a delay. Damage that
 	// is found again and again must not keep a node, and with it perhaps the cluster, from electing a

@@ -14,7 +14,7 @@ import (
 // until Close.
 func (r *Replica) Consumers() *dispatch.Dispatcher { return r.consumers }
 
-// dispatchRaft is a Replica as a dispatch.Raft.
+// dispatchRaft adapts a Replica to dispatch.Raft.
 type dispatchRaft struct{ *Replica }
 
 // Change commits c, also while the disk is below its reserve. It enables topics first.
@@ -64,8 +64,8 @@ func (r dispatchRaft) Append(part record.Part) (dispatch.Proposal, error) {
 	}, nil
 }
 
-// Refusal returns ErrDraining as long as this node is Raft's leader. If a leader answered that it does not
-// lead, proxies would give up on its term.
+// Refusal returns the error for a call that the dispatcher cannot serve. While this node is Raft's leader, that is
+// ErrDraining: if a leader answered that it does not lead, proxies would give up on its term.
 func (r dispatchRaft) Refusal() error {
 	switch e := r.engine.Load(); {
 	case e == nil:

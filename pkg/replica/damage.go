@@ -128,8 +128,8 @@ func (n *damagedNode) Resume() (again bool) {
 	return false
 }
 
-// StandBack implements repair.Node. Leadership goes to another voter, if one can take it. A node that has lost all
-// checkpoints takes one.
+// StandBack implements repair.Node. A leader with a damaged log transfers leadership to another voter, if one can take
+// over. A node that has lost all checkpoints takes a new checkpoint.
 func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interrupted bool) bool {
 	e := n.engine.Load()
 	if e == nil {
@@ -163,8 +163,8 @@ func (n *damagedNode) StandBack(ctx context.Context, d raftstore.Damage, interru
 	return true
 }
 
-// saveState has maintenance replace the lost checkpoints, and waits a moment for that. The state is left only in
-// memory, which a stop of Raft discards.
+// saveState wakes the maintenance goroutine to replace the lost checkpoints, and waits briefly for that. Until then the
+// state exists only in memory, and stopping Raft would discard it.
 func (e *engine) saveState(ctx context.Context) {
 	wait.Wake(e.maintain)
 	ctx, cancel := context.WithTimeout(ctx, 2*maintenanceRetry)

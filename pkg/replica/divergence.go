@@ -29,7 +29,8 @@ func (e *engine) newDetector() *divergence.Detector {
 	})
 }
 
-// announceState puts the state at the newest announcement into the log.
+// announceState appends an announcement to the log, if this node leads and one is due. The announcement carries the
+// fingerprint that this node's state had at the previous announcement.
 func (e *engine) announceState(ctx context.Context) {
 	v := e.r.View()
 	if !v.IsLeader || len(v.Peers) < 2 {
@@ -47,7 +48,7 @@ func (e *engine) announceState(ctx context.Context) {
 	}
 }
 
-// diverged stops this node permanently. If it leads, it first hands leadership to successor, unless that is "".
+// diverged stops this node permanently. If it leads, it first transfers leadership to successor, unless that is "".
 func (r *Replica) diverged(ctx context.Context, err *datadir.DivergenceError, successor string) {
 	if err := err.Save(r.cfg.FS, r.cfg.Dir); err != nil {
 		r.logger.Error("this node has diverged and could not record that on disk: do not start it again with this data", "err", err)
@@ -73,11 +74,11 @@ func lostRecords(node string, err error) *datadir.DivergenceError {
 	return &datadir.DivergenceError{Node: node, Index: refused.Committed, Lost: refused.From}
 }
 
-// CompareHash returns this node's fingerprint just after the announced entry at index, if it remembers it.
-// name is the certificate name of the asking node, and digest is that node's fingerprint. The error is a
-// *BehindError if this node has not applied the entry yet. If the fingerprints differ, this node starts
-// asking too. A leader also announces its state even without new writes, because that may end the asking
-// node's doubt.
+// CompareHash returns the fingerprint that this node's state had just after the announcement at index, if the node
+// still remembers it. name is the certificate name of the asking node, and digest is that node's fingerprint. The error
+// is a *BehindError if this node has not applied the entry yet. If the fingerprints differ, this node also starts to
+// compare with other nodes. The call makes a leader announce its state even without new writes, because that may show
+// the asking node whether it has diverged.
 func (r *Replica) CompareHash(name string, index, digest uint64) (known bool, own uint64, err error) {
 	e := r.engine.Load()
 	if e == nil {

@@ -6,8 +6,8 @@
 // repeats it within the window, the answer has the original offsets. DESIGN.md numbers the invariants and
 // describes the effect of each fault.
 //
-// The agent composes it. The server submits batches to it and reads its log. The server and
-// autopilot change its configuration. Above it, only autopilot knows hashicorp/raft.
+// Package agent creates the Replica. The server submits batches to it and reads its log. The server and autopilot
+// change its configuration. Of the packages that use a Replica, only autopilot knows hashicorp/raft.
 //
 // It never decodes a record, never asks gossip, never talks gRPC, and never
 // holds more than one log: several replicas may live in one process. It is

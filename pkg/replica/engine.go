@@ -44,7 +44,7 @@ type engine struct {
 	changed  chan struct{} // capacity 1: "something a View shows may have changed"
 	maintain chan struct{} // capacity 1: "a checkpoint or retention may be due"
 	done     chan struct{} // closed when Raft's goroutines have ended
-	stop     chan struct{} // closed after done; ends the engine's goroutines
+	stop     chan struct{} // closed after e.done; ends the engine's goroutines
 	wg       sync.WaitGroup
 
 	stopping atomic.Bool // stopEngine was called
@@ -113,7 +113,7 @@ func (r *Replica) startEngine() (err error) {
 		}
 		return false // send nothing: the woken goroutine reads Raft's state itself
 	}))
-	r.engine.Store(e) // before learn looks for the voters
+	r.engine.Store(e) // before e.learn looks up the voters
 	for _, f := range []func(){e.batch.Run, e.watch, e.maintenance, e.retain, e.handover, e.detector.Run, e.follow, e.learn, e.tryLeader} {
 		e.wg.Add(1)
 		go func() {
@@ -226,7 +226,7 @@ func (e *engine) notLeader() error {
 		term := e.raft.CurrentTerm()
 		_, id := e.raft.LeaderWithID()
 		if term != e.raft.CurrentTerm() {
-			continue // or the last term's leader would be named for the new one
+			continue // otherwise the error could pair a term with the leader of another term
 		}
 		if id == raft.ServerID(e.r.cfg.ID) {
 			id = "" // this node has just stepped down
@@ -238,7 +238,7 @@ func (e *engine) notLeader() error {
 // isReplicatingTo reports whether this node leads in that term and has that peer.
 func (e *engine) isReplicatingTo(id string, term uint64) bool {
 	if e.r.engine.Load() != e || e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
-		return false // e.raft is not set before engine is
+		return false // e.raft may be nil until r.engine points to e
 	}
 	return slices.ContainsFunc(e.peers(), func(p Peer) bool { return p.ID == id })
 }

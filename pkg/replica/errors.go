@@ -20,7 +20,7 @@ type (
 )
 
 var (
-	// ErrDraining refuses a call while the node hands its leadership on or shuts down.
+	// ErrDraining refuses a call while the node transfers leadership or shuts down.
 	ErrDraining = batcher.ErrDraining
 
 	// ErrOutcomeUnknown ends a call whose entry may or may not be committed.
@@ -36,7 +36,7 @@ var (
 	// ErrHasState refuses a Bootstrap on a node that already has Raft state.
 	ErrHasState = errors.New("node already has raft state")
 
-	// ErrPeersChanged refuses a removal that its caller decided on another configuration.
+	// ErrPeersChanged refuses a removal because the configuration has changed since the caller read it.
 	ErrPeersChanged = errors.New("the configuration has changed")
 
 	// ErrNoOtherVoter answers Transfer on the only voter of its cluster.
@@ -61,8 +61,8 @@ func (e *NotLeaderError) Error() string {
 	return fmt.Sprintf("not the leader; leader of term %d is %s", e.Term, e.LeaderID)
 }
 
-// DiskLowError refuses a batch because no majority of the voters, the leader
-// included, has its disk above the reserve. Nothing was appended.
+// DiskLowError refuses a batch for lack of disk space. A batch needs free space above the reserve on a majority of the
+// voters that includes the leader. Nothing was appended.
 type DiskLowError struct {
 	Low        []string // ids of voters below their reserve
 	Silent     []string // of voters that do not answer
@@ -127,7 +127,7 @@ func (e *FatalError) Unwrap() error { return e.Err }
 // ErrTopicsDisabled refuses a batch with parts before EnableTopics has succeeded.
 var ErrTopicsDisabled = errors.New("topics are not enabled in this cluster")
 
-// FormatError refuses to enable topics, because some members might not read their entries.
+// FormatError refuses to enable topics, because some members might be unable to read entries with topics.
 type FormatError struct{ Old, Silent []string }
 
 func (e *FormatError) Error() string {
@@ -141,7 +141,7 @@ func (e *FormatError) Error() string {
 	return msg
 }
 
-// TooOldError refuses to add a node without topics to a cluster that has them.
+// TooOldError refuses to add a node whose version does not support topics to a cluster that uses them.
 type TooOldError struct{ ID string }
 
 func (e *TooOldError) Error() string {

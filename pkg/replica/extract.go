@@ -13,9 +13,9 @@ import (
 // and at maxBytes of data, but always allows one entry. It reads the disk and works without Raft.
 func (r *Replica) Entries(first, last uint64, maxBytes int) (repair.Extract, error) {
 	log := r.store.Log()
-	// Followers may have acknowledged entries that this node is still storing, and it will count those
-	// answers. So it must not appear to lack the entries, or the peer would take them for never committed.
-	// Read this before the log's end.
+	// Followers may have acknowledged entries that this node is still storing, and this node will count those
+	// acknowledgements. So it must not appear to lack the entries, or the peer would conclude that they were never
+	// committed. Read Offered before the log's last index.
 	offered := uint64(0)
 	if e := r.engine.Load(); e != nil && r.rules.offered {
 		offered = e.trans.Offered()
@@ -49,8 +49,8 @@ func (r *Replica) committed() uint64 {
 	return known
 }
 
-// NewestCheckpoint returns the newest checkpoint of this node at or below max, for a peer
-// that has none; Index is 0 when there is none. It needs no Raft.
+// NewestCheckpoint returns this node's newest checkpoint at or below the given entry index, for a peer that has none.
+// Index is 0 if there is no such checkpoint. It works without Raft.
 func (r *Replica) NewestCheckpoint(max uint64) (repair.Checkpoint, error) {
 	c, ok, err := r.store.Checkpoint(max)
 	if !ok {

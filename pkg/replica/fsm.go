@@ -19,8 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// fsm connects the machine to Raft and to the log's offset side. Raft calls it
-// from one goroutine at a time.
+// fsm connects the state machine to Raft and to the log's offset index. Raft calls it from one goroutine at a time.
 type fsm struct {
 	log     *commitlog.Log
 	topics  *catalog.Catalog
@@ -39,8 +38,8 @@ type fsm struct {
 	applied  atomic.Uint64
 	notes    divergence.Notes              // guarded by mu
 	seen     []divergence.Comparison       // of one ApplyBatch, reused; guarded by mu
-	compared func([]divergence.Comparison) // called with seen unless it is empty; must not block
-	probe    *probe                        // of tests
+	compared func([]divergence.Comparison) // called with f.seen unless that is empty; must not block
+	probe    *probe                        // set only by tests
 }
 
 type progress struct {
@@ -56,7 +55,7 @@ type dueWork struct {
 	news       int // records, control entries and configurations; marks and refused batches do not count
 }
 
-// appliedControl answers the future of a control entry.
+// appliedControl is the response that Raft's ApplyFuture returns for a control entry.
 type appliedControl struct {
 	term    uint64
 	verdict machine.Verdict
@@ -76,7 +75,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.made.Accepted = f.made.Accepted[:0]
 	lowest := f.m.Lowest
 	for i, l := range logs {
-		f.made.Outcomes = nil // answers keeps them
+		f.made.Outcomes = nil // not reused: the answers refer to the previous slice
 		published := len(f.made.Accepted)
 		config := l.Type == raft.LogConfiguration
 		fresh, err := f.m.Apply(l.Index, l.Term, config, l.Data, &f.made)
@@ -94,7 +93,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		case config:
 			d.config = true
 		case entry.IsControl(l.Data):
-			c, _ := entry.DecodeControl(l.Data) // the machine has found malformed ones
+			c, _ := entry.DecodeControl(l.Data) // Machine.Apply has already reported a malformed entry
 			said = c.Announced
 			update.Add(c)
 			if err == nil && f.settled != nil && f.settled() {
@@ -148,7 +147,7 @@ func (f *fsm) announcement() (newest divergence.Note, due bool) {
 	return f.notes.Newest(), f.notes.IsDue()
 }
 
-// want makes an announcement due, and also the following one, which compares the states at it.
+// want makes two announcements due. The nodes record their fingerprints at the first, and compare them at the second.
 func (f *fsm) want() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -185,8 +184,8 @@ func (f *fsm) checkpointed() {
 	f.ckpt = f.pending
 }
 
-// Restore implements raft.FSM. The offset index goes back with the state, and
-// is extended again as Raft repeats the entries after it.
+// Restore implements raft.FSM. It rewinds the offset index to the restored state. The index grows again as Raft replays
+// the entries after the checkpoint.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	b, err := io.ReadAll(io.LimitReader(r, raftstore.MaxStateBytes+1))
 	if err != nil {
@@ -261,8 +260,8 @@ type fsmSnapshot struct {
 	bytes uint64
 }
 
-// Persist implements raft.FSMSnapshot. The positions a checkpoint covers are
-// durable before it is, since nothing will publish them again.
+// Persist implements raft.FSMSnapshot. It syncs the offset index before it writes the checkpoint, since the entries
+// that a checkpoint covers are not replayed into the index.
 func (s *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s.log.SyncOffsets(); err != nil {
 		return fmt.Errorf("sync offsets: %w", err)

@@ -12,15 +12,14 @@ import (
 const (
 	// handoverPeriod is how often a leader checks whether another node should lead.
 	handoverPeriod = time.Second
-	// leavePause is how long a node waits, after it handed leadership on because others could not connect
-	// to it, before it does so again. leaveRetry is the wait if no other node took over.
+	// leavePause is the least time between two handovers that this node starts because others cannot connect to it.
+	// leaveRetry applies instead if no other node took over.
 	leavePause = time.Minute
 	leaveRetry = 5 * time.Second
 )
 
-// handover hands leadership on in three cases: only this node's low disk keeps the cluster from accepting
-// records (as a follower it would block none), other nodes cannot connect to it, or a follower asks for a
-// transfer.
+// handover transfers leadership in three cases: only this node's low disk keeps the cluster from accepting records (a
+// follower's low disk would not), other nodes cannot connect to this node, or a follower asks for a transfer.
 func (e *engine) handover() {
 	tick := time.NewTicker(handoverPeriod)
 	defer tick.Stop()
@@ -28,7 +27,8 @@ func (e *engine) handover() {
 	for {
 		select {
 		case <-tick.C:
-			// Equal disks fill together, and the followers need a moment to say so. It takes two checks in a row.
+			// Disks of equal size fill up together, and the followers need a moment to report that. So two checks in a
+			// row must find successors.
 			successors := e.successors()
 			if hadSuccessors {
 				e.handOn("this node leads, and its disk is below its reserve; it hands leadership over", successors)
@@ -43,7 +43,7 @@ func (e *engine) handover() {
 	}
 }
 
-// handOn transfers leadership to the first of successors that takes it, and reports whether one did.
+// handOn transfers leadership to the first of the successors that accepts it, and reports whether one did.
 func (e *engine) handOn(why string, successors []string) bool {
 	for _, id := range successors {
 		// Wait at most as long as an election takes: a slower successor would be no better.
@@ -74,15 +74,15 @@ func (e *engine) successors() []string {
 	return nil
 }
 
-// leaveUnreached hands leadership on when a majority cannot connect to this node and another voter is
-// better connected. It waits while this node repairs its log.
+// leaveUnreached starts a handover when a majority cannot connect to this node and another voter is better connected.
+// It starts none while this node repairs its log.
 func (e *engine) leaveUnreached() {
 	now := time.Now()
 	if now.UnixNano() < e.r.stays.Load() {
 		return
 	}
 	var successors, complaints []string
-	isRepairing := e.r.WaitsFor() != "" && e.r.store.Damage().Base == nil // a lost base may stay lost
+	isRepairing := e.r.WaitsFor() != "" && e.r.store.Damage().Base == nil // a lost base checkpoint may never be repaired
 	if v := e.r.View(); v.IsLeader && !v.Draining && !isRepairing {
 		successors, complaints = e.followers.BetterConnected(votersOf(v.Peers))
 	}
@@ -102,7 +102,7 @@ func (e *engine) leaveUnreached() {
 	e.r.stays.Store(now.Add(pause).UnixNano())
 }
 
-// handOnFor hands leadership on because a follower asks for it.
+// handOnFor transfers leadership because a follower asks for it.
 func (e *engine) handOnFor(req followers.Transfer) {
 	v := e.r.View()
 	if !v.IsLeader || v.Term != req.Term || !slices.Contains(votersOf(v.Peers), req.By) {

@@ -30,7 +30,7 @@ func (e *engine) install(rpc raft.RPC, req *raft.InstallSnapshotRequest, state [
 	holds, below, err := e.r.store.Holds(req.LastLogIndex, req.LastLogTerm)
 	switch {
 	case e.r.isRepairable(err):
-		// Damage hides whether the log covers it. The leader asks again.
+		// The entry is damaged, so it is unknown whether the log covers the checkpoint. The leader sends it again.
 		rpc.Respond(nil, err)
 		return
 	case err != nil:

@@ -7,7 +7,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// learn lets the rules for votes ask the other nodes, for as long as Raft runs.
+// learn runs election.Votes for as long as Raft runs. Votes asks the other nodes what this node had acknowledged, to
+// detect that it has started on older data (I27).
 func (e *engine) learn() {
 	r := e.r
 	if !r.rules.recalls {
@@ -25,7 +26,7 @@ func (e *engine) learn() {
 	r.votes.Run(e.trans.Context(), c)
 }
 
-// askRepairing is election.Cluster.AskRepairing.
+// askRepairing implements election.Cluster.AskRepairing.
 func (r *Replica) askRepairing(ctx context.Context, id string) election.Answer {
 	st, _ := r.cfg.Source.Standing(ctx, id)
 	frontiers, _ := election.Decode(st.Frontiers) // none from a silent node or an older version
@@ -47,7 +48,7 @@ func (e *engine) isLeaderless() bool {
 // voterIDs returns the voters of this node's newest configuration, none before Raft runs.
 func (e *engine) voterIDs() []string {
 	if e.r.engine.Load() != e {
-		return nil // e.raft is not set before engine is
+		return nil // e.raft may be nil until r.engine points to e
 	}
 	return votersOf(e.peers())
 }
@@ -80,13 +81,13 @@ func (r *Replica) newest() raftstore.EntryID {
 	}
 }
 
-// hasForgotten is repair.Config.Forgot.
+// hasForgotten implements repair.Config.Forgot.
 func (r *Replica) hasForgotten(id string, first uint64, newest raftstore.EntryID) bool {
 	m := r.votes.Frontiers.Of(id)
 	return m.Index >= first && election.IsOlder(newest, m)
 }
 
-// replaces notes that a leader's entries replace this node's entries after below.
+// replaces records that a leader's entries are about to replace this node's entries after the given one.
 func (r *Replica) replaces(below raftstore.EntryID) {
 	r.votes.Frontiers.Replaced(r.newest(), r.store.Term(), below)
 }

@@ -70,15 +70,15 @@ func (e *engine) maintenance() {
 	}
 }
 
-// lateStart notices a log that starts above the lowest retained position, against I34. The repair of earlier versions
-// could leave such a log.
+// lateStart detects a log that starts above the lowest retained position, which violates invariant I34. The repair code
+// of earlier versions could leave such a log.
 type lateStart struct {
 	since      time.Time // zero: the start is not late
 	isReported bool
 }
 
-// check logs an error once the start has been late for a minute. A node that has just installed a checkpoint has yet to
-// apply the entry that deleted its records.
+// check logs an error once the log has started above the lowest retained position for a minute. A shorter time is
+// normal: a node that has just installed a checkpoint has yet to apply the entry that deleted the records below it.
 func (l *lateStart) check(e *engine, now time.Time) {
 	switch lacking := e.lacking(); {
 	case lacking == 0:
@@ -105,8 +105,8 @@ func (e *engine) lacking() uint64 {
 	return start - min(start, uint64(e.fsm.lowest()))
 }
 
-// maintained takes a checkpoint if one is due or all are lost, and moves the start of the log. It uses the ballast
-// only for the writes that a restart or a deletion of segments waits for.
+// maintained takes a checkpoint if one is due or all are lost, and moves the start of the log. On a full disk it takes
+// space from the ballast file, but only for writes that are needed before a restart or before segments can be deleted.
 func (e *engine) maintained() error {
 	run := func(isUrgent bool, write func() error) error {
 		if isUrgent && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 {

@@ -79,8 +79,9 @@ func checkNameIsFree(peers []Peer, id string) error {
 	return nil
 }
 
-// RemovePeerFrom takes a node out of the configuration, if that still equals peers, a result of Peers. Otherwise the
-// error is ErrPeersChanged. A leader that removes itself stops: its Run ends with ErrRaftStopped.
+// RemovePeerFrom removes a node from the configuration, provided that the configuration still equals the given result
+// of Peers. Otherwise the error is ErrPeersChanged. A leader that removes itself stops: its Run ends with
+// ErrRaftStopped.
 func (r *Replica) RemovePeerFrom(ctx context.Context, id string, peers []Peer) error {
 	return r.change(ctx, "remove peer", id, func(e *engine) (raft.Future, error) {
 		if !slices.Equal(peers, e.peers()) {
@@ -90,8 +91,8 @@ func (r *Replica) RemovePeerFrom(ctx context.Context, id string, peers []Peer) e
 	})
 }
 
-// change makes one change of the configuration on the leader and waits until it
-// is committed. begin returns no future when there is nothing to do.
+// change makes one change of the configuration on the leader and waits until it is committed. The callback proposes the
+// change, or returns a nil future when there is nothing to do.
 func (r *Replica) change(ctx context.Context, op, id string, begin func(*engine) (raft.Future, error)) error {
 	if err := identity.CheckNode(id); err != nil {
 		return err
@@ -111,8 +112,8 @@ func (r *Replica) change(ctx context.Context, op, id string, begin func(*engine)
 	return e.result(future.Await(ctx, f, e.done), op)
 }
 
-// lockConfiguration keeps other callers from changing the configuration, and waits until peers shows all earlier
-// changes. It needs the leader. After an error, the caller holds no lock.
+// lockConfiguration keeps other callers from changing the configuration, and waits until e.peers reflects all earlier
+// changes. It works only on the leader. After an error, the caller holds no lock.
 func (e *engine) lockConfiguration(ctx context.Context) error {
 	select {
 	case e.r.confMu <- struct{}{}:

@@ -10,13 +10,14 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// StartTopic gives the next record of an empty or missing topic the offset first. Its errors are those of CreateTopic.
+// StartTopic sets the offset that the next record of an empty or missing topic gets. It returns the same errors as
+// CreateTopic.
 func (r *Replica) StartTopic(ctx context.Context, name string, first record.Offset) error {
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Start, Name: name, First: first})
 }
 
-// ChangeMirror commits c and returns the verdict on it, also while the disk is below its reserve. It refuses a Bind,
-// which a running mirror repeats, once that reserve is nearly used up. It enables topics first.
+// ChangeMirror commits c and returns the verdict on it, even while the disk is below its reserve. Once the reserve is
+// nearly used up it refuses a Bind, since a running mirror sends those repeatedly. It enables topics first.
 func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error) {
 	if err := c.Check(); err != nil {
 		return 0, err
@@ -33,14 +34,14 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 			return 0, err
 		}
 	}
-	if len(c.Bindings) > 0 { // they carry the ages of the source
+	if len(c.Bindings) > 0 { // bindings carry the retention ages of the source's topics
 		return e.controlAges(ctx, entry.ChangeMirror(c), c.String())
 	}
 	return e.control(ctx, entry.ChangeMirror(c), c.String())
 }
 
-// Copy appends batches of the cluster source to their copies, and returns nil once the copies have them all.
-// The batches are one entry, so a promotion comes before all of them or after all.
+// Copy appends batches from the source cluster to the local copies of their topics, and returns nil once the copies
+// have all batches. The batches form one entry, so the promotion of a copy comes either before or after all of them.
 func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copied) error {
 	data, err := entry.Copy(source, batches)
 	if err != nil {

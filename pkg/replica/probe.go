@@ -24,10 +24,9 @@ type probe struct {
 	started func(*raft.Raft)
 	// state is called with each state that Raft enters, on Raft's main goroutine.
 	state func(*raft.Raft, raft.RaftState)
-	// made sees each machine before its first entry, restored ones included.
+	// made is called with each new or restored state machine, before it applies its first entry.
 	made func(m *machine.Machine, next record.Position)
-	// applied follows each entry of the state machine, before its records can be
-	// read.
+	// applied is called after the state machine has applied an entry, before the entry's records can be read.
 	applied func(l *raft.Log, m *machine.Machine, outcomes []machine.Outcome, published []commitlog.Applied)
 
 	// ready is called when the node becomes ready, with the position below which its records are readable.
@@ -43,7 +42,7 @@ type bugs struct {
 	noProducers bool // the producer table is not in the checkpoint
 	noRewind    bool // the offset index is left as it is when a checkpoint is restored
 	readyEarly  bool // a follower is ready without having asked its leader
-	keepTail    bool // a checkpoint that conflicts with the log is taken for one it holds
+	keepTail    bool // a checkpoint that conflicts with the log is treated as if the log had its entry
 }
 
 // planted returns the bugs of a probe that may be nil.

@@ -56,10 +56,11 @@ func (r *Replica) Submit(b Batch) (*Pending, error) {
 	return e.batch.Submit(b)
 }
 
-// submitAgain queues a batch with SentAt, unless the machine may have forgotten an earlier attempt by the time it
-// applies this one. The machine cannot refuse it: at sequence 0, a forgotten producer looks new.
+// submitAgain queues a resent batch, which has SentAt. It refuses the batch if the state machine may have forgotten an
+// earlier attempt by the time it applies this one. The state machine cannot detect that itself: at sequence 0, a
+// forgotten producer looks new.
 func (e *engine) submitAgain(b Batch) (*Pending, error) {
-	e.fsm.mu.Lock() // so that each earlier batch of this term is applied or ahead
+	e.fsm.mu.Lock() // so that each earlier batch of this term is either applied or counted in the ahead map
 	defer e.fsm.mu.Unlock()
 	return e.batch.SubmitIf(b, func(ahead map[[16]byte]int) error {
 		switch m := e.fsm.m; {
@@ -103,8 +104,8 @@ func (r *Replica) Recall(group []record.Part) ([]machine.PartOutcome, error) {
 // nextPosition returns the position below which this node's records are readable.
 func (r *Replica) nextPosition() record.Position { return record.Position(r.store.Log().Visible()) }
 
-// WaitPosition waits, at most bound, until every record below position can be read here. The error is a
-// *BehindError if that takes longer. It is a *PositionUnknownError if this node leads and no such record was
+// WaitPosition waits until every record below the position can be read on this node. The error is a *BehindError if
+// that takes longer than the given duration. It is a *PositionUnknownError if this node leads and no such record was
 // ever acknowledged.
 func (r *Replica) WaitPosition(ctx context.Context, position record.Position, bound time.Duration) error {
 	if position <= r.nextPosition() {
@@ -150,9 +151,9 @@ func (r *Replica) Drain(ctx context.Context) error {
 	return e.batch.Drained(ctx)
 }
 
-// SetLowest makes all topics without an age of their own give up their records below position. Each
-// node then removes what it can of its log. Only the leader may call it. retention.go proposes the same entry
-// according to Config.Retain.
+// SetLowest deletes the records below the position from all topics without a retention age of their own. Each node then
+// removes as much of its log as it can. Only the leader may call it. retention.go proposes the same entry according to
+// Config.Retain.
 func (r *Replica) SetLowest(ctx context.Context, position record.Position) error {
 	e := r.engine.Load()
 	if e == nil {

@@ -14,7 +14,7 @@ import (
 
 const (
 	// tryPeriod is how often a follower tries to connect to its leader, and retryPeriod how often after a
-	// failure. Each try costs a TLS handshake, which delays the records of that moment.
+	// failure. Each try costs a TLS handshake, which delays the records in flight.
 	tryPeriod   = 5 * time.Second
 	retryPeriod = time.Second
 	// tries is how many attempts in a row must fail before the follower tells the leader.
@@ -23,11 +23,11 @@ const (
 	passTimeout = 10 * time.Second
 )
 
-// reach holds the remarks that a follower adds to its answers to the leader.
+// reach holds the remarks (status and requests) that a follower attaches to its AppendEntries responses.
 type reach struct {
 	encoded    atomic.Pointer[[]byte]
-	hasReaders atomic.Bool // at the last answer
-	isSpent    atomic.Bool // likewise
+	hasReaders atomic.Bool // the result of Config.HasReaders at the last response
+	isSpent    atomic.Bool // the result of reserve.Disk.IsSpent at the last response
 
 	mu   sync.Mutex
 	said raftnet.Remarks // guarded by mu
@@ -118,9 +118,9 @@ func (e *engine) tryOthers(leader string) (unreached []string) {
 	return unreached
 }
 
-// PassTransfer asks the leader to hand leadership to target, or to any suitable voter if target is "", and
-// returns the next leader. A follower calls it when it cannot connect to the leader: the request travels in
-// its answers to AppendEntries. A leader of an older version ignores the request.
+// PassTransfer asks the leader to transfer leadership to target, or to any suitable voter if target is "", and returns
+// the next leader. A follower calls it when it cannot connect to the leader: the request travels in the follower's
+// answers to AppendEntries. A leader of an older version ignores the request.
 func (r *Replica) PassTransfer(ctx context.Context, target string) (leader string, err error) {
 	e, v := r.engine.Load(), r.View()
 	if e == nil {

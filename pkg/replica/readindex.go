@@ -15,10 +15,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica/raftnet"
 )
 
-// ReadIndex returns, on the leader, the position that a read starting now must see. Every record that any
-// node acknowledged or showed before the call lies below it. It costs a heartbeat to a majority, which
-// concurrent calls share. It blocks until a majority has answered and the position is applied here, or ctx
-// ends. The error is a *NotLeaderError if this node does not lead, or stops leading.
+// ReadIndex returns, on the leader, the position that a read starting now must see. Every record that any node
+// acknowledged or served before the call lies below that position. ReadIndex costs a heartbeat to a majority, which
+// concurrent calls share. It blocks until a majority has answered and the position is applied here, or ctx ends. The
+// error is a *NotLeaderError if this node does not lead, or stops leading.
 //
 // The leader reads its commit index, and then confirms with a majority, itself included, that it still
 // leads. Only successful AppendEntries of its term that *started after* the read count: the answer to an
@@ -47,7 +47,7 @@ func (r *Replica) ReadIndex(ctx context.Context) (position record.Position, err 
 	}
 	position = r.nextPosition()
 	if r.engine.Load() != e {
-		return 0, e.notLeader() // a Raft that starts again shows less until it has replayed
+		return 0, e.notLeader() // Raft has restarted: the position is too low until the log is replayed
 	}
 	return position, nil
 }

@@ -15,8 +15,9 @@ const (
 	// nearEnough is the longest that a ready follower may need to catch up. Commits would wait that long
 	// for it if another node stopped.
 	nearEnough = time.Second
-	// chaseFor is how long a follower keeps catching up, once it has what was committed at its start,
-	// before it is ready anyway. Under full load it may never get near enough.
+	// chaseFor limits how long a follower tries to get within nearEnough of the leader, counted from when it has
+	// everything that was committed at its start. After that it is ready anyway, since under full load it may never get
+	// that close.
 	chaseFor = 30 * time.Second
 )
 
@@ -26,8 +27,8 @@ type goal struct {
 	// committed is the first commit index that a leader sent, or 0. It may date from before this node
 	// started, because a leader repeats requests that an absent node has not answered.
 	committed atomic.Uint64
-	// position is the last answer of a leader to a question asked since this node started.
-	// Nil: this node has not come near enough yet.
+	// position is the result of the last ReadIndex call that this node has made to a leader since it started. It is nil
+	// while the node is still catching up (see follow).
 	position atomic.Pointer[record.Position]
 }
 
@@ -67,9 +68,9 @@ func (e *engine) reachEnd(ctx context.Context) (position record.Position, near b
 }
 
 const (
-	// askTimeout bounds one question of a node that starts.
+	// askTimeout bounds one ReadIndex call of a starting node.
 	askTimeout = 2 * time.Second
-	// firstAsk and lastAsk bound the pause before it asks again.
+	// firstAsk and lastAsk are the shortest and the longest pause before the node repeats that call.
 	firstAsk = 100 * time.Millisecond
 	lastAsk  = 5 * time.Second
 )

@@ -49,10 +49,10 @@ type Replica struct {
 	closed  bool
 
 	engine  atomic.Pointer[engine] // nil while Raft does not run
-	uuid    atomic.Pointer[string] // cluster, for callers that must not wait for life
+	uuid    atomic.Pointer[string] // a copy of r.cluster, for callers that must not wait for r.life
 	confMu  chan struct{}          // capacity 1: holds a token while locked; see lockConfiguration
 	closing chan struct{}          // closed by Close
-	ended   chan struct{}          // closed when Run has returned; guarded by life until then
+	ended   chan struct{}          // closed when Run has returned; guarded by r.life until then
 
 	goal      goal         // what a follower needs to be ready
 	stays     atomic.Int64 // until when, in unix ns, this node keeps leading though others cannot connect to it
@@ -201,9 +201,9 @@ func (r *Replica) fail(err error) {
 	}
 }
 
-// hang is fail for an operation that hangs. The store ignores whatever that operation still does.
+// hang is like r.fail, for a filesystem operation that hangs. The store ignores whatever that operation still does.
 func (r *Replica) hang(err error) {
-	close(r.hung) // before Run ends and stops Raft, which must not wait for it
+	close(r.hung) // first, so that Run does not wait for the operation when it stops Raft
 	r.fail(err)
 	r.store.Condemn(err)
 }
@@ -222,8 +222,9 @@ func (r *Replica) unlessHung(f func()) {
 	}
 }
 
-// guard runs f, which may end its goroutine on a fatal fault of the store, or
-// never end when an operation hangs.
+// guard runs f on a new goroutine and returns its error. That protects the caller: the store ends f's goroutine on
+// damage or a fatal fault, and f never returns if an operation hangs. In those cases the error is errInterrupted or a
+// *FatalError.
 func (r *Replica) guard(f func() error) error {
 	result := make(chan error, 1) // capacity 1: f's goroutine never waits
 	go func() {

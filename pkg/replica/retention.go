@@ -22,11 +22,12 @@ import (
 const (
 	// retainPeriod is how often the leader checks for records to delete.
 	retainPeriod = time.Second
-	// retainTimeout bounds one entry of retention.
+	// retainTimeout bounds the commits of one round of retention.
 	retainTimeout = 10 * time.Second
 	// clockGrace is how long a leader may lack a majority of agreeing clocks before it reports the pause.
 	clockGrace = 10 * time.Second
-	// maxAgeChanges bounds the changes of ages in flight. They share commits, so retention waits for few commits.
+	// maxAgeChanges bounds how many changes of topics' retention ages are in flight. Concurrent changes share commits,
+	// so retention has to wait for only a few commits.
 	maxAgeChanges = 128
 )
 
@@ -85,10 +86,10 @@ func (r *Replica) Loss(to Retain) (Loss, error) {
 type retainSetting struct {
 	mu      sync.Mutex
 	is      Retain        // guarded by mu
-	changed chan struct{} // closed and replaced, under mu, whenever is changes
+	changed chan struct{} // closed and replaced, under mu, whenever the limits change
 
-	// turns has maxAgeChanges tokens, and serves in order of arrival. A change of ages takes one, and withSettledAges
-	// takes all. The first set makes it.
+	// turns is a FIFO semaphore with maxAgeChanges tokens. A change of a retention age takes one token, and
+	// withSettledAges takes all. The first call of retainSetting.set creates it.
 	turns *semaphore.Weighted
 	// isUnsettled is true if a change that has returned its token may still be in flight. Only a holder of tokens writes it.
 	isUnsettled atomic.Bool
@@ -112,7 +113,8 @@ func (k *retainSetting) get() (Retain, <-chan struct{}) {
 	return k.is, k.changed
 }
 
-// flooredLog is the log as the topics of one age see it.
+// flooredLog is the log as seen by the topics that share one retention age. Their floor is the position below which
+// their records are deleted.
 type flooredLog struct {
 	*commitlog.Log
 	floor record.Position
@@ -120,8 +122,8 @@ type flooredLog struct {
 
 func (f flooredLog) Lowest() uint64 { return max(uint64(f.floor), f.Log.Lowest()) }
 
-// retain is the leader's part of retention: it replicates the floors of the topics and its topic limits.
-// maintenance then removes the data on each node.
+// retain is the leader's part of retention: it replicates the floors of the topics and this leader's topic limits. The
+// maintenance goroutine of each node then removes the data.
 func (e *engine) retain() {
 	r := e.r
 	ctx, cancel := context.WithCancel(context.Background())
@@ -132,7 +134,7 @@ func (e *engine) retain() {
 		p      *retention.Policy                           // nil while this node does not lead
 		byAge  = make(map[time.Duration]*retention.Policy) // of topics with an age of their own
 		term   uint64
-		since  time.Time // when it began to lead, or when the clocks last agreed
+		since  time.Time // when this node began to lead, or when the clocks last agreed
 		paused bool
 	)
 	for {
@@ -201,7 +203,7 @@ func (r *Replica) outdatedAges() []time.Duration {
 	return r.cfg.OutdatedAges()
 }
 
-// nextFloor returns the position to which p raises a floor, if it does.
+// nextFloor returns the floor that the policy p asks for, and whether that is above the current floor.
 func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time.Time, clock bool) (record.Position, bool) {
 	log := flooredLog{r.store.Log(), floor}
 	lowest, err := p.Decide(log, now, clock)
@@ -211,7 +213,7 @@ func (r *Replica) nextFloor(p *retention.Policy, floor record.Position, now time
 	return lowest, lowest > record.Position(log.Lowest())
 }
 
-// agedFloors returns the floors to raise of topics with an age of their own. It keeps a policy for each
+// agedFloors returns the floors that must rise for topics with a retention age of their own. It keeps a policy for each
 // such age in byAge.
 func (r *Replica) agedFloors(byAge map[time.Duration]*retention.Policy, floors map[time.Duration]record.Position, now time.Time, clock bool) (raised []entry.Floor) {
 	maps.DeleteFunc(byAge, func(age time.Duration, _ *retention.Policy) bool { _, used := floors[age]; return !used })
@@ -244,9 +246,9 @@ func (e *engine) raise(ctx context.Context, term uint64, floors []entry.Floor, f
 
 var errOutdatedFloors = errors.New("the term or the age of a topic has changed")
 
-// commitFloors commits floors that were decided in term: either that of age 0, or those of other ages. A floor
-// applies to every topic that has its age by then, so the last check for outdated ages runs while no change of an
-// age is in flight.
+// commitFloors commits floors that were decided in the given term. They are either the single floor for age 0 (the
+// cluster's retention), or floors for other ages. A floor affects every topic that has the floor's age when the entry
+// is applied. So the last check for outdated ages runs while no change of an age is in flight.
 func (e *engine) commitFloors(ctx context.Context, term uint64, floors []entry.Floor) error {
 	return e.withSettledAges(ctx, func() error {
 		outdated := e.r.outdatedAges()
@@ -296,7 +298,7 @@ func (e *engine) withSettledAges(ctx context.Context, f func() error) error {
 		return context.Cause(ctx)
 	}
 	defer k.turns.Release(maxAgeChanges)
-	if k.isUnsettled.Load() { // this entry raises no floor, and is applied after the change
+	if k.isUnsettled.Load() { // commit a barrier: this entry raises no floor, and is applied after the pending change
 		if _, err := e.control(ctx, entry.SetLowest(0), "await changes of ages"); err != nil {
 			return err
 		}
@@ -305,7 +307,8 @@ func (e *engine) withSettledAges(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// controlAges is control for an entry that may change the age of a topic. It takes turns with withSettledAges.
+// controlAges is like e.control, for an entry that may change the retention age of a topic. It never runs at the same
+// time as withSettledAges.
 func (e *engine) controlAges(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
 	if e.r.keep.turns.Acquire(ctx, 1) != nil {
 		return 0, context.Cause(ctx)

@@ -10,8 +10,8 @@ const diskRetryAfter = time.Second
 // a silent voter does not count towards the majority.
 func (e *engine) room() error { return e.counted(e.lackOfRoom()) }
 
-// roomForConsumers is room for the small entries of consumers. They pass while this node and a majority of voters
-// would still have room for an entry that frees space.
+// roomForConsumers is like e.room, for the small entries of cursors and queues. It accepts them even below the reserve,
+// as long as this node and a majority of voters would still have room for an entry that frees space.
 func (e *engine) roomForConsumers() error {
 	err := e.lackOfRoom()
 	if err != nil && !e.r.reserve.IsSpent() && e.followers.CanMajorityFreeSpace(votersOf(e.peers())) {
@@ -20,7 +20,8 @@ func (e *engine) roomForConsumers() error {
 	return e.counted(err)
 }
 
-// counted returns a refusal for lack of disk space, or nil, after counting it.
+// counted returns its argument, a refusal for lack of disk space. It counts the refusal in the metrics unless it is
+// nil.
 func (e *engine) counted(refusal error) error {
 	if refusal != nil {
 		e.r.metrics.diskRefused.Inc()
@@ -28,7 +29,7 @@ func (e *engine) counted(refusal error) error {
 	return refusal
 }
 
-// lackOfRoom is room without the count.
+// lackOfRoom returns the same error as e.room, but does not count it in the metrics.
 func (e *engine) lackOfRoom() error {
 	isLow := e.r.reserve.IsLow()
 	if !e.r.rules.reserve || !isLow && !e.followers.IsAnyLow() {

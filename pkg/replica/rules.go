@@ -2,7 +2,7 @@ package replica
 
 import "github.com/logd-io/logd/internal/planted"
 
-// switches hold everything by which a test changes a replica.
+// switches are the hooks that tests use to change the behaviour of a replica.
 type switches struct {
 	rules rules
 	net   planted.Transport
@@ -15,7 +15,7 @@ type rules struct {
 	reserve   bool // a node almost out of disk takes no records
 	candidacy bool // a damaged node delays its own candidacy
 	forget    bool // a configuration that was refused for a full disk ends that run of Raft (I24)
-	recalls   bool // a node that lost what it had acknowledged elects no leader without it (I27)
+	recalls   bool // a node that lost acknowledged entries votes for no leader that lacks them (I27)
 	push      bool // a leader sends entries while it stores them, and a commit when it happens (I28)
 	offered   bool // a leader reports entries that it is still storing as part of its log (I28)
 	clocks    bool // retention by age pauses unless the clocks of a majority agree (I18)

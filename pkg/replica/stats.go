@@ -6,7 +6,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// Stats returns figures of Raft and the log. It waits for neither.
+// Stats returns figures about Raft and the log. It does not wait for either of them.
 func (r *Replica) Stats() Stats {
 	log := r.store.Log()
 	ls := log.Stats()

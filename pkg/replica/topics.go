@@ -25,7 +25,7 @@ const (
 	// Format is the newest format of entries and checkpoints that this version reads. 2 has topics.
 	Format = 2
 
-	// formatTimeout is how long the leader waits for a member to say its format.
+	// formatTimeout is how long the leader waits for a member to report its format.
 	formatTimeout = 4 * time.Second
 	// joinerTimeout is the same for a node that asks to join. It is shorter, since other changes wait meanwhile.
 	joinerTimeout = time.Second
@@ -46,9 +46,9 @@ func (r *Replica) SetTopicLimits(l TopicLimits) {
 // TopicLimits returns the limits that this node puts in force when it leads.
 func (r *Replica) TopicLimits() TopicLimits { return *r.limits.Load() }
 
-// EnableTopics switches the cluster to the format with topics, for good, unless it has done so. Only the
-// leader can, and only when every member says that it reads the format; otherwise the error is a
-// *FormatError (I29). Concurrent calls share one attempt.
+// EnableTopics permanently switches the cluster to the format with topics, unless that has already happened. It works
+// only on the leader, and only when every member reports that it can read the format. If a member does not, the error
+// is a *FormatError (I29). Concurrent calls share one attempt.
 func (r *Replica) EnableTopics(ctx context.Context) error {
 	if r.topics.IsEnabled() {
 		return nil
@@ -67,7 +67,7 @@ func (r *Replica) EnableTopics(ctx context.Context) error {
 // enable is one attempt of EnableTopics.
 func (e *engine) enable(ctx context.Context, _ int) (none struct{}, err error) {
 	r := e.r
-	// A new leader may not have applied yet that its predecessor enabled topics.
+	// A new leader may not yet have applied the entry with which its predecessor enabled topics.
 	if _, err := r.ReadIndex(ctx); err != nil || r.topics.IsEnabled() {
 		return none, err
 	}
@@ -126,7 +126,7 @@ func (r *Replica) checkFormats(ctx context.Context, peers []Peer) error {
 func (e *engine) checkReadsTopics(ctx context.Context, id string) error {
 	r := e.r
 	if !r.topics.IsEnabled() {
-		// The entry that enables topics may be in flight. This one follows it, and changes nothing.
+		// The entry that enables topics may be in flight. To wait for it, commit an entry that changes nothing.
 		if _, err := e.control(ctx, entry.GiveTo(r.cluster), "add non-voter"); err != nil || !r.topics.IsEnabled() {
 			return err
 		}
@@ -139,19 +139,19 @@ func (e *engine) checkReadsTopics(ctx context.Context, id string) error {
 	return nil
 }
 
-// CreateTopic creates an empty topic that keeps records for age; 0 means as the cluster does. creator is as
-// in Batch.Creator. Like the other changes, it works only on the leader, enables topics, and reports a
-// refusal as a *TopicError.
+// CreateTopic creates an empty topic with the given retention age. With age 0, the topic follows the cluster's
+// retention. creator is as in Batch.Creator. Like the other changes of topics, CreateTopic works only on the leader,
+// enables topics, and reports a refusal as a *TopicError.
 func (r *Replica) CreateTopic(ctx context.Context, name string, age time.Duration, creator uint64) error {
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Create, Name: name, Age: age, Creator: creator})
 }
 
-// SetTopicAge changes how long a topic keeps records. Records that it has given up stay gone.
+// SetTopicAge changes how long a topic keeps records. It does not bring deleted records back.
 func (r *Replica) SetTopicAge(ctx context.Context, name string, age time.Duration) error {
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.SetAge, Name: name, Age: age})
 }
 
-// DeleteTopic deletes a topic with its records, if it has that id or id is 0.
+// DeleteTopic deletes a topic with its records. If id is not 0, the topic must have that id.
 func (r *Replica) DeleteTopic(ctx context.Context, name string, id uint64) error {
 	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Delete, Name: name, ID: id})
 }
@@ -170,7 +170,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 		}
 	}
 	if !r.topics.IsEnabled() {
-		// Enabling cannot be undone, so a change without effect does not enable.
+		// Enabling topics cannot be undone, so do not enable them for a change that has no effect.
 		if v, void := voidWithoutTopics(&c, r.TopicLimits(), uint64(r.nextPosition()) > r.store.Log().Lowest()); void {
 			return batcher.Refusal(c.Name, v)
 		}
@@ -198,8 +198,8 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 	return batcher.Refusal(c.Name, v)
 }
 
-// voidWithoutTopics reports whether c would change nothing in a cluster without topics, and the verdict on it.
-// hasRecords is about the default topic.
+// voidWithoutTopics returns whether c would change nothing in a cluster without topics and, if so, the verdict on c.
+// hasRecords says whether the default topic has records.
 func voidWithoutTopics(c *entry.TopicChange, limits TopicLimits, hasRecords bool) (v machine.Verdict, void bool) {
 	switch named := c.Name != record.DefaultTopic; {
 	case c.Op == entry.Start:

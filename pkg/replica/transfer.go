@@ -15,9 +15,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/future"
 )
 
-// Transfer hands leadership to target, or to the most up-to-date voter that answers
-// when it is "". Batches are refused meanwhile, and those submitted before are decided
-// first: Raft would otherwise end them with an unknown outcome.
+// Transfer transfers leadership to target or, if target is "", to the most up-to-date voter that answers. It refuses
+// new batches meanwhile, and first waits for the outcomes of the batches already submitted. Raft would otherwise end
+// them with an unknown outcome.
 //
 // A voter that has just started refuses to lead for a moment, and the chosen one may die after its answer.
 // Transfer then tries again, and accepts batches between the attempts.
@@ -95,9 +95,9 @@ func (e *engine) awaitDeposed(ctx context.Context, term uint64) {
 	}
 }
 
-// successor waits, at most a heartbeat timeout, until target has answered after since and has the whole log. If
-// target is "", any voter will do. The error is a *NotLeaderError if this node has stopped leading, which
-// the caller's View may not have shown yet.
+// successor waits, for at most a heartbeat timeout, until target has the whole log and has answered after the given
+// time. It returns that node's id. If target is "", any voter will do. The error is a *NotLeaderError if this node has
+// stopped leading, which the caller's View may not have shown yet.
 //
 // Raft's own wait has a bug in v1.8.0. If the target is behind and accepts nothing, the second attempt
 // hangs, and Raft refuses every record until the target is back. Also, when Raft chooses the target, it

@@ -43,7 +43,7 @@ func (r *Replica) publish(v View) {
 		r.metrics.leader.Set(1)
 	}
 	if v.LeaderID != "" && v.LeaderID != r.led {
-		if r.led != "" { // the first leader after the start is no change
+		if r.led != "" { // the first leader after the start does not count as a change
 			r.metrics.leaders.Inc()
 		}
 		r.led = v.LeaderID
@@ -117,13 +117,14 @@ func (e *engine) peers() []Peer {
 	return peers
 }
 
-// announce proposes the cluster's uuid as this leader's first entry in a new term. Once it is applied here,
-// so is everything earlier leaders committed: Raft's no-op, which comes just before, never reaches the
-// state machine. The very first of these entries gives the cluster its uuid; the others must agree.
+// announce proposes the cluster's uuid as this leader's first entry in a new term. Once that entry is applied here, so
+// is everything that earlier leaders committed. Raft's no-op, which comes just before it, cannot serve that purpose
+// because it never reaches the state machine. The very first of these entries gives the cluster its uuid, and later
+// ones must agree.
 func (e *engine) announce() {
 	f := e.raft.Apply(entry.GiveTo(e.r.cluster), 0)
 	future.EndWith(f, e.done)
-	e.wg.Add(1) // safe: watch is in the group, so its count is not zero
+	e.wg.Add(1) // safe: the calling goroutine is in the group, so the count is not zero
 	go func() {
 		defer e.wg.Done()
 		if f.Error() != nil {

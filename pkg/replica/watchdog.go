@@ -37,7 +37,7 @@ func (r *Replica) watchDisk(stop <-chan struct{}) {
 // old without hanging.
 type watchdog struct {
 	limit time.Duration
-	op    uint64        // ID of the operation seen at the last look; 0: none
+	op    uint64        // ID of the operation seen at the last check; 0: none
 	seen  time.Duration // how long consecutive checks have seen it
 }
 
