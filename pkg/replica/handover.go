@@ -31,20 +31,20 @@ func (e *engine) handover() {
 			// row must find successors.
 			successors := e.successors()
 			if hadSuccessors {
-				e.handOn("this node leads, and its disk is below its reserve; it hands leadership over", successors)
+				e.transferToFirst("this node leads, and its disk is below its reserve; it hands leadership over", successors)
 			}
 			hadSuccessors = len(successors) > 0
 			e.leaveUnreached()
 		case req := <-e.followers.Transfers():
-			e.handOnFor(req)
+			e.transferOnRequest(req)
 		case <-e.stop:
 			return
 		}
 	}
 }
 
-// handOn transfers leadership to the first of the successors that accepts it, and reports whether one did.
-func (e *engine) handOn(why string, successors []string) bool {
+// transferToFirst transfers leadership to the first of the successors that accepts it, and reports whether one did.
+func (e *engine) transferToFirst(why string, successors []string) bool {
 	for _, id := range successors {
 		// Wait at most as long as an election takes: a slower successor would be no better.
 		ctx, cancel := context.WithTimeout(context.Background(), max(5*e.r.cfg.Heartbeat, time.Second))
@@ -96,17 +96,17 @@ func (e *engine) leaveUnreached() {
 		return
 	}
 	pause := leaveRetry
-	if e.handOn("other nodes cannot connect to this leader; it hands leadership over", successors) {
+	if e.transferToFirst("other nodes cannot connect to this leader; it hands leadership over", successors) {
 		pause = leavePause
 	}
 	e.r.stays.Store(now.Add(pause).UnixNano())
 }
 
-// handOnFor transfers leadership because a follower asks for it.
-func (e *engine) handOnFor(req followers.Transfer) {
+// transferOnRequest transfers leadership because a follower asks for it.
+func (e *engine) transferOnRequest(req followers.Transfer) {
 	v := e.r.View()
 	if !v.IsLeader || v.Term != req.Term || !slices.Contains(votersOf(v.Peers), req.By) {
 		return // it was for an earlier leader
 	}
-	e.handOn(req.By+" passes on a request to hand leadership over", []string{req.Target})
+	e.transferToFirst(req.By+" passes on a request to hand leadership over", []string{req.Target})
 }

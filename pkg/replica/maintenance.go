@@ -56,7 +56,7 @@ func (e *engine) maintenance() {
 		case <-e.stop:
 			return
 		}
-		err := e.maintained()
+		err := e.maintainOnce()
 		tick.Reset(retention.SweepPeriod) // there may be something to sweep
 		if err == nil || errors.Is(err, raft.ErrRaftShutdown) {
 			again, failures = time.Time{}, 0
@@ -105,9 +105,9 @@ func (e *engine) lacking() uint64 {
 	return start - min(start, uint64(e.fsm.lowest()))
 }
 
-// maintained takes a checkpoint if one is due or all are lost, and moves the start of the log. On a full disk it takes
+// maintainOnce takes a checkpoint if one is due or all are lost, and moves the start of the log. On a full disk it takes
 // space from the ballast file, but only for writes that are needed before a restart or before segments can be deleted.
-func (e *engine) maintained() error {
+func (e *engine) maintainOnce() error {
 	run := func(isUrgent bool, write func() error) error {
 		if isUrgent && e.r.store.Log().BytesBelow(uint64(e.fsm.lowest())) > 0 {
 			return e.r.reserve.WithBallast(write)
