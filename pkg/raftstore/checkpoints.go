@@ -67,7 +67,7 @@ func openCheckpoints(fsys vfs.FS, dir string, logger hclog.Logger) (*checkpoints
 		if err == nil && !h.hasName(n) {
 			err = fmt.Errorf("it is checkpoint %s", h.id()) // it is damaged, or a file with the correct name exists
 		}
-		if isOutOfReach(err) {
+		if isInaccessible(err) {
 			return nil, fmt.Errorf("read checkpoint: %w", err)
 		}
 		if err != nil {
@@ -87,7 +87,7 @@ func openCheckpoints(fsys vfs.FS, dir string, logger hclog.Logger) (*checkpoints
 		if err == nil {
 			break
 		}
-		if isOutOfReach(err) {
+		if isInaccessible(err) {
 			return nil, err
 		}
 		c.discard(h, err)

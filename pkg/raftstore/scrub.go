@@ -61,7 +61,7 @@ func (c *checkpoints) repair(h *checkpoint, twice bool) error {
 		}
 		if err != nil {
 			bad, why = append(bad, n), errors.Join(why, err)
-			if !errors.Is(err, fs.ErrNotExist) && !isOutOfReach(err) {
+			if !errors.Is(err, fs.ErrNotExist) && !isInaccessible(err) {
 				c.logger.Warn("checkpoint is damaged", "file", n, "err", err)
 			}
 			continue
@@ -99,9 +99,9 @@ func (h *checkpoint) same(file []byte) error {
 }
 
 // discard removes a checkpoint from the set, unless err shows only that this process cannot access the file (see
-// isOutOfReach). The file itself is removed when the next checkpoint is written.
+// isInaccessible). The file itself is removed when the next checkpoint is written.
 func (c *checkpoints) discard(h *checkpoint, err error) {
-	if isOutOfReach(err) {
+	if isInaccessible(err) {
 		c.logger.Warn("checkpoint cannot be opened", "file", h.name, "err", err)
 		return
 	}
@@ -116,8 +116,8 @@ func (c *checkpoints) discard(h *checkpoint, err error) {
 	}
 }
 
-// isOutOfReach reports whether err says nothing about a file's content: this process lacks a permission or a resource.
-func isOutOfReach(err error) bool {
+// isInaccessible reports whether err says nothing about a file's content: this process lacks a permission or a resource.
+func isInaccessible(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM)
 }
 
