@@ -12,10 +12,10 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
-// streamsAConn is the most streams that one connection carries. A node limits the calls per connection (1,000
+// maxStreamsPerConn is the most streams that one connection carries. A node limits the calls per connection (1,000
 // by default), and further calls wait. Without spare room, a client that opens many tails or uses many
 // principals would make all other calls wait.
-const streamsAConn = 500
+const maxStreamsPerConn = 500
 
 // conns is a node's first connection plus those added when all are full of streams. Added connections stay
 // until the node is closed. Unary calls use the first connection. Calls with route.Lasting are the exception:
@@ -70,7 +70,7 @@ func (c *conns) place() (*lane, error) {
 		c.lanes = []*lane{{conn: c.ClientConn}}
 	}
 	for _, l := range c.lanes {
-		if l.n < streamsAConn {
+		if l.n < maxStreamsPerConn {
 			l.n++
 			return l, nil
 		}
