@@ -168,18 +168,18 @@ func (w *file) close() error {
 	return file.Close()
 }
 
-// Replaced records durably that this node's entries after below no longer count as acknowledged. Call it
+// Replaced records durably that this node's entries after lastKept no longer count as acknowledged. Call it
 // before a leader's entries replace them. newest is the newest entry of this node's log, and term is Raft's
 // term. If the write fails and the node then crashes, it may wait for the replaced entries until all voters
 // are up.
-func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, below raftstore.EntryID) {
+func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, lastKept raftstore.EntryID) {
 	if IsOlder(newest, a.Of(a.self)) {
 		return // the frontier is of an entry that this log does not have, and that still counts
 	}
-	a.replace(term, below)
+	a.replace(term, lastKept)
 	_, err := a.file.write(a.stored)
 	if err = errors.Join(err, a.file.sync()); err != nil {
-		a.logger.Warn("this node cannot store that a leader replaces entries", "after", below.Index, "err", err)
+		a.logger.Warn("this node cannot store that a leader replaces entries", "after", lastKept.Index, "err", err)
 		wait.Wake(a.changed)
 	}
 }

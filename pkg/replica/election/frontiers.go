@@ -98,16 +98,16 @@ func (a *Frontiers) All() map[string]raftstore.EntryID {
 	return maps.Clone(a.frontiers)
 }
 
-// replace notes that the leader of term truncates this node's log after below, to put its own entries
+// replace notes that the leader of term truncates this node's log after lastKept, to put its own entries
 // there. The removed entries of earlier terms are in no majority's log, so their acknowledgement no longer
 // binds this node. That matters if the node loses this leader before it has an entry as new as the removed
 // ones.
-func (a *Frontiers) replace(term uint64, below raftstore.EntryID) {
+func (a *Frontiers) replace(term uint64, lastKept raftstore.EntryID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.renewed = max(a.renewed, term)
-	if IsOlder(below, a.frontiers[a.self]) {
-		a.frontiers[a.self] = below
+	if IsOlder(lastKept, a.frontiers[a.self]) {
+		a.frontiers[a.self] = lastKept
 		a.encoded = nil
 	}
 }

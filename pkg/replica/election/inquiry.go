@@ -84,13 +84,13 @@ func (q *inquiry) askAtStart(ctx context.Context) (said map[string]Answer, repai
 	said, _ = q.askMembers(ctx)
 	maps.Copy(said, q.askWitnesses(ctx, said))
 	repairing = q.askRepairing(ctx, said, repairing)
-	isOutdated := func() bool { return q.isFromThePast() || q.isBeyondAll(repairing.newest, said) }
+	isOutdated := func() bool { return q.isBehindFrontier() || q.isBeyondAll(repairing.newest, said) }
 	for first := true; isOutdated() && q.IsLeaderless() && time.Since(began) < longPatience; first = false {
 		silent := q.unanswered(q.Voters(), said)
 		if len(silent) == 0 || !wait.Until(askPause, ctx.Done()) {
 			break
 		}
-		if first && !q.isFromThePast() {
+		if first && !q.isBehindFrontier() {
 			q.logger.Warn("a voter with a newer log is not running Raft, and this node waits for it before it votes",
 				"node", q.self, "silent", silent, "at_most", longPatience)
 		} else if first {

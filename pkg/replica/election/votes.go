@@ -129,8 +129,8 @@ func (v *Votes) FreeTerm() uint64 {
 	return v.term + 1
 }
 
-// isFromThePast reports whether this node's log ends before an entry that it is known to have acknowledged.
-func (v *Votes) isFromThePast() bool {
+// isBehindFrontier reports whether this node's log ends before an entry that it is known to have acknowledged.
+func (v *Votes) isBehindFrontier() bool {
 	_, behind := v.behind()
 	return behind
 }
