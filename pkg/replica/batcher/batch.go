@@ -22,9 +22,11 @@ type Batch struct {
 	Epoch    uint32
 	FirstSeq uint64
 	Count    uint32
-	// SentAt is set if the batch begins an epoch and may be in the log already, from that position on.
+	// SentAt is set if the batch begins an epoch and an earlier attempt may have appended it already. It is the lowest
+	// position at which that attempt can be in the log.
 	SentAt *record.Position
-	// CheckedIn is the term in which the caller began to check the request ids of dones (I32); 0: the current one.
+	// CheckedIn is the term in which the caller began to check the request ids of the parts that have a Done mark (I32
+	// in replica's DESIGN.md). 0 means the current term.
 	CheckedIn uint64
 	// Key is the request key, all zero for none. A keyed batch has one record.
 	Key [16]byte
@@ -34,10 +36,11 @@ type Batch struct {
 	// Parts take the place of Key and Records, which are for the default topic. Count is the sum of
 	// their counts. Each group of parts is appended or refused by itself.
 	Parts []record.Part
-	// Marks are commits and acknowledgements. A batch with marks has nothing else, and may use the disk's reserve.
+	// Marks are cursor commits and queue acknowledgements. A batch with marks has nothing else, and may use the disk's
+	// reserve.
 	Marks []record.Mark
-	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an
-	// administrator, with neither a share nor a rate.
+	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an administrator, who
+	// is exempt from the per-principal size limit and from the limit on creations per minute.
 	Creator uint64
 	// Timestamp is the leader's clock in unix ns. It is used to look up offsets by time.
 	Timestamp int64
@@ -46,7 +49,7 @@ type Batch struct {
 	Commit *Commit
 }
 
-// hasKeyedDone reports whether a part finishes an input and has a request key.
+// hasKeyedDone reports whether any part has both a request key and a Done mark, which finishes a consumed record.
 func (b *Batch) hasKeyedDone() bool {
 	return slices.ContainsFunc(b.Parts, func(p record.Part) bool { return p.Done != nil && p.Key != record.Key{} })
 }
@@ -66,7 +69,7 @@ type Result struct {
 	FirstOffset record.Offset
 	Count       uint32
 	Duplicate   bool
-	Position    record.Position   // a node that has reached this position shows the batch
+	Position    record.Position   // the batch is readable on a node that has reached this position
 	Parts       []PartResult      // of a batch with parts, in place of FirstOffset
 	Marks       []machine.Verdict // of a batch with marks
 }
@@ -74,9 +77,9 @@ type Result struct {
 // PartResult says where a part is in its topic, or why it is not.
 type PartResult struct {
 	Offset    record.Offset
-	Duplicate bool  // by its batch's sequence, or by its request key
-	Resent    bool  // by its batch's sequence: this very batch has appended it
-	Err       error // a *TopicError, a *dispatch.RefusedError or ErrOutcomeUnknown, the same for a whole group
+	Duplicate bool  // the batch's sequence or the part's request key was already known
+	Resent    bool  // the sequence was known: an earlier attempt of this same batch appended the part
+	Err       error // a *TopicError, *dispatch.RefusedError, *record.InvalidError or ErrOutcomeUnknown; the same for a whole group
 }
 
 // Check refuses a batch that nodes could not apply. It counts the records although the

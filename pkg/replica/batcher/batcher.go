@@ -1,4 +1,4 @@
-// Package batcher packs the batches of many producers into Raft entries, and tells each its outcome.
+// Package batcher packs the batches of many producers into Raft entries, and reports the outcome of each batch.
 package batcher
 
 import (
@@ -19,8 +19,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// retryAfter is the hint to a producer that met the byte limit: by then some of
-// the entries in flight have been synced and replicated.
+// retryAfter is the delay suggested to a producer whose batch would exceed Config.MaxBytes. By then some of the
+// entries in flight have been synced and replicated.
 const retryAfter = 50 * time.Millisecond
 
 // MaxEntriesInFlight is how many entries are proposed at a time.
@@ -32,7 +32,7 @@ type Config struct {
 	NotLeader func() error                          // returns the error for a batch that was certainly not appended
 	Term      func() uint64                         // returns Raft's current term
 	Log       *commitlog.Log
-	MaxBytes  int64           // of the batches that wait or are in flight
+	MaxBytes  int64           // limit on the total size of the batches that wait or are in flight
 	Done      chan struct{}   // closed when Raft is gone; ends its unanswered futures
 	Stop      <-chan struct{} // closed after Done
 	Metrics   *Metrics
@@ -50,11 +50,11 @@ type Applied struct {
 // entries and proposes them in order; another (collect) waits for the entries, in the
 // same order.
 //
-// Raft's main loop notices a commit only between two entries that it stores, so an entry that is proposed
-// while another is in flight delays the answer to that one by a sync of the disk. Only full entries justify
-// that delay; up to MaxEntriesInFlight of them are in flight. A smaller one gathers batches until nothing
-// is in flight, and then until the producers that were just answered have had time to send again: otherwise
-// the producers would split into two groups that wait for each other's commits (see landed).
+// Raft's main loop notices a commit only between two entries that it stores. Proposing a second entry while the first
+// is in flight therefore delays the first entry's answer by one disk sync. Only full entries justify that delay; up to
+// MaxEntriesInFlight of them are in flight. A smaller entry gathers batches until nothing is in flight, and then until
+// the producers that were just answered have had time to send again. Otherwise the producers would split into two
+// groups that wait for each other's commits (see landed).
 type Batcher struct {
 	cfg Config
 
@@ -85,17 +85,20 @@ func New(cfg Config) *Batcher {
 
 // Run blocks until Config.Stop is closed, and every batch has its outcome.
 func (b *Batcher) Run() {
-	go b.propose() // collect waits for its end
+	go b.propose() // collect returns only after propose has ended
 	b.collect()
 }
 
 // Submit queues a batch. It never waits.
 func (b *Batcher) Submit(batch Batch) (*Pending, error) { return b.SubmitIf(batch, nil) }
 
-// SubmitIf is like Submit, but returns the error of check, if there is one. check may be nil. It runs under the
-// batcher's lock, and may read how many batches of each producer are ahead of this one. A check holds for one
-// term: a batch that is still queued in a later one ends with ErrOutcomeUnknown. The same holds for a done with a
-// request id, which the caller has checked against the log (I32).
+// SubmitIf is like Submit, but first calls the check function, which may be nil, and refuses the batch with its error.
+// The function runs under the batcher's lock, and receives the number of waiting or in-flight batches of each
+// producer.
+//
+// A check is valid for one term: a batch that is still queued in a later term ends with ErrOutcomeUnknown. The same
+// applies to a batch in which a part has a Done mark and a request id, because the caller has checked that id against
+// the log (I32).
 func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error) (*Pending, error) {
 	p := &Pending{
 		batch: batch,
@@ -142,22 +145,22 @@ func (b *Batcher) SubmitIf(batch Batch, check func(ahead map[[16]byte]int) error
 type gathering struct {
 	until time.Time // the entry waits at most until then
 	full  int       // or until it has this many batches
-	back  int       // this many batches justify the wait; 0: the entry does not wait
-	rest  int       // how many entries skip the wait, after one that waited in vain
+	back  int       // the wait was useful if the entry gets this many batches; 0: the entry does not wait
+	rest  int       // how many more entries skip the wait, because an earlier wait brought too few batches
 }
 
 const (
 	// longestGather bounds how long an entry waits.
 	longestGather = time.Millisecond
-	// gatherRest is how many entries do not wait after one that waited in vain.
+	// gatherRest is how many entries skip the wait after a wait that brought too few batches.
 	gatherRest = 16
 )
 
 // wake makes propose check whether an entry is due.
 func (b *Batcher) wake() { wait.Wake(b.work) }
 
-// due reports whether the next entry should be proposed now. If the entry only waits for time to pass,
-// after is the remaining time.
+// due reports whether the next entry should be proposed now. If the entry only waits for time to pass, the second
+// result is the remaining time.
 func (b *Batcher) due() (due bool, after time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -187,7 +190,7 @@ func (b *Batcher) landed(batches int) {
 	case g.rest > 0:
 		*g = gathering{rest: g.rest - 1}
 	case 4*batches < len(b.queue):
-		*g = gathering{} // too few to make the queued batches wait for them
+		*g = gathering{} // too few producers were answered to justify delaying the queued batches
 	default:
 		now := time.Now()
 		*g = gathering{
@@ -363,8 +366,8 @@ func (b *Batcher) locate(outcomes []machine.Outcome) {
 // isStale reports whether p was checked in an earlier term. Other leaders may have appended since.
 func (b *Batcher) isStale(p *Pending) bool { return p.term != 0 && p.term != b.cfg.Term() }
 
-// dropStale ends the stale batches at the head of the queue. Their outcome is unknown, since a producer would take
-// a refusal to cover its later batches, which stay queued. mu is held.
+// dropStale ends the stale batches at the head of the queue with ErrOutcomeUnknown. It does not report a refusal,
+// because the producer would conclude that its later batches were refused too, although they stay queued. mu is held.
 func (b *Batcher) dropStale() {
 	for len(b.queue) > 0 && b.isStale(b.queue[0]) {
 		p := b.queue[0]
@@ -400,7 +403,7 @@ func (b *Batcher) take() *proposal {
 		b.gather = gathering{rest: gatherRest}
 	}
 	if len(b.queue) == 0 {
-		b.queue = nil // let go of the array that waiting still uses
+		b.queue = nil // drop the reference to the array, which pr.waiting still uses
 	}
 	for i, p := range pr.waiting {
 		if i > 0 && canMerge(&pr.waiting[i-1].batch, &p.batch) {

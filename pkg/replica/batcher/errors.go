@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	// ErrDraining answers Submit while the node hands its leadership on or shuts
-	// down. The batch was certainly not appended.
+	// ErrDraining answers Submit while the node transfers its leadership or shuts down. The batch was certainly not
+	// appended.
 	ErrDraining = errors.New("draining")
 
 	// ErrOutcomeUnknown ends a batch whose outcome this node cannot learn any more:
@@ -29,8 +29,8 @@ func (e *OverloadedError) Error() string {
 	return fmt.Sprintf("too many bytes in flight; retry in %v", e.RetryAfter)
 }
 
-// GapError refuses a batch whose first sequence is not the one the state
-// machine expects from its producer, and which it does not remember either.
+// GapError refuses a batch whose first sequence is not the one that the state machine expects from its producer, and
+// that is not a duplicate of a remembered batch either.
 type GapError struct{ Want, Got uint64 }
 
 func (e *GapError) Error() string {
@@ -54,8 +54,9 @@ func (*UnknownProducerError) Error() string { return "unknown producer" }
 type TopicError struct {
 	Topic   string
 	Verdict machine.Verdict
-	Part    int // the number, in its batch, of the part that met the refusal
-	// Expected and Next are those of a Conflict. For KeyReused, Next is the offset of a record with the key.
+	Part    int // the index, in its batch, of the part that caused the refusal
+	// For a Conflict, Expected is the offset that the part required, and Next is the offset that it would have got.
+	// For KeyReused, Next is the offset of a record with the key.
 	Expected, Next record.Offset
 }
 

@@ -19,7 +19,7 @@ type Metrics struct {
 	overloaded prometheus.Counter
 }
 
-// NewMetrics registers them with reg, unless that is nil.
+// NewMetrics creates the metrics, and registers them with reg unless reg is nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	batches := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "logd", Subsystem: "replica", Name: "batches_total", Help: "Batches this node proposed, by the state machine's verdict.",

@@ -23,9 +23,9 @@ type Pending struct {
 // Done is closed when the batch is decided.
 func (p *Pending) Done() <-chan struct{} { return p.done }
 
-// Result waits for Done and returns the outcome: a Result, a *GapError, *FencedError or
-// *UnknownProducerError of the state machine, a *NotLeaderError or ErrDraining when the batch was certainly
-// not appended, or ErrOutcomeUnknown.
+// Result waits for Done and returns the outcome. If the state machine refused the batch, the error is a *GapError,
+// *FencedError or *UnknownProducerError, or a *record.InvalidError for a mirrored or sealed topic. A *NotLeaderError
+// or ErrDraining also means that the batch was certainly not appended. After ErrOutcomeUnknown it may have been.
 func (p *Pending) Result() (Result, error) {
 	<-p.done
 	return p.res, p.err
@@ -71,7 +71,7 @@ func partResults(parts []record.Part, outcomes []machine.PartOutcome, base recor
 		for _, o := range outcomes[from:to] {
 			switch o.Verdict {
 			case machine.Accepted, machine.Duplicate:
-			case machine.Repeated: // it was appended, at an offset that this node cannot tell
+			case machine.Repeated: // it was appended, but this node cannot look up its offset
 				err = ErrOutcomeUnknown
 			case machine.Mirrored, machine.Sealed:
 				err = mirrorRefusal(parts[o.Cause].Topic, o.Verdict)

@@ -18,8 +18,8 @@ type proposal struct {
 	taken   bool // Raft took it, as far as can be known
 	waiting []*Pending
 	groups  []int
-	guessed []machine.Outcome // of planted bugs
-	acked   bool              // likewise
+	guessed []machine.Outcome // outcomes that a planted bug has made up (tests only)
+	acked   bool              // a planted bug has answered the batches before the commit (tests only)
 }
 
 // canMerge reports whether two neighbours may be one batch of an entry, with one verdict.
@@ -76,7 +76,8 @@ func (pr *proposal) encode() []byte {
 	return out
 }
 
-// appendParts appends the batch h of a group: one batch with parts, or several that canMerge.
+// appendParts encodes a group as one batch with the header h, and appends it to out. The group is either one batch
+// with parts, or several batches that canMerge accepts.
 func appendParts(out []byte, h *entry.Batch, group []*Pending) []byte {
 	h.Parts, h.Creator = group[0].batch.Parts, group[0].batch.Creator
 	if len(group) == 1 {
@@ -109,7 +110,8 @@ func (pr *proposal) committed(index, term uint64) {
 	}
 }
 
-// decide hands the outcomes of an applied entry, which ends at next, to its pendings.
+// decide passes the outcomes of an applied entry to the batches that wait for it. next is the position after the
+// entry.
 func (pr *proposal) decide(outcomes []machine.Outcome, next record.Position) {
 	rest := pr.waiting
 	for i, n := range pr.groups {
