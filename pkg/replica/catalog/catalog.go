@@ -48,7 +48,7 @@ type Log interface {
 	BytesBelow(position uint64) int64
 }
 
-// Topic is a topic at the moment when the node showed the log up to Position.
+// Topic is a snapshot of a topic, taken when this node's log was readable up to Position.
 type Topic struct {
 	machine.Topic
 	Position record.Position
@@ -58,8 +58,8 @@ type Topic struct {
 	splitBytes uint64
 }
 
-// Catalog is the topics of one node. All methods may be called concurrently, but Load, Stage and Wake
-// by one goroutine at a time.
+// Catalog holds the topics of one node. All methods may be called concurrently, except that only one goroutine at a
+// time may call Load, Stage and Wake.
 type Catalog struct {
 	log     Log
 	enabled atomic.Bool // written under mu
@@ -76,18 +76,18 @@ type Catalog struct {
 	holder       *slot                             // see Holder; nil: no topic has records
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
-	written           []*slot     // by the staged batches
+	written           []*slot     // the slots whose topics the staged batches extend
 	changes           uint64      // summary.Changes, as of the last ShowConsumers
-	changed           wait.Signal // by a Load, and with changes
+	changed           wait.Signal // fired by Load, and when the changes field rises
 	isApplying        bool        // from Stage to ShowConsumers, the consumers may be older than the topics
-	shown             wait.Signal // when isApplying ends
+	shown             wait.Signal // fired when isApplying becomes false
 	closed            bool
 }
 
 // slot is a topic in the catalog.
 type slot struct {
 	staged    machine.Topic
-	published machine.Topic // counts until the log shows staged.End; zero: the topic is new
+	published machine.Topic // readers get this until the log is readable up to staged.End; zero: the topic is new
 	grew      wait.Signal
 }
 
@@ -115,7 +115,8 @@ func (c *Catalog) find(name string) (Topic, error) {
 	return c.at(name, position)
 }
 
-// nextPosition returns how much the log shows, or ErrRestoring if the slots do not describe that; mu is held.
+// nextPosition returns the position up to which the log is readable, or ErrRestoring if the slots do not describe the
+// log at that position; mu is held.
 func (c *Catalog) nextPosition() (record.Position, error) {
 	position := record.Position(c.log.Visible())
 	if position == c.published || position == c.staged {
@@ -130,7 +131,7 @@ func (c *Catalog) nextPosition() (record.Position, error) {
 	return 0, ErrRestoring
 }
 
-// at returns a topic of the log that ends at position; mu is held.
+// at returns the named topic as it is when the log ends at the given position; mu is held.
 func (c *Catalog) at(name string, position record.Position) (Topic, error) {
 	t := Topic{Position: position}
 	if s := c.slots[name]; s != nil {
@@ -153,7 +154,7 @@ func (c *Catalog) at(name string, position record.Position) (Topic, error) {
 	return t, nil
 }
 
-// List returns all topics of one moment, by name, or ErrRestoring.
+// List returns a consistent snapshot of all topics, sorted by name, or ErrRestoring.
 func (c *Catalog) List() ([]Topic, error) {
 	c.mu.RLock()
 	list, err := c.list()
@@ -161,7 +162,7 @@ func (c *Catalog) List() ([]Topic, error) {
 	return c.complete(list), err
 }
 
-// list returns the topics for complete; mu is held.
+// list returns all topics, unsorted but with the default topic first, as Catalog.complete expects; mu is held.
 func (c *Catalog) list() ([]Topic, error) {
 	position, err := c.nextPosition()
 	if err != nil {
@@ -211,8 +212,8 @@ func (c *Catalog) Wait(ctx context.Context, t Topic, offset record.Offset) (Topi
 	}
 }
 
-// look returns t as it is, and the event to wait for if it lacks offset. A log without topics has no
-// event here: the log's own Wait serves.
+// look returns the current state of t and, if the record at offset is not readable yet, a channel to wait on. If
+// topics are not enabled, the channel is nil and the caller uses the log's own Wait.
 func (c *Catalog) look(t *Topic, offset record.Offset) (now Topic, event <-chan struct{}, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -225,7 +226,7 @@ func (c *Catalog) look(t *Topic, offset record.Offset) (now Topic, event <-chan 
 		return now, nil, nil
 	case s != nil && s.staged.ID == t.ID:
 		return now, s.grew.Next(), nil
-	case errors.Is(err, ErrRestoring), t.ID >= c.summary.NextID: // the node replays its log, and comes to t again
+	case errors.Is(err, ErrRestoring), t.ID >= c.summary.NextID: // the node is replaying its log, which will create t again
 		return now, c.changed.Next(), nil
 	}
 	return now, nil, ErrNotFound
@@ -240,7 +241,8 @@ func await(ctx context.Context, event <-chan struct{}) error {
 	}
 }
 
-// Changes returns how often a topic or a consumer was created, set, rewound or deleted. These changes take no position.
+// Changes returns how often a topic or a consumer was created, configured, rewound or deleted. These changes do not
+// advance the log's position.
 func (c *Catalog) Changes() uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

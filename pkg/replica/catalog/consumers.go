@@ -14,11 +14,12 @@ import (
 type consumerSlot struct {
 	state   *machine.Consumer // immutable
 	changed wait.Signal
-	moved   wait.Signal // with a new epoch
+	moved   wait.Signal // fired when the consumer gets a new epoch or is deleted
 }
 
-// ShowConsumers copies the consumers with those names from m. The caller does so after every Wake, so that no
-// consumer is ahead of its topic, and no input is finished before its output is readable.
+// ShowConsumers copies the named consumers from m, which makes their state visible to readers. The caller calls it
+// after every Wake. In that order no consumer is ahead of its topic, and a consumed record does not appear finished
+// before the records that were produced together with its Done mark are readable.
 func (c *Catalog) ShowConsumers(m *machine.Machine, names map[record.Consumer]struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +98,7 @@ func (c *Catalog) Consumer(name record.Consumer) (Reading, error) {
 	return Reading{t, s.state, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
 }
 
-// Consumers returns all cursors and queues of one moment, sorted. They are immutable.
+// Consumers returns a consistent snapshot of all cursors and queues, sorted. They are immutable.
 func (c *Catalog) Consumers() []*machine.Consumer {
 	c.mu.RLock()
 	list := c.listConsumers()
@@ -119,8 +120,9 @@ func sorted(list []*machine.Consumer) []*machine.Consumer {
 	return list
 }
 
-// Moment returns List and Consumers as of the same entry: an input is finished if and only if its output is
-// in a topic. It waits while entries are being applied.
+// Moment returns the results of List and Consumers as of the same entry. So a consumed record is finished if and only
+// if the records that were produced together with its Done mark are in their topics. It waits while entries are being
+// applied.
 func (c *Catalog) Moment(ctx context.Context) ([]Topic, []*machine.Consumer, error) {
 	c.mu.Lock()
 	for c.isApplying {
@@ -141,7 +143,7 @@ func (c *Catalog) Moment(ctx context.Context) ([]Topic, []*machine.Consumer, err
 type Lag struct {
 	Records uint64        // that are readable and unfinished
 	Age     time.Duration // since the oldest of them was appended
-	Gone    uint64        // unfinished records that retention has taken, and the consumer has not skipped yet
+	Gone    uint64        // unfinished records that retention has deleted, and the consumer has not skipped yet
 }
 
 // Lag returns the lag of a consumer at the time now. It reads the index, but no records.

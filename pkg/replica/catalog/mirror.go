@@ -11,7 +11,8 @@ import (
 // Version returns the index of an entry whose effects are fully visible to later calls.
 func (c *Catalog) Version() uint64 { return c.version.Load() }
 
-// Links returns the links to other clusters. They are immutable, and include those of the topics that earlier calls returned.
+// Links returns the mirror links to other clusters. The result is immutable, and includes the link of every topic that
+// the catalog has returned before.
 func (c *Catalog) Links() []machine.Link {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -29,8 +30,8 @@ func (c *Catalog) Locate(t Topic, offset record.Offset) (_ record.Position, appe
 	return record.Position(a.FirstOffset + uint64(offset) - a.Link.Offset), a.Timestamp, err
 }
 
-// CanCut reports whether no atomic batch has records on both sides of a readable position. The parts of such a
-// batch share their entry and their time.
+// CanCut reports whether the log can be split at a readable position without splitting an atomic batch. It relies on
+// the parts of such a batch having the same entry and the same timestamp.
 func (c *Catalog) CanCut(position record.Position) (bool, error) {
 	before, err := c.log.BatchAt(uint64(position) - 1)
 	if err != nil {
@@ -40,8 +41,8 @@ func (c *Catalog) CanCut(position record.Position) (bool, error) {
 	return before.Index != after.Index || before.Timestamp != after.Timestamp, err
 }
 
-// NextID returns an id and a position. A later List shows every undeleted topic below that id, and
-// all other topics have their records from that position on.
+// NextID returns the id of the next new topic, and a position. A later List includes every undeleted topic with a
+// lower id. All other topics have records only at or after that position.
 func (c *Catalog) NextID() (uint64, record.Position) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// chain returns the batches that t has got since topics were enabled.
+// chain returns the description with which the log finds the batches appended to t since topics were enabled.
 func (t *Topic) chain() commitlog.Chain {
 	c := commitlog.Chain{Topic: t.ID, Next: uint64(t.Next), Bytes: t.Bytes, Floor: uint64(t.Floor)}
 	if t.End > t.split {
@@ -16,9 +16,9 @@ func (t *Topic) chain() commitlog.Chain {
 	return c
 }
 
-// Read returns whole batches of t, beginning with the one that has offset: as many as fit in maxBytes, but
-// at least one. room is that of commitlog.Log.ReadInto. A *commitlog.OutOfRangeError has the topic's
-// offsets.
+// Read returns complete batches of t, beginning with the one that contains offset: as many as fit in maxBytes, but at
+// least one. The room function provides the memory, as in commitlog.Log.ReadInto. The numbers in a
+// *commitlog.OutOfRangeError are offsets of the topic, not positions.
 func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(int) []byte) ([]record.Batch, error) {
 	var got []commitlog.RecordBatch
 	var err error
@@ -57,7 +57,8 @@ func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, room func(in
 	return batches, nil
 }
 
-// OutOfRange returns the error for an offset that t lacks, or that of [Catalog.Lowest].
+// OutOfRange returns the *commitlog.OutOfRangeError for an offset outside t. If [Catalog.Lowest] fails, it returns
+// that error instead.
 func (c *Catalog) OutOfRange(t Topic, offset record.Offset) error {
 	lowest, err := c.Lowest(t)
 	if err != nil {
@@ -73,7 +74,7 @@ func (c *Catalog) seek(t *Topic, position record.Position) (record.Offset, uint6
 	switch {
 	case position >= t.End:
 		return t.Next, t.Bytes, nil
-	case position < t.split: // these records count as equally large
+	case position < t.split: // estimate: assume that the records from before topics were enabled have equal sizes
 		return record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split)), nil
 	}
 	offset, bytes, err := c.log.SeekChain(t.chain(), uint64(position))

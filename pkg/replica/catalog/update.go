@@ -38,7 +38,7 @@ func (u *Update) Add(c entry.Control) {
 	u.Floors = u.Floors || c.Lowest > 0 || c.Floors != nil
 }
 
-// Load replaces all topics with those of m. The log shows exactly what m has accepted.
+// Load replaces all topics with those of m. The log's readable records must be exactly those that m has accepted.
 func (c *Catalog) Load(m *machine.Machine) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +71,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 	if !m.HasTopics() {
 		return
 	}
-	search := u.Floors // for the holder
+	search := u.Floors // whether c.holder has to be determined again
 	for _, name := range u.Names {
 		t, exists := m.Topic(name)
 		if s := c.slots[name]; s != nil {
@@ -119,7 +119,8 @@ func (c *Catalog) put(t machine.Topic) *slot {
 	return s
 }
 
-// consider makes s the holder if it holds more disk space, or as much for longer; mu is held.
+// consider makes s the holder (see Holder) if its topic holds more disk space than the current holder's, or the same
+// space with a higher retention age; mu is held.
 func (c *Catalog) consider(s *slot) {
 	t := &s.staged
 	if !t.HasRecords() {
@@ -149,7 +150,8 @@ func (c *Catalog) wake() {
 	c.written = c.written[:0]
 }
 
-// showChanges raises Changes, once topics and consumers show them all; mu is held.
+// showChanges updates the counter that Changes returns. Call it once the topics and consumers reflect all counted
+// changes; mu is held.
 func (c *Catalog) showChanges() {
 	if c.changes != c.summary.Changes {
 		c.changes = c.summary.Changes

@@ -36,7 +36,7 @@ func (c *Catalog) Limits() entry.Limits {
 type Extent struct {
 	Lowest record.Offset
 	Bytes  uint64 // of its readable records; an estimate for those from before topics were enabled
-	Held   uint64 // of the full segments that this node cannot remove because of them; at least Bytes
+	Held   uint64 // bytes of the full segments that those records keep this node from removing; at least Bytes
 }
 
 // Extent returns how much t keeps.
@@ -61,8 +61,8 @@ func (c *Catalog) Holder() (Topic, bool) {
 	return t, err == nil
 }
 
-// Floors returns, for each age, the lowest floor of the topics with that age that have records. The age 0,
-// of topics that follow the cluster's retention, is always there.
+// Floors groups the topics that have records by their retention age, and returns the lowest floor of each group. The
+// result always includes the age 0, which stands for topics that follow the cluster's retention.
 func (c *Catalog) Floors() map[time.Duration]record.Position {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
