@@ -6,7 +6,7 @@
 //	raft/raft.lock   locked while a process uses the directory
 //	raft/unfinished  a rebuild or an import that is under way
 //	raft/diverged    the node's state was wrong, or its cluster lost records: it must not start
-//	raft/scrubbed    how far the search for damage is
+//	raft/scrubbed    progress of the search for damage (the scrub)
 //
 // Every change is atomic and durable when the call returns. Not promised to importers outside this
 // repository.
@@ -53,7 +53,7 @@ func LoadNodeID(fsys vfs.FS, dir, name string) (string, error) {
 		if identity.CheckNode(id) != nil {
 			return "", &UnreadableError{Path: file, Reason: fmt.Sprintf("%.40q is not %d hexadecimal digits", suffix, identity.SuffixLen)}
 		}
-		// After a kill, the names in dir may not be durable yet: that of this file, or of the log's directory.
+		// After a kill, the directory entries of this file and of the log's directory may not be durable yet.
 		if err := fsys.SyncDir(dir); err != nil {
 			return "", fmt.Errorf("sync directory %s: %w", dir, err)
 		}
@@ -81,7 +81,7 @@ func WriteNodeID(fsys vfs.FS, dir, id string) error {
 // RemoveNodeID removes the id of the node in dir, durably: the next LoadNodeID makes another one.
 func RemoveNodeID(fsys vfs.FS, dir string) error { return removeSmall(fsys, dir, NodeIDFile) }
 
-// RemoveClusterID removes, durably, the cluster that the replica in dir is bound to.
+// RemoveClusterID durably removes the file that binds the replica in dir to a cluster.
 func RemoveClusterID(fsys vfs.FS, dir string) error { return removeSmall(fsys, dir, ClusterIDFile) }
 
 // LoadClusterID returns the uuid of the cluster that the replica in dir is bound to, or "" if there is none.
@@ -106,9 +106,9 @@ func WriteClusterID(fsys vfs.FS, dir, uuid string) error {
 	return writeSmall(fsys, path.Join(dir, ClusterIDFile), uuid)
 }
 
-// readSmall reads a one-line file. ok is false only if the file does not exist: callers then
-// create it, so other errors must not be reported this way. An editor may have left a byte-order
-// mark or another end of the line.
+// readSmall reads a one-line file. ok is false without an error only if the file does not exist: callers then create
+// it, so other errors must not be reported this way. It accepts a byte-order mark and any line ending, which an editor
+// may have left.
 func readSmall(fsys vfs.FS, name string) (line string, ok bool, err error) {
 	info, err := fsys.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -19,11 +19,11 @@ type DivergenceError struct {
 	Node     string `json:"node"`
 	Index    uint64 `json:"index"`    // announced entry at which states were compared
 	Own      uint64 `json:"own"`      // fingerprint of this node's state there
-	Majority uint64 `json:"majority"` // and of the majority's; 0 when there is none
+	Majority uint64 `json:"majority"` // fingerprint of the majority's state; 0 if there is no majority
 	Votes    int    `json:"votes"`    // voters with that state; 0: no state has a majority, and every node stops
 	Voters   int    `json:"voters"`
-	// Lost is the first of this node's committed entries, up to Index, for which the leader has different
-	// entries. It is 0 if states were compared.
+	// Lost is set if the leader has different entries in place of entries that this node has committed. They have the
+	// indexes Lost to Index. Lost is 0 if the error comes from a comparison of states.
 	Lost uint64 `json:"lost,omitempty"`
 	Path string `json:"-"` // of the file, when Open found it
 }

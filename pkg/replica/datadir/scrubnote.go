@@ -16,8 +16,8 @@ type ScrubNote struct {
 	Passes   uint64    `json:"passes"`             // finished since the directory was created
 	Finished time.Time `json:"finished,omitzero"`  // when the newest pass finished
 	Began    time.Time `json:"began,omitzero"`     // when the current pass began; zero: there is none
-	Position uint64    `json:"position,omitempty"` // entry that it has reached
-	Bytes    uint64    `json:"bytes,omitempty"`    // that it has read
+	Position uint64    `json:"position,omitempty"` // index of the entry that the current pass has reached; not a record position
+	Bytes    uint64    `json:"bytes,omitempty"`    // read by the current pass
 	Damaged  uint64    `json:"damaged"`            // entries known to be damaged and not repaired when the note was written
 }
 

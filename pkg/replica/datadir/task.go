@@ -21,10 +21,10 @@ const (
 type Task struct {
 	Kind    string `json:"kind"`
 	Cluster string `json:"cluster"`          // uuid of the node's new cluster
-	Former  string `json:"former,omitempty"` // uuid of its former cluster; recover
+	Former  string `json:"former,omitempty"` // uuid of the cluster that the data comes from
 	NodeID  string `json:"node_id"`
-	Index   uint64 `json:"index,omitempty"` // of the first entry that is added; recover
-	Term    uint64 `json:"term,omitempty"`  // of those entries; recover
+	Index   uint64 `json:"index,omitempty"` // TaskRecover only: index of the first entry that the rebuild adds
+	Term    uint64 `json:"term,omitempty"`  // TaskRecover only: term of the added entries
 }
 
 // UnfinishedError refuses a directory in which a task was begun.
