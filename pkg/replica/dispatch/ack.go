@@ -39,13 +39,13 @@ const (
 	causeLease   = "lease-ended"
 )
 
-// maxReason is how many bytes of a reason a dead letter keeps. The largest record still fits in a batch with
-// that many.
+// maxReason is how many bytes of a reason a dead letter keeps. The largest record still fits in a batch when a reason
+// of this length is added.
 const maxReason = 1024
 
-// Ack carries out a, and returns for each receipt machine.Accepted, AlreadyDone or Stale. For Extend it also returns
-// the lease that it gave; a record that had more time left keeps it. After an error some receipts may have counted;
-// repeating the call does no harm.
+// Ack carries out a worker's answer, and returns machine.Accepted, AlreadyDone or Stale for each receipt. For Extend
+// it also returns the duration of the new lease; a record whose lease had more time left keeps that lease. After an
+// error the action may have taken effect for some receipts; repeating the call does no harm.
 func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verdicts []machine.Verdict, lease time.Duration, err error) {
 	if err := checkTime("delay_ms", a.Delay, entry.MaxLease); err != nil {
 		return nil, 0, err
@@ -63,7 +63,8 @@ func (d *Dispatcher) Ack(ctx context.Context, name record.Consumer, a Ack) (verd
 	return verdicts, lease, err
 }
 
-// results returns verdicts and err, or the refusal among the verdicts.
+// results returns the verdicts if err is nil and each is Accepted, AlreadyDone or Stale. Otherwise it returns err, or
+// the first other verdict as an error.
 func results(name record.Consumer, verdicts []machine.Verdict, err error) ([]machine.Verdict, error) {
 	if err != nil {
 		return nil, err
@@ -76,7 +77,7 @@ func results(name record.Consumer, verdicts []machine.Verdict, err error) ([]mac
 	return verdicts, nil
 }
 
-// ackAttempts carries out the actions that count only for the current attempt.
+// ackAttempts carries out Retry, GiveUp and Extend, which are valid only for a record's current delivery attempt.
 func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ack) (_ []machine.Verdict, lease time.Duration, _ error) {
 	t, err := d.confirm(ctx, marks[0].Consumer)
 	if err != nil {
@@ -108,8 +109,9 @@ func (d *Dispatcher) ackAttempts(ctx context.Context, marks []record.Mark, a *Ac
 	return verdicts, 0, err
 }
 
-// claim gives the marks the action of a, and judges them. It renews each current attempt with the lease in the
-// returned Reading. A receipt of an earlier leader is current until this one delivers the record.
+// claim sets the action of each mark according to the Ack, and returns a verdict for each. If a mark is for its
+// record's current attempt, claim renews the lease, for the duration in the returned Reading. A receipt from an
+// earlier leader stays current until this leader delivers the record.
 func (t *term) claim(marks []record.Mark, a *Ack) (catalog.Reading, []machine.Verdict, error) {
 	q, now := t.queue(marks[0].Consumer), time.Now()
 	q.mu.Lock()
@@ -152,12 +154,12 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 		return m.Action == record.GiveUp || m.Action == record.Retry && m.Attempt >= r.Consumer.MaxAttempts
 	}
 	var err error
-	for i := 0; i < len(marks) && err == nil; i++ { // these first: a full disk refuses only dead letters
+	for i := 0; i < len(marks) && err == nil; i++ { // plain marks first: a full disk refuses only dead letters
 		if !isDead(&marks[i]) {
 			proposals[i], err = t.raft.Mark(marks[i])
 		}
 	}
-	var unread error // a record that cannot be read stops no other
+	var unread error // an unreadable record does not keep the other marks from being proposed
 	for i := 0; i < len(marks) && err == nil; i++ {
 		if !isDead(&marks[i]) {
 			continue
@@ -186,8 +188,8 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 	return verdicts, cmp.Or(err, unread)
 }
 
-// asAlreadyDone returns a Proposal that reports AlreadyDone in place of Accepted, so that a worker does not take a
-// record that retention has deleted for a dead letter. It returns nil for nil.
+// asAlreadyDone returns a Proposal that reports AlreadyDone in place of Accepted. Otherwise a worker would believe
+// that its record became a dead letter, although retention has deleted it. It returns nil for nil.
 func asAlreadyDone(p Proposal) Proposal {
 	if p == nil {
 		return nil

@@ -11,12 +11,12 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// Change is a request to create, set, rewind or delete a consumer.
+// Change is a request to create, configure, rewind or delete a consumer.
 type Change struct {
 	Op       entry.ConsumerOp
 	Offset   *record.Offset // where a new or rewound consumer begins; nil: at the lowest
 	Settings entry.Settings
-	Sets     entry.Sets // the Settings that count
+	Sets     entry.Sets // which fields of Settings to apply
 }
 
 // Change commits c, and returns the consumer as it is afterwards; nil after entry.Remove. An offset outside the
@@ -30,7 +30,8 @@ func (d *Dispatcher) Change(ctx context.Context, by Caller, name record.Consumer
 	return r.Consumer, err
 }
 
-// ensure returns a consumer, which it creates if need be. Workers that start together wait for one entry.
+// ensure returns a consumer, and creates it if it does not exist. If several workers start together, one proposes the
+// entry that creates it, and the others wait.
 func (t *term) ensure(ctx context.Context, by Caller, name record.Consumer) (catalog.Reading, error) {
 	for {
 		if r, err := t.look(name); err != nil || r.Consumer != nil {
@@ -84,7 +85,8 @@ func (t *term) change(ctx context.Context, by Caller, name record.Consumer, c Ch
 	return r, nil
 }
 
-// start returns offset if a consumer of the topic can begin there, or for nil the lowest offset.
+// start returns the offset at which a consumer of the topic begins: the given one, or the topic's lowest if it is nil.
+// An offset outside the topic is an error.
 func (t *term) start(topic catalog.Topic, offset *record.Offset) (record.Offset, error) {
 	lowest, err := t.topics.Lowest(topic)
 	switch {

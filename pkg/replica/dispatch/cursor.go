@@ -16,7 +16,7 @@ import (
 // gatherCommits is how long the leader gathers the commits that come with Next.
 const gatherCommits = 100 * time.Millisecond
 
-// cursor is the leader's memory of a cursor.
+// cursor is the leader's in-memory state of a cursor.
 type cursor struct {
 	reader
 	owner *Hold     // the exclusive stream; nil: none
@@ -29,12 +29,13 @@ type Step struct {
 	Found    bool
 	Record   []byte      // as stored; its offset is Done.Offset-1
 	Done     record.Mark // for the next call
-	Skipped  uint64      // records that retention took unread
+	Skipped  uint64      // records that retention deleted before they were read
 	Position record.Position
 }
 
-// Next commits up to done within about 100 ms, and returns the first record after both done and the cursor.
-// It waits at most wait for one. With an empty done it creates the cursor if need be.
+// Next returns the first record after both the done token and the cursor's own offset. If there is none yet, it waits
+// for at most the given duration. It commits the cursor up to the token in the background, within about 100 ms. If the
+// token is empty, it creates the cursor if need be.
 func (d *Dispatcher) Next(ctx context.Context, by Caller, name record.Consumer, done string, wait time.Duration) (Step, error) {
 	if err := checkTime("wait_ms", wait, MaxWait); err != nil {
 		return Step{}, err
@@ -71,7 +72,8 @@ func (d *Dispatcher) Next(ctx context.Context, by Caller, name record.Consumer, 
 	}
 }
 
-// resume returns the mark of done if it is valid. For an empty done it returns the cursor's own.
+// resume parses and validates the done token, and returns its mark. If the token is empty, it returns a mark at the
+// cursor's committed offset, and creates the cursor if need be.
 func (t *term) resume(ctx context.Context, by Caller, name record.Consumer, done string) (record.Mark, error) {
 	if done == "" {
 		r, err := t.ensure(ctx, by, name)
@@ -91,7 +93,7 @@ func (t *term) resume(ctx context.Context, by Caller, name record.Consumer, done
 	return at, err
 }
 
-// standing returns the leader's memory of the cursor c, and the offset that c will have once the pending
+// standing returns the leader's in-memory state of the cursor c, and the offset that c will have once the pending
 // commits are applied.
 func (t *term) standing(c *machine.Consumer) (*cursor, record.Offset) {
 	t.mu.Lock()
@@ -103,7 +105,7 @@ func (t *term) standing(c *machine.Consumer) (*cursor, record.Offset) {
 	return t.cursors.get(c.Consumer, t.topics), next
 }
 
-// step moves s over the next readable record, if there is one.
+// step reads the next readable record into s, if there is one, and advances s.Done past it.
 func (t *term) step(r catalog.Reading, s *Step) error {
 	cur, next := t.standing(r.Consumer)
 	s.Done.Offset, s.Position = max(s.Done.Offset, next), r.Topic.Position
@@ -133,7 +135,7 @@ func overtaken(err error) (lowest record.Offset, gone bool) {
 	return 0, false
 }
 
-// commitSoon schedules the mark at for the next flush.
+// commitSoon schedules a cursor's mark for the next flush.
 func (t *term) commitSoon(at record.Mark) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -146,13 +148,13 @@ func (t *term) commitSoon(at record.Mark) {
 	t.handled[at.Consumer] = at
 }
 
-// isAhead reports whether committing at would move its cursor.
+// isAhead reports whether committing the mark would advance its cursor.
 func (t *term) isAhead(at record.Mark) bool {
 	r, err := t.lookAt(at.Consumer, at.Epoch)
 	return err == nil && at.Offset > r.Consumer.Next
 }
 
-// flush proposes the pending commits. It runs again until all are applied or void, or the term ends.
+// flush proposes the pending commits. It schedules itself again until all are applied or obsolete, or the term ends.
 func (t *term) flush() {
 	t.mu.Lock()
 	var marks []record.Mark
@@ -173,7 +175,7 @@ func (t *term) flush() {
 	time.AfterFunc(gatherCommits, t.flush)
 }
 
-// Commit moves the cursor up to done, and returns when that is durable.
+// Commit advances the cursor to the offset in the done token, and returns when that is durable.
 func (d *Dispatcher) Commit(ctx context.Context, name record.Consumer, done string) error {
 	marks, err := d.parse(ctx, name, "done", done)
 	if err != nil {
@@ -200,7 +202,7 @@ func (d *Dispatcher) parse(ctx context.Context, name record.Consumer, field stri
 	if err := entry.CheckMarks(marks...); err != nil || d.topics.IsEnabled() {
 		return marks, err
 	}
-	// A cluster without topics takes no marks, and has given no tokens.
+	// A cluster that has not enabled topics accepts no marks, and cannot have issued these tokens.
 	if _, err := d.confirm(ctx, name); err != nil || d.topics.IsEnabled() {
 		return marks, err
 	}

@@ -28,16 +28,16 @@ const (
 	MaxWaiting = 32768
 )
 
-// Raft is what a Dispatcher needs of its replica. The Dispatcher returns its errors unchanged.
+// Raft is what a Dispatcher needs of its replica. The Dispatcher returns the errors of these methods unchanged.
 type Raft interface {
-	// ReadIndex returns once this node is confirmed as leader and shows everything acknowledged before the
-	// call.
+	// ReadIndex returns once this node is confirmed as leader, and everything that was acknowledged before the call is
+	// readable on it.
 	ReadIndex(ctx context.Context) (record.Position, error)
 	// Change commits a change of a consumer.
 	Change(ctx context.Context, c entry.ConsumerChange) (machine.Verdict, error)
 	// Mark queues marks for the next entry. It never waits.
 	Mark(marks ...record.Mark) (Proposal, error)
-	// Append queues a part with its mark likewise.
+	// Append queues a part and its Done mark for the next entry. It never waits.
 	Append(part record.Part) (Proposal, error)
 	// Refusal returns the error for a call that this node cannot serve as leader.
 	Refusal() error
@@ -48,7 +48,7 @@ type Proposal func(ctx context.Context) ([]machine.Verdict, error)
 
 // Caller identifies the principal of a call.
 type Caller struct {
-	Principal string // separates the names of workers, and the shares of waiting calls
+	Principal string // each principal has its own worker names, and its own limit on waiting calls
 	Creator   uint64 // as in entry.Batch
 }
 
@@ -69,12 +69,12 @@ func New(raft Raft, topics *catalog.Catalog) *Dispatcher {
 // Plant switches bugs on, for tests that must catch them. Call it before any other method.
 func (d *Dispatcher) Plant(p planted.Dispatch) { d.planted = p }
 
-// term is the memory of a leader for one Raft term.
+// term is a leader's in-memory state for one Raft term.
 type term struct {
 	*Dispatcher
 	number uint64
 	began  time.Time
-	first  record.Position // earlier leaders know no record from there on
+	first  record.Position // earlier leaders cannot have delivered a record at or after this position
 	ended  chan struct{}
 
 	creating sync.Map // for each record.Consumer being created, a channel that is closed after the attempt
@@ -134,7 +134,7 @@ func (t *term) look(name record.Consumer) (catalog.Reading, error) {
 	return r, err
 }
 
-// lookAt is look for a consumer that must have that epoch.
+// lookAt is like term.look, but refuses with machine.Moved unless the consumer exists and has the given epoch.
 func (t *term) lookAt(name record.Consumer, epoch uint64) (catalog.Reading, error) {
 	r, err := t.look(name)
 	if err == nil && (r.Consumer == nil || r.Consumer.Epoch != epoch) {
@@ -162,8 +162,8 @@ func (t *term) enter(by Caller) (leave func(), err error) {
 	}, nil
 }
 
-// await blocks until a or b is closed, or until the time at unless that is zero. It returns an error if the term
-// or ctx ends first.
+// await blocks until one of the two channels is closed or the given time arrives. A zero time means no deadline. It
+// returns an error if the term or ctx ends first.
 func (t *term) await(ctx context.Context, at time.Time, a, b <-chan struct{}) error {
 	var due <-chan time.Time
 	if !at.IsZero() {
@@ -192,13 +192,13 @@ func (d *Dispatcher) mark(ctx context.Context, marks ...record.Mark) ([]machine.
 	return applied(ctx)
 }
 
-// table has the leader's memory of each consumer that was used in the term.
+// table holds the leader's in-memory state of each consumer that was used in the term.
 type table[T any] struct {
 	byName  map[record.Consumer]*T
-	sweepAt int // the size at which get drops the deleted ones
+	sweepAt int // the size of byName at which table.get drops deleted consumers
 }
 
-// get returns the memory of a consumer, which is zero at first.
+// get returns the in-memory state of a consumer. It creates a zero value on first use.
 func (tb *table[T]) get(name record.Consumer, topics *catalog.Catalog) *T {
 	if v := tb.byName[name]; v != nil {
 		return v

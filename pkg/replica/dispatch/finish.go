@@ -23,8 +23,8 @@ type Finish struct {
 }
 
 // Finish commits the receipts of several workers at once, leases further records to them without waiting, and sets
-// each answer. It skips a Finish whose Err is set. If it has leased any record, it returns how much of the log
-// the leader shows.
+// each answer. It skips a Finish whose Err is set. If it has leased any record, it returns the position up to which
+// the leader's log is readable.
 func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finish) (position record.Position) {
 	for _, f := range all {
 		if f.Err == nil {
@@ -35,7 +35,7 @@ func (d *Dispatcher) Finish(ctx context.Context, principal string, all ...*Finis
 		}
 	}
 	t := d.current.Load()
-	for _, f := range all { // with nothing between them, so that they share an entry
+	for _, f := range all { // queue the marks back to back, so that they share an entry
 		if f.Err == nil {
 			f.applied, f.Err = d.raft.Mark(f.marks...)
 		}

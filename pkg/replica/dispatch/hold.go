@@ -10,8 +10,9 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// The owner of a cursor has this long to come back before another stream takes over: after its call has ended,
-// and at a new leader. The epoch keeps a late owner out, so these times only save needless takeovers.
+// The owner of a cursor gets time to reconnect before another stream takes over: ownerGrace after its call has ended,
+// and termGrace after a new leader has begun. The epoch fences an owner that returns too late, so these times only
+// avoid needless takeovers.
 const (
 	ownerGrace = 500 * time.Millisecond
 	termGrace  = 3 * time.Second
@@ -21,7 +22,7 @@ const (
 type Hold struct {
 	Topic   catalog.Topic
 	At      record.Mark // its Offset is that of the first record to deliver
-	Skipped uint64      // records before it that retention took unread
+	Skipped uint64      // records before At that retention deleted before they were read
 
 	term   *term
 	cursor *cursor       // that it owns or owned; nil unless it is exclusive
@@ -29,11 +30,11 @@ type Hold struct {
 	leave  func()
 }
 
-// Hold returns where a stream of the cursor begins: after both done and the cursor. It commits nothing. The
-// caller must call Release.
+// Hold returns where a stream of the cursor begins: after both the done token and the cursor's own offset. It does not
+// commit the token. The caller must call Release.
 //
-// An exclusive stream waits until the cursor has no owner, and takes it over in a new epoch. A stream with a
-// done of that epoch is the returning owner, and replaces its earlier Hold at once.
+// An exclusive stream waits until the cursor has no owner, and takes it over in a new epoch. A stream whose done token
+// has that epoch is the returning owner, and replaces its earlier Hold at once.
 func (d *Dispatcher) Hold(ctx context.Context, by Caller, name record.Consumer, done string, exclusive bool) (*Hold, error) {
 	t, err := d.confirm(ctx, name)
 	if err != nil {

@@ -20,8 +20,8 @@ type page struct {
 	records [][]byte
 }
 
-// reader reads single records. The log reads and verifies whole batches, so a reader keeps its last page. The
-// garbage collector may take that at any time: an idle consumer holds no records.
+// reader reads single records. The log reads and verifies whole batches, so a reader caches its last page. The garbage
+// collector may free that page at any time, so an idle consumer keeps no records in memory.
 type reader struct {
 	mu   sync.Mutex
 	last weak.Pointer[page] // guarded by mu

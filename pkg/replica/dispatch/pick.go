@@ -19,7 +19,7 @@ const (
 
 var keySeed = maphash.MakeSeed()
 
-// pick is one look of a receiver at its queue. Its methods run with the queue's mu held.
+// pick is one scan of a queue on behalf of a receiver. Its methods run with the queue's mu held.
 type pick struct {
 	*receiver
 	catalog.Reading
@@ -27,10 +27,10 @@ type pick struct {
 
 	got      []Delivery
 	bytes    int
-	underWay int           // slots passed that are leased, delayed or wait for their key
-	ends     []record.Mark // of attempts that the receiver has to end before it looks again
-	gone     record.Offset // the receiver has to skip the records below it before it looks again; 0: none
-	again    time.Time     // when another look may find more without an event; zero: never
+	underWay int           // scanned slots that are leased, delayed, or wait for an earlier record with their key
+	ends     []record.Mark // marks for the attempts that the receiver has to end before the next scan
+	gone     record.Offset // the receiver has to skip the records below this offset before the next scan; 0: none
+	again    time.Time     // when another scan may find more even if nothing else changes; zero: never
 }
 
 // pick leases records to the receiver, or finds attempts to end, or finds what to wait for.
@@ -47,7 +47,7 @@ func (rc *receiver) pick() (p pick, err error) {
 		}
 	}
 	if len(p.got) > 0 {
-		return p, nil // the next look meets the error again
+		return p, nil // deliver these records; the next scan reports any error
 	}
 	if lowest, gone := overtaken(err); gone {
 		p.gone, err = lowest, nil
@@ -57,19 +57,20 @@ func (rc *receiver) pick() (p pick, err error) {
 	return p, err
 }
 
-// findGone notes the first slots if retention has taken their records while they wait for a retry. No read would notice
-// that, and they would keep their keys and their places in the window until then. It stops at a slot that a worker holds.
+// findGone sets p.gone past the leading slots whose records retention has deleted while they wait for a retry. Nothing
+// reads such a record before its retry is due, so until then it would block its key and take up room in the window.
+// findGone stops at the first slot that a worker holds.
 func (p *pick) findGone() {
 	if p.q.slots[0].term != 0 {
 		return
 	}
-	lowest, _ := p.t.topics.Lowest(p.Topic) // 0 after an error; the next look tries again
+	lowest, _ := p.t.topics.Lowest(p.Topic) // 0 after an error; the next scan tries again
 	for i := 0; i < len(p.q.slots) && p.q.slots[i].offset < lowest && p.q.slots[i].term == 0; i++ {
 		p.gone = p.q.slots[i].offset + 1
 	}
 }
 
-// lookAgain asks for another look at that time.
+// lookAgain requests another scan no later than the given time.
 func (p *pick) lookAgain(at time.Time) {
 	if p.again.IsZero() || at.Before(p.again) {
 		p.again = at
@@ -93,8 +94,8 @@ func (p *pick) expire() {
 
 func (p *pick) hasRoom() bool { return len(p.got) < p.max && p.bytes < p.room }
 
-// repeat delivers the records that the worker holds. Their leases run on, so a record that kills its worker
-// uses up its attempts.
+// repeat delivers again the records that the named worker already holds. It does not renew their leases, so a record
+// that keeps crashing its worker still uses up its attempts.
 func (p *pick) repeat() error {
 	for i := 0; p.worker.name != "" && i < len(p.q.slots) && p.hasRoom(); i++ {
 		if s := &p.q.slots[i]; s.worker == p.worker && s.isHeld(p.now) {
@@ -111,7 +112,7 @@ func (p *pick) repeat() error {
 // lease delivers the first free records.
 func (p *pick) lease() (err error) {
 	q, c := p.q, p.Consumer
-	var earlier map[uint64]bool // the keys of the slots passed
+	var earlier map[uint64]bool // the keys of the slots scanned so far
 	if c.ByKey {
 		earlier = make(map[uint64]bool)
 	}
@@ -154,7 +155,8 @@ func (p *pick) formerLeasesEnd() time.Time {
 	return p.t.began.Add(max(p.Consumer.Lease, time.Unix(0, p.Consumer.LeasedUntil).Sub(p.t.began)))
 }
 
-// consider reports whether s is free. For a leased or delayed slot it asks for a look when that ends.
+// consider reports whether s is free. For a leased or delayed slot it requests another scan at the end of the lease or
+// delay.
 func (p *pick) consider(s *slot) bool {
 	switch {
 	case s.term != 0:
@@ -167,8 +169,8 @@ func (p *pick) consider(s *slot) bool {
 	return false
 }
 
-// read returns the record of s, and notes its key. A record for another queue gets a lease that is over, so
-// that expire finishes it.
+// read returns the record of s, and stores the hash of its key in s. A record that is meant only for another queue
+// gets an expired lease, so that pick.expire finishes it.
 func (p *pick) read(s *slot) ([]byte, error) {
 	rec, err := p.q.read(p.t.topics, p.Topic, s.offset)
 	if err != nil || s.seen {

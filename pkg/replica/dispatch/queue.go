@@ -12,21 +12,21 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// queue is the leader's memory of a queue. It has neither a goroutine nor a timer: its receivers do the work.
+// queue is the leader's in-memory state of a queue. It has neither a goroutine nor a timer: its receivers do the work.
 type queue struct {
 	reader
 
 	mu      sync.Mutex        // guards all below; held while records are read, but never across a commit
-	state   *machine.Consumer // that slots describe
-	slots   []slot            // the open records below end, rising
+	state   *machine.Consumer // the replicated state that the slots were last updated to
+	slots   []slot            // the open (unfinished) records below q.end, sorted by offset
 	end     record.Offset
 	former  record.Offset // earlier leaders can have leased only the records below it
 	waiting int
-	turn    chan struct{}        // capacity 1; full while a waiting receiver watches the queue for all
+	turn    chan struct{}        // capacity 1; full while one waiting receiver watches the queue on behalf of all
 	named   map[worker]*receiver // the newest call of each worker
 }
 
-// worker identifies a receiver that has a name. It is zero for the others.
+// worker identifies a receiver that has a name. It is zero for an unnamed receiver.
 type worker struct{ principal, name string }
 
 // slot is an open record that may be handed out.
@@ -48,21 +48,22 @@ type lease struct {
 	term   uint64 // in the receipt
 	worker worker
 	until  time.Time
-	// ending is true if an entry is about to end the attempt. until is then the time to propose that entry
-	// again.
+	// ending is true if an entry is about to end the attempt. The until field is then the time at which to propose
+	// that entry again.
 	ending bool
 }
 
 func (l *lease) isHeld(now time.Time) bool { return !l.ending && now.Before(l.until) }
 
-// queue returns the memory of a queue.
+// queue returns the in-memory state of a queue.
 func (t *term) queue(name record.Consumer) *queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.queues.get(name, t.topics)
 }
 
-// refresh updates the slots to the newest state, which must have that epoch, and returns it; mu is held.
+// refresh updates the slots to the queue's newest replicated state, and returns that state. It fails if the queue does
+// not have the given epoch; mu is held.
 func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Reading, error) {
 	r, err := t.lookAt(name, epoch)
 	if err != nil {
@@ -72,7 +73,7 @@ func (q *queue) refresh(t *term, name record.Consumer, epoch uint64) (catalog.Re
 	if q.state == nil || q.state.Epoch != c.Epoch {
 		first, err := t.topics.OffsetFrom(r.Topic, t.first)
 		if err != nil {
-			first = r.Topic.Next // more records wait than have to
+			first = r.Topic.Next // safe fallback: more records than necessary wait for the leases of earlier leaders
 		}
 		q.slots, q.end, q.former = nil, 0, min(c.WindowEnd(), first)
 	}
@@ -116,7 +117,7 @@ func (s *slot) follow(o entry.Open) {
 	s.attempt, s.lease, s.delayed = o.Failures+1, lease{}, time.Time{}
 }
 
-// dueOf returns the first whole second after at, or 0 for the zero time.
+// dueOf returns the first whole Unix second after the given time, or 0 for the zero time.
 func dueOf(at time.Time) uint32 {
 	if at.IsZero() {
 		return 0

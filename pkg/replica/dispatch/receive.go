@@ -24,7 +24,7 @@ type Ask struct {
 type Delivery struct {
 	Record  []byte // as stored; the receipt has its offset and attempt
 	Receipt record.Mark
-	Lease   time.Duration // that is left
+	Lease   time.Duration // remaining time
 }
 
 // receiver is a call that asks for records.
@@ -42,8 +42,9 @@ type receiver struct {
 // errNothing ends the waiting of a receiver that gets an empty answer.
 var errNothing = errors.New("no record came")
 
-// Receive leases records to the caller, and creates the queue if need be. It returns none if none came in time,
-// or a *LimitError if max_in_flight is the reason. position is how much of the log the leader shows.
+// Receive leases records to the caller, and creates the queue if need be. If no record becomes available in time, it
+// returns no records, with a *LimitError if max_in_flight is the reason. It also returns the position up to which the
+// leader's log is readable.
 func (d *Dispatcher) Receive(ctx context.Context, by Caller, name record.Consumer, ask Ask) (_ []Delivery, position record.Position, _ error) {
 	if err := ask.check("max_records"); err != nil {
 		return nil, 0, err
@@ -76,7 +77,7 @@ func (d *Dispatcher) Receive(ctx context.Context, by Caller, name record.Consume
 	return p.got, p.Topic.Position, err
 }
 
-// check returns the refusal of a, or nil. maxField is the request's name for Max.
+// check returns a *record.InvalidError if the request is invalid. maxField is the name of Max in the client's request.
 func (a *Ask) check(maxField string) error {
 	switch {
 	case len(a.Worker) > maxWorkerName:
@@ -87,8 +88,8 @@ func (a *Ask) check(maxField string) error {
 	return checkTime("wait_ms", a.Wait, MaxWait)
 }
 
-// register makes rc the call of its worker, until it calls the returned function. An older call ends without
-// records, since its answer may reach no worker.
+// register makes rc its worker's current call, until the returned function is called. An older call of that worker
+// ends without records, since the worker may never get its answer.
 func (rc *receiver) register() func() {
 	q := rc.q
 	q.mu.Lock()
@@ -112,13 +113,13 @@ func (rc *receiver) register() func() {
 // isReplaced reports whether the worker has made a newer call; the queue's mu is held.
 func (rc *receiver) isReplaced() bool { return rc.stop != nil && rc.q.named[rc.worker] != rc }
 
-// take looks at the queue until it has records or has to wait. On the way it ends the attempts whose lease is
-// over, and skips the records that retention has taken.
+// take scans the queue until it has records or has to wait. Between scans it ends the attempts whose lease has
+// expired, and skips the records that retention has deleted.
 func (rc *receiver) take(ctx context.Context) (pick, error) {
 	for ctx.Err() == nil {
 		p, err := rc.pick()
 		if err == nil && len(p.ends) > 0 {
-			// A failure does not keep the receiver from other records: expire finds these again.
+			// After a failure the receiver can still get other records, and pick.expire finds these attempts again.
 			_, _ = rc.t.end(ctx, &p.Reading, p.ends, causeLease, "")
 			continue
 		}
@@ -134,8 +135,8 @@ func (rc *receiver) take(ctx context.Context) (pick, error) {
 	return pick{}, context.Cause(ctx)
 }
 
-// wait is take until there are records or the time is over. Waiting receivers stand in line, and only the first
-// watches the queue, so that an event wakes one of them.
+// wait repeats receiver.take until it gets records or the deadline passes. Waiting receivers take turns, and only the
+// first watches the queue, so that an event wakes only one of them.
 func (rc *receiver) wait(ctx context.Context, by Caller, until time.Time) (pick, error) {
 	leave, err := rc.t.enter(by)
 	if err != nil {
@@ -167,7 +168,7 @@ func (rc *receiver) wait(ctx context.Context, by Caller, until time.Time) (pick,
 	}
 }
 
-// count changes the number of waiting receivers, and returns their line.
+// count adds delta to the number of waiting receivers, and returns the channel on which they wait for their turn.
 func (q *queue) count(delta int) chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
