@@ -30,7 +30,7 @@ type Config struct {
 	// Compare sends another node this node's digest at an entry, and returns that node's digest. It may be
 	// nil.
 	Compare func(ctx context.Context, id string, index, digest uint64) (known bool, theirs uint64, err error)
-	// Diverged ends this node. successor is a voter of the majority, or "".
+	// Diverged stops this node. successor is a voter that has the majority's state, or "".
 	Diverged func(ctx context.Context, err *datadir.DivergenceError, successor string)
 	Voters   func() []string
 	Leader   func() string
@@ -40,7 +40,7 @@ type Config struct {
 	Metrics  *Metrics
 }
 
-// New returns a Detector without a doubt.
+// New returns a Detector whose node is not in doubt.
 func New(cfg Config) *Detector { return &Detector{cfg: cfg, wake: make(chan struct{}, 1)} }
 
 // Detector finds a state machine that differs from the others. The leader announces its state, and each node
@@ -69,9 +69,9 @@ func (d *Detector) IsInDoubt() bool {
 	return d.doubt != nil
 }
 
-// Differs begins a doubt about the state at an entry, or moves the current doubt to that entry if it is
-// newer. by is the node that reported the difference, and digest is that node's. by is "" if an announcement
-// showed the difference.
+// Differs puts this node in doubt about its state at the note's entry. If the node is already in doubt about an older
+// entry, the doubt moves to this one. The other arguments are the id and the digest of the node that reported the
+// difference. The id is "" if an announcement revealed the difference.
 func (d *Detector) Differs(at Note, by string, digest uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -104,9 +104,9 @@ func (d *Detector) agrees(index uint64) {
 	}
 }
 
-// renew moves the doubt to a newer entry if the voters could not decide the old one, because too few remember
-// it or one is away. A leader hears only its own announcements. Without renew, it would never end a doubt
-// whose cause is gone, nor transfer leadership.
+// renew moves the doubt to a newer entry if the voters could not decide it at the old entry, because too few remember
+// their state there or a voter is unreachable. A leader needs this, since it sees only its own announcements:
+// otherwise it would never end a doubt whose cause is gone, nor transfer leadership.
 func (d *Detector) renew(at Note) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -145,7 +145,8 @@ func (d *Detector) Compared(seen []Comparison) {
 	}
 }
 
-// Run announces while this node leads, and asks while it is in doubt.
+// Run announces this node's state periodically while the node leads, and asks the voters for their digests while it is
+// in doubt.
 func (d *Detector) Run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -161,7 +162,7 @@ func (d *Detector) Run() {
 	retry := time.NewTimer(lastAsk)
 	defer retry.Stop()
 	pause := time.Duration(0)
-	asked := make(chan uint64, 1) // capacity 1: the one round under way, at that entry, has ended
+	asked := make(chan uint64, 1) // capacity 1: receives the entry index when the current round of questions ends
 	asking := false
 	for {
 		select {
@@ -192,7 +193,7 @@ func (d *Detector) Run() {
 	}
 }
 
-// question is a doubt on its way to the voters that have not answered.
+// question holds the note that is in doubt, and the voters to ask about it.
 type question struct {
 	at Note
 	to []string
@@ -230,7 +231,7 @@ func (d *Detector) ask(ctx context.Context, q question) {
 		wg.Go(func() {
 			known, digest, err := d.cfg.Compare(ctx, id, q.at.Index, q.at.Digest)
 			if err != nil {
-				return // the voter is away or has not reached the entry; a later round asks again
+				return // the voter is unreachable or has not reached the entry; a later round asks again
 			}
 			d.mu.Lock()
 			defer d.mu.Unlock()
@@ -245,8 +246,8 @@ func (d *Detector) ask(ctx context.Context, q question) {
 	wg.Wait()
 }
 
-// judge looks at the answers, after a round of questions about the entry at index. It
-// reports true when this node has ended itself.
+// judge evaluates the answers after a round of questions about the entry at index. It returns true if it has called
+// Config.Diverged, which stops this node.
 func (d *Detector) judge(ctx context.Context, index uint64) bool {
 	voters := d.cfg.Voters()
 	d.mu.Lock()

@@ -8,7 +8,7 @@ type Metrics struct {
 	agreed, doubted        prometheus.Gauge
 }
 
-// NewMetrics registers them with reg, unless that is nil.
+// NewMetrics creates the metrics, and registers them with reg unless reg is nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	opts := func(name, help string) prometheus.Opts {
 		return prometheus.Opts{Namespace: "logd", Subsystem: "replica", Name: name, Help: help}

@@ -5,7 +5,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// keptNotes is how many announced entries a node remembers its state at.
+// keptNotes is the number of recent announcements for which a node remembers its digest.
 const keptNotes = 64
 
 // Note is the state machine's digest just after it applied an announcement.
@@ -67,7 +67,9 @@ type Comparison struct {
 	known          bool // this node remembers its own digest
 }
 
-// Heard notes this node's state at the entry of a. It returns seen with the comparison that a brings, if any.
+// Heard handles an applied announcement, and stores the note of this node's state at its entry. If the announcement
+// carries the leader's digest at an earlier entry, Heard appends a Comparison for that entry to the slice. It returns
+// the slice.
 func (s *Notes) Heard(seen []Comparison, at Note, a *entry.Announcement) []Comparison {
 	if a.Index > 0 {
 		own, known := s.Find(a.Index)

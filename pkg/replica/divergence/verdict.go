@@ -17,7 +17,7 @@ const (
 	rulingInnocent                 // a majority of voters agrees with this node
 	rulingGuilty                   // a majority of voters agrees on a different state
 	rulingNoMajority               // no state can have a majority of voters
-	rulingUndecided                // all answered, and too few remember
+	rulingUndecided                // all voters answered, but too few remember their state at the entry
 )
 
 // rule derives a ruling from the answers and this node's own digest, which counts only if self is a voter.
@@ -25,7 +25,7 @@ const (
 func rule(self string, own uint64, voters []string, answers map[string]answer) (r ruling, majority uint64, votes int) {
 	need := quorum.Of(len(voters))
 	counts := make(map[uint64]int)
-	open, vague := 0, 0 // voters that have not answered; that do not remember
+	open, vague := 0, 0 // voters that have not answered; voters that do not remember their state
 	for _, id := range voters {
 		a, answered := answers[id]
 		switch {
