@@ -83,8 +83,9 @@ func readFile(fsys vfs.FS, dir string) (frontiers map[string]raftstore.EntryID, 
 	return frontiers, seq, err
 }
 
-// write puts frontiers, in wire form, into the slot after seq. It calls frontiers under the lock, so that the
-// newest write has the newest frontiers. first is true if all earlier writes were synced.
+// write stores the result of the frontiers function, which is in wire form, in the slot for sequence w.seq+1. It calls
+// the function under the lock, so that the newest write has the newest frontiers. It returns true if this is the first
+// write since the last sync.
 func (w *file) write(frontiers func() []byte) (first bool, err error) {
 	w.turn <- struct{}{}
 	defer func() { <-w.turn }()
@@ -92,7 +93,7 @@ func (w *file) write(frontiers func() []byte) (first bool, err error) {
 	return first, w.put(frontiers())
 }
 
-// put writes one slot. The caller holds turn.
+// put writes one slot. The caller holds the lock w.turn.
 func (w *file) put(frontiers []byte) (err error) {
 	if w.file == nil {
 		if w.file, err = w.open(); err != nil {
@@ -146,7 +147,7 @@ func (w *file) sync() error {
 	if !w.dirty {
 		return nil
 	}
-	w.dirty = false // a sync that failed proves nothing when it is tried again
+	w.dirty = false // do not retry a failed sync: a later success would not prove that the data is durable
 	if err := w.file.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", w.path, err)
 	}
@@ -168,13 +169,12 @@ func (w *file) close() error {
 	return file.Close()
 }
 
-// Replaced records durably that this node's entries after lastKept no longer count as acknowledged. Call it
-// before a leader's entries replace them. newest is the newest entry of this node's log, and term is Raft's
-// term. If the write fails and the node then crashes, it may wait for the replaced entries until all voters
-// are up.
+// Replaced records durably that this node's entries after lastKept no longer count as acknowledged. Call it before a
+// leader's entries replace them. newest is the newest entry of this node's log, and term is Raft's term. If the write
+// fails and the node then crashes, the node may wait for the replaced entries until all voters are up.
 func (a *Frontiers) Replaced(newest raftstore.EntryID, term uint64, lastKept raftstore.EntryID) {
 	if IsOlder(newest, a.Of(a.self)) {
-		return // the frontier is of an entry that this log does not have, and that still counts
+		return // the frontier lies beyond this log, so its entry is not being replaced and still counts
 	}
 	a.replace(term, lastKept)
 	_, err := a.file.write(a.stored)

@@ -31,12 +31,12 @@ type Frontiers struct {
 	encoded   []byte                       // frontiers as heartbeats carry them, nil after a change; guarded by mu
 	merged    []byte                       // the last input of Merge; guarded by mu
 	end       raftstore.EntryID            // see lower; guarded by mu
-	lost      uint64                       // likewise
+	lost      uint64                       // see lower; guarded by mu
 	renewed   uint64                       // see replace; guarded by mu
 	changed   chan struct{}                // capacity 1: a frontier has risen since the file was written
 }
 
-// maxNodes bounds the frontiers: those of a cluster, and of nodes that it had before.
+// maxNodes bounds the number of frontiers, which include those of the cluster's former nodes.
 const maxNodes = 64
 
 func newFrontiers(self string) *Frontiers {
@@ -59,7 +59,8 @@ func Open(fsys vfs.FS, dir, self string, logger hclog.Logger) *Frontiers {
 	return a
 }
 
-// IsOlder reports whether a candidate whose newest entry is a lacks entry b.
+// IsOlder reports whether the first entry is older than the second: it has a lower term, or the same term and a lower
+// index. A candidate whose log ends at the first entry then lacks the second.
 func IsOlder(a, b raftstore.EntryID) bool {
 	return a.Term < b.Term || a.Term == b.Term && a.Index < b.Index
 }
@@ -98,10 +99,9 @@ func (a *Frontiers) All() map[string]raftstore.EntryID {
 	return maps.Clone(a.frontiers)
 }
 
-// replace notes that the leader of term truncates this node's log after lastKept, to put its own entries
-// there. The removed entries of earlier terms are in no majority's log, so their acknowledgement no longer
-// binds this node. That matters if the node loses this leader before it has an entry as new as the removed
-// ones.
+// replace notes that the leader of the given term truncates this node's log after lastKept, to put its own entries
+// there. The removed entries of earlier terms are not on a majority of nodes, so it no longer counts that this node
+// acknowledged them. That matters if the node loses this leader before it has an entry as new as the removed ones.
 func (a *Frontiers) replace(term uint64, lastKept raftstore.EntryID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -119,8 +119,8 @@ func (a *Frontiers) renewedIn() uint64 {
 	return a.renewed
 }
 
-// correct lowers another node's frontier to last, the newest entry in its log, if a leader of the later term
-// renewed has replaced entries there.
+// correct lowers another node's frontier to the last entry of that node's log, if a leader has replaced entries there
+// in a term later than the frontier's. The renewed argument is that leader's term.
 func (a *Frontiers) correct(id string, last raftstore.EntryID, renewed uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -131,9 +131,12 @@ func (a *Frontiers) correct(id string, last raftstore.EntryID, renewed uint64) {
 	}
 }
 
-// lower lowers to end each of frontiers that is newer than end and is still the current frontier. It returns the
-// newest such frontier, or the zero EntryID. From then on, an entry after end of that frontier's term or an earlier one
-// raises no frontier, although a peer may still report it.
+// lower gives up lost entries. The frontiers argument is an earlier result of All, and end is the newest entry that
+// any voter has. Each frontier that is newer than that entry, and has not changed since the call of All, is set to
+// that entry. lower returns the newest of the frontiers that it replaced, or the zero EntryID.
+//
+// A peer may still report a lost entry. So from then on, Raise ignores entries that are newer than a.end, unless their
+// term is above a.lost, the highest term of a lost frontier.
 func (a *Frontiers) lower(frontiers map[string]raftstore.EntryID, end raftstore.EntryID) (newest raftstore.EntryID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -167,10 +170,9 @@ func (a *Frontiers) oldest() (id string) {
 //
 //	id length u8 | id | term u64 | index u64
 //
-// in the order of the ids. It is carried in fields of Raft's messages that
-// hashicorp/raft fills for peers older than its protocol 3 and reads from no other:
-// AppendEntriesRequest.Leader, RequestVoteRequest.Candidate, and the address in the
-// header of an answer. A node that does not know frontiers ignores them.
+// in the order of the ids. It is carried in fields of Raft's messages that hashicorp/raft needs only for peers older
+// than its protocol 3: AppendEntriesRequest.Leader, RequestVoteRequest.Candidate, and the address in the header of an
+// answer. A node whose version has no frontiers ignores them.
 const magic = "\x00logdack"
 
 var errMalformed = errors.New("malformed frontiers")
@@ -222,7 +224,7 @@ func (a *Frontiers) Merge(b []byte) {
 	}
 	frontiers, err := Decode(b)
 	if err != nil {
-		return // a peer that knows no frontiers sends its id here
+		return // a peer whose version has no frontiers sends its id in this field
 	}
 	a.merged = slices.Clone(b)
 	for id, m := range frontiers {

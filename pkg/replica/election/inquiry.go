@@ -30,7 +30,8 @@ type Cluster struct {
 	Ask func(ctx context.Context, id string) (Answer, bool)
 	// Known returns the nodes to pass to AskRepairing. Both may be nil.
 	Known func() []string
-	// AskRepairing is Ask for a node that runs no Raft because it repairs its data. The Answer of a silent node is empty.
+	// AskRepairing is like Ask, for a node that is not running Raft because it is repairing its data. The Answer is
+	// empty if the node does not respond.
 	AskRepairing func(ctx context.Context, id string) Answer
 }
 
@@ -70,15 +71,15 @@ func (v *Votes) Run(ctx context.Context, c Cluster) {
 	}
 }
 
-// progress is how far the repairing nodes had come.
+// progress holds the newest entry and the highest term that the nodes under repair have reported.
 type progress struct {
 	newest raftstore.EntryID // of the voters among them
 	term   uint64
 }
 
-// askAtStart returns the answers of the other nodes to this one, which has just started. If they show that
-// its data is outdated, or that a repairing voter has the newest log, a silent voter may be the only one with the
-// newest records. The node then goes on asking, until there is a leader or longPatience is over.
+// askAtStart asks the other nodes after this node has started, and returns their answers. These may show that this
+// node's data is outdated, or that a voter under repair has the newest log. A voter that has not answered may then be
+// the only one with the newest records, so this node keeps asking until there is a leader or longPatience is over.
 func (q *inquiry) askAtStart(ctx context.Context) (said map[string]Answer, repairing progress) {
 	began := time.Now()
 	said, _ = q.askMembers(ctx)
@@ -104,16 +105,17 @@ func (q *inquiry) askAtStart(ctx context.Context) (said map[string]Answer, repai
 	return said, repairing
 }
 
-// unanswered returns ids without this node and the nodes in said.
+// unanswered returns ids without this node and without the nodes that have answered.
 func (q *inquiry) unanswered(ids []string, said map[string]Answer) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { _, ok := said[id]; return ok || id == q.self })
 }
 
-// isBeyondAll reports whether this node's log and all logs in said end before the entry m. That entry may be committed
-// although no frontier shows it, because a leader's frontier spreads only with its next heartbeat.
+// isBeyondAll reports whether the logs of this node and of all nodes that have answered end before the entry m. That
+// entry may be committed although no frontier shows it, because a leader's frontier spreads only with its next
+// heartbeat.
 func (q *inquiry) isBeyondAll(m raftstore.EntryID, said map[string]Answer) bool {
 	for id, a := range said {
-		if a.Frontiers == nil || !IsOlder(a.Frontiers[id], m) { // an older version does not tell
+		if a.Frontiers == nil || !IsOlder(a.Frontiers[id], m) { // an older version does not report the end of its log
 			return false
 		}
 	}
@@ -125,8 +127,8 @@ func (q *inquiry) askMembers(ctx context.Context) (said map[string]Answer, every
 	return q.poll(ctx, Patience, q.Voters(), q.Members())
 }
 
-// askWitnesses asks the witnesses that are neither members nor in said. If this node's data is from before a voter
-// was replaced, only the new voter may know what it had acknowledged.
+// askWitnesses asks the witnesses that are not members and have not answered yet. If this node's data is from before a
+// voter was replaced, the new voter may be the only one that knows what this node had acknowledged.
 func (q *inquiry) askWitnesses(ctx context.Context, said map[string]Answer) map[string]Answer {
 	if q.Witnesses == nil {
 		return nil
@@ -137,8 +139,8 @@ func (q *inquiry) askWitnesses(ctx context.Context, said map[string]Answer) map[
 	return more
 }
 
-// askRepairing asks the known nodes that are not in said. It raises this node's frontier to what they report, and
-// returns p, raised to their progress.
+// askRepairing asks the nodes of Cluster.Known that have not answered yet. It raises this node's frontier to what they
+// report, and returns p, raised to their progress.
 func (q *inquiry) askRepairing(ctx context.Context, said map[string]Answer, p progress) progress {
 	if q.Known == nil {
 		return p
@@ -164,10 +166,10 @@ func (q *inquiry) askRepairing(ctx context.Context, said map[string]Answer, p pr
 	return p
 }
 
-// poll asks each of voters and others, and the voters that a node with a newer log names,
-// since this node's configuration may be old. It returns when all have answered or limit is over. It raises this
-// node's frontier to what they report. everyone is true if all voters of the newest log reported the end of
-// their log.
+// poll asks the nodes in both lists. If a node with a newer log answers, poll also asks that node's voters, since this
+// node's configuration may be old. It returns when all have answered or the time limit is over. It raises this node's
+// frontier to what they report. The second result is true if all voters in the newest log's configuration reported the
+// end of their own log.
 func (q *inquiry) poll(ctx context.Context, limit time.Duration, voters, others []string) (said map[string]Answer, everyone bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

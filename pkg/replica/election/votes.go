@@ -22,9 +22,9 @@ import (
 // electing a leader that lacks records which the node helped to commit. Those records would be lost
 // silently.
 //
-// A node that starts asks every other voter how far it had acknowledged (its frontier, see
-// Frontiers). Until all have answered, or it has given up waiting, it neither votes nor
-// stands. From then on:
+// A node that starts asks every other voter for the newest entry that the node itself had acknowledged (its frontier,
+// see Frontiers). Until all have answered, or it has given up waiting, it neither votes nor stands for election. From
+// then on:
 //
 //   - A node whose log ends before its own frontier does not stand, and votes only for
 //     candidates that have the entry at the frontier. One complete node is enough to go on.
@@ -51,8 +51,8 @@ type Votes struct {
 	mu     sync.Mutex
 	asking bool              // the other voters are being asked; guarded by mu
 	first  uint64            // the term that this node started with; guarded by mu
-	best   raftstore.EntryID // newest entry of any voter that was asked, or of a candidate meanwhile; counts until ends; guarded by mu
-	ends   time.Time         // when best stops counting; guarded by mu
+	best   raftstore.EntryID // newest entry that a voter reported, or a candidate offered, while this node was asking; guarded by mu
+	ends   time.Time         // until then, candidates whose log ends before v.best are refused; guarded by mu
 	term   uint64            // the newest term in which this node may have cast a vote that it lost; guarded by mu
 }
 
@@ -62,8 +62,8 @@ const (
 	Patience = 3 * time.Second
 	// longPatience replaces Patience once the node knows that its data is outdated.
 	longPatience = 30 * time.Second
-	// bestCounts is for how many heartbeat timeouts after its start a node votes only for candidates as
-	// complete as the best voter.
+	// bestCounts is a number of heartbeat timeouts. For that long after it resumes voting, a node refuses candidates
+	// whose log ends before Votes.best.
 	bestCounts = 10
 )
 
@@ -79,7 +79,8 @@ func Refuse(format string, args ...any) error {
 	return &refusal{why: fmt.Sprintf(format, args...)}
 }
 
-// Admits returns nil if this node may vote for a candidate whose newest entry is offer.
+// Admits returns nil if this node may vote for the candidate. The offer argument is the newest entry of the
+// candidate's log.
 func (v *Votes) Admits(candidate string, offer raftstore.EntryID) error {
 	if v == nil {
 		return nil
@@ -122,7 +123,7 @@ func (v *Votes) Stands() error {
 // IsFree reports whether this node certainly did not vote in term before it started.
 func (v *Votes) IsFree(term uint64) bool { return v == nil || term >= v.FreeTerm() }
 
-// FreeTerm returns the lowest term that is free.
+// FreeTerm returns the lowest term for which IsFree is true.
 func (v *Votes) FreeTerm() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -141,7 +142,8 @@ func (v *Votes) behind() (m raftstore.EntryID, behind bool) {
 	return m, IsOlder(v.Newest(), m)
 }
 
-// New returns the rules for the node that owns the frontiers. last returns the newest entry of its log.
+// New returns the voting rules for the node that owns the frontiers. The function argument returns the newest entry of
+// that node's log.
 func New(frontiers *Frontiers, last func() raftstore.EntryID, logger hclog.Logger) *Votes {
 	return &Votes{self: frontiers.self, Frontiers: frontiers, Newest: last, logger: logger, blocked: make(chan struct{}, 1)}
 }
@@ -170,8 +172,8 @@ func (v *Votes) isSuspended() bool {
 	return v.asking
 }
 
-// resume resumes voting. said has the answers of the other nodes, by id, and term is the newest term of the
-// repairing ones.
+// resume resumes voting. It takes the answers of the other nodes by id, and the highest term that the nodes under
+// repair have reported.
 func (v *Votes) resume(said map[string]Answer, term uint64, heartbeat time.Duration) {
 	var best raftstore.EntryID
 	newest := max(term, v.Newest().Term) // the file with the term may be older than the log
@@ -187,7 +189,7 @@ func (v *Votes) resume(said map[string]Answer, term uint64, heartbeat time.Durat
 		v.logger.Warn("this node lacks entries that it had acknowledged: its data directory is older than its last run, "+
 			"for example because it was restored or copied; the node fetches the entries, and votes only for nodes that have them",
 			"node", v.self, "acknowledged", m.Index, "term", m.Term, "has", v.Newest().Index)
-		// It may have acknowledged more than the others wrote down.
+		// This node may have acknowledged more than the other nodes have recorded.
 		v.Frontiers.Raise(v.self, best)
 	}
 	v.mu.Lock()
@@ -196,7 +198,7 @@ func (v *Votes) resume(said map[string]Answer, term uint64, heartbeat time.Durat
 	if v.ends = time.Now().Add(bestCounts * heartbeat); IsOlder(v.best, best) {
 		v.best = best
 	}
-	if newest > v.first || behind { // a copy may predate a vote in its own term
+	if newest > v.first || behind { // restored data may lack a vote that this node cast later in the same term
 		v.term = max(newest, v.first)
 	}
 }
@@ -234,7 +236,7 @@ func (v *Votes) giveUp(frontiers map[string]raftstore.EntryID, said map[string]A
 		"this can happen when every machine is restored from a backup", "node", v.self, "lost_up_to", lost.Index, "term", lost.Term, "goes_on_after", best.Index)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.term = max(v.term, lost.Term) // another entry may not get the term and index of a lost one
+	v.term = max(v.term, lost.Term) // a new entry must not get the term and index of a lost one
 }
 
 // IsJustStarted reports whether err is the answer of a peer that neither votes nor leads yet.
