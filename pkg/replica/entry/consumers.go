@@ -8,7 +8,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// The control entry about a cursor or a queue. marks.go draws consumer.
+// The layout of the control entry about a cursor or a queue. marks.go has the layout of the consumer field.
 //
 //	change    type 8 | op u8 | progress | topic id u64 | sets u8 | creator u64 | time i64
 //	progress  consumer | next u64, and for a queue
@@ -52,7 +52,7 @@ const (
 	SetsPaused
 )
 
-// With returns s with the settings that sets names copied from to.
+// With returns a copy of s in which the fields that the bit mask selects have the values of the other Settings.
 func (s Settings) With(to Settings, sets Sets) Settings {
 	if sets&SetsLease != 0 {
 		s.Lease = to.Lease
@@ -88,8 +88,8 @@ type Progress struct {
 
 	// A cursor has none of these.
 	Settings
-	Dead, Skipped uint64 // how many records became dead letters; how many retention took unfinished
-	Open          []Open // rising, at most MaxOpen
+	Dead, Skipped uint64 // records that became dead letters; unfinished records that retention deleted
+	Open          []Open // sorted by offset, at most MaxOpen
 }
 
 // FirstOpen returns the offset of the first unfinished record.
@@ -128,7 +128,7 @@ func (p *Progress) MaxSize() int {
 	return size
 }
 
-// Append appends p as entries, checkpoints and backups hold it.
+// Append appends p in the encoding that entries, checkpoints and backups use.
 func (p *Progress) Append(b []byte) []byte {
 	if b = AppendU64(appendConsumer(b, p.Consumer), uint64(p.Next)); !p.Queue {
 		return b
@@ -172,8 +172,8 @@ const (
 
 var consumerOps = [...]string{Ensure: "create", Configure: "set", Rewind: "rewind", TakeOver: "take over", Remove: "delete"}
 
-// ConsumerChange creates, changes or deletes a cursor or a queue. Its Progress is valid even where the Op
-// uses only the names.
+// ConsumerChange creates, changes or deletes a cursor or a queue. Its Progress must be valid even if the Op uses only
+// the names of the topic and the consumer.
 type ConsumerChange struct {
 	Op ConsumerOp
 	Progress

@@ -46,23 +46,24 @@ func (c Control) String() string {
 
 // Announcement is a leader's report of its state.
 type Announcement struct {
-	Index  uint64 // of the announcement before, 0 for none
-	Digest uint64 // fingerprint of the leader's state just after that
+	Index  uint64 // index of the previous announcement's entry, 0 for none
+	Digest uint64 // fingerprint of the leader's state just after that entry
 	By     string // id of the leader
 }
 
-// Announce returns the control entry that announces a.
+// Announce returns the control entry that carries the announcement.
 func Announce(a Announcement) []byte {
 	b := binary.LittleEndian.AppendUint64([]byte{kindControl, controlState}, a.Index)
 	return append(binary.LittleEndian.AppendUint64(b, a.Digest), a.By...)
 }
 
-// GiveTo returns the control entry that gives the log to a cluster.
+// GiveTo returns the control entry that binds the log to the cluster with that uuid.
 func GiveTo(uuid string) []byte {
 	return append([]byte{kindControl, controlCluster}, uuid...)
 }
 
-// Succeed returns the control entry that gives the log of the cluster former to another.
+// Succeed returns the control entry with which a rebuilt cluster takes over the log. The arguments are the uuids of
+// the former cluster and of the new one.
 func Succeed(former, uuid string) []byte {
 	return append(append([]byte{kindControl, controlSucceed}, former...), uuid...)
 }

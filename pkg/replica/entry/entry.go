@@ -1,8 +1,8 @@
 // Package entry encodes and decodes the commands that Raft replicates for logd. A data
 // entry has batches of records, a control entry says something about the whole log.
 //
-// The package does no I/O and decides nothing: machine does. Not promised to importers outside
-// this repository.
+// The package does no I/O, and leaves all decisions to package machine. Not promised to importers outside this
+// repository.
 package entry
 
 import (
@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// MaxBatchBytes bounds the records of one batch: a largest record (1 MiB less
-	// 4 KiB) with what the leader adds fits, and four batches fit an RPC.
+	// MaxBatchBytes bounds the size of the records in one batch. The largest record (1 MiB less 4 KiB) fits together
+	// with the fields that the leader adds, and four batches fit into an RPC.
 	MaxBatchBytes = 1 << 20
 	// FullBytes is the size at which an entry takes no more batches.
 	FullBytes = 256 << 10
@@ -38,7 +38,8 @@ const (
 //	           after it
 //	  succeed  type 4 | former uuid, 36 characters | uuid, 36 characters
 //
-// parts.go, marks.go, topics.go, consumers.go and mirror.go draw the entries that a cluster writes once it has enabled topics.
+// parts.go, marks.go, topics.go, consumers.go and mirror.go have the layouts of the entries that a cluster writes once
+// it has enabled topics.
 const (
 	kindData    = 1
 	kindControl = 2
@@ -61,8 +62,8 @@ const (
 // ErrMalformed reports data that is not a valid entry of any version.
 var ErrMalformed = errors.New("malformed entry payload")
 
-// unknownKind is the error for an entry that is whole, but of a kind that this version does not
-// know. Located adds which entry it is.
+// unknownKind is the error for an entry that is intact, but of a kind that this version does not know. Located adds
+// the entry's index and term.
 type unknownKind struct{ what string }
 
 func (e *unknownKind) Error() string { return "unknown " + e.what }
@@ -77,9 +78,9 @@ func Located(index, term uint64, err error) error {
 	return fmt.Errorf("apply entry %d: %w", index, err)
 }
 
-// UnknownError ends a node that has to apply an entry which its version cannot read. If the node
-// skipped the entry, its state would differ from that of newer nodes. It loses nothing by ending:
-// the entry stays in its log, and a newer version applies it.
+// UnknownError stops a node that has to apply an entry which its version cannot read. If the node skipped the entry,
+// its state would differ from that of newer nodes. It loses nothing by stopping: the entry stays in its log, and a
+// newer version applies it.
 type UnknownError struct {
 	Index, Term uint64
 	What        string // the kind, and the type
@@ -147,8 +148,8 @@ func AppendHeader(dst []byte, h *Batch, n int) []byte {
 	return binary.LittleEndian.AppendUint32(dst, uint32(n))
 }
 
-// Batches calls each for every batch of a data entry, in order. It reads headers only, and
-// allocates only for parts and marks. h is valid until each returns.
+// Batches passes every batch of a data entry to the callback, in order. It reads headers only, and allocates only for
+// parts and marks. h is valid until the callback returns.
 func Batches(payload []byte, each func(h *Batch)) error {
 	if len(payload) == 0 {
 		return ErrMalformed

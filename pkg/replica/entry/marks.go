@@ -81,8 +81,8 @@ func (h *Batch) decodeMarks(body []byte) error {
 	return nil
 }
 
-// HasRecords reports whether payload is anything but a control entry or an entry of marks alone. A node whose
-// disk is nearly full refuses only such entries.
+// HasRecords returns false for a control entry and for an entry that has only marks, and true for any other payload. A
+// node whose disk is nearly full refuses only the entries for which it returns true.
 func HasRecords(payload []byte) bool {
 	if len(payload) == 0 || payload[0] != kindData {
 		return !IsControl(payload)

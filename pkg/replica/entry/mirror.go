@@ -13,7 +13,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
-// The control entry of a mirror. consumers.go draws progress, and marks.go consumer.
+// The layout of the control entry of a mirror. consumers.go has the layout of the progress field, and marks.go that of
+// the consumer field within it.
 //
 //	mirror   type 9 | op u8 | peer's uuid, as a name | version u64 | next topic id u64 | patterns u8 | name...
 //	         | bindings u32 | binding... | consumers u32 | {source id u64, remove u8, progress}...
@@ -28,14 +29,14 @@ const (
 	MaxPatterns = 64
 	// CopyOverhead is how many bytes a copied batch takes in an entry besides its records and its topic's name.
 	CopyOverhead = batchFixed + 8 + partFixed + 8
-	// maxStart leaves a started topic room to grow without overflow.
+	// maxStart is the highest offset at which a topic can be started. It leaves room to grow without overflow.
 	maxStart = 1 << 62
 )
 
 // Patterns select topics by name. In a pattern, * stands for any text.
 type Patterns []string
 
-// Match reports whether a pattern matches the topic, or the topic whose dead letters it takes.
+// Match reports whether a pattern matches the topic. A dead-letter topic also matches if its source topic does.
 func (ps Patterns) Match(topic string) bool {
 	for _, p := range ps {
 		if ok, _ := path.Match(p, topic); ok { // Check allows no syntax that can fail
@@ -59,7 +60,7 @@ func (ps Patterns) Check() error {
 	return nil
 }
 
-// Append appends the patterns as entries and checkpoints hold them.
+// Append appends the patterns in the encoding that entries and checkpoints use.
 func (ps Patterns) Append(b []byte) []byte {
 	b = append(b, byte(len(ps)))
 	for _, p := range ps {
@@ -76,7 +77,8 @@ func (f *Fields) Patterns() (ps Patterns) {
 	return ps
 }
 
-// MirrorOp is the kind of a MirrorChange. The first four are also the states of a link: the last one applied.
+// MirrorOp is the kind of a MirrorChange. The first four values also serve as the state of a link, which is the last
+// of them that was applied to it.
 type MirrorOp uint8
 
 // The changes of a mirror.
@@ -85,8 +87,8 @@ const (
 	Promote                     // clients write them, and mirrors from the peer are refused
 	Seal                        // the topics take no records, because the peer takes over
 	Unseal                      // clients write them again
-	Bind                        // makes topics copies, and sets their cursors and queues
-	SkipGap                     // copies give up their records and go on at First
+	Bind                        // turns topics into copies of the peer's topics, and sets their cursors and queues
+	SkipGap                     // the copies drop their records and continue at Binding.First
 )
 
 var mirrorOps = [...]string{Follow: "follow", Promote: "take over from", Seal: "seal for", Unseal: "unseal for", Bind: "update copies of", SkipGap: "skip records of"}
@@ -96,7 +98,7 @@ type Binding struct {
 	Name     string
 	SourceID uint64
 	TargetID uint64        // the id that the topic must have; 0: it is missing, or never had a record
-	First    record.Offset // where a new copy goes on
+	First    record.Offset // the offset at which a new copy begins
 	Seen     record.Offset // the next offset in the source
 	Age      time.Duration // in the source
 }
@@ -114,7 +116,7 @@ type MirrorChange struct {
 	Peer      string   // uuid
 	Version   uint64   // Bind: the index in the source's log at which the consumers were read
 	NextID    uint64   // Follow: the id of the source's next topic
-	Patterns  Patterns // Follow and Seal add them to the link. Promote needs all of the link's
+	Patterns  Patterns // Follow and Seal add these to the link. Promote must list all patterns of the link
 	Bindings  []Binding
 	Consumers []CopiedConsumer
 }
@@ -192,7 +194,8 @@ type Copied struct {
 	record.Batch
 }
 
-// Copy returns the data entry that appends batches of the cluster source to their copies, or a *record.InvalidError.
+// Copy returns the data entry that appends batches from another cluster to the copies of their topics, or a
+// *record.InvalidError. source is that cluster's uuid.
 func Copy(source string, batches []Copied) ([]byte, error) {
 	if len(batches) == 0 || identity.CheckCluster(source) != nil {
 		return nil, &record.InvalidError{Field: "batches", Why: "a copy needs the uuid of its source and at least one batch"}

@@ -27,7 +27,7 @@ const (
 	partFixed = 1 + 1 + 4 + 4
 )
 
-// PartsSize returns at least as many bytes as the parts take behind the header of their batch.
+// PartsSize returns an upper bound on the bytes that the parts take after the header of their batch.
 func PartsSize(parts []record.Part) int {
 	size := 8
 	for i := range parts {
@@ -39,8 +39,8 @@ func PartsSize(parts []record.Part) int {
 	return size
 }
 
-// AppendParts appends the batch h with its parts, which CheckParts accepts. The pieces in more continue
-// the records of the last part, whose Count includes them.
+// AppendParts appends the batch h with its parts, which must have passed CheckParts. Any further arguments are more
+// records for the last part, whose Count must already include them.
 func AppendParts(dst []byte, h *Batch, more ...[]byte) []byte {
 	le := binary.LittleEndian
 	flagsAt := len(dst) + batchFlagsAt
@@ -86,7 +86,7 @@ func bit(set bool, value byte) byte {
 	return 0
 }
 
-// CheckParts returns a *record.InvalidError unless parts can be those of a batch of count records. It
+// CheckParts returns a *record.InvalidError unless the parts form a valid batch with the given number of records. It
 // does not look into the records.
 func CheckParts(parts []record.Part, count uint32) error {
 	invalid := func(format string, args ...any) error {

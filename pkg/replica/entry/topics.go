@@ -28,7 +28,7 @@ type Limits struct {
 	NoCreate  bool   // only administrators create topics
 }
 
-// Append appends the limits as entries and checkpoints hold them.
+// Append appends the limits in the encoding that entries and checkpoints use.
 func (l Limits) Append(dst []byte) []byte {
 	le := binary.LittleEndian
 	return append(le.AppendUint32(le.AppendUint32(dst, l.Max), l.PerMinute), bit(l.NoCreate, 1))
@@ -50,7 +50,7 @@ const (
 	Create Op = iota + 1
 	SetAge
 	Delete
-	Start // an empty or missing topic goes on at First
+	Start // makes First the next offset of an empty topic, and creates the topic if it is missing
 )
 
 // TopicChange creates, changes or deletes a topic.
@@ -97,7 +97,7 @@ func ChangeTopic(c TopicChange) []byte {
 	return AppendU64(b, c.ID, uint64(c.Age), uint64(c.First), c.Creator, uint64(c.Time))
 }
 
-// Floor makes all topics with that age give up their records below Position.
+// Floor makes all topics with the retention age Age drop their records below Position.
 type Floor struct {
 	Age      time.Duration
 	Position record.Position
