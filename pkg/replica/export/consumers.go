@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// maxConsumerBytes bounds the memory that the cursors and queues of a file can make a reader take. No cluster
-// has as many.
+// maxConsumerBytes bounds the memory that a reader allocates for the cursors and queues of a file. No cluster reaches
+// this limit.
 const maxConsumerBytes = 2 << 20
 
 // ParseConsumer returns the progress that entry.Progress.Append has written to b.
@@ -34,9 +34,10 @@ func findTopic(topics []Topic, name string) *Topic {
 	return nil
 }
 
-// fitConsumers returns the consumers of the topics. One that is past the end of its topic is put back to that
-// end, since a restored cluster gives the later offsets to other records. A queue without its topic for dead
-// letters is left out: only a mirror's target has one, until the mirror has made that copy again.
+// fitConsumers returns the consumers that belong to the given topics. A consumer that is past the end of its topic is
+// moved back to that end, since a restored cluster gives the later offsets to other records. A queue whose dead-letter
+// topic is missing is left out. That happens only on a mirror's target, until the mirror has copied the dead-letter
+// topic again.
 func fitConsumers(topics []Topic, consumers []entry.Progress) (fitted []entry.Progress) {
 	for _, p := range consumers {
 		t := findTopic(topics, p.Topic)

@@ -39,8 +39,8 @@ import (
 //	batch   has the number of its topic u32, from 0, before its first crc
 //	end     has the number of records in place of the next offset
 //
-// Its batches are in the order in which the cluster accepted them, and fill each topic exactly. Cursors and
-// queues stand between the topics and the batches, sorted, each as package entry draws its progress:
+// In version 2, the batches are in the order in which the cluster accepted them, and cover exactly the offset range of
+// each topic. Cursors and queues come between the topics and the batches, sorted, each encoded as an entry.Progress:
 //
 //	consumer  kind u8 = 3 | progress bytes u32 | crc u32, of the 5 bytes before | progress | crc u32, of the progress
 const (
@@ -61,7 +61,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Error describes a defect in an export, and where it is.
 type Error struct {
-	Place  int64 // bytes into it
+	Place  int64 // byte offset in the file
 	Reason string
 }
 
@@ -80,14 +80,14 @@ type Header struct {
 
 // Batch is a batch of an export.
 type Batch struct {
-	Topic       string // empty means "default", and a reader of version 1 leaves it so
+	Topic       string // empty means "default"; always empty when read from version 1
 	FirstOffset record.Offset
 	Count       uint32
 	Timestamp   int64 // unix ns
 	Records     []byte
 }
 
-// Cut drops the records from the offset to on. The batch must have at least one record before it.
+// Cut drops the records at and after the given offset. The batch must have at least one record before that offset.
 func (e *Batch) Cut(to record.Offset) {
 	if e.FirstOffset+record.Offset(e.Count) <= to {
 		return
@@ -182,7 +182,7 @@ func (x *Writer) Next(topic string) record.Offset { return x.missing[x.numbers[t
 // Batches returns how many batches were written.
 func (x *Writer) Batches() uint64 { return x.batches }
 
-// End writes the end.
+// End writes the end marker and flushes the output. It fails if records that the header announces are missing.
 func (x *Writer) End() error {
 	if err := x.checkComplete(); err != nil {
 		return fmt.Errorf("write export: %w", err)
@@ -360,7 +360,7 @@ func (x *Reader) end() error {
 	return io.EOF
 }
 
-// Check reads a whole export and returns its header, and next for Header.Contents.
+// Check reads and verifies a whole export. It returns the header, and the value to pass to Header.Contents.
 func Check(r io.Reader) (h Header, next uint64, err error) {
 	x, err := NewReader(r)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// maxTopics bounds the memory that a file can make a reader take. No cluster has as many.
+// maxTopics bounds the memory that a reader allocates for the topics of a file. No cluster reaches this limit.
 const maxTopics = 1 << 18
 
 // Topic is a topic of an export.
@@ -21,8 +21,9 @@ type Topic struct {
 	ID          uint64        // an import keeps it, since consumers store it beside their offsets
 }
 
-// Narrow limits a single topic to the offsets [from, to), or returns an error if it lacks some of
-// them. from 0 keeps First, and to math.MaxUint64 keeps Next. Several topics take no other values.
+// Narrow limits a single topic to the offsets [from, to), or returns an error if the topic lacks some of them. A lower
+// bound of 0 keeps First, and an upper bound of math.MaxUint64 keeps Next. With several topics, any other bound is an
+// error.
 func Narrow(topics []Topic, from, to record.Offset) error {
 	if from == 0 && to == math.MaxUint64 {
 		return nil
@@ -55,7 +56,8 @@ func NewHeader(cluster string, topics []Topic, consumers ...entry.Progress) Head
 	return h
 }
 
-// Contents returns the topics of an export of either version. next is the value in the export's end.
+// Contents returns the topics of an export of either version. The argument is the next offset from the export's end
+// marker, which only version 1 needs.
 func (h Header) Contents(next uint64) []Topic {
 	if len(h.Topics) > 0 {
 		return h.Topics

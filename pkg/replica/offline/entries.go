@@ -36,7 +36,7 @@ type Mark struct {
 // key and first sequence number.
 type Batch struct {
 	entry.Batch
-	Records     []byte        // a view
+	Records     []byte        // points into the entry's data
 	Verdict     string        // "accepted", "duplicate", …; "unknown" where entries before it are missing
 	FirstOffset record.Offset // in its topic, of an accepted batch or of the one that a duplicate repeats
 
@@ -52,9 +52,10 @@ const (
 	VerdictUnknown  = "unknown" // the batch's entry follows missing ones
 )
 
-// Entries calls each for every entry after the newest checkpoint before from, or from the start of the log if
-// there is no such checkpoint. from is an index, or a position if byPosition is set. Entries judges every
-// batch again, as the state machine did. It adds any damage to Findings, and stops if each returns an error.
+// Entries passes entries to the callback, in order. The first argument is an entry index, or a position if byPosition
+// is set. Entries begins after the newest checkpoint before that point, or at the start of the log if there is no such
+// checkpoint. It judges every batch again, as the state machine did. It adds any damage to Findings, and stops if the
+// callback returns an error.
 func (o *Node) Entries(from uint64, byPosition bool, each func(*Entry) error) error {
 	r, err := o.replayerBefore(from, byPosition)
 	if err != nil {
@@ -63,7 +64,7 @@ func (o *Node) Entries(from uint64, byPosition bool, each func(*Entry) error) er
 	return o.replay(r, each)
 }
 
-// replay calls each for every entry that r has not seen.
+// replay passes every entry that r has not seen to the callback.
 func (o *Node) replay(r *replayer, each func(*Entry) error) error {
 	return o.Store.Log.Frames(r.at+1, func(f *commitlog.Frame) error {
 		if f.Index <= r.at {
@@ -80,7 +81,8 @@ type replayer struct {
 	failed bool             // the machine failed in the middle of an entry
 }
 
-// replayerBefore begins at the newest checkpoint before the entry or the position from, else at the start.
+// replayerBefore returns a replayer that begins at the newest checkpoint before the given entry index (or position, if
+// byPosition is set). Without such a checkpoint it begins at the start of the log.
 func (o *Node) replayerBefore(from uint64, byPosition bool) (*replayer, error) {
 	all := o.Store.Checkpoints
 	for i := len(all) - 1; i >= 0; i-- {

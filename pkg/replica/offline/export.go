@@ -21,7 +21,7 @@ type Exported struct {
 	Batches   uint64
 	Commit    uint64 // entry up to which this node knows the log to be committed
 	Through   uint64 // the last entry that the export covers
-	Last      uint64 // the last entry of which the directory has a trace, damaged or not
+	Last      uint64 // the last entry of which the directory has any evidence, damaged or not
 	Damaged   bool   // entries after Commit are damaged or missing
 }
 
@@ -33,8 +33,8 @@ type Selection struct {
 	Uncommitted bool
 }
 
-// Export writes the selected records, cursors and queues to w. The cluster may have newer ones than this node.
-// Damage, or a missing record, is an error, and the output then has no end and is no export.
+// Export writes the selected records, cursors and queues to w. The cluster may have newer ones than this node. Damage,
+// or a missing record, is an error. The output then lacks its end marker and is not a valid export.
 func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64) error) (Exported, error) {
 	if o.Task != nil && o.Task.Kind != datadir.TaskRecover {
 		return Exported{}, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
@@ -56,12 +56,12 @@ type exporter struct {
 	node     *Node
 	progress func(index, last uint64) error // may be nil
 	topics   []Topic                        // in the order of Exported.Topics
-	dead     []export.Topic                 // for the dead letters of a single topic with a queue; without records
+	dead     []export.Topic                 // if the one selected topic has a queue: its dead-letter topic, without records
 	begin    record.Position                // no record of the export lies below it
 }
 
-// plan fixes the topics and their offsets. It reads no more of the log than from and to need, so that
-// an operator can save the records on both sides of damage.
+// plan determines the topics to export and their offsets. It reads only as much of the log as the range [from, to)
+// needs, so that an operator can save the records on both sides of damage.
 func (x *exporter) plan(name string, from, to record.Offset) error {
 	m, damage := x.node.stateAt(x.Through)
 	if m == nil || damage != nil && to == math.MaxUint64 {
@@ -88,8 +88,8 @@ func (x *exporter) plan(name string, from, to record.Offset) error {
 	return nil
 }
 
-// findFirst sets the Lowest of each topic from the entries, since the offset index may be damaged. If
-// from is not 0, the search begins near that offset, and Lowest is exact only if it lies above from.
+// findFirst sets the Lowest of each topic from the entries, since the offset index may be damaged. If the given offset
+// is not 0, the search begins near it, and Lowest is exact only if it lies above that offset.
 func (x *exporter) findFirst(from record.Offset) error {
 	if t := &x.topics[0]; from > 0 && t.HasRecords() {
 		near, err := x.node.PositionBefore(t.Name, min(from, t.Next-1))
@@ -132,7 +132,8 @@ func (x *exporter) write(w io.Writer) error {
 	return out.End()
 }
 
-// walk calls each for the accepted batches from the checkpoint before x.begin on, until isDone.
+// walk passes the accepted batches to the callback until isDone returns true. It starts at the checkpoint before
+// x.begin.
 func (x *exporter) walk(isDone func() bool, each func(*Batch) error) error {
 	if isDone() {
 		return nil
@@ -185,8 +186,9 @@ func (x *exporter) findEnd(uncommitted bool) error {
 	return nil
 }
 
-// reach returns the highest index that this directory shows to be committed, and the highest of which it has a
-// trace. It reads the frames after the newest checkpoint, because next knows little of a log that does not open.
+// reach returns the highest index that this directory shows to be committed, and the highest index of which it has any
+// evidence. It reads the frames after the newest checkpoint, because NextStart has little information if the log does
+// not open.
 func (o *Node) reach(next NextStart) (commit, last uint64, err error) {
 	commit = o.Store.Log.Start.Index
 	for _, c := range o.Store.Checkpoints {

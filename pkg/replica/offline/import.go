@@ -49,7 +49,7 @@ type Imported struct {
 	NodeID    string
 	Topics    []export.Topic
 	Consumers []entry.Progress
-	Expired   map[string]uint64 // by topic: the records that are past its age
+	Expired   map[string]uint64 // by topic: how many records are older than the topic's retention age
 }
 
 // Run creates the data directory for the only node of a new cluster. The records of the export keep their
@@ -135,9 +135,9 @@ type importer struct {
 const (
 	// importTerm is the term of all imported entries. The first election uses the next term.
 	importTerm = 1
-	// importIndex is the entry after which the log starts. It must not be 1. If a leader can read entry 1, it
-	// sends an empty node its entries from 1 on instead of the checkpoint. For entry 1 it would read the
-	// entry after which the log starts.
+	// importIndex is the index of the entry after which the log starts. It must not be 1. A leader can read that entry
+	// although it is not part of the log, and a leader that can read entry 1 sends an empty node the entries from 1 on
+	// instead of the checkpoint.
 	importIndex = 2
 )
 
@@ -205,7 +205,8 @@ func (i *importer) createTopics() error {
 	if topics == nil {
 		return nil
 	}
-	// The first leader replaces these limits with its own. Until then the node must not warn that they are near.
+	// The first leader replaces these limits with its own. Max is doubled so that, until then, the node does not warn
+	// that the limit is nearly reached.
 	if err := i.append(entry.SetLimits(entry.Limits{Max: uint32(2 * len(topics))})); err != nil {
 		return err
 	}

@@ -258,16 +258,15 @@ func (o *Node) identify() error {
 	})
 }
 
-// open opens the stores over a view of the files and passes them to use. A fatal fault of the stores ends the
-// goroutine that meets it, and open returns the fault as an error.
+// open opens the stores over a view of the files and passes them to the callback. A fatal fault of the stores ends the
+// goroutine on which it occurs, and open returns the fault as an error.
 func (o *Node) open(view vfs.FS, use func(*raftstore.Store) error) error {
 	return guarded(func(fail func(error)) error {
 		return opened(raftstore.Options{FS: view, Dir: o.dir, OnFatal: fail}, use)
 	})
 }
 
-// opened opens a store, gives it to use, and closes it, also when use does not
-// return.
+// opened opens a store, passes it to the callback, and closes it, even if the goroutine ends inside the callback.
 func opened(options raftstore.Options, use func(*raftstore.Store) error) (err error) {
 	s, err := raftstore.Open(options)
 	if err != nil {
@@ -277,8 +276,8 @@ func opened(options raftstore.Options, use func(*raftstore.Store) error) (err er
 	return use(s)
 }
 
-// guarded runs f on its own goroutine, because a failing store may end the goroutine after it has passed the
-// fault to fail.
+// guarded runs f on its own goroutine and waits for it. A store may end that goroutine after it has reported a fatal
+// fault to the fail callback; guarded then returns the fault.
 func guarded(f func(fail func(error)) error) error {
 	var fault error // written by f's goroutine before it ends
 	result := make(chan error, 1)

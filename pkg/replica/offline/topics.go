@@ -20,8 +20,8 @@ type Topic struct {
 	Consumers []entry.Progress // sorted
 }
 
-// Topics returns the topics by name, as of the entry commit or the last one before damage. It returns
-// none if the cluster has not enabled topics. The lowest offsets come from the offset index, or from the
+// Topics returns the topics sorted by name, as of the given commit index or of the last entry before damage. It
+// returns none if the cluster has not enabled topics. The lowest offsets come from the offset index, or from the
 // entries where the index lacks a topic.
 func (o *Node) Topics(commit uint64) ([]Topic, error) {
 	m, err := o.stateAt(commit)
@@ -40,7 +40,7 @@ func (o *Node) Topics(commit uint64) ([]Topic, error) {
 	if err == nil && len(search) > 0 {
 		x := exporter{Exported: Exported{Through: commit}, node: o, topics: topics, begin: floorOf(topics)}
 		if err = x.findFirst(0); errors.As(err, new(damageError)) {
-			err = nil // the list serves a damaged node too
+			err = nil // list the topics even if the log is damaged
 		}
 	}
 	return topics, err
@@ -53,8 +53,8 @@ func (e damageError) Error() string {
 	return fmt.Sprintf("entry %d is damaged or missing; logd inspect verify says how", e.index)
 }
 
-// stateAt returns the state machine after the entry commit. With a damageError it returns the state
-// before the damage, or nil if that is unknown.
+// stateAt returns the state machine as of the given commit index. With a damageError it returns the state before the
+// damage, or nil if that is unknown.
 func (o *Node) stateAt(commit uint64) (*machine.Machine, error) {
 	r, err := o.replayerBefore(commit+1, false)
 	if err != nil {
@@ -68,8 +68,8 @@ func (o *Node) stateAt(commit uint64) (*machine.Machine, error) {
 	return m, err
 }
 
-// replayCommitted calls each for the entries up to commit, until each returns errEnough. It returns a
-// damageError at the first entry that it cannot decide.
+// replayCommitted passes the entries up to the commit index to the callback, and stops early if the callback returns
+// errEnough. It returns a damageError at the first entry that it cannot apply.
 func (o *Node) replayCommitted(r *replayer, commit uint64, each func(*Entry) error) error {
 	decided := r.at
 	if r.m != nil && decided >= commit {
@@ -91,7 +91,8 @@ func (o *Node) replayCommitted(r *replayer, commit uint64, each func(*Entry) err
 	return cmp.Or[error](err, damageError{decided + 1})
 }
 
-// topicsOf returns the topics of m by name. Lowest is Next where only the batches can tell it.
+// topicsOf returns the topics of m, sorted by name. If a topic's lowest offset can only be found from its batches,
+// Lowest is set to Next (see lowestSearch).
 func (o *Node) topicsOf(m *machine.Machine) (topics []Topic) {
 	consumers := map[string][]entry.Progress{}
 	for c := range m.Consumers() {
@@ -122,7 +123,8 @@ func searchLowest(topics []Topic) lowestSearch {
 	return s
 }
 
-// see sets the lowest offset of a topic if the batch has it. Batches come in the order of the log.
+// see sets the Lowest of a topic if the given batch contains the topic's lowest record. The caller passes batches in
+// log order.
 func (s lowestSearch) see(id uint64, at record.Position, first record.Offset, count uint32) {
 	if t := s[id]; t != nil && at+record.Position(count) > t.Floor {
 		t.Lowest = first + record.Offset(max(at, t.Floor)-at)
@@ -141,7 +143,8 @@ func floorOf(topics []Topic) record.Position {
 	return floor
 }
 
-// PositionBefore returns a position at or below the record of a topic, as close as checkpoints tell.
+// PositionBefore returns a position at or below that of the topic's record at offset. It is the closest one that the
+// checkpoints provide.
 func (o *Node) PositionBefore(topic string, offset record.Offset) (record.Position, error) {
 	for _, c := range slices.Backward(o.Store.Checkpoints) {
 		if c.Damage != "" {

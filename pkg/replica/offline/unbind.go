@@ -13,10 +13,10 @@ import (
 // ErrInCluster refuses to unbind a node that was in a cluster.
 var ErrInCluster = errors.New("node already has raft state")
 
-// Unbind turns a node that is bound to a cluster that never formed into a new, unbound node. It removes the
-// node's id first, so that the id never appears with anything other than what was promised under it. Unbind
-// may be interrupted and repeated. It returns ErrInCluster if the node was in a cluster. It must not be
-// called for a node that is bound to a different cluster.
+// Unbind turns a node that is bound to a cluster that never formed into a new, unbound node. It removes the node's id
+// before the cluster's, so that the old node id never appears without the binding that it promised to keep. Unbind may
+// be interrupted and repeated. It returns ErrInCluster if the node was in a cluster, and an *identity.MismatchError if
+// the node is bound to a different cluster.
 func (o *Node) Unbind(cluster string) error {
 	if o.Cluster != "" && o.Cluster != cluster {
 		return &identity.MismatchError{Bound: o.Cluster, Got: cluster}

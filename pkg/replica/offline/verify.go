@@ -55,8 +55,8 @@ func (o *Node) Verify(progress func(index, last uint64) error) (*Verdict, error)
 	return &a.v, nil
 }
 
-// DamagedEntry returns the first finding of v about entries that the log should have, and that only another node
-// could repair. A torn write at the log's end is none.
+// DamagedEntry returns the first finding of v about entries that the log should have, and that only another node could
+// repair. A torn write at the log's end does not count.
 func (o *Node) DamagedEntry(v *Verdict) (_ commitlog.Finding, found bool) {
 	for _, f := range v.Findings {
 		isOfFrames := f.Kind == commitlog.FindHeader || f.Kind == commitlog.FindPayload
@@ -67,7 +67,7 @@ func (o *Node) DamagedEntry(v *Verdict) (_ commitlog.Finding, found bool) {
 	return commitlog.Finding{}, false
 }
 
-// audit replays entries beside the offset index and the checkpoints.
+// audit replays the entries, and compares the results with the offset index and the checkpoints.
 type audit struct {
 	o        *Node
 	v        Verdict
