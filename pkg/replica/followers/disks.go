@@ -5,14 +5,14 @@ import "github.com/logd-io/logd/internal/quorum"
 // IsAnyLow reports whether some follower was below its reserve at its last answer. It takes no lock.
 func (t *Table) IsAnyLow() bool { return t.anyLow.Load() }
 
-// Disks sorts the voters by the state of their disks.
+// Disks groups the voters by the free space on their disks.
 type Disks struct {
 	Above  []string // above their reserve
 	Low    []string // below it, at their last answer
 	Silent []string // above it at their last answer, which is too old
 }
 
-// Disks returns the state of the voters' disks. isLeaderLow is that of the leader's own.
+// Disks returns the state of the voters' disks. isLeaderLow says whether the leader's own disk is below its reserve.
 func (t *Table) Disks(voters []string, isLeaderLow bool) (d Disks) {
 	for _, id := range voters {
 		isLow, isCurrent := isLeaderLow, true
@@ -36,7 +36,7 @@ func (t *Table) Disks(voters []string, isLeaderLow bool) (d Disks) {
 func (d Disks) IsMajorityAbove() bool { return len(d.Above) > len(d.Low)+len(d.Silent) }
 
 // CanMajorityFreeSpace reports whether a majority of voters has room for an entry that frees space. It assumes that
-// the leader has.
+// the leader has room.
 func (t *Table) CanMajorityFreeSpace(voters []string) bool {
 	able := 0
 	for _, id := range voters {

@@ -9,8 +9,9 @@ import (
 	"github.com/logd-io/logd/internal/quorum"
 )
 
-// Successor returns target if it has answered after since and has the log up to the entry last. If target is "", it
-// returns any such voter, and prefers one above its disk reserve. The error says why there is none.
+// Successor returns a voter to transfer leadership to. The voter must have answered after the given time, and have the
+// log up to the given entry index. If target is not "", only that voter is considered. Otherwise Successor prefers a
+// voter above its disk reserve. The error says why no voter qualifies.
 func (t *Table) Successor(voters []string, target string, last uint64, since time.Time) (successor string, err error) {
 	err = errors.New("no other voter answers")
 	if target != "" {
@@ -35,7 +36,7 @@ func (t *Table) Successor(voters []string, target string, last uint64, since tim
 }
 
 // BetterConnected returns the voters that are better connected than the leader (successors), and the voters that
-// cannot connect to it (complaints). A voter below its reserve is no successor.
+// cannot connect to the leader (complaints). A voter below its disk reserve is not a successor.
 func (t *Table) BetterConnected(voters []string) (successors, complaints []string) {
 	unreached := map[string][]string{t.leader: nil}
 	for _, id := range voters {

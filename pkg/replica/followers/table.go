@@ -26,7 +26,7 @@ type Table struct {
 	answered wait.Signal       // fired by each answer; guarded by mu
 }
 
-// New returns the table of the node leader. heartbeat is Raft's heartbeat timeout.
+// New returns an empty table for the leader with the given node id. heartbeat is Raft's heartbeat timeout.
 func New(leader string, heartbeat time.Duration) *Table {
 	return &Table{
 		leader: leader, silence: max(2*time.Second, 4*heartbeat),
@@ -90,7 +90,7 @@ func (t *Table) Record(id string, req *raft.AppendEntriesRequest, resp *raft.App
 type peerLog struct {
 	term     uint64
 	accepted uint64 // the highest entry that the peer has accepted in term
-	length   uint64 // of the peer's log; below accepted if the peer lost entries, or its answer came late
+	length   uint64 // last index of the peer's log; less than p.accepted if the peer lost entries, or its answer came late
 }
 
 // end returns the last entry of this leader that the peer is known to have.

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// MaxNodeID keeps every id within one sector of the stable store and one tag.
+	// MaxNodeID is the maximum length of a node id. It lets an id fit into one sector of the stable store, and into
+	// one tag.
 	MaxNodeID = 200
 	// SuffixLen is the length of a node id's last part.
 	SuffixLen = 8

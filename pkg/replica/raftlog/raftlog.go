@@ -1,5 +1,6 @@
-// Package raftlog limits the lines that hashicorp/raft logs, which may go to the disk of the records. Raft would
-// complain half a million times about a peer that is down for a day, and about its own stop.
+// Package raftlog rate-limits the lines that hashicorp/raft logs, since they may go to the same disk as the records.
+// Without it, Raft would log half a million lines about a peer that is down for a day, and errors about its own
+// shutdown.
 package raftlog
 
 import (
@@ -17,7 +18,7 @@ import (
 const (
 	raftLogBurst = 5
 	raftLogEvery = 10 * time.Second
-	// raftLogKinds bounds the kinds that are told apart.
+	// raftLogKinds bounds how many kinds of lines are counted separately.
 	raftLogKinds = 256
 )
 
@@ -56,7 +57,7 @@ func (l *raftLog) Error(msg string, args ...any) {
 		level = hclog.Info // every leader logs this when it transfers leadership
 	case "failed to make requestVote RPC":
 		if hasJustStarted(args) {
-			level = hclog.Info // it votes in a moment
+			level = hclog.Info // the peer will vote in a moment
 		}
 	}
 	l.line(level, msg, args)
@@ -111,7 +112,7 @@ type raftPace struct {
 	kinds map[raftLine]*raftWindow // guarded by mu; at most raftLogKinds, plus one per level
 }
 
-// raftWindow is a stretch of raftLogEvery that began with a line.
+// raftWindow counts the lines of one kind for a period of raftLogEvery, which begins with such a line.
 type raftWindow struct {
 	until time.Time
 	left  int // lines that may still be written in it
