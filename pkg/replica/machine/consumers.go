@@ -23,7 +23,8 @@ type Consumer struct {
 	LeasedUntil int64
 }
 
-// size returns how many bytes of the state are set aside for c, so that no mark is ever refused for room.
+// size returns how many bytes of the state are reserved for c. This is its maximum size, so that no mark is ever
+// refused for lack of space.
 func (c *Consumer) size() int { return c.MaxSize() + 4*8 }
 
 func (c *Consumer) clone() *Consumer {
@@ -96,7 +97,8 @@ func (s *topics) removeConsumers(from, to int, made *Result) {
 	s.consumers = slices.Delete(s.consumers, from, to)
 }
 
-// renewEpochs voids all tokens. A rebuilt cluster may give their offsets to other records.
+// renewEpochs gives every consumer a new epoch, which invalidates all tokens. A rebuilt cluster needs that, because it
+// may give the offsets in old tokens to other records.
 func (m *Machine) renewEpochs(made *Result) {
 	if m.topics == nil {
 		return
@@ -160,8 +162,9 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, made *Result) Ver
 	return Accepted
 }
 
-// configure changes the settings of c. MaxOpen never falls, since every receipt has to stay within it. The
-// principal that raises it pays for the whole queue from then on.
+// configure changes the settings of c. It refuses to lower MaxOpen, since every receipt has to stay within the window
+// of MaxOpen open records. If a principal raises MaxOpen, the whole queue counts against that principal's share of the
+// state from then on.
 func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	next := *c
 	next.Settings = c.With(change.Settings, change.Sets)

@@ -46,7 +46,8 @@ func New() *Machine {
 	return &Machine{producers: newProducers(maxProducers), keys: newRequestKeys(maxKeys)}
 }
 
-// NewAt returns the machine of a log that begins after the entry at index, at the position first.
+// NewAt returns the machine of a log that begins after the entry at index, and whose first record gets the given
+// position.
 func NewAt(cluster string, index, term uint64, first record.Position) *Machine {
 	m := New()
 	m.Cluster, m.Applied, m.term, m.Next, m.Lowest = cluster, index, term, first, first
@@ -57,7 +58,7 @@ func NewAt(cluster string, index, term uint64, first record.Position) *Machine {
 type Result struct {
 	Outcomes []Outcome           // of each batch, in order
 	Accepted []commitlog.Applied // the batches and parts that were accepted
-	Change   Verdict             // on the last control entry
+	Change   Verdict             // the verdict on the last control entry
 	// Touched gets the names of the cursors and queues that may have changed, unless it is nil.
 	Touched map[record.Consumer]struct{}
 }

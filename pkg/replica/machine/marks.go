@@ -25,12 +25,14 @@ func (c *Consumer) Find(offset record.Offset) (_ entry.Open, open bool) {
 	return entry.Open{}, false
 }
 
-// WindowEnd returns the offset after the first MaxOpen open records of a queue. It never falls.
+// WindowEnd returns the end of a queue's window: the offset after its first MaxOpen open records. The value never
+// decreases.
 func (c *Consumer) WindowEnd() record.Offset {
 	return c.Next + record.Offset(int(c.MaxOpen)-len(c.Open))
 }
 
-// Unfinished returns the first unfinished record in [lowest, next), or next, and how many there are.
+// Unfinished returns the offset of the first unfinished record in [lowest, next), and the number of such records. If
+// there is none, the offset is the end of that range.
 func (c *Consumer) Unfinished(lowest, next record.Offset) (first record.Offset, count uint64) {
 	i, _ := c.search(lowest)
 	first = min(max(c.Next, lowest), next)
@@ -41,7 +43,7 @@ func (c *Consumer) Unfinished(lowest, next record.Offset) (first record.Offset, 
 	return first, count
 }
 
-// Judge returns the verdict on a mark for c, whose topic ends at next, and changes nothing. c may be nil.
+// Judge returns the verdict on a mark for c, and changes nothing. It takes the next offset of c's topic. c may be nil.
 func (c *Consumer) Judge(mark *record.Mark, next record.Offset) Verdict {
 	switch {
 	case c == nil || c.Epoch != mark.Epoch:

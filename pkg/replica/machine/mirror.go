@@ -9,22 +9,22 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// Link is this cluster's part in a mirror to or from another one. A link is never removed, since it is
-// also the fence against old mirrors.
+// Link is this cluster's side of a mirror to or from another cluster. A link is never removed, since it also fences
+// old mirrors.
 type Link struct {
 	Peer     string // uuid
 	State    entry.MirrorOp
 	Patterns entry.Patterns
-	NextID   uint64 // the peer created its topics from this id on while this cluster followed it
+	NextID   uint64 // the peer's topics with this id or a higher one were created while this cluster followed it
 	Version  uint64 // of the newest cursors and queues that were copied
 
-	packed [16]byte // Peer
+	packed [16]byte // Peer in binary form
 }
 
 // Origin names the topic that a topic copies. It is zero for a topic that never was a copy.
 type Origin struct {
 	ID       uint64        // of the topic in the peer
-	Seen     record.Offset // the highest next offset that a mirror has reported of it
+	Seen     record.Offset // the highest next offset that a mirror has reported for the source topic
 	Until    record.Offset // if Promoted: the records from here on are this cluster's own
 	Age      time.Duration // the source topic's last known age
 	Link     uint32        // index in Links
@@ -34,7 +34,7 @@ type Origin struct {
 // IsCopy reports whether a mirror owns the topic with its cursors and queues.
 func (t *Topic) IsCopy() bool { return t.Origin.ID != 0 && !t.Origin.Promoted }
 
-// isCopyOf reports whether t, which may be nil, copies the topic id of a link's peer.
+// isCopyOf reports whether t, which may be nil, is a copy of the topic that has the given id in the link's peer.
 func (t *Topic) isCopyOf(link int, id uint64) bool {
 	return t != nil && t.IsCopy() && int(t.Origin.Link) == link && t.Origin.ID == id
 }
@@ -76,8 +76,8 @@ func (s *topics) setLink(i int, l Link) {
 	s.links = slices.Concat(s.links[:i], []Link{l}, s.links[min(i+1, len(s.links)):])
 }
 
-// decideCopy returns the verdict on a copied batch in the entry at index, and carries it out. Only mirrors
-// of one origin write a copy, so the records below its next offset equal those of the batch.
+// decideCopy returns the verdict on a copied batch in the entry at index, and carries it out. All records of a copy
+// come from the same source topic, so a batch that lies entirely below the copy's next offset is a duplicate.
 func (m *Machine) decideCopy(b *entry.Batch, index uint64, made *Result) Outcome {
 	s, p := m.topics, &b.Parts[0]
 	l, link := s.linkTo(b.Producer)
@@ -115,7 +115,7 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, made *Result) (v Verdict) 
 	for i := range c.Bindings {
 		v = cmp.Or(v, m.bind(link, &c.Bindings[i], c.Op == entry.SkipGap))
 	}
-	if len(c.Consumers) == 0 || c.Version < l.Version { // a slower mirror does not move them back
+	if len(c.Consumers) == 0 || c.Version < l.Version { // a slower mirror must not move the consumers back
 		return v
 	}
 	l.Version = c.Version
@@ -127,7 +127,8 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, made *Result) (v Verdict) 
 	return v
 }
 
-// changeLink returns the verdict on a new state of the link was, and carries it out.
+// changeLink returns the verdict on a change of a link's state, and carries it out. It takes the link's current value
+// and its index in s.links.
 func (s *topics) changeLink(was Link, link int, c *entry.MirrorChange) Verdict {
 	l := was
 	l.Peer, l.State = c.Peer, c.Op
@@ -193,8 +194,8 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	return Accepted
 }
 
-// startAt makes t give up its records and continue at first, unless t has already reached first. The topic's
-// next batch begins a new chain in the index.
+// startAt makes t drop its records and continue at the given offset, unless t has already reached that offset. The
+// topic's next batch begins a new chain in the offset index.
 func (m *Machine) startAt(t *Topic, first record.Offset) {
 	if first <= t.Next {
 		return

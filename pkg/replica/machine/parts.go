@@ -9,13 +9,13 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// PartOutcome is the verdict on a part. All parts of a group have the same.
+// PartOutcome is the verdict on a part. All parts of a group have the same verdict.
 type PartOutcome struct {
 	Verdict  Verdict
-	Offset   record.Offset   // Accepted, Duplicate: of its first record; Conflict: what the cause would have got
+	Offset   record.Offset   // Accepted, Duplicate: of its first record; Conflict: the offset that part Cause would have got
 	Position record.Position // Repeated: of its first record
-	Resent   bool            // a Duplicate that was Repeated; the machine never sets it
-	Cause    int             // of a refusal: the number, in the batch, of the part that met it
+	Resent   bool            // the batcher has turned Repeated into Duplicate; the machine never sets it
+	Cause    int             // for a refusal: the index, in the batch, of the part that caused it
 }
 
 // decideParts returns the verdict on a batch with parts in the entry at index, and carries it out.
@@ -73,9 +73,9 @@ func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, made *Re
 	made.Accepted = append(made.Accepted, a)
 }
 
-// repeat fills in the outcomes of a batch that was applied before, and changes nothing. The machine
-// remembers which parts it skipped, but not why, so it judges those again. A duplicate whose input is
-// still open was refused the first time.
+// repeat fills in the outcomes of a batch that was applied before, and changes nothing. The machine remembers which
+// parts it skipped, but not why, so it judges those again. If a skipped part looks like a duplicate but the record of
+// its Done mark is still unfinished, the part must have been refused the first time.
 func (m *Machine) repeat(b *entry.Batch, first rememberedBatch, out []PartOutcome) {
 	at := record.Position(first.at)
 	for from, group := range record.Groups(b.Parts) {
@@ -167,8 +167,8 @@ func (m *Machine) Recall(group []record.Part) (known []PartOutcome, term uint64)
 	return known, m.term
 }
 
-// recall marks as duplicates the parts of a group that the machine knows by the group's request key. It
-// returns their number, and the last of them.
+// recall marks as duplicates the parts of a group that the machine knows by the group's request key. It returns how
+// many there are, and the index of the last one.
 func (m *Machine) recall(group []record.Part, out []PartOutcome) (known, last int) {
 	if group[0].Key == (record.Key{}) {
 		return 0, 0
@@ -184,10 +184,10 @@ func (m *Machine) recall(group []record.Part, out []PartOutcome) (known, last in
 	return known, last
 }
 
-// keyIn returns the key under which the machine remembers group[i], a part for t. It depends on the topic's
-// id, so a request id counts neither for another topic nor for a later one of the same name. It does not
-// depend on the order of the group's topics. The first part for the default topic has the key of a batch
-// without parts.
+// keyIn returns the key under which the machine remembers group[i], a part for t. The key depends on the topic's id,
+// so a request id does not match in another topic, nor in a later topic of the same name. The key does not depend on
+// the order of the group's topics. The first part for the default topic gets the request key unchanged, as a batch
+// without parts does.
 func keyIn(t *Topic, group []record.Part, i int) record.Key {
 	key, n := group[0].Key, 0
 	for j := range i {
@@ -202,7 +202,7 @@ func keyIn(t *Topic, group []record.Part, i int) record.Key {
 	return key
 }
 
-// link makes the accepted batch a, which has those records, the newest one of t.
+// link appends an accepted batch with the given records to t's chain of batches. It sets a.Link and advances t.
 func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
 	a.Link = commitlog.Link{Topic: t.ID, Offset: uint64(t.Next), Bytes: t.Bytes, CRC: crc32.Checksum(records, castagnoli)}
 	if t.End > s.Split {

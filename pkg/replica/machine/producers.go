@@ -43,8 +43,8 @@ type producer struct {
 	window  [record.Window]rememberedBatch // oldest first
 	kept    int                            // how many of window are used
 	place   *list.Element                  // in producers.order
-	// end is the position after its last batch, or after the checkpoint that it was decoded from. Nodes
-	// differ in it, so no verdict may depend on it.
+	// end is the position after the producer's last batch, or after the checkpoint that the producer was decoded from.
+	// The value can differ between nodes, so no verdict may depend on it.
 	end record.Position
 }
 
@@ -131,8 +131,9 @@ func (t *producers) insert(p *producer) {
 	}
 }
 
-// CanRecognize reports whether the machine would still know a producer that has appended a record from position
-// since on, once it has also applied batches of the producers that are the keys of ahead.
+// CanRecognize reports whether the machine would still remember the producer id, assuming that the producer has
+// appended a record at or after the given position. The keys of the map are the producers whose batches the machine
+// will apply first; each of them may evict an older producer from the table.
 func (m *Machine) CanRecognize(id [16]byte, since record.Position, ahead map[[16]byte]int) bool {
 	t := m.producers
 	if len(t.byID)+len(ahead) < t.max {

@@ -5,11 +5,11 @@ import "github.com/logd-io/logd/pkg/record"
 // maxKeys is how many request keys the machine remembers: the newest ones in the log.
 const maxKeys = 65536
 
-// requestKeys remembers the offsets of the last keyed records, oldest first out.
+// requestKeys remembers the offsets of the newest keyed records. When it is full, it evicts the oldest key.
 type requestKeys struct {
 	byKey map[[16]byte]record.Offset
-	ring  [][16]byte // keys in log order, from head on; full once len == max
-	head  int        // place of the oldest key once the ring is full
+	ring  [][16]byte // keys in log order, starting at ring[head]; full once len == max
+	head  int        // index of the oldest key once the ring is full
 	max   int
 }
 

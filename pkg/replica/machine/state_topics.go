@@ -41,10 +41,10 @@ func (s *topics) encode(b []byte) []byte {
 	return s.encodeLinks(b)
 }
 
-// size returns at least as many bytes as encode appends.
+// size returns an upper bound on the bytes that encode appends.
 func (s *topics) size() int { return 128 + s.StateBytes + len(s.deleted)*(1+record.MaxTopicName+8) }
 
-// decodeTopics reads the table of a log that ends at next.
+// decodeTopics reads the table of topics. It takes the log's next position, to validate the table.
 func decodeTopics(f *entry.Fields, next record.Position) (*topics, error) {
 	s := newTopics()
 	s.Summary = Summary{Limits: f.Limits(), Split: record.Position(f.U64()), SplitBytes: f.U64(), NextID: f.U64(), Changes: f.U64()}

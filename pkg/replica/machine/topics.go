@@ -14,7 +14,7 @@ import (
 const (
 	// MaxTopicBytes is how much of a checkpoint all topics, cursors and queues together may take.
 	MaxTopicBytes = 1_800_000
-	// maxShare is how much those of one creator may take.
+	// maxShare is how much the topics, cursors and queues of one creator may take.
 	maxShare = MaxTopicBytes / 10
 	// A write cannot recreate a topic within deletedFor of its deletion. This applies to the last maxDeleted
 	// deleted names.
@@ -28,7 +28,7 @@ type Topic struct {
 	Name      string
 	Next      record.Offset   // of its next record
 	End       record.Position // after its newest record; 0: it had none since it was created or started
-	Floor     record.Position // its records below it are given up
+	Floor     record.Position // the topic's records below this position count as deleted
 	Bytes     uint64          // of all records that it ever got
 	LastWrite int64           // timestamp of its newest batch; 0: none since topics were enabled
 	Age       time.Duration   // how long it keeps records; 0: as the cluster does
@@ -47,7 +47,7 @@ type Summary struct {
 	Split      record.Position
 	SplitBytes uint64
 	NextID     uint64
-	Changes    uint64 // how often a topic or a consumer was created, set, rewound or deleted; enabling counts as one
+	Changes    uint64 // how often a topic or a consumer was created, configured, rewound or deleted; enabling topics counts once
 	StateBytes int    // what topics, cursors and queues may take in a checkpoint
 }
 
@@ -60,7 +60,7 @@ type deletion struct {
 // topics is the table of topics.
 type topics struct {
 	Summary
-	byID    []*Topic // rising, so the default topic is the first
+	byID    []*Topic // sorted by id, so the default topic is the first
 	byName  map[string]*Topic
 	shares  map[uint64]int // StateBytes by creator
 	deleted []deletion     // oldest first
@@ -75,7 +75,7 @@ func newTopics() *topics {
 	return &topics{byName: make(map[string]*Topic), shares: make(map[uint64]int)}
 }
 
-// HasTopics reports whether topics are enabled. They stay so for good.
+// HasTopics reports whether topics are enabled. They cannot be disabled again.
 func (m *Machine) HasTopics() bool { return m.topics != nil }
 
 // Summary describes the topics.
@@ -91,7 +91,7 @@ func (m *Machine) wholeLog() Topic {
 	return Topic{ID: record.DefaultTopicID, Name: record.DefaultTopic, Next: record.Offset(m.Next), End: m.Next, Floor: m.Lowest, Bytes: m.Bytes}
 }
 
-// Topics returns all topics by id. The default topic is always among them.
+// Topics returns all topics, sorted by id. The default topic is always among them.
 func (m *Machine) Topics() iter.Seq[Topic] {
 	return func(yield func(Topic) bool) {
 		if m.topics == nil {
@@ -148,7 +148,7 @@ func (s *topics) insert(t *Topic) {
 	s.charge(t.Creator, stateSize(t.Name))
 }
 
-// charge counts size more bytes of state for a creator; fewer if size is negative.
+// charge adds size, which may be negative, to the bytes of state in total and to the creator's share.
 func (s *topics) charge(creator uint64, size int) {
 	s.StateBytes += size
 	if s.shares[creator] += size; s.shares[creator] == 0 {
@@ -156,7 +156,8 @@ func (s *topics) charge(creator uint64, size int) {
 	}
 }
 
-// FullestShare returns the largest part of its share of the state that one creator uses, from 0 to 1.
+// FullestShare returns the highest fraction of maxShare that any creator uses, from 0 to 1. Administrators do not
+// count.
 func (m *Machine) FullestShare() float64 {
 	most := 0
 	if m.topics != nil {
@@ -169,7 +170,7 @@ func (m *Machine) FullestShare() float64 {
 	return float64(most) / maxShare
 }
 
-// fits returns the verdict of the limits on size more bytes of state for a creator.
+// fits returns Accepted if a creator may add the given number of bytes to the state, else StateFull or ShareFull.
 func (s *topics) fits(size int, creator uint64) Verdict {
 	switch {
 	case s.StateBytes+size > MaxTopicBytes:
@@ -180,7 +181,8 @@ func (s *topics) fits(size int, creator uint64) Verdict {
 	return Accepted
 }
 
-// admit returns the verdict of the limits on creating n topics that take size bytes of state.
+// admit returns Accepted if the limits allow creating n topics that together take the given bytes of state. Otherwise
+// the verdict names the exceeded limit.
 func (m *Machine) admit(n, size int, creator uint64, now int64) Verdict {
 	s := m.topics
 	switch v := s.fits(size, creator); {
@@ -194,8 +196,8 @@ func (m *Machine) admit(n, size int, creator uint64, now int64) Verdict {
 	return Accepted
 }
 
-// createdAt returns how many topics clients have created in the minute of now. The minute before the
-// current one counts as the current one, since timestamps are not quite in order.
+// createdAt returns how many topics clients have created in the minute that contains the given timestamp. The minute
+// before s.minute counts as s.minute, since timestamps are not quite in order.
 func (s *topics) createdAt(now int64) uint64 {
 	if minute := now / int64(time.Minute); minute == s.minute || minute == s.minute-1 {
 		return s.created
@@ -259,7 +261,7 @@ func (m *Machine) change(c *entry.TopicChange, made *Result) Verdict {
 	case c.Op == entry.SetAge:
 		t.Age = c.Age
 		s.Changes++
-	case s.isDeadLetterTopic(t.Name) && !t.IsCopy(): // the mirror makes a copy again
+	case s.isDeadLetterTopic(t.Name) && !t.IsCopy(): // a copy may be deleted, because the mirror recreates it
 		return InUse
 	default:
 		from, to := s.consumersOf(t.Name)

@@ -11,8 +11,8 @@ const (
 	Fenced                  // its producer has a newer epoch
 	UnknownProducer         // it continues a producer that the machine does not remember
 
-	Repeated   // the part was accepted when its batch came first; the index knows its offset
-	Lapsed     // the part was refused when its batch came first, for a reason that has passed
+	Repeated   // the part was accepted when its batch was first applied; the offset index has its offset
+	Lapsed     // the part was refused when its batch was first applied, for a reason that no longer holds
 	Refused    // the leader had refused the part
 	KeyReused  // the machine knows the request key for some parts of the group only
 	Conflict   // the part would not get the offset that it expects
@@ -23,7 +23,7 @@ const (
 	TooMany    // Limits.Max is reached
 	TooFast    // Limits.PerMinute is reached
 	StateFull  // MaxTopicBytes is reached
-	ShareFull  // the creator's tenth of it is reached
+	ShareFull  // the creator has used up its tenth of MaxTopicBytes
 	InUse      // the topic to delete takes the dead letters of a queue
 
 	NoConsumer   // the cursor or queue to change does not exist
