@@ -8,21 +8,22 @@ import (
 )
 
 const (
-	// announceAfter is how long a commit waits for entries that would tell followers of it. An idle Go
-	// process has no shorter timer.
+	// announceAfter is how long the leader delays the announcement of a commit, in case new entries carry the commit
+	// index to the followers anyway. An idle Go process has no shorter timer.
 	announceAfter = time.Millisecond
-	// announceCrowd is that time for a commit of crowdRecords or more. Their producers take longer to
-	// come back, and a shorter wait would slow them down without bringing the records to readers sooner.
+	// announceCrowd is the delay for a commit of at least crowdRecords records. Their producers take longer to send
+	// again, and a shorter delay would slow them down without bringing the records to readers sooner.
 	announceCrowd = 6 * time.Millisecond
 	crowdRecords  = 8
-	// announceLate is that time for a commit that no reader on a follower waits for.
+	// announceLate is the delay for a commit that no reader on a follower waits for.
 	announceLate = 10 * time.Millisecond
-	// After eagerAfter commits in a row have waited and no entries came, the next eagerFor do not wait.
-	// That count starts again whenever a wait would clearly have been in vain.
+	// If no entries arrive during the delay of eagerAfter commits in a row, the next eagerFor commits are announced at
+	// once. The count of eagerFor starts again whenever the next entries arrive so late that a delay would clearly
+	// have been useless.
 	eagerAfter = 2
 	eagerFor   = 16
-	// readersFor is how long a follower's remark on its readers stays valid, in multiples of Options.Fresh.
-	// Several heartbeats fall into that time.
+	// readersFor is how long a follower's report that it has readers stays valid, in multiples of Options.Fresh. That
+	// time spans several heartbeats.
 	readersFor = 10
 )
 
@@ -34,7 +35,7 @@ type pace struct {
 	armed   time.Duration // the wait that the timer was set to; 0: it is not running
 	missed  int           // commits in a row during whose wait no entries came
 	eager   int           // commits that will not wait
-	quietAt time.Time     // entries that come later show that the last commit was right not to wait; zero: it waited
+	quietAt time.Time     // if the next entries come after this time, skipping the last wait was right; zero: it was not skipped
 }
 
 // committed sets the wait for a new commit. awaited is the number of its records and changes that readers
@@ -83,8 +84,8 @@ func (c *pace) expired() {
 	c.armed = 0
 }
 
-// Committed tells the transport that the commit index of this node, which leads, has moved. news is the
-// number of records and changes that the entries show to readers.
+// Committed tells the leader's transport that the commit index has advanced. The argument is the number of records and
+// changes that the newly committed entries make visible to readers.
 func (t *Transport) Committed(news int) {
 	if p := t.push; p != nil {
 		p.mu.Lock()

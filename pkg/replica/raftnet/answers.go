@@ -7,9 +7,9 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// Answers notes which peers answer a leader's AppendEntries in a round: successfully, in its term, and to a
-// request that was started after the round began. A linearizable read needs a majority of them (I16).
-// Outside a round, it costs one or two atomic loads per AppendEntries.
+// Answers records which peers confirm a leader during one round of confirmation. A peer counts if it accepts an
+// AppendEntries of the leader's term that was started after the round began. A linearizable read needs a majority of
+// such answers (I16). Outside a round, the cost is one or two atomic loads per AppendEntries.
 type Answers struct {
 	News chan struct{} // capacity 1: a peer answered
 
@@ -24,7 +24,7 @@ type Answers struct {
 // NewAnswers returns Answers with no round in progress.
 func NewAnswers() *Answers { return &Answers{News: make(chan struct{}, 1)} }
 
-// Begin begins a round of the leader of term.
+// Begin starts a round for the given term, in which this node leads.
 func (s *Answers) Begin(term uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,7 +40,8 @@ func (s *Answers) End() {
 	s.open.Store(0)
 }
 
-// started is called as an AppendEntries begins. Its result goes to acknowledged.
+// started returns the number of rounds begun so far. The sender of an AppendEntries calls it before sending, and
+// passes the result to Answers.acknowledged.
 func (s *Answers) started() uint64 { return s.begun.Load() }
 
 // acknowledged records that peer id accepted an AppendEntries of that term.

@@ -38,7 +38,7 @@ func (t *Transport) Ask(ctx context.Context, id string) (election.Answer, bool) 
 func (t *Transport) tell(rpc raft.RPC, asker string) error {
 	voters := t.opt.VoterIDs()
 	if len(voters) == 0 {
-		return errStarting // it asks again
+		return errStarting // the other node asks again
 	}
 	rpc.Respond(&raft.RequestPreVoteResponse{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: t.opt.Votes.Answer(asker, voters)},
@@ -49,8 +49,8 @@ func (t *Transport) tell(rpc raft.RPC, asker string) error {
 
 var errStarting = errors.New("this node has just started and cannot tell yet")
 
-// sendOn answers a candidate of a term in which this node may have voted. The answer names a later term.
-// The candidate adopts it, and stands in the term after it.
+// sendOn answers a candidate of a term in which this node may have voted. The answer names a later term. The candidate
+// adopts that term, and stands for election in the following one.
 func (t *Transport) sendOn(rpc raft.RPC) {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: []byte(t.opt.ID)}
 	term := max(t.opt.Term(), t.opt.Votes.FreeTerm())

@@ -10,10 +10,11 @@ import (
 	"github.com/logd-io/logd/pkg/replica/election"
 )
 
-// The checks in this file run before Raft sees a peer's request. An error is the answer to the request. done
-// means that the request has its answer, and Raft must not get it.
+// The checks in this file run before Raft sees a peer's request. If a check returns an error, the peer gets that error
+// as its answer. If it returns done == true, it has answered the request, and Raft must not get it.
 
-// checkEntries hardens an AppendEntries, and arranges for its answer to carry this node's remarks.
+// checkEntries validates and adjusts an AppendEntries (see harden), and arranges for its answer to carry this node's
+// remarks.
 func (t *Transport) checkEntries(ex *exchange, req *raft.AppendEntriesRequest) (done bool, err error) {
 	if t.opt.Votes != nil && IsHeartbeat(req) {
 		t.opt.Votes.Frontiers.Merge(*inHeartbeat(req))
@@ -46,7 +47,7 @@ func (t *Transport) checkPreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest, 
 	if err := t.opt.Votes.Admits(peer, offer); err != nil {
 		return false, err
 	}
-	if !t.opt.Votes.IsFree(req.Term) && t.opt.Leaderless() { // else Raft refuses, and disturbs no leader
+	if !t.opt.Votes.IsFree(req.Term) && t.opt.Leaderless() { // with a leader, Raft refuses without disturbing it
 		t.sendOn(rpc)
 		return true, nil
 	}
@@ -85,8 +86,9 @@ func (t *Transport) checkTimeoutNow() error {
 	return nil
 }
 
-// introduce makes Raft accept a candidate that is not a voter in this node's configuration but has a newer
-// log, in which it may have become one. It substitutes a voter's id, which Raft reads only for that check.
+// introduce makes Raft consider a candidate that is not a voter in this node's configuration but has a newer log, in
+// which it may have become a voter. It replaces the id in the header with that of a known voter; Raft reads this id
+// only to check membership.
 func (t *Transport) introduce(h *raft.RPCHeader, offer raftstore.EntryID) {
 	if t.opt.Votes == nil {
 		return

@@ -9,8 +9,8 @@ import (
 // 1,024 more if MaxAppendEntries allows that.
 const maxRequestEntries = 1025
 
-// entrySlots receives the entries of one request after the other. It is an array, which the decoder cannot
-// extend. A limit of bytes alone would not bound the memory, since one byte can stand for an empty entry.
+// entrySlots is the buffer into which the entries of each request are decoded. It is an array, so the decoder cannot
+// extend it. A limit of bytes alone would not bound the memory, since one byte can stand for an empty entry.
 type entrySlots [maxRequestEntries]entrySlot
 
 // entrySlot is the place of one entry. The decoder sets it to the zero value for a nil entry.

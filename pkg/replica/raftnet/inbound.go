@@ -15,7 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// installTimeout bounds the reading of a checkpoint a leader sends, besides its time on the slowest link.
+// installTimeout bounds the reading of a checkpoint that a leader sends. The time that the checkpoint would take on
+// the slowest supported link is added to it.
 const installTimeout = 10 * time.Second
 
 // Accept takes a connection of a node whose certificate has that name. A goroutine checks the preface, and
@@ -63,8 +64,8 @@ func (t *Transport) admit(conn *trackedConn, certName string) (string, error) {
 	return pre.From, err
 }
 
-// assign notes the peer of conn. It returns an error if too many other peers have connections. If this peer has
-// too many, it returns the oldest, which the caller ends.
+// assign records which peer conn belongs to. It returns an error if too many other peers have connections. If this
+// peer has too many connections, it returns the oldest one, which the caller must close.
 func (t *Transport) assign(conn *trackedConn, peer string) (oldest *trackedConn, _ error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -119,8 +120,8 @@ func newExchange(req raft.WithRPCHeader) *exchange {
 	return &exchange{rpc: raft.RPC{Command: req, RespChan: answers}, answers: answers}
 }
 
-// serve passes the peer's requests to Raft, each after the answer to the last, and returns when the
-// connection fails. While Raft stores a large request, serve reads and decodes the next (see stream).
+// serve passes the peer's requests to Raft, each after the previous one is answered, and returns when the connection
+// fails. While Raft stores a large request, serve reads and decodes the next (see stream).
 func (in *inbound) serve() error {
 	var answering sync.WaitGroup
 	defer answering.Wait()
@@ -171,7 +172,8 @@ func (in *inbound) answer(ex *exchange) error {
 	}
 }
 
-// pass checks an RPC and gives it to Raft, unless the transport answers it. An error is the answer to it.
+// pass checks an RPC and gives it to Raft, unless the transport answers it. The caller sends a returned error to the
+// peer as the answer.
 func (in *inbound) pass(ex *exchange) error {
 	t := in.t
 	if h := ex.rpc.Command.(raft.WithRPCHeader).GetRPCHeader(); string(h.ID) != in.peer || string(h.Addr) != in.peer {

@@ -26,7 +26,8 @@ var ErrRefused = errors.New("disk below its reserve: no records are taken")
 var lowSuffix = []byte("\x00low")
 
 // addLowSuffix adds lowSuffix to an answer. If the node refused entries only because its disk is full, addLowSuffix
-// returns an RPC error instead: Success=false would make the leader go back through its log for nothing.
+// sets the answer's error to ErrRefused instead: Success=false would make the leader search back through its log
+// needlessly.
 func addLowSuffix(resp *raft.RPCResponse, full bool) {
 	r, ok := resp.Response.(*raft.AppendEntriesResponse)
 	if !ok || resp.Error != nil {
@@ -39,7 +40,7 @@ func addLowSuffix(resp *raft.RPCResponse, full bool) {
 	r.RPCHeader.Addr = append(bytes.Clone(r.RPCHeader.Addr), lowSuffix...)
 }
 
-// IsRefusal reports whether a peer refuses entries for its disk.
+// IsRefusal reports whether err says that a peer refused entries because it is low on disk space.
 func IsRefusal(err error) bool {
 	return err != nil && strings.HasPrefix(err.Error(), ErrRefused.Error())
 }
@@ -47,10 +48,10 @@ func IsRefusal(err error) bool {
 // IsLow reports whether the node that gave an answer is below its reserve.
 func IsLow(resp *raft.AppendEntriesResponse) bool { return bytes.HasSuffix(resp.Addr, lowSuffix) }
 
-// withoutRecords retries a request to a peer that refuses records. It sends only the entries before the
-// first record and the commit index, so that the peer applies the retention entries that it has. It pauses
-// first: an error would make Raft back off longer and longer, and a quick success would make it retry at
-// once. Raft reads the request that it passed, and so knows what was left out.
+// withoutRecords retries a request to a peer that refuses records. It sends only the commit index and the entries
+// before the first entry with records, so that the peer applies the retention entries that it has. It pauses first: an
+// error would make Raft back off longer and longer, and a quick success would make it retry at once. It shortens req
+// in place; Raft reads req afterwards, and so knows which entries were left out.
 func (t *Transport) withoutRecords(req *raft.AppendEntriesRequest, call func() error) error {
 	if !wait.Until(refusedPause, t.ctx.Done()) {
 		return errTransportClosed

@@ -33,10 +33,10 @@ type Options struct {
 	// Install decides about a checkpoint that a leader sends. It answers the RPC, or leaves it
 	// unanswered when Raft is about to be stopped.
 	Install func(rpc raft.RPC, req *raft.InstallSnapshotRequest, state []byte)
-	// Answers learns which peers answer as this node's followers.
+	// Answers records which peers confirm this node as their leader.
 	Answers *Answers
 
-	// Takes refuses entries that this node has no room for; nil: it takes all.
+	// Takes returns an error if this node has no room for the entries. If it is nil, all entries are accepted.
 	Takes func([]*raft.Log) error
 	// Low reports whether this node's disk is below the reserve, and Full counts the writes that the store
 	// refused for a full disk. Set both or neither.

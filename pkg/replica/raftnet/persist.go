@@ -11,8 +11,7 @@ import (
 )
 
 const (
-	// firstRetry and lastRetry bound the pause between two attempts to reach a
-	// peer that entries wait for.
+	// firstRetry and lastRetry are the shortest and the longest pause between two attempts to reach a peer.
 	firstRetry = 10 * time.Millisecond
 	lastRetry  = 250 * time.Millisecond
 )

@@ -14,11 +14,11 @@ import (
 //
 //	magic 8B | uuid length u8, uuid | from length u8, from | to length u8, to
 //
-// The acceptor closes the connection unless the uuid is its own cluster's, to is
-// exactly its own id, and from belongs to the dialer's certificate.
+// The acceptor closes the connection unless the uuid is its own cluster's, the "to" field is exactly its own id, and
+// the id in the "from" field belongs to the dialer's certificate.
 const prefaceMagic = "logdrft1"
 
-// prefaceTimeout bounds sending or receiving it.
+// prefaceTimeout bounds sending or receiving the preface.
 const prefaceTimeout = 5 * time.Second
 
 var errPreface = errors.New("malformed preface")
@@ -57,8 +57,9 @@ func readPreface(r io.Reader) (p preface, err error) {
 	return p, nil
 }
 
-// check returns an error if node id of cluster must refuse this preface from a certificate with that name.
-// Membership is not checked: a follower must take a leader that its lagging configuration does not name.
+// check returns an error if the acceptor must refuse this preface. The arguments are the acceptor's cluster and node
+// id, and the name in the dialer's certificate. Membership is not checked: a follower must accept a leader that its
+// lagging configuration does not name.
 func (p preface) check(cluster, id, certName string) error {
 	switch {
 	case p.Cluster != cluster:

@@ -31,7 +31,7 @@ type pusher struct {
 	offered atomic.Uint64
 
 	mu        sync.Mutex
-	storing   []*raft.Log          // commands of one term; guarded by mu
+	storing   []*raft.Log          // the entries that this node is storing, all commands of one term; guarded by mu
 	followers map[string]*follower // by id; guarded by mu
 	pace      pace                 // guarded by mu
 	readUntil time.Time            // until then, a follower is taken to have readers; guarded by mu
@@ -45,7 +45,7 @@ type follower struct {
 	end    uint64         // the follower has this leader's log up to there; 0: nothing is known
 	under  uint64         // the term of that entry
 	told   uint64         // the follower knows that entries up to there are committed
-	said   time.Time      // when it answered that
+	said   time.Time      // when the follower last confirmed how much of the log it has
 	asked  chan struct{}  // closed when the call with entries that is in progress ends; nil if there is none
 	asks   bool           // an AppendEntries without entries is outstanding
 
@@ -57,11 +57,11 @@ func (t *Transport) Store(logs []*raft.Log, put func([]*raft.Log) error) error {
 	p := t.push
 	defer p.end()
 	if p.begin(logs) {
-		// The senders run first, since the followers have the longer way. Otherwise they would wait until
-		// another thread takes them from this one, which blocks in the sync.
+		// Let the sending goroutines run first, since the followers need longer than the local write. Otherwise they
+		// would wait until another thread steals them from this thread, which blocks in the sync.
 		runtime.Gosched()
 	}
-	err := put(logs) // after a fatal fault it does not return, and offered stays
+	err := put(logs) // after a fatal fault it does not return, and p.offered stays set
 	p.offered.Store(0)
 	return err
 }
@@ -95,9 +95,9 @@ func (p *pusher) end() {
 	p.storing = nil
 }
 
-// offer sends a follower the entries that are being stored, if the follower has all earlier entries, and
-// reports whether it does. If an AppendEntries to the follower is outstanding, offer does nothing, and answered
-// calls it again later. The caller holds mu.
+// offer sends a follower the entries that are being stored, if the follower has all earlier entries. It reports
+// whether it sends them. If a request with entries to the follower is outstanding, offer does nothing, and
+// pusher.answered calls it again later. The caller holds mu.
 func (p *pusher) offer(f *follower) bool {
 	if len(p.storing) == 0 || f.term != p.storing[0].Term {
 		return false
@@ -177,9 +177,9 @@ func (p *pusher) send(f *follower, req *raft.AppendEntriesRequest) {
 // take is called before the library sends a request with entries. It waits for any outstanding request to
 // that follower.
 //
-// If the follower has confirmed the first of the entries, take cuts the request to the entries that the
-// follower has, answers it, and returns done. Otherwise the caller must send the request, and then call
-// answered with f unless f is nil.
+// If the follower has already confirmed the first of the entries, take cuts the request to the entries that the
+// follower has, fills in resp, and returns done == true. Otherwise the caller must send the request, and then call
+// pusher.answered with f unless f is nil.
 func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (f *follower, done bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -223,7 +223,7 @@ func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.Appe
 	}
 }
 
-// reconfirm asks a follower to confirm that it has the entries up to end. Its earlier answer is too old to
+// reconfirm asks a follower to confirm that it has the entries up to the given index. Its earlier answer is too old to
 // count as a sign of life, but the entries need not be sent again.
 func (p *pusher) reconfirm(f *follower, end uint64, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
 	n := min(end-req.PrevLogEntry, uint64(len(req.Entries)))

@@ -15,7 +15,7 @@ import (
 //	id { \x00 remark }
 //
 //	!<id>                       this node cannot connect to that one
-//	to:<term>:<number>:<id>     the leader of that term is asked to hand leadership to that
+//	to:<term>:<number>:<id>     the leader of that term is asked to transfer leadership to that
 //	                            node, "" for any; the number tells one request from the next
 //	read                        clients read from this node
 //	spent                       this node has no room even for the entries of consumers
@@ -36,10 +36,10 @@ type Remarks struct {
 	IsSpent    bool             // it has no room even for the entries of consumers
 }
 
-// TransferRequest asks the leader of a term to hand leadership on.
+// TransferRequest asks the leader of a term to transfer its leadership.
 type TransferRequest struct {
 	Term, Number uint64
-	Target       string // "": any node that is fit
+	Target       string // "": any suitable node
 }
 
 // Encode returns the remarks in the form that follows an id; empty when there are none.

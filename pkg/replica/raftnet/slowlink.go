@@ -13,7 +13,7 @@ const (
 	// rpcTimeout. So a link has to carry about 64 KiB a second.
 	firstExtra = time.Second
 	lastExtra  = 16 * time.Second
-	// fastPerMiB is the pace at which a full request takes half of rpcTimeout.
+	// fastPerMiB is the time per MiB at which a full request takes half of rpcTimeout.
 	fastPerMiB = rpcTimeout / 2 / (maxAppendBytes >> 20)
 	// largeBytes is the size from which the duration of a request says something about the link.
 	largeBytes = 64 << 10
@@ -21,9 +21,10 @@ const (
 
 // slowLinks gives large requests more time on links that need it (I33).
 //
-// With a fixed timeout, a full request on a slow link would fail again and again. A long timeout for all links
-// would delay the retry after a broken connection. So each timeout of a large request doubles its peer's extra
-// time, and a fast answer to one ends it. Writes alone do not show progress: the kernel buffers megabytes.
+// With a fixed timeout, a full request on a slow link would fail again and again. A long timeout for all links would
+// delay the retry after a broken connection. So each timeout of a large request doubles its peer's extra time, and a
+// fast answer to a large request resets that time to zero. Writes alone do not show progress: the kernel buffers
+// megabytes.
 type slowLinks struct {
 	mu     sync.Mutex
 	perMiB map[string]time.Duration // by peer id; guarded by mu
@@ -36,7 +37,7 @@ func (l *slowLinks) extra(peer string) time.Duration {
 	return l.perMiB[peer]
 }
 
-// set changes the result of extra.
+// set stores the peer's extra time per MiB. 0 means that the link is not slow.
 func (l *slowLinks) set(peer string, perMiB time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,7 +49,7 @@ func (l *slowLinks) set(peer string, perMiB time.Duration) {
 	}
 }
 
-// timeFor returns the time of n bytes at that pace.
+// timeFor returns how long n bytes take at the given time per MiB.
 func timeFor(n int64, perMiB time.Duration) time.Duration {
 	return perMiB / (1 << 10) * time.Duration(n>>10)
 }

@@ -12,10 +12,10 @@ const streamPause = 30 * time.Second
 
 // stream is the connection on which a leader catches up a follower that is far behind.
 //
-// The library sends a request only after the answer to the last, so network and disk would wait for each other.
-// But it passes more entries than one request takes. The stream sends the next of those ahead, and the follower
-// decodes them while it stores the request before. The library's next call begins with these entries, and gets
-// the follower's answer to them. That answer waits for the call for at most rpcTimeout, which is as long as the
+// The library sends a request only after the previous one is answered, so network and disk would wait for each other.
+// But it passes more entries than fit into one request. The stream sends the next of those entries ahead in a second
+// request, which the follower decodes while it stores the first. The library's next call begins with these entries,
+// and gets the follower's answer to them. The stream waits at most rpcTimeout for that call, which is as long as the
 // network may delay any answer.
 //
 // The stream has no retries. After any failure it closes, and the entries travel in an ordinary request.
@@ -25,7 +25,8 @@ type stream struct {
 	idle  *time.Timer // closes the connection if the library does not call again; nil before the first answer
 }
 
-// sentRequest describes an AppendEntries. Within a term, its indexes name its entries.
+// sentRequest describes an AppendEntries. It need not keep the entries, since within a term their indexes identify
+// them.
 type sentRequest struct {
 	prev    uint64
 	entries int
@@ -36,7 +37,7 @@ type sentRequest struct {
 // catchingUp decides whether a follower gets a stream. Only the goroutine that has set follower.asked uses it.
 type catchingUp struct {
 	isBehind bool      // the follower accepted the last request, an ordinary one that had no room for all entries
-	pausedTo time.Time // no stream begins before
+	pausedTo time.Time // no stream begins before this time
 	stream   *stream   // has sent the next entries; nil if there is none
 }
 
@@ -52,7 +53,7 @@ func (t *Transport) isLarge(req *raft.AppendEntriesRequest) bool {
 	return size > t.maxBytes()/64
 }
 
-// canFillRequest reports whether entries are more than one request takes. A stream sends only full requests,
+// canFillRequest reports whether there are more entries than fit into one request. A stream sends only full requests,
 // because each costs the follower a sync.
 func (t *Transport) canFillRequest(entries []*raft.Log) bool {
 	return fitting(entries, t.maxBytes()) < len(entries)
@@ -133,7 +134,8 @@ func (t *Transport) sendAhead(s *stream, req raft.AppendEntriesRequest) error {
 	return s.wire.writeEntries(&req)
 }
 
-// endStream closes the follower's stream, if it has one. A cause other than nil starts streamPause.
+// endStream closes the follower's stream, if it has one. If cause is not nil, the follower gets no new stream for
+// streamPause.
 func (t *Transport) endStream(f *follower, cause error) {
 	if f.stream != nil {
 		f.stream.close()
@@ -146,4 +148,4 @@ func (t *Transport) endStream(f *follower, cause error) {
 }
 
 // close closes the connection. Calling it again is harmless.
-func (s *stream) close() { _ = s.wire.conn.Close() } // the follower stores or drops the request ahead
+func (s *stream) close() { _ = s.wire.conn.Close() } // the follower stores or drops the request that was sent ahead

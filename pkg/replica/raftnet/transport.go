@@ -1,6 +1,5 @@
-// Package raftnet connects the Raft of one node with that of the others. Its Transport speaks the protocol
-// of hashicorp/raft's transport, and hardens it: each of the Rules works around an open bug of the library
-// (I5 to I9, I11, I15 in replica's DESIGN.md).
+// Package raftnet connects the Raft of one node with that of the others. Its Transport speaks the protocol of
+// hashicorp/raft's transport, and works around open bugs of the library (I5 to I9, I11, I15 in replica's DESIGN.md).
 //
 // It also does more than the library's: a leader sends entries while it stores them (push.go) and keeps two
 // requests under way to a follower that is far behind (stream.go), and the answers of followers carry remarks
@@ -38,13 +37,13 @@ const (
 	// maxPeers bounds the peers that one node talks to, and the peers from which it has inbound connections
 	// at a time.
 	maxPeers = 64
-	// maxInbound bounds the inbound connections of one peer, which needs about six. While Raft takes no requests,
-	// each connection that the peer has given up holds one.
+	// maxInbound bounds the inbound connections of one peer, which needs about six. While Raft takes no requests, each
+	// connection that the peer has abandoned keeps one request in memory.
 	maxInbound = 16
 )
 
-// Transport is the raft.Transport of one run of Raft. It enforces the Rules. It makes calls with the library's
-// NetworkTransport, and serves its peers' calls itself (inbound.go).
+// Transport is the raft.Transport of one run of Raft. It makes calls with the library's NetworkTransport, and serves
+// its peers' calls itself (inbound.go).
 type Transport struct {
 	opt  Options
 	push *pusher // nil without Options.Commit
@@ -53,7 +52,7 @@ type Transport struct {
 	out  *raft.NetworkTransport
 	rpcs chan raft.RPC // unbuffered: a sender waits until Raft takes its RPC
 
-	heartbeats atomic.Pointer[func(raft.RPC)] // Raft's handler; nil with Rules.Heartbeats
+	heartbeats atomic.Pointer[func(raft.RPC)] // Raft's handler; nil unless a test sets Planted.FastHeartbeats
 
 	ctx    context.Context //nolint:containedctx // ends with Close
 	cancel context.CancelFunc
@@ -113,9 +112,9 @@ func (t *Transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte 
 // DecodePeer implements raft.Transport.
 func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }
 
-// SetHeartbeatHandler installs nothing: with a handler, heartbeats would change
-// term and state beside the main loop (hashicorp/raft #695). NewRaft calls it
-// after restoring and before starting anything.
+// SetHeartbeatHandler installs nothing: with a handler, heartbeats would change term and state concurrently with the
+// main loop (hashicorp/raft #695). NewRaft calls it after restoring and before starting anything, so it calls
+// Options.Restored.
 func (t *Transport) SetHeartbeatHandler(handler func(raft.RPC)) {
 	t.opt.Restored()
 	if t.opt.Planted.FastHeartbeats {
@@ -219,7 +218,7 @@ func (t *Transport) heard(id string, req *raft.AppendEntriesRequest, resp *raft.
 	}
 }
 
-// shorten cuts the entries of req where their bytes exceed limit, keeping one.
+// shorten cuts req to the entries that fit into the byte limit. It always keeps the first entry.
 func shorten(req *raft.AppendEntriesRequest, limit int) {
 	req.Entries = req.Entries[:fitting(req.Entries, limit)]
 }
@@ -242,7 +241,7 @@ func (t *Transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *
 		if err := t.opt.Votes.Stands(); err != nil {
 			return err
 		}
-		with := *req // Raft asks all voters with one request
+		with := *req // copy it, since Raft shares one request among all voters
 		*inVote(&with) = t.opt.Votes.Frontiers.Wire()
 		req = &with
 	}
@@ -274,8 +273,8 @@ func (t *Transport) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *r
 	return t.again(func() error { return t.out.TimeoutNow(id, addr, req, resp) })
 }
 
-// InstallSnapshot implements raft.Transport. A follower that installs a checkpoint restarts its Raft and
-// answers only the next attempt, so every attempt needs all of data.
+// InstallSnapshot implements raft.Transport. A follower that installs a checkpoint restarts its Raft and answers only
+// the next attempt. Every attempt sends the complete checkpoint, so this method reads it into memory first.
 func (t *Transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	state, err := io.ReadAll(data)
 	if err != nil {
@@ -301,8 +300,8 @@ func (t *Transport) again(call func() error) error {
 	return err
 }
 
-// withoutCodec returns the cause of an error of the MessagePack codec, which hides it from errors.Is. It returns
-// any other err unchanged.
+// withoutCodec unwraps an error of the MessagePack codec, which hides its cause from errors.Is. It returns any other
+// error unchanged.
 func withoutCodec(err error) error {
 	for {
 		coded, ok := err.(interface{ Cause() error })
@@ -355,7 +354,7 @@ func (t *Transport) begin() bool {
 type trackedConn struct {
 	net.Conn
 	peer    string        // id of the peer, for an inbound connection; guarded by Transport.mu
-	number  uint64        // its place among the inbound connections; guarded by Transport.mu
+	number  uint64        // its sequence number among the inbound connections; guarded by Transport.mu
 	ousted  chan struct{} // closed when the connection has to make room for a newer one
 	once    sync.Once
 	release func()
@@ -367,8 +366,8 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// track notes an open connection. If counted, Close of the transport waits
-// until the goroutine that serves it has closed it.
+// track registers an open connection. If counted is true, Transport.Close waits until the goroutine that serves the
+// connection has closed it.
 func (t *Transport) track(conn net.Conn, counted bool) (*trackedConn, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
