@@ -165,7 +165,7 @@ func (t *term) end(ctx context.Context, r *catalog.Reading, marks []record.Mark,
 			continue
 		}
 		rec, failure := t.queue(marks[i].Consumer).read(t.topics, r.Topic, marks[i].Offset)
-		switch lowest, gone := overtaken(failure); {
+		switch lowest, gone := lostToRetention(failure); {
 		case gone:
 			proposals[i], err = t.raft.Mark(skipTo(r, lowest))
 			proposals[i] = asAlreadyDone(proposals[i])

@@ -111,7 +111,7 @@ func (t *term) step(r catalog.Reading, s *Step) error {
 	s.Done.Offset, s.Position = max(s.Done.Offset, next), r.Topic.Position
 	for s.Done.Offset < r.Topic.Next {
 		rec, err := cur.read(t.topics, r.Topic, s.Done.Offset)
-		if lowest, gone := overtaken(err); gone {
+		if lowest, gone := lostToRetention(err); gone {
 			s.Skipped += uint64(lowest - s.Done.Offset)
 			s.Done.Offset = lowest
 			continue
@@ -127,8 +127,8 @@ func (t *term) step(r catalog.Reading, s *Step) error {
 	return nil
 }
 
-// overtaken returns the topic's lowest offset if err reports that retention has removed the record to read.
-func overtaken(err error) (lowest record.Offset, gone bool) {
+// lostToRetention returns the topic's lowest offset if err reports that retention has removed the record to read.
+func lostToRetention(err error) (lowest record.Offset, gone bool) {
 	if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && e.Offset < e.Lowest {
 		return record.Offset(e.Lowest), true
 	}

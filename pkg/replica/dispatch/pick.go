@@ -49,7 +49,7 @@ func (rc *receiver) pick() (p pick, err error) {
 	if len(p.got) > 0 {
 		return p, nil // deliver these records; the next scan reports any error
 	}
-	if lowest, gone := overtaken(err); gone {
+	if lowest, gone := lostToRetention(err); gone {
 		p.gone, err = lowest, nil
 	} else if err == nil && p.underWay > 0 {
 		p.findGone()

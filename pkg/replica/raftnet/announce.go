@@ -104,14 +104,14 @@ func (p *pusher) reached(id string, ok, hasReaders bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if hasReaders {
-		p.readUntil = time.Now().Add(readersFor * p.counts)
+		p.readUntil = time.Now().Add(readersFor * p.freshFor)
 	}
 	f := p.followers[id]
 	switch {
 	case f == nil:
 	case !ok:
 		f.told = 0
-	case f.asked == nil && !f.asks && f.told < min(p.commit(), f.end):
+	case f.asked == nil && !f.isAnnouncing && f.told < min(p.commit(), f.end):
 		p.announceSoon()
 	}
 }
@@ -138,8 +138,8 @@ func (p *pusher) announceSoon() {
 // entries. Entries that come meanwhile do not wait for the answer. The caller holds mu.
 func (p *pusher) announce() {
 	for _, f := range p.followers {
-		if f.asked == nil && !f.asks && f.told < min(p.commit(), f.end) && p.t.begin() {
-			f.asks = true
+		if f.asked == nil && !f.isAnnouncing && f.told < min(p.commit(), f.end) && p.t.begin() {
+			f.isAnnouncing = true
 			req := p.request(f, nil)
 			p.start(func() { p.tell(f, req) })
 		}
@@ -152,7 +152,7 @@ func (p *pusher) tell(f *follower, req *raft.AppendEntriesRequest) {
 	resp, err := p.ask(f.id, req)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	f.asks = false
+	f.isAnnouncing = false
 	switch {
 	case errors.Is(err, errNotReplicated):
 		f.end = 0

@@ -49,9 +49,9 @@ func (t *Transport) tell(rpc raft.RPC, asker string) error {
 
 var errStarting = errors.New("this node has just started and cannot tell yet")
 
-// sendOn answers a candidate of a term in which this node may have voted. The answer names a later term. The candidate
-// adopts that term, and stands for election in the following one.
-func (t *Transport) sendOn(rpc raft.RPC) {
+// answerWithLaterTerm answers a candidate of a term in which this node may have voted. The answer names a later term.
+// The candidate adopts that term, and stands for election in the following one.
+func (t *Transport) answerWithLaterTerm(rpc raft.RPC) {
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.opt.ID), Addr: []byte(t.opt.ID)}
 	term := max(t.opt.Term(), t.opt.Votes.FreeTerm())
 	if _, pre := rpc.Command.(*raft.RequestPreVoteRequest); pre {

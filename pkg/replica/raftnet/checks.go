@@ -48,7 +48,7 @@ func (t *Transport) checkPreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest, 
 		return false, err
 	}
 	if !t.opt.Votes.IsFree(req.Term) && t.opt.Leaderless() { // with a leader, Raft refuses without disturbing it
-		t.sendOn(rpc)
+		t.answerWithLaterTerm(rpc)
 		return true, nil
 	}
 	t.introduce(&req.RPCHeader, offer)
@@ -65,7 +65,7 @@ func (t *Transport) checkVote(rpc raft.RPC, req *raft.RequestVoteRequest, peer s
 		return false, err
 	}
 	if !t.opt.Votes.IsFree(req.Term) {
-		t.sendOn(rpc)
+		t.answerWithLaterTerm(rpc)
 		return true, nil
 	}
 	t.introduce(&req.RPCHeader, offer)

@@ -21,10 +21,10 @@ import (
 // The commit index: followers learn it with the next entry. If none follows a commit, an
 // AppendEntries without entries tells them (announce.go).
 type pusher struct {
-	t      *Transport
-	commit func() uint64 // Raft's commit index
-	counts time.Duration // how long an answer counts as a sign of life
-	jobs   chan func()   // unbuffered: idle workers receive from it
+	t        *Transport
+	commit   func() uint64 // Raft's commit index
+	freshFor time.Duration // how long an answer counts as a sign of life
+	jobs     chan func()   // unbuffered: idle workers receive from it
 
 	// offered is the last entry that followers may have been sent and that is not in this
 	// node's log yet; 0: none. See Replica.Entries.
@@ -39,15 +39,15 @@ type pusher struct {
 
 // follower is this leader's knowledge of a follower in one term. pusher.mu guards all but catchingUp.
 type follower struct {
-	id     string
-	term   uint64
-	header raft.RPCHeader // of the library's requests
-	end    uint64         // the follower has this leader's log up to there; 0: nothing is known
-	under  uint64         // the term of that entry
-	told   uint64         // the follower knows that entries up to there are committed
-	said   time.Time      // when the follower last confirmed how much of the log it has
-	asked  chan struct{}  // closed when the call with entries that is in progress ends; nil if there is none
-	asks   bool           // an AppendEntries without entries is outstanding
+	id           string
+	term         uint64
+	header       raft.RPCHeader // of the library's requests
+	end          uint64         // the follower has this leader's log up to there; 0: nothing is known
+	endTerm      uint64         // the term of that entry
+	told         uint64         // the follower knows that entries up to there are committed
+	confirmedAt  time.Time      // when the follower last confirmed how much of the log it has
+	asked        chan struct{}  // closed when the call with entries that is in progress ends; nil if there is none
+	isAnnouncing bool           // an AppendEntries without entries is outstanding
 
 	catchingUp
 }
@@ -140,7 +140,7 @@ func (p *pusher) work(job func()) {
 func (p *pusher) request(f *follower, entries []*raft.Log) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{
 		RPCHeader: f.header, Term: f.term,
-		PrevLogEntry: f.end, PrevLogTerm: f.under, Entries: entries, LeaderCommitIndex: p.commit(),
+		PrevLogEntry: f.end, PrevLogTerm: f.endTerm, Entries: entries, LeaderCommitIndex: p.commit(),
 	}
 }
 
@@ -192,7 +192,7 @@ func (p *pusher) take(id string, req *raft.AppendEntriesRequest, resp *raft.Appe
 		switch {
 		case f.term > req.Term:
 			return nil, false // the library has not noticed that this term is over
-		case f.end > req.PrevLogEntry && time.Since(f.said) < p.counts:
+		case f.end > req.PrevLogEntry && time.Since(f.confirmedAt) < p.freshFor:
 			req.Entries = req.Entries[:min(f.end-req.PrevLogEntry, uint64(len(req.Entries)))]
 			*resp = raft.AppendEntriesResponse{Term: req.Term, LastLog: f.end, Success: true}
 			return f, true
@@ -247,7 +247,7 @@ func (p *pusher) answered(f *follower, req *raft.AppendEntriesRequest, accepted 
 	f.end = 0
 	if accepted {
 		newest := newestOf(req)
-		f.end, f.under, f.said = newest.Index, newest.Term, time.Now()
+		f.end, f.endTerm, f.confirmedAt = newest.Index, newest.Term, time.Now()
 		f.told = max(f.told, min(f.end, req.LeaderCommitIndex))
 	}
 	close(f.asked)

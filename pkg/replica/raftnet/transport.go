@@ -78,7 +78,7 @@ var errTransportClosed = errors.New("raft transport is closed")
 func New(opt Options) *Transport {
 	t := &Transport{opt: opt}
 	if opt.Commit != nil {
-		t.push = &pusher{t: t, followers: map[string]*follower{}, commit: opt.Commit, counts: opt.Fresh, jobs: make(chan func())}
+		t.push = &pusher{t: t, followers: map[string]*follower{}, commit: opt.Commit, freshFor: opt.Fresh, jobs: make(chan func())}
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.rpcs = make(chan raft.RPC)
