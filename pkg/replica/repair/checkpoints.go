@@ -27,7 +27,7 @@ func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
 	if r.Node.IsRaftRunning() {
 		last = log.Applied() // retention could move the start to a later one before Raft has read the entries
 	}
-	err := each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
+	err := tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) {
 		c, err := r.Source.Checkpoint(ctx, id, last)
 		if err != nil {
 			return false, err
@@ -86,19 +86,19 @@ func (r *Repairer) base(ctx context.Context, starts map[string]uint64) error {
 		return errors.New("no other node answers")
 	}
 	peers := slices.SortedFunc(maps.Keys(starts), func(a, b string) int { return cmp.Or(cmp.Compare(starts[a], starts[b]), cmp.Compare(a, b)) })
-	return each(ctx, peers, func(ctx context.Context, id string) (bool, error) { return r.baseFrom(ctx, id, starts[id]) })
+	return tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) { return r.baseFrom(ctx, id, starts[id]) })
 }
 
 // baseFrom gives this node a base from a peer whose log starts after the entry theirs. If that is later than this
 // node's start, the start moves there.
-func (r *Repairer) baseFrom(ctx context.Context, id string, theirs uint64) (bool, error) {
-	ours := r.Store.Log().Start().Index
-	c, err := r.Source.Checkpoint(ctx, id, max(ours, theirs))
+func (r *Repairer) baseFrom(ctx context.Context, id string, peerStart uint64) (bool, error) {
+	ownStart := r.Store.Log().Start().Index
+	c, err := r.Source.Checkpoint(ctx, id, max(ownStart, peerStart))
 	switch {
 	case err != nil:
 		return false, err
-	case c.Index < theirs:
-		return false, fmt.Errorf("has no checkpoint at entry %d, where its log starts", theirs)
+	case c.Index < peerStart:
+		return false, fmt.Errorf("has no checkpoint at entry %d, where its log starts", peerStart)
 	}
 	in := raftstore.Installed{State: machine.New().Encode()}
 	if c.Index > 0 {
@@ -107,26 +107,26 @@ func (r *Repairer) baseFrom(ctx context.Context, id string, theirs uint64) (bool
 	newest, _, _ := r.Store.Checkpoint(^uint64(0))
 	switch {
 	case err != nil:
-	case theirs <= ours:
-		if err = r.advance(ctx, id, &in, ours); err == nil {
+	case peerStart <= ownStart:
+		if err = r.advance(ctx, id, &in, ownStart); err == nil {
 			err = r.putCheckpoint(id, in)
 		}
 	case !r.Node.IsRaftRunning():
 		err = r.Node.WithoutRaft(func() error { return r.moveStart(id, in) })
-	case theirs <= newest.Index && in.Next <= record.Position(r.Store.Log().Lowest()):
+	case peerStart <= newest.Index && in.Next <= record.Position(r.Store.Log().Lowest()):
 		if err = r.putCheckpoint(id, in); err == nil {
 			err = r.Node.Guard(func() error { _, err := r.Store.Retain(in.Next); return err })
 		}
 	default:
-		err = fmt.Errorf("its log starts after entry %d, and this node's retention has yet to reach that", theirs)
+		err = fmt.Errorf("its log starts after entry %d, and this node's retention has yet to reach that", peerStart)
 	}
 	return err == nil, err
 }
 
 // advance applies a peer's entries to the checkpoint in, up to the entry to. The store then checks by the term of that
 // entry that they are this node's entries too.
-func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Installed, to uint64) error {
-	if in.Index == to {
+func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Installed, lastIndex uint64) error {
+	if in.Index == lastIndex {
 		return nil
 	}
 	m, err := machine.Decode(in.State)
@@ -134,7 +134,7 @@ func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Install
 		return err
 	}
 	var made machine.Result
-	err = r.Source.Entries(ctx, id, in.Index+1, to, func(x Extract) (err error) {
+	err = r.Source.Entries(ctx, id, in.Index+1, lastIndex, func(x Extract) (err error) {
 		for _, e := range x.Entries {
 			if raft.LogType(e.Type) == raft.LogConfiguration {
 				in.ConfigIndex = e.Index
@@ -147,7 +147,7 @@ func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Install
 		}
 		return nil
 	})
-	if err == nil && in.Index != to {
+	if err == nil && in.Index != lastIndex {
 		err = fmt.Errorf("has no readable entry %d", in.Index+1)
 	}
 	in.Next, in.Bytes, in.State = m.Next, m.Bytes, m.Encode()

@@ -40,15 +40,15 @@ func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
 
 // replay applies the entries after from to m until m reaches the position next. It passes the accepted batches
 // to accepted, in the form in which the state machine published them.
-func replay(store *raftstore.Store, m *machine.Machine, from uint64, next record.Position, accepted func([]commitlog.Applied) error) error {
+func replay(store *raftstore.Store, m *machine.Machine, afterIndex uint64, endPosition record.Position, onAccepted func([]commitlog.Applied) error) error {
 	var made machine.Result
-	for i := from + 1; m.Next < next; i++ {
+	for i := afterIndex + 1; m.Next < endPosition; i++ {
 		e, err := store.Log().Entry(i)
 		if err != nil {
 			return fmt.Errorf("replay entry %d: %w", i, err)
 		}
 		if err = apply(m, e, &made); err == nil && len(made.Accepted) > 0 {
-			err = accepted(made.Accepted)
+			err = onAccepted(made.Accepted)
 		}
 		if err != nil {
 			return err
@@ -58,10 +58,10 @@ func replay(store *raftstore.Store, m *machine.Machine, from uint64, next record
 }
 
 // apply applies e to m as Raft would. Afterwards made has the result of e alone.
-func apply(m *machine.Machine, e commitlog.Entry, made *machine.Result) (err error) {
-	made.Outcomes, made.Accepted = made.Outcomes[:0], made.Accepted[:0]
+func apply(m *machine.Machine, e commitlog.Entry, result *machine.Result) (err error) {
+	result.Outcomes, result.Accepted = result.Outcomes[:0], result.Accepted[:0]
 	if t := raft.LogType(e.Type); t == raft.LogCommand || t == raft.LogConfiguration {
-		_, err = m.Apply(e.Index, e.Term, t == raft.LogConfiguration, e.Data, made)
+		_, err = m.Apply(e.Index, e.Term, t == raft.LogConfiguration, e.Data, result)
 	}
 	return err
 }

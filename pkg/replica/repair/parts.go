@@ -27,7 +27,7 @@ var errEnough = errors.New("enough")
 func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []string) error {
 	later := map[string]uint64{} // by peer, a start that would end the damage
 	first := d.First
-	err := each(ctx, peers, func(ctx context.Context, id string) (bool, error) {
+	err := tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) {
 		f := &runRepair{r: r, d: d, anchor: anchorOf(r.Store.Damage().Log, d)}
 		last := max(d.Last, f.anchor.Index)
 		if d.Open {
@@ -218,9 +218,9 @@ type observation struct {
 // tail cuts off a damaged end of the log that no peer could prove, if the voters' answers show that it was
 // never committed and never can be (see isNeverCommitted). Otherwise the tail stays, and the node waits.
 func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string) error {
-	own := uint64(0)
+	ownTerm := uint64(0)
 	if r.Store.Damage().Stable == nil {
-		own = r.Store.Term()
+		ownTerm = r.Store.Term()
 	}
 	var said []witness
 	var errs []error
@@ -244,7 +244,7 @@ func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string)
 			r.first[id] = o
 		}
 		w := witness{id: id, Standing: o.Standing}
-		w.lacks = o.whole && (o.term == 0 || own != 0 && o.term > own)
+		w.lacks = o.whole && (o.term == 0 || ownTerm != 0 && o.term > ownTerm)
 		if !w.lacks && first.Running && first.last < d.First {
 			// This node cannot have acknowledged more than the voter had at its first answer, either to the
 			// voter or to the leader that the voter followed.
@@ -252,8 +252,8 @@ func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string)
 		}
 		said = append(said, w)
 	}
-	if isNeverCommitted(r.ID, own, [][]string{known}, said) {
-		r.Logger.Warn("the damaged end of the log was never committed and is cut off", "node", r.ID, "from", d.First, "own_term", own)
+	if isNeverCommitted(r.ID, ownTerm, [][]string{known}, said) {
+		r.Logger.Warn("the damaged end of the log was never committed and is cut off", "node", r.ID, "from", d.First, "own_term", ownTerm)
 		return r.drop(d.First)
 	}
 	lack := 0

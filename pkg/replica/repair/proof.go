@@ -35,7 +35,7 @@ type witness struct {
 // configuration that we or a witness know, nor of one with a voter more or less. The damage may hide one such
 // change. A second change is appended only after the first is committed, and the voters that answered would
 // then have the first.
-func isNeverCommitted(self string, own uint64, configs [][]string, said []witness) bool {
+func isNeverCommitted(self string, ownTerm uint64, configs [][]string, said []witness) bool {
 	configs = slices.Clone(configs)
 	var lack, above []string
 	leads := false
@@ -44,9 +44,9 @@ func isNeverCommitted(self string, own uint64, configs [][]string, said []witnes
 		if !w.Running || !w.lacks {
 			continue
 		}
-		if own != 0 && w.Term >= own {
-			leads = leads || w.Leads && w.Term == own
-			if w.Term > own {
+		if ownTerm != 0 && w.Term >= ownTerm {
+			leads = leads || w.Leads && w.Term == ownTerm
+			if w.Term > ownTerm {
 				above = append(above, w.id)
 			}
 		}
@@ -62,8 +62,8 @@ func isNeverCommitted(self string, own uint64, configs [][]string, said []witnes
 			continue // no other node has it
 		}
 		silent := above
-		if leads && own != 0 {
-			silent = atLeast(said, own)
+		if leads && ownTerm != 0 {
+			silent = lackingFromTerm(said, ownTerm)
 		}
 		if !isMinority(holders(self, voters, silent), len(voters)) {
 			return false
@@ -72,10 +72,10 @@ func isNeverCommitted(self string, own uint64, configs [][]string, said []witnes
 	return asked > 0
 }
 
-// atLeast returns the voters that lack the entry and are in the term own or above.
-func atLeast(said []witness, own uint64) (ids []string) {
+// lackingFromTerm returns the voters that lack the entry and are in the term own or above.
+func lackingFromTerm(said []witness, minTerm uint64) (ids []string) {
 	for _, w := range said {
-		if w.Running && w.lacks && w.Term >= own {
+		if w.Running && w.lacks && w.Term >= minTerm {
 			ids = append(ids, w.id)
 		}
 	}
@@ -117,10 +117,10 @@ const unheardTerms = 1 << 20
 // majority, so it needs a pre-vote from a voter that answered. That voter must also have missed the vote
 // request, which follows on the same connection. In this way the term rises by one per election timeout.
 // Rising unseen by unheardTerms would take days, so safeTerm goes above that.
-func safeTerm(self string, least uint64, configs [][]string, said []witness) (term uint64, ok bool) {
+func safeTerm(self string, seenTerm uint64, configs [][]string, said []witness) (term uint64, ok bool) {
 	configs = slices.Clone(configs)
 	var heard []string
-	term = least
+	term = seenTerm
 	for _, w := range said {
 		configs = append(configs, w.Voters)
 		if w.Term > 0 {

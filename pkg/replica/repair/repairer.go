@@ -164,7 +164,7 @@ func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	if len(now.Log) > 0 && !r.Node.IsRaftRunning() && err == nil {
 		err = fmt.Errorf("%s", now.Log[0])
 	}
-	r.waits(now, err)
+	r.reportRemaining(now, err)
 	return r.Node.Resume() || now.NeedsRepair(), hasLessDamage(d, now)
 }
 
@@ -196,8 +196,8 @@ func (r *Repairer) done() {
 	r.Logger.Info("all damage is repaired", "node", r.ID)
 }
 
-// waits notes what the repair waits for, and logs it when it changes.
-func (r *Repairer) waits(d raftstore.Damage, err error) {
+// reportRemaining notes what the repair waits for, and logs it when it changes.
+func (r *Repairer) reportRemaining(d raftstore.Damage, err error) {
 	var what []string
 	for _, e := range errorsOf(d) {
 		what = append(what, e.Error())
@@ -227,14 +227,14 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	config := r.configuration()
 	peers := r.peersOf(config)
 	if len(peers) == 0 && (d.Blocked || len(d.Log) > 0) {
-		return r.alone(d)
+		return r.noPeerError(d)
 	}
 	var errs []error
 	if d.Checkpoint != nil {
 		return r.checkpoint(ctx, peers) // gaps in the log show only after the checkpoint is repaired
 	}
 	if d.Base != nil && len(peers) == 0 {
-		errs = append(errs, r.alone(d))
+		errs = append(errs, r.noPeerError(d))
 	} else if d.Base != nil && !r.canBaseWait(d) {
 		errs = append(errs, r.base(ctx, r.startsOf(ctx, peers)))
 		d = r.Store.Damage() // the start may have moved
@@ -244,7 +244,7 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 			errs = append(errs, err)
 		}
 	}
-	if d, ok := r.doubtful(); ok {
+	if d, ok := r.uncommittedDamage(); ok {
 		errs = append(errs, r.tail(ctx, d, votersOf(config)))
 	}
 	if d.Stable != nil && len(r.Store.Damage().Log) == 0 {
@@ -258,9 +258,9 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	return errors.Join(errs...)
 }
 
-// doubtful returns the first damage to entries that are not known to be committed, if Raft is
+// uncommittedDamage returns the first damage to entries that are not known to be committed, if Raft is
 // stopped for it.
-func (r *Repairer) doubtful() (d commitlog.Damage, ok bool) {
+func (r *Repairer) uncommittedDamage() (d commitlog.Damage, ok bool) {
 	if r.Node.IsRaftRunning() {
 		return d, false
 	}
@@ -273,9 +273,9 @@ func (r *Repairer) doubtful() (d commitlog.Damage, ok bool) {
 	return d, false
 }
 
-// alone returns the error for damage that no other node can repair, and ends the node if Raft cannot
+// noPeerError returns the error for damage that no other node can repair, and ends the node if Raft cannot
 // run with it.
-func (r *Repairer) alone(d raftstore.Damage) error {
+func (r *Repairer) noPeerError(d raftstore.Damage) error {
 	err := errors.New("no other node is known to have the data; restore this node's data directory from a backup (logd inspect, logd recover)")
 	if d.Blocked && !r.Node.IsRaftRunning() {
 		for _, e := range errorsOf(d) {
@@ -289,8 +289,8 @@ func (r *Repairer) alone(d raftstore.Damage) error {
 	return err
 }
 
-// each asks the peers in turn until one succeeds. If none does, it returns their errors.
-func each(ctx context.Context, peers []string, ask func(ctx context.Context, id string) (bool, error)) error {
+// tryPeers asks the peers in turn until one succeeds. If none does, it returns their errors.
+func tryPeers(ctx context.Context, peers []string, ask func(ctx context.Context, id string) (bool, error)) error {
 	var errs []error
 	for _, id := range peers {
 		if ctx.Err() != nil {

@@ -20,8 +20,8 @@ type reading struct {
 	sent, received time.Time
 }
 
-// between returns the least and the most that the other clock may be ahead of now.
-func (g reading) between(now time.Time) (least, most time.Duration) {
+// skewBounds returns the least and the most that the other clock may be ahead of now.
+func (g reading) skewBounds(now time.Time) (least, most time.Duration) {
 	return g.clock.Add(time.Since(g.received)).Sub(now), g.clock.Add(time.Since(g.sent)).Sub(now)
 }
 
@@ -59,7 +59,7 @@ func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool
 		case id == self:
 			agreeing++
 		case ok && time.Since(g.received) <= readingAge:
-			if least, most := g.between(now); least >= -clockTolerance && most <= clockTolerance {
+			if least, most := g.skewBounds(now); least >= -clockTolerance && most <= clockTolerance {
 				agreeing++
 			}
 		}
@@ -120,7 +120,7 @@ func (c *Clocks) Differences(self string, voters []string, now time.Time) (all [
 			all = append(all, id+": unknown")
 			continue
 		}
-		least, most := g.between(now)
+		least, most := g.skewBounds(now)
 		all = append(all, fmt.Sprintf("%s: %v", id, ((least+most)/2).Round(time.Millisecond)))
 	}
 	return all
