@@ -47,7 +47,7 @@ type ackCall struct {
 func (s *Server) ack(ctx context.Context, in *frame) (*frame, error) {
 	out, position, err := s.answerAck(ctx, in)
 	if position > 0 {
-		s.tellPosition(ctx, position)
+		s.setPositionTrailer(ctx, position)
 	}
 	return out, err
 }

@@ -44,7 +44,7 @@ func newAudit(logger hclog.Logger, reg prometheus.Registerer) *audit {
 // denied logs a refused call or stream.
 func (a *audit) denied(by caller, method string, err error) {
 	if out, ok := a.refusals.take(time.Now(), by.identity.Name); ok {
-		a.logger.Warn("denied", about(by, method, out, "why", err)...)
+		a.logger.Warn("denied", auditFields(by, method, out, "why", err)...)
 		return
 	}
 	a.left.Inc()
@@ -66,14 +66,14 @@ func (a *audit) consumer(by caller, name record.Consumer, more ...any) {
 
 func (a *audit) allowedWithin(q *quota, by caller, method string, more ...any) {
 	if out, ok := q.take(time.Now(), by.identity.Name); ok {
-		a.logger.Info("allowed", about(by, method, out, more...)...)
+		a.logger.Info("allowed", auditFields(by, method, out, more...)...)
 		return
 	}
 	a.left.Inc()
 }
 
-// about returns the key-value pairs of a line. left_out counts the lines dropped since the last one.
-func about(by caller, method string, out uint64, more ...any) []any {
+// auditFields returns the key-value pairs of a line. left_out counts the lines dropped since the last one.
+func auditFields(by caller, method string, out uint64, more ...any) []any {
 	pairs := append([]any{"method", method, "certificate", by.identity.String(), "principal", by.principal}, more...)
 	if out > 0 {
 		pairs = append(pairs, "left_out", out)

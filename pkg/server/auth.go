@@ -90,7 +90,7 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 	default:
 	}
 	if ask.Proxied {
-		if err := s.ours(ctx, by, method); err != nil {
+		if err := s.checkProxyCluster(ctx, by, method); err != nil {
 			return nil, err
 		}
 	}
@@ -108,10 +108,10 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 	return context.WithValue(ctx, callerKey{}, by), nil
 }
 
-// ours refuses a call that a proxy meant for another cluster. All nodes of that cluster may have been wiped,
+// checkProxyCluster refuses a call that a proxy meant for another cluster. All nodes of that cluster may have been wiped,
 // and this cluster started at their addresses. It lacks the records that the proxy's clients wrote, and their
 // new records are not meant for it. The proxy tries another node, as it does when a node is not ready.
-func (s *Server) ours(ctx context.Context, by caller, method string) error {
+func (s *Server) checkProxyCluster(ctx context.Context, by caller, method string) error {
 	meant := metadata.ValueFromIncomingContext(ctx, record.MetadataCluster)
 	if len(meant) == 0 {
 		return nil // an older proxy, or one that knows of no cluster yet
@@ -166,8 +166,8 @@ func (g *grantWatch) look() error {
 	return nil
 }
 
-// still refuses a read whose caller has lost the right while the read waited.
-func (s *Server) still(by caller) error {
+// recheckGrant refuses a read whose caller has lost the right while the read waited.
+func (s *Server) recheckGrant(by caller) error {
 	leave := grantWatch{s, by}
 	select {
 	case <-leave.changed():
@@ -252,7 +252,7 @@ type callerStream struct {
 
 func (s *callerStream) Context() context.Context { return s.ctx }
 
-// on returns the stream with c as its caller, so that it lasts only as long as the grant of c.
-func (c caller) on(stream grpc.ServerStream) grpc.ServerStream {
+// wrapStream returns the stream with c as its caller, so that it lasts only as long as the grant of c.
+func (c caller) wrapStream(stream grpc.ServerStream) grpc.ServerStream {
 	return &callerStream{ServerStream: stream, ctx: context.WithValue(stream.Context(), callerKey{}, c)}
 }

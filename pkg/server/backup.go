@@ -69,16 +69,16 @@ func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
 }
 
 // planConsumers adds consumers to the plan: those of the topic named by only, or all if only is empty.
-func planConsumers(plan *nodev1.BackupPlan, only string, consumers []*machine.Consumer, topics []catalog.Topic) {
+func planConsumers(plan *nodev1.BackupPlan, onlyTopic string, consumers []*machine.Consumer, topics []catalog.Topic) {
 	for _, c := range consumers {
-		if only != "" && c.Topic != only {
+		if onlyTopic != "" && c.Topic != onlyTopic {
 			continue
 		}
 		i, hasDead := slices.BinarySearchFunc(topics, c.Topic+record.DeadSuffix, func(t catalog.Topic, name string) int { return cmp.Compare(t.Name, name) })
 		switch {
 		case c.Queue && !hasDead: // an export leaves such a queue out too
 			continue
-		case c.Queue && only != "":
+		case c.Queue && onlyTopic != "":
 			plan.DeadLetters = backupTopic(&topics[i], topics[i].Next)
 		}
 		plan.Consumers = append(plan.Consumers, c.Append(nil))

@@ -339,7 +339,7 @@ func (s *Server) tryRemoval(ctx context.Context, id string) error {
 	case !slices.ContainsFunc(peers, func(p replica.Peer) bool { return p.ID == id }):
 		return apierr.Invalid{Field: "id", Why: fmt.Sprintf("%q is not in the configuration", id)}
 	}
-	if err := s.bearable(ctx, id, peers); err != nil {
+	if err := s.checkRemoval(ctx, id, peers); err != nil {
 		return err
 	}
 	if err := s.replica.RemovePeerFrom(ctx, id, peers); err != nil {
@@ -354,13 +354,13 @@ func (s *Server) tryRemoval(ctx context.Context, id string) error {
 // ErrDiskLow is the result of Config.Answers for a node that answers, but is below its reserve of disk space.
 var ErrDiskLow = errors.New("low on disk space")
 
-// bearable refuses a removal that the remaining voters could not commit because too few of them answer. This
+// checkRemoval refuses a removal that the remaining voters could not commit because too few of them answer. This
 // happens when an operator names a live node instead of a dead one. Raft uses the new configuration at once,
 // so the cluster would have no leader until the others are back, although the removed node is alive. bearable
 // asks the voters directly, because a new leader does not know yet which nodes are dead.
 //
 // A voter with a low disk may take no entries. It counts only if the removed node is no better.
-func (s *Server) bearable(ctx context.Context, id string, peers []replica.Peer) error {
+func (s *Server) checkRemoval(ctx context.Context, id string, peers []replica.Peer) error {
 	if s.cfg.Answers == nil {
 		return nil
 	}

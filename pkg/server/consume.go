@@ -71,7 +71,7 @@ func (s *Server) consumeOne(ctx context.Context, q *readCall) (*frame, error) {
 	if err := q.find(ctx, defaultWait, false); err != nil {
 		return nil, err
 	}
-	if err := s.still(by); err != nil {
+	if err := s.recheckGrant(by); err != nil {
 		return nil, err
 	}
 	var r room

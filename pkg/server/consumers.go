@@ -28,8 +28,8 @@ func (s *Server) permitConsumer(ctx context.Context, name record.Consumer, actio
 	return by, nil
 }
 
-// using returns c as the caller of a call that may create the consumer.
-func (c caller) using(name record.Consumer) dispatch.Caller {
+// dispatchCaller returns c as the caller of a call that may create the consumer.
+func (c caller) dispatchCaller(name record.Consumer) dispatch.Caller {
 	return dispatch.Caller{Principal: c.principal, Creator: c.creator(record.Part{Topic: name.Topic})}
 }
 
@@ -64,7 +64,7 @@ func (s *Server) changeConsumer(ctx context.Context, name record.Consumer, chang
 		details = append(details, "offset", uint64(*change.Offset))
 	}
 	s.audit.consumer(by, name, details...)
-	c, err := s.replica.Consumers().Change(ctx, by.using(name), name, change)
+	c, err := s.replica.Consumers().Change(ctx, by.dispatchCaller(name), name, change)
 	if err == nil && c != nil {
 		state, _ = s.stateOf(c) // the change has taken effect, with or without the lag
 	}

@@ -42,7 +42,7 @@ func (s *Server) consumeCursor(ctx context.Context, req *logv1.TopicConsumeReque
 		return nil, err
 	}
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollAnswer, error) {
-		step, err := s.replica.Consumers().Next(ctx, by.using(name), name, req.GetDone(), wait)
+		step, err := s.replica.Consumers().Next(ctx, by.dispatchCaller(name), name, req.GetDone(), wait)
 		if !step.Found {
 			return pollAnswer{record.AppendDone(nil, &step.Done, step.Skipped), 0, step.Position}, err
 		}

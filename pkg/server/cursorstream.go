@@ -21,16 +21,16 @@ type holdRequest interface {
 	GetExclusive() bool
 }
 
-// holding runs work as a tail that holds a cursor. The context of work ends with the hold. The cursor is then
+// withCursorHold runs work as a tail that holds a cursor. The context of work ends with the hold. The cursor is then
 // free at once, even if work is stuck in a send.
-func (s *Server) holding(stream grpc.ServerStream, req holdRequest, work func(context.Context, *sender, *dispatch.Hold) error) error {
+func (s *Server) withCursorHold(stream grpc.ServerStream, req holdRequest, work func(context.Context, *sender, *dispatch.Hold) error) error {
 	name := cursorOf(req)
 	by, err := s.permitCursorRead(stream.Context(), name, req.GetDone())
 	if err != nil {
 		return err
 	}
-	return s.tail(by.on(stream), func(ctx context.Context, snd *sender) error {
-		hold, err := s.replica.Consumers().Hold(ctx, by.using(name), name, req.GetDone(), req.GetExclusive())
+	return s.tail(by.wrapStream(stream), func(ctx context.Context, snd *sender) error {
+		hold, err := s.replica.Consumers().Hold(ctx, by.dispatchCaller(name), name, req.GetDone(), req.GetExclusive())
 		if err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func (s *Server) holdCursor(stream grpc.ServerStream) error {
 	if err := receiveRequest(stream, &req); err != nil {
 		return err
 	}
-	return s.holding(stream, &req, func(ctx context.Context, snd *sender, h *dispatch.Hold) error {
+	return s.withCursorHold(stream, &req, func(ctx context.Context, snd *sender, h *dispatch.Hold) error {
 		err := snd.send(&nodev1.HoldCursorResponse{
 			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
 		})
@@ -68,7 +68,7 @@ func (s *Server) streamCursor(stream grpc.ServerStream, req *logv1.TopicConsumeR
 	if err := cmp.Or(record.CheckCursorFields(req, true), unaryOnly(req.GetLinearizable())); err != nil {
 		return err
 	}
-	return s.holding(stream, req, func(ctx context.Context, snd *sender, h *dispatch.Hold) (err error) {
+	return s.withCursorHold(stream, req, func(ctx context.Context, snd *sender, h *dispatch.Hold) (err error) {
 		q := readCall{nodeProgress: s.progress, by: callerOf(ctx), name: h.At.Topic, id: h.Topic.ID, topic: h.Topic, offset: h.At.Offset}
 		done := h.At
 		done.Offset -= record.Offset(h.Skipped)

@@ -74,15 +74,15 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetchCall) (*frame, error) {
 	if err := f.find(ctx, left, !f.linear); err != nil {
 		return nil, err
 	}
-	if err := s.still(f.by); err != nil {
+	if err := s.recheckGrant(f.by); err != nil {
 		return nil, err
 	}
-	return s.fetched(f, (*throttle.Throttle).HasRead)
+	return s.nextFetchResponse(f, (*throttle.Throttle).HasRead)
 }
 
-// fetched returns a response with the batches from f.offset on, and moves f.offset past them. It passes their
+// nextFetchResponse returns a response with the batches from f.offset on, and moves f.offset past them. It passes their
 // size to count.
-func (s *Server) fetched(f *fetchCall, count func(t *throttle.Throttle, principal string, n int)) (*frame, error) {
+func (s *Server) nextFetchResponse(f *fetchCall, count func(t *throttle.Throttle, principal string, n int)) (*frame, error) {
 	var r room
 	batches, err := s.read(f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()), &r)
 	if err != nil {
@@ -159,7 +159,7 @@ func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, hea
 	if !may {
 		return snd.send(&frame{out: f.response(nil)})
 	}
-	out, err := s.fetched(f, (*throttle.Throttle).HasStreamed)
+	out, err := s.nextFetchResponse(f, (*throttle.Throttle).HasStreamed)
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (s *Server) follow(stream grpc.ServerStream, q *readCall, seen uint64, boun
 	if err := unaryOnly(q.linear); err != nil {
 		return err
 	}
-	return s.tail(q.by.on(stream), func(ctx context.Context, snd *sender) error {
+	return s.tail(q.by.wrapStream(stream), func(ctx context.Context, snd *sender) error {
 		left, err := q.open(ctx, seen, bound)
 		if err == nil {
 			err = q.begin(ctx, q.offset, left)

@@ -43,18 +43,18 @@ func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read fu
 	}
 	p, err := read(ctx, wait)
 	if err == nil {
-		err = s.still(by)
+		err = s.recheckGrant(by)
 	}
 	if err != nil {
 		return nil, err
 	}
 	by.rates.HasRead(by.principal, p.read)
-	s.tellPosition(ctx, p.position)
+	s.setPositionTrailer(ctx, p.position)
 	return &frame{out: [][]byte{p.response}}, nil
 }
 
-// tellPosition sets the trailer from which a proxy advances its client's session.
-func (s *Server) tellPosition(ctx context.Context, position record.Position) {
+// setPositionTrailer sets the trailer from which a proxy advances its client's session.
+func (s *Server) setPositionTrailer(ctx context.Context, position record.Position) {
 	told := s.replica.View().ClusterID + ":" + strconv.FormatUint(uint64(position), 10)
 	_ = grpc.SetTrailer(ctx, metadata.MD{record.MetadataPosition: {told}}) // fails only if the caller has gone
 }

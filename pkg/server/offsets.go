@@ -59,7 +59,7 @@ func (s *Server) offsetsForProxy(ctx context.Context, req *nodev1.OffsetsRequest
 
 // offsets opens q and returns the range of its topic, with the offset at a time unless that is nil.
 func (s *Server) offsets(ctx context.Context, q *readCall, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
-	if err := s.caughtUp(ctx); err != nil {
+	if err := s.awaitOwnTerm(ctx); err != nil {
 		return nil, err
 	}
 	if _, err := q.open(ctx, 0, defaultWait); err != nil {
@@ -80,10 +80,10 @@ func (s *Server) offsets(ctx context.Context, q *readCall, unixNano *int64) (*lo
 	return resp, nil
 }
 
-// caughtUp waits, on a node that has just been elected, until it has applied an entry of its own term. Until
+// awaitOwnTerm waits, on a node that has just been elected, until it has applied an entry of its own term. Until
 // then its log may end below the records that the previous leader acknowledged, and callers trust the end
 // that a leader reports.
-func (s *Server) caughtUp(ctx context.Context) error {
+func (s *Server) awaitOwnTerm(ctx context.Context) error {
 	var bound <-chan time.Time
 	for {
 		changed := s.replica.Changes()

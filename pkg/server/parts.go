@@ -105,7 +105,7 @@ func (p *partsPending) refusalOf(r replica.Result, at, end int) error {
 	switch {
 	case refused && first.Refused:
 		return p.refused[at]
-	case refused && e.Verdict == machine.KeyReused && p.s.reused(e.Topic, e.Next, r.Position, p.parts[e.Part].Records) == nil:
+	case refused && e.Verdict == machine.KeyReused && p.s.checkReuse(e.Topic, e.Next, r.Position, p.parts[e.Part].Records) == nil:
 		// This may be a true repeat, if one of its topics was deleted or a key was forgotten. After a
 		// refusal, the client would send it again under another id.
 		return apierr.OutcomeUnknown{Topic: e.Topic, Offset: uint64(e.Next)}
@@ -113,7 +113,7 @@ func (p *partsPending) refusalOf(r replica.Result, at, end int) error {
 		return result.Err
 	}
 	for i := at; i < end; i++ {
-		if err := p.s.reused(p.parts[i].Topic, r.Parts[i].Offset, r.Position, p.parts[i].Records); err != nil {
+		if err := p.s.checkReuse(p.parts[i].Topic, r.Parts[i].Offset, r.Position, p.parts[i].Records); err != nil {
 			return err
 		}
 	}

@@ -154,9 +154,9 @@ func (p *pipeline) put(b submission) {
 	wait.Wake(p.news)
 }
 
-// taken empties the queue and returns its batches. The queue reuses before, the result of the previous call.
+// takeQueued empties the queue and returns its batches. The queue reuses before, the result of the previous call.
 // A stream thus allocates only for the batches that it has had in flight, not for its whole window.
-func (p *pipeline) taken(before []submission) []submission {
+func (p *pipeline) takeQueued(before []submission) []submission {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := p.queue
@@ -188,7 +188,7 @@ func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		some = p.taken(some)
+		some = p.takeQueued(some)
 		over, err := p.settleAll(ctx, &out, some)
 		if err = cmp.Or(out.flush(ctx), err); over || err != nil {
 			return err

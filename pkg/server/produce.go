@@ -42,11 +42,11 @@ func (s *Server) logRecord(_ caller, in []byte) (write, error) {
 	if err != nil {
 		return write{}, err
 	}
-	return s.one(rec)
+	return s.singleRecordWrite(rec)
 }
 
-// one returns the write of a single record, as a batch without parts.
-func (s *Server) one(rec []byte) (write, error) {
+// singleRecordWrite returns the write of a single record, as a batch without parts.
+func (s *Server) singleRecordWrite(rec []byte) (write, error) {
 	now := s.cfg.Clock().UnixNano()
 	stored, err := record.Store(rec, s.cfg.MaxRecordBytes, now)
 	if err != nil {
@@ -67,7 +67,7 @@ func (s *Server) topicRecord(by caller, in []byte) (write, error) {
 	if err := s.permitDone(by, r.Done); err != nil {
 		return write{}, err
 	}
-	w, err := s.one(r.Record)
+	w, err := s.singleRecordWrite(r.Record)
 	plain := !r.Conditional && r.Done == nil
 	if err != nil || r.Topic == record.DefaultTopic && plain {
 		return w, err
@@ -166,7 +166,7 @@ func (s *Server) commit(ctx context.Context, parse produceParser, in []byte) (r 
 
 // submit hands a write to the replica, and does not wait for Raft.
 func (s *Server) submit(w write, t *batchTrace) (p Pending, err error) {
-	w.batch.Commit = t.into()
+	w.batch.Commit = t.commitInfo()
 	switch {
 	case w.batch.Key != record.Key{}:
 		return s.submitKeyed(w.batch)
@@ -183,11 +183,11 @@ func (s *Server) submit(w write, t *batchTrace) (p Pending, err error) {
 
 // pace returns a function that makes a stream's message wait for the caller's rates. most limits each wait; 0
 // means no limit. pace returns nil if the caller has no rates.
-func (c caller) pace(most time.Duration) func(ctx context.Context, n int) error {
+func (c caller) pace(waitLimit time.Duration) func(ctx context.Context, n int) error {
 	if c.rates == nil {
 		return nil
 	}
-	return func(ctx context.Context, n int) error { return c.rates.Message(ctx, c.principal, n, most) }
+	return func(ctx context.Context, n int) error { return c.rates.Message(ctx, c.principal, n, waitLimit) }
 }
 
 // produceStream returns the handler of Log.ProduceStream or Topics.ProduceStream. A request id on a

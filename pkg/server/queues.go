@@ -38,7 +38,7 @@ func (s *Server) receive(ctx context.Context, in *frame) (*frame, error) {
 	s.auditFirstUse(by, name)
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollAnswer, error) {
 		ask := dispatch.Ask{Worker: req.GetWorker(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
-		got, position, err := s.replica.Consumers().Receive(ctx, by.using(name), name, ask)
+		got, position, err := s.replica.Consumers().Receive(ctx, by.dispatchCaller(name), name, ask)
 		response, read := encodeDeliveries(got, record.AppendDelivery)
 		return pollAnswer{response, read, position}, err
 	})

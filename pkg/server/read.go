@@ -25,7 +25,7 @@ func (s *Server) read(t catalog.Topic, off record.Offset, limit int, r *room) ([
 	batches := got[:0]
 	bytes := 0
 	for _, g := range got {
-		b, err := from(g, off)
+		b, err := trimBefore(g, off)
 		if err != nil {
 			return nil, err
 		}
@@ -43,8 +43,8 @@ func (s *Server) read(t catalog.Topic, off record.Offset, limit int, r *room) ([
 	return batches, nil
 }
 
-// from returns the part of the batch from off on.
-func from(g record.Batch, off record.Offset) (record.Batch, error) {
+// trimBefore returns the part of the batch from off on.
+func trimBefore(g record.Batch, off record.Offset) (record.Batch, error) {
 	b := g
 	for b.First < off && b.Count > 0 {
 		_, rest, err := record.Cut(b.Records)

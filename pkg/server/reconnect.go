@@ -50,8 +50,8 @@ func (c *clients) remove(cc *clientConn) {
 	delete(c.all, cc)
 }
 
-// led marks all connections when this node leads, because their clients then produce here.
-func (c *clients) led() {
+// markAll marks all connections when this node leads, because their clients then produce here.
+func (c *clients) markAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for cc := range c.all {
@@ -86,7 +86,7 @@ func (s *Server) followLeader(done <-chan struct{}) {
 		v := s.replica.View()
 		switch {
 		case v.LeaderID == s.cfg.NodeID:
-			s.clients.led()
+			s.clients.markAll()
 			moved = false
 		case v.LeaderID == "":
 			moved = false

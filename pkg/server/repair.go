@@ -28,7 +28,7 @@ func (s *Server) FetchEntries(req *nodev1.FetchEntriesRequest, stream grpc.Serve
 	if req.GetFirst() == 0 || req.GetFirst() > req.GetLast() {
 		return apierr.Invalid{Field: "first", Why: "want 0 < first <= last"}
 	}
-	leave, err := s.extracting()
+	leave, err := s.acquireExtractSlot()
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (s *Server) FetchEntries(req *nodev1.FetchEntriesRequest, stream grpc.Serve
 
 // FetchCheckpoint returns the newest checkpoint at or below an entry. Its index is 0 if there is none.
 func (s *Server) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointRequest) (*nodev1.FetchCheckpointResponse, error) {
-	leave, err := s.extracting()
+	leave, err := s.acquireExtractSlot()
 	if err != nil {
 		return nil, err
 	}
@@ -81,8 +81,8 @@ func (s *Server) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointR
 	}, nil
 }
 
-// extracting takes one of the maxExtracts slots for peers under repair. leave frees it.
-func (s *Server) extracting() (leave func(), err error) {
+// acquireExtractSlot takes one of the maxExtracts slots for peers under repair. leave frees it.
+func (s *Server) acquireExtractSlot() (leave func(), err error) {
 	select {
 	case s.extracts <- struct{}{}:
 		return func() { <-s.extracts }, nil

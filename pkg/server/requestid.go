@@ -30,7 +30,7 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 		var err error
 		switch {
 		case known:
-			err = s.reused(record.DefaultTopic, offset, anywhere, b.Records)
+			err = s.checkReuse(record.DefaultTopic, offset, anywhere, b.Records)
 		case !hasSameRecords(underWay.parts[0], b.Records):
 			err = apierr.RequestIDReused{UnderWay: true}
 		}
@@ -84,7 +84,7 @@ func (s *Server) submitKeyedParts(w *write) (Pending, error) {
 // checkFinishing returns an error if a group has a done, and its request id belongs to other records in the
 // log or in flight. own are the group's requests. The caller made them before this call, so that a rival that
 // is appended meanwhile is found in one of the two places.
-func (s *Server) checkFinishing(group []record.Part, own []*request) error {
+func (s *Server) checkFinishing(group []record.Part, groupRequests []*request) error {
 	if group[0].Done == nil {
 		return nil
 	}
@@ -96,11 +96,11 @@ func (s *Server) checkFinishing(group []record.Part, own []*request) error {
 		if o.Verdict != machine.Duplicate {
 			continue
 		}
-		if err := s.reused(group[i].Topic, o.Offset, anywhere, group[i].Records); err != nil {
+		if err := s.checkReuse(group[i].Topic, o.Offset, anywhere, group[i].Records); err != nil {
 			return err
 		}
 	}
-	if slices.ContainsFunc(own, func(q *request) bool { return q.contested }) {
+	if slices.ContainsFunc(groupRequests, func(q *request) bool { return q.contested }) {
 		return apierr.RequestIDReused{UnderWay: true}
 	}
 	return nil
@@ -117,7 +117,7 @@ type keyedPending struct {
 func (k *keyedPending) Result() (replica.Result, error) {
 	r, err := k.Pending.Result()
 	if err == nil && r.Duplicate {
-		err = k.s.reused(record.DefaultTopic, r.FirstOffset, anywhere, k.records)
+		err = k.s.checkReuse(record.DefaultTopic, r.FirstOffset, anywhere, k.records)
 	}
 	return r, err
 }
@@ -125,10 +125,10 @@ func (k *keyedPending) Result() (replica.Result, error) {
 // anywhere is a position after every record.
 const anywhere record.Position = math.MaxUint64
 
-// reused compares records with the earlier ones of the same request id, at offset in a topic. It returns a
+// checkReuse compares records with the earlier ones of the same request id, at offset in a topic. It returns a
 // refusal if they differ. The earlier records lie below end, unless the name has passed to a new topic.
 // Records that cannot be read, because they were removed or are damaged, count as the same.
-func (s *Server) reused(topic string, offset record.Offset, end record.Position, records []byte) error {
+func (s *Server) checkReuse(topic string, offset record.Offset, end record.Position, records []byte) error {
 	var r room
 	defer r.free()
 	var batches []record.Batch

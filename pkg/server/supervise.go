@@ -41,7 +41,7 @@ const cutTimeout = time.Second
 // SendTimeout, supervise ends the stream with the error stuck, without waiting for work. It calls ending
 // once, with the reason, when the server begins to stop or when changed rules refuse the caller. If ending
 // returns true, a stuck send gets at most cutTimeout.
-func (s *Server) supervise(snd *sender, stuck error, ending func(why error) (cut bool), work func() error) error {
+func (s *Server) supervise(snd *sender, stuckErr error, onEnd func(why error) (cut bool), work func() error) error {
 	done := make(chan error, 1) // room for the one result, which may not be waited for
 	s.helpers.Go(func() { done <- work() })
 	tick := time.NewTicker(max(s.cfg.SendTimeout/4, time.Millisecond))
@@ -50,8 +50,8 @@ func (s *Server) supervise(snd *sender, stuck error, ending func(why error) (cut
 	stop, changed, limit := s.stopping, leave.changed(), s.cfg.SendTimeout
 	end := func(why error) {
 		stop, changed = nil, nil
-		if ending(why) {
-			stuck, limit = why, min(limit, cutTimeout)
+		if onEnd(why) {
+			stuckErr, limit = why, min(limit, cutTimeout)
 			tick.Reset(max(limit/4, time.Millisecond))
 		}
 	}
@@ -70,7 +70,7 @@ func (s *Server) supervise(snd *sender, stuck error, ending func(why error) (cut
 		case <-tick.C:
 			if d := snd.stuckFor(); d > limit {
 				s.logger.Debug("stream ended: its receiver does not read", "stuck_for", d)
-				return stuck
+				return stuckErr
 			}
 		}
 	}

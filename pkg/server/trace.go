@@ -42,8 +42,8 @@ func (s *Server) traceAppend(parent []byte, count uint32, bytes int) *batchTrace
 	return &batchTrace{ctx: ctx, tracer: s.tracer, span: span}
 }
 
-// into returns where the replica records how the batch is committed.
-func (t *batchTrace) into() *replica.Commit {
+// commitInfo returns where the replica records how the batch is committed.
+func (t *batchTrace) commitInfo() *replica.Commit {
 	if t == nil {
 		return nil
 	}
