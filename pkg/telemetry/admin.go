@@ -192,14 +192,14 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 		})
 	}
 	if o.Drain != nil {
-		order(mux, "/api/drain", func(w http.ResponseWriter, r *http.Request) {
+		handlePost(mux, "/api/drain", func(w http.ResponseWriter, r *http.Request) {
 			logger.Info("asked to drain", "by", r.RemoteAddr)
 			o.Drain()
 			plain(w, http.StatusAccepted, "draining")
 		})
 	}
 	if o.Reload != nil {
-		order(mux, "/api/reload", func(w http.ResponseWriter, r *http.Request) {
+		handlePost(mux, "/api/reload", func(w http.ResponseWriter, r *http.Request) {
 			logger.Info("asked to reload", "by", r.RemoteAddr)
 			result, err := o.Reload()
 			if err != nil {
@@ -229,12 +229,12 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 	if l, ok := o.Logger.(*Logger); ok {
 		mux.HandleFunc("GET /api/monitor", a.monitor(l))
 	}
-	return named(o.Program, guard(mux, o.TLS))
+	return withServerHeader(o.Program, guard(mux, o.TLS))
 }
 
-// named sets the Server header of next's answers to program. Commands check it, since the default
+// withServerHeader sets the Server header of next's answers to program. Commands check it, since the default
 // ports of the programs are easily confused.
-func named(program string, next http.Handler) http.Handler {
+func withServerHeader(program string, next http.Handler) http.Handler {
 	if program == "" {
 		return next
 	}
@@ -251,9 +251,9 @@ type Reloaded struct {
 	Warnings []string `json:"warnings,omitempty"` // effects that the operator may not have meant
 }
 
-// order registers do for POST requests to path. It refuses requests from other sites: a form on
+// handlePost registers do for POST requests to path. It refuses requests from other sites: a form on
 // any web page can send a POST.
-func order(mux *http.ServeMux, path string, do http.HandlerFunc) {
+func handlePost(mux *http.ServeMux, path string, do http.HandlerFunc) {
 	mux.Handle("POST "+path, http.NewCrossOriginProtection().Handler(do))
 }
 

@@ -18,8 +18,8 @@ type metricMapping struct {
 	labels []string // the labels in go-metrics; see renamed
 }
 
-// renamed returns our names for the labels of go-metrics.
-func renamed(labels []string) []string {
+// ownLabelNames returns our names for the labels of go-metrics.
+func ownLabelNames(labels []string) []string {
 	out := make([]string, len(labels))
 	for i, l := range labels {
 		if l == "peer_id" {

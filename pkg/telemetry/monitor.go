@@ -67,40 +67,40 @@ func (l *Logger) IsError() bool { return l.InterceptLogger.IsError() || l.watch.
 // value with a String method as that string, not as a struct. Raft logs whole nodes.
 func (l *Logger) Trace(msg string, args ...any) {
 	if l.IsTrace() {
-		l.InterceptLogger.Trace(msg, l.spelled(args)...)
+		l.InterceptLogger.Trace(msg, l.stringifyArgs(args)...)
 	}
 }
 
 func (l *Logger) Debug(msg string, args ...any) {
 	if l.IsDebug() {
-		l.InterceptLogger.Debug(msg, l.spelled(args)...)
+		l.InterceptLogger.Debug(msg, l.stringifyArgs(args)...)
 	}
 }
 
 func (l *Logger) Info(msg string, args ...any) {
 	if l.IsInfo() {
-		l.InterceptLogger.Info(msg, l.spelled(args)...)
+		l.InterceptLogger.Info(msg, l.stringifyArgs(args)...)
 	}
 }
 
 func (l *Logger) Warn(msg string, args ...any) {
 	if l.IsWarn() {
-		l.InterceptLogger.Warn(msg, l.spelled(args)...)
+		l.InterceptLogger.Warn(msg, l.stringifyArgs(args)...)
 	}
 }
 
 func (l *Logger) Error(msg string, args ...any) {
 	if l.IsError() {
-		l.InterceptLogger.Error(msg, l.spelled(args)...)
+		l.InterceptLogger.Error(msg, l.stringifyArgs(args)...)
 	}
 }
 
 func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
-	l.InterceptLogger.Log(level, msg, l.spelled(args)...)
+	l.InterceptLogger.Log(level, msg, l.stringifyArgs(args)...)
 }
 
-// spelled returns args as JSON should show them.
-func (l *Logger) spelled(args []any) []any {
+// stringifyArgs returns args as JSON should show them.
+func (l *Logger) stringifyArgs(args []any) []any {
 	if !l.watch.json {
 		return args
 	}
@@ -127,7 +127,7 @@ func (l *Logger) ResetNamed(name string) hclog.Logger {
 	return l.sub(l.InterceptLogger.ResetNamed(name))
 }
 func (l *Logger) With(args ...any) hclog.Logger {
-	return l.sub(l.InterceptLogger.With(l.spelled(args)...))
+	return l.sub(l.InterceptLogger.With(l.stringifyArgs(args)...))
 }
 func (l *Logger) NamedIntercept(name string) hclog.InterceptLogger {
 	return &Logger{l.InterceptLogger.NamedIntercept(name), l.watch}
@@ -194,9 +194,9 @@ func isUnder(name, part string) bool {
 	}
 }
 
-// taken removes and returns the waiting lines, and how many lines were dropped since the last
+// takeLines removes and returns the waiting lines, and how many lines were dropped since the last
 // call.
-func (w *watcher) taken() (lines [][]byte, dropped uint64) {
+func (w *watcher) takeLines() (lines [][]byte, dropped uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	lines, dropped = w.lines, w.dropped
@@ -287,7 +287,7 @@ func (a *Admin) follow(rw http.ResponseWriter, r *http.Request, one *watcher) {
 		return control.Flush() == nil
 	}
 	flush := func() bool {
-		lines, dropped := one.taken()
+		lines, dropped := one.takeLines()
 		out := bytes.Join(lines, nil)
 		if dropped > 0 {
 			out = fmt.Appendf(out, "# %d lines were dropped here: they came faster than they were read\n", dropped)
