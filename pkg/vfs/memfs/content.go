@@ -57,9 +57,9 @@ func (c *content) read(b []byte, off int64) int {
 	return len(b)
 }
 
-// with returns the pages that change when b is written at off, and the sector number of the first
+// pagesAfterWrite returns the pages that change when b is written at off, and the sector number of the first
 // one. It does not change c.
-func (c *content) with(b []byte, off int64) (first int, pages []*page) {
+func (c *content) pagesAfterWrite(b []byte, off int64) (first int, pages []*page) {
 	first = int(off / SectorBytes)
 	last := int((off + int64(len(b)) - 1) / SectorBytes)
 	room := make([]page, last-first+1)

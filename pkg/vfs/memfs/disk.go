@@ -136,7 +136,7 @@ func (d *disk) apply(o op) {
 func (d *disk) change(n *inode, o op) {
 	switch o.kind {
 	case opWrite:
-		first, pages := n.live.with(o.data, o.off)
+		first, pages := n.live.pagesAfterWrite(o.data, o.off)
 		for i, p := range pages {
 			n.live.set(first+i, p)
 			n.dirty = append(n.dirty, version{d.seq, first + i, p})
@@ -156,7 +156,7 @@ func (d *disk) change(n *inode, o op) {
 			var b [1]byte
 			if c.read(b[:], o.off) == 1 {
 				b[0] ^= o.data[0]
-				first, pages := c.with(b[:], o.off)
+				first, pages := c.pagesAfterWrite(b[:], o.off)
 				c.set(first, pages[0])
 			}
 		}
