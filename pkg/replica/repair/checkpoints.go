@@ -16,16 +16,16 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// A checkpoint has no records, so a log that starts at one lacks all records that it covers. Only a node's base, the
-// checkpoint at the start of its log, is known to cover none that the cluster retains. So this file never starts the
-// log at any other (I34).
+// A checkpoint contains no records, so a log that starts at a checkpoint lacks all the records that the checkpoint
+// covers. Only a node's base, the checkpoint at the start of its log, is known to cover no record that the cluster
+// still retains. So the code in this file never starts the log at any other checkpoint (I34 in replica's DESIGN.md).
 
-// checkpoint gives a node without any checkpoint one from a peer.
+// checkpoint fetches a checkpoint from a peer, for a node that has no checkpoint left.
 func (r *Repairer) checkpoint(ctx context.Context, peers []string) error {
 	log := r.Store.Log()
 	last := log.Last()
 	if r.Node.IsRaftRunning() {
-		last = log.Applied() // retention could move the start to a later one before Raft has read the entries
+		last = log.Applied() // with a later checkpoint, retention could remove entries that Raft has yet to read
 	}
 	err := tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) {
 		c, err := r.Source.Checkpoint(ctx, id, last)
@@ -59,7 +59,7 @@ func (r *Repairer) putCheckpoint(from string, in raftstore.Installed) error {
 	return nil
 }
 
-// startsOf returns the entry below the log of each peer that answers.
+// startsOf returns, for each peer that answers, the index just before the first entry of its log.
 func (r *Repairer) startsOf(ctx context.Context, peers []string) map[string]uint64 {
 	starts := map[string]uint64{}
 	for _, id := range peers {
@@ -74,13 +74,14 @@ func (r *Repairer) startsOf(ctx context.Context, peers []string) map[string]uint
 	return starts
 }
 
-// canBaseWait reports whether other damage keeps Raft stopped, and Raft can start without the lost base. Only a running
-// node knows which records are retained, and so refuses the base of a peer whose log starts too late.
+// canBaseWait reports whether to postpone the repair of a lost base: other damage keeps Raft stopped, and Raft can
+// start without the base. Waiting is safer, because only a running node knows which records are retained, and so can
+// refuse the base of a peer whose log starts too late.
 func (r *Repairer) canBaseWait(d raftstore.Damage) bool {
 	return !r.Node.IsRaftRunning() && (len(d.Log) > 0 || d.Stable != nil) && len(d.Offsets) == 0 && r.Store.HasCheckpoint()
 }
 
-// base gives this node a base from one of the peers in starts. It prefers the longest log.
+// base fetches a base checkpoint from one of the given peers. It prefers the peer whose log starts earliest.
 func (r *Repairer) base(ctx context.Context, starts map[string]uint64) error {
 	if len(starts) == 0 {
 		return errors.New("no other node answers")
@@ -89,8 +90,8 @@ func (r *Repairer) base(ctx context.Context, starts map[string]uint64) error {
 	return tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) { return r.baseFrom(ctx, id, starts[id]) })
 }
 
-// baseFrom gives this node a base from a peer whose log starts after the entry theirs. If that is later than this
-// node's start, the start moves there.
+// baseFrom fetches a base checkpoint from a peer whose log starts after the index peerStart. If this node's log starts
+// earlier than that, its start moves forward to peerStart.
 func (r *Repairer) baseFrom(ctx context.Context, id string, peerStart uint64) (bool, error) {
 	ownStart := r.Store.Log().Start().Index
 	c, err := r.Source.Checkpoint(ctx, id, max(ownStart, peerStart))
@@ -123,8 +124,8 @@ func (r *Repairer) baseFrom(ctx context.Context, id string, peerStart uint64) (b
 	return err == nil, err
 }
 
-// advance applies a peer's entries to the checkpoint in, up to the entry to. The store then checks by the term of that
-// entry that they are this node's entries too.
+// advance moves the given checkpoint forward by applying a peer's entries, up to and including lastIndex. The store
+// later compares the term at lastIndex, to check that the peer's entries match this node's.
 func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Installed, lastIndex uint64) error {
 	if in.Index == lastIndex {
 		return nil
@@ -154,8 +155,8 @@ func (r *Repairer) advance(ctx context.Context, id string, in *raftstore.Install
 	return err
 }
 
-// moveStart makes a peer's base the start of this node's log. It keeps the entries above that, which this node may
-// have acknowledged, unless they cannot have been committed. It runs in Node.WithoutRaft.
+// moveStart makes a peer's base the start of this node's log. It keeps the entries after the base, because this node
+// may have acknowledged them. It drops them only if they cannot have been committed. It runs in Node.WithoutRaft.
 func (r *Repairer) moveStart(from string, in raftstore.Installed) error {
 	d, last := r.Store.Damage(), r.Store.Log().Last()
 	isOpen := len(d.Log) > 0 && d.Log[len(d.Log)-1].Open
@@ -164,8 +165,8 @@ func (r *Repairer) moveStart(from string, in raftstore.Installed) error {
 	switch {
 	case isKnown && term != in.Term && in.Index <= r.Node.Committed():
 		return fmt.Errorf("its checkpoint contradicts this node's committed entry %d", in.Index)
-	case isKnown && term != in.Term: // this log has left the committed one at that entry or before
-	case in.Index >= last && (!isOpen || d.Stable == nil && in.Term > r.Store.Term()): // it covers all that was acknowledged
+	case isKnown && term != in.Term: // this log diverged from the committed log at or before that entry
+	case in.Index >= last && (!isOpen || d.Stable == nil && in.Term > r.Store.Term()): // the base covers all acknowledged entries
 	case isKnown && in.Index < last:
 		move = r.Store.MoveStart
 	case in.Index >= last:
@@ -187,7 +188,7 @@ func startsWithin(index uint64) error {
 	return fmt.Errorf("its log starts after entry %d, within this node's damage; wait until retention passes the damage, or replace this node", index)
 }
 
-// termAt returns the term of this node's entry at index, if the entry or its damage shows it.
+// termAt returns the term of this node's entry at index, if the entry is readable or the damage report has its term.
 func (r *Repairer) termAt(d raftstore.Damage, index uint64) (term uint64, isKnown bool) {
 	if i := slices.IndexFunc(d.Log, func(l commitlog.Damage) bool { return l.After.Known && l.After.Index == index }); i >= 0 {
 		return d.Log[i].After.Term, true

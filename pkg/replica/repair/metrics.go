@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics are the handles of a Repairer.
+// metrics holds the Prometheus metrics of a Repairer.
 type metrics struct {
 	damages, repairs, entries, drops, checkpoints, offsets prometheus.Counter
 	repairing                                              prometheus.Gauge

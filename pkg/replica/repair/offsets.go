@@ -38,8 +38,8 @@ func (r *Repairer) offsets(d commitlog.OffsetDamage) error {
 	return err
 }
 
-// replay applies the entries after from to m until m reaches the position next. It passes the accepted batches
-// to accepted, in the form in which the state machine published them.
+// replay applies the entries that follow afterIndex to m, until m reaches endPosition. It calls onAccepted with the
+// batches that the state machine accepts, in the form in which they were originally published.
 func replay(store *raftstore.Store, m *machine.Machine, afterIndex uint64, endPosition record.Position, onAccepted func([]commitlog.Applied) error) error {
 	var made machine.Result
 	for i := afterIndex + 1; m.Next < endPosition; i++ {
@@ -57,7 +57,7 @@ func replay(store *raftstore.Store, m *machine.Machine, afterIndex uint64, endPo
 	return nil
 }
 
-// apply applies e to m as Raft would. Afterwards made has the result of e alone.
+// apply applies e to m as Raft would. It resets result first, so that result describes only this entry.
 func apply(m *machine.Machine, e commitlog.Entry, result *machine.Result) (err error) {
 	result.Outcomes, result.Accepted = result.Outcomes[:0], result.Accepted[:0]
 	if t := raft.LogType(e.Type); t == raft.LogCommand || t == raft.LogConfiguration {
@@ -66,8 +66,8 @@ func apply(m *machine.Machine, e commitlog.Entry, result *machine.Result) (err e
 	return err
 }
 
-// machineBelow returns the machine of the newest checkpoint that covers no position from first on, and
-// the index of its entry.
+// machineBelow finds the newest checkpoint whose records all lie below the given position. It returns that
+// checkpoint's state machine and entry index.
 func machineBelow(store *raftstore.Store, first record.Position) (*machine.Machine, uint64, error) {
 	for max := ^uint64(0); ; {
 		c, ok, err := store.Checkpoint(max)
@@ -107,9 +107,9 @@ func (c *Checkpoint) installed() (raftstore.Installed, error) {
 	}, nil
 }
 
-// ExtendOffsets makes the offset index reach to next, the end of the newest checkpoint, if the index
-// lost its end. Without it Raft would restore an older checkpoint, and there may be none that is old
-// enough.
+// ExtendOffsets regenerates the end of the offset index if that was lost. It extends the index up to the given
+// position, which is the end of the newest checkpoint. Otherwise Raft would have to restore an older checkpoint, and
+// there may be none that is old enough.
 func ExtendOffsets(store *raftstore.Store, next record.Position, logger hclog.Logger) error {
 	log := store.Log()
 	var gap *commitlog.OffsetGapError
@@ -127,5 +127,5 @@ func ExtendOffsets(store *raftstore.Store, next record.Position, logger hclog.Lo
 	if err := replay(store, m, from, next, log.Publish); err != nil {
 		return err
 	}
-	return log.SyncOffsets() // Raft's start drops what a full disk has kept in memory
+	return log.SyncOffsets() // a full disk leaves new offsets only in memory, and starting Raft drops those
 }

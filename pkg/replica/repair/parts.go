@@ -22,10 +22,11 @@ const patience = 20
 // errEnough ends a walk over entries.
 var errEnough = errors.New("enough")
 
-// entries repairs one run of damaged entries from the first peers that can prove
-// theirs. If none can, and retention has removed the entries from a peer, this node's log starts where that peer's does.
+// entries repairs one run of damaged entries. It asks the peers in turn, and accepts only replacements that are proven
+// correct. If no peer supplies any, and retention has removed the entries from a peer, it moves the start of this
+// node's log forward to the start of that peer's log.
 func (r *Repairer) entries(ctx context.Context, d commitlog.Damage, peers []string) error {
-	later := map[string]uint64{} // by peer, a start that would end the damage
+	later := map[string]uint64{} // by peer, the start of its log, if starting there would remove the damage
 	first := d.First
 	err := tryPeers(ctx, peers, func(ctx context.Context, id string) (bool, error) {
 		f := &runRepair{r: r, d: d, anchor: anchorOf(r.Store.Damage().Log, d)}
@@ -85,7 +86,7 @@ type runRepair struct {
 	bytes   int
 	n       uint64 // entries replaced
 	refused error  // why the rest were not replaced
-	theirs  uint64 // the entry below the peer's log, if it lacks the requested entry
+	theirs  uint64 // the index just before the peer's log; set if the peer lacks the requested entry
 }
 
 // take implements Source.Entries' callback.
@@ -136,7 +137,7 @@ func (f *runRepair) take(x Extract) error {
 	return nil
 }
 
-// committedOf returns the prefix of run up to the index commit.
+// committedOf returns the leading entries that are at or below the commit index.
 func committedOf(run []commitlog.Entry, commit uint64) []commitlog.Entry {
 	n := 0
 	for n < len(run) && run[n].Index <= commit {
@@ -189,8 +190,8 @@ func (r *Repairer) put(part []commitlog.Entry, commit uint64) (n uint64, err err
 	return n, err
 }
 
-// drop cuts off the end of the log from a damaged entry on, which the caller has
-// proved never to be committed.
+// drop truncates the log, starting at a damaged entry. The caller has proved that this entry was never committed and
+// never can be.
 func (r *Repairer) drop(from uint64) error {
 	r.metrics.drops.Inc()
 	return r.Node.Guard(func() error { return r.Store.DropDamagedTail(from) })
@@ -209,7 +210,7 @@ func damageAt(d raftstore.Damage, first uint64) (commitlog.Damage, bool) {
 // observation is a voter's answer about its log at one entry.
 type observation struct {
 	Standing
-	last  uint64 // of its log
+	last  uint64 // the last index of its log
 	at    uint64 // the entry asked for
 	term  uint64 // of its entry there; 0: it has none
 	whole bool   // the voter has the entry, or its log ends before it
@@ -246,8 +247,8 @@ func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string)
 		w := witness{id: id, Standing: o.Standing}
 		w.lacks = o.whole && (o.term == 0 || ownTerm != 0 && o.term > ownTerm)
 		if !w.lacks && first.Running && first.last < d.First {
-			// This node cannot have acknowledged more than the voter had at its first answer, either to the
-			// voter or to the leader that the voter followed.
+			// The voter's log ended before the damage when it first answered. This node cannot have acknowledged more
+			// entries than that log had, either to the voter or to the leader that the voter followed.
 			w.Standing, w.lacks = first.Standing, true
 		}
 		said = append(said, w)
@@ -266,7 +267,7 @@ func (r *Repairer) tail(ctx context.Context, d commitlog.Damage, known []string)
 	return errors.Join(errs...)
 }
 
-// observe asks a voter for its Standing, and then for its entry at the index at.
+// observe asks a voter for its Standing, and then for its entry at the given index.
 func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observation, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
@@ -286,7 +287,8 @@ func (r *Repairer) observe(ctx context.Context, id string, at uint64) (o observa
 	return o, err
 }
 
-// stable gives this node a new term in which it has certainly not voted (see safeTerm).
+// stable repairs a lost term and vote. It moves this node to a new term in which it has certainly not voted (see
+// safeTerm).
 func (r *Repairer) stable(ctx context.Context, known []string) error {
 	var said []witness
 	var errs []error

@@ -11,7 +11,7 @@ import (
 // depends on the lost data.
 
 // witness is a voter's answer. The voter reported its Standing before its entries, so its term was at least
-// Standing.Term when it showed the entries.
+// Standing.Term when it reported the entries.
 type witness struct {
 	id string
 	Standing
@@ -20,21 +20,21 @@ type witness struct {
 }
 
 // isNeverCommitted reports whether our entries from some index on are uncommitted, and whether our past
-// acknowledgements can never commit them. own is the highest term in which we may have acknowledged an entry,
-// or 0 if that term is lost.
+// acknowledgements can never commit them. ownTerm is the highest term in which we may have acknowledged an entry, or 0
+// if that term is lost.
 //
-// The leader of a term U ≤ own commits an entry of ours when a majority of a configuration, including us, has
-// acknowledged it in U. The other members of that majority keep the entry for good. So a voter that lacks it
-// is either not a member, or acknowledges it later, in a term no lower than the voter's current one. Voters
-// in a term above own therefore never acknowledge it, and voters in own or above acknowledge it only to the
-// leader of own. That leader has the entry, or is storing it and answers that it has it (Replica.Entries). If
-// that leader lacks the entry, it will never have it, and counts no node for it. If every other voter lacks
-// the entry, the leader of own does, too.
+// The leader of a term U ≤ ownTerm commits one of our entries when a majority of a configuration, including us, has
+// acknowledged the entry in U. The other members of that majority keep the entry permanently. So a voter that lacks
+// the entry either is not in that majority, or acknowledges the entry later, in a term no lower than the voter's
+// current one. A voter whose term is > ownTerm therefore never acknowledges it, and a voter whose term is ≥ ownTerm
+// can acknowledge it only to the leader of ownTerm. That leader reports that it has the entry even while it is still
+// storing it (Replica.Entries). So if that leader lacks the entry, it will never have it, and counts no
+// acknowledgement for it. If every other voter lacks the entry, the leader of ownTerm lacks it too.
 //
-// The remaining nodes are this one and the voters that were not heard. They must not be a majority of any
-// configuration that we or a witness know, nor of one with a voter more or less. The damage may hide one such
-// change. A second change is appended only after the first is committed, and the voters that answered would
-// then have the first.
+// That leaves this node, and the voters that no answer rules out, as possible holders of the entry. They must not be a
+// majority of any configuration that we or a witness know. The damage may hide one configuration change, so the same
+// must hold with one voter more or fewer. It cannot hide two: a second change is appended only after the first is
+// committed, and the voters that answered would then have the first.
 func isNeverCommitted(self string, ownTerm uint64, configs [][]string, said []witness) bool {
 	configs = slices.Clone(configs)
 	var lack, above []string
@@ -72,7 +72,7 @@ func isNeverCommitted(self string, ownTerm uint64, configs [][]string, said []wi
 	return asked > 0
 }
 
-// lackingFromTerm returns the voters that lack the entry and are in the term own or above.
+// lackingFromTerm returns the running voters that lack the entry and whose term is at least minTerm.
 func lackingFromTerm(said []witness, minTerm uint64) (ids []string) {
 	for _, w := range said {
 		if w.Running && w.lacks && w.Term >= minTerm {
@@ -82,7 +82,7 @@ func lackingFromTerm(said []witness, minTerm uint64) (ids []string) {
 	return ids
 }
 
-// holders counts the voters that may hold an entry: all voters except the ones in lack.
+// holders counts the voters that may hold an entry: all voters except those that are listed as lacking it.
 // This node counts, whether it is in the configuration or not.
 func holders(self string, voters, lack []string) int {
 	n := 1
@@ -94,8 +94,8 @@ func holders(self string, voters, lack []string) int {
 	return n
 }
 
-// isMinority reports whether holders is less than a majority in three cases: of n voters, of n+1 voters with the new
-// voter as another holder, and of n-1 voters.
+// isMinority reports whether the holders of an entry are fewer than a majority in each of three configurations: n
+// voters, n+1 voters with the new voter as another holder, and n-1 voters.
 func isMinority(holders, n int) bool {
 	return holders < quorum.Of(n) && holders+1 < quorum.Of(n+1) && (n < 2 || holders < quorum.Of(n-1))
 }
@@ -103,20 +103,20 @@ func isMinority(holders, n int) bool {
 // unheardTerms is how much safeTerm raises the term if some voters did not answer.
 const unheardTerms = 1 << 20
 
-// safeTerm returns a term for a node that has lost its term and vote. The node has certainly not voted in
-// that term, nor promised anything in a later one. least is a term that it has seen. ok is false if too few
-// voters have answered.
+// safeTerm returns a term for a node that has lost its term and vote. The node has certainly not voted in that term,
+// nor promised anything in a later one. seenTerm is a term that the node is known to have reached. ok is false if too
+// few voters have answered.
 //
 // A candidate stores its term X before it asks for votes. If every other voter has answered, X is at most the
 // highest reported term, so the next term is free. Our own candidacy ended with the process: no node counts
 // the votes that we received or the requests that are still under way. The same holds for the entries that we
 // acknowledged, because their leader has reported its term too.
 //
-// If some voters did not answer, one of them may be the candidate, in a term X that no other node knows. It
-// needs pre-votes from a majority for each term that it tries. The silent voters and this node are no
-// majority, so it needs a pre-vote from a voter that answered. That voter must also have missed the vote
-// request, which follows on the same connection. In this way the term rises by one per election timeout.
-// Rising unseen by unheardTerms would take days, so safeTerm goes above that.
+// If some voters did not answer, one of them may be the candidate, in a term X that no other node knows. The candidate
+// needs pre-votes from a majority for each term that it tries. The silent voters and this node are not a majority, so
+// it needs a pre-vote from a voter that answered. For X to stay unknown, that voter must then have missed the vote
+// request, which follows on the same connection. Even so, the term rises only by one per election timeout. It would
+// take days to rise unnoticed by unheardTerms, so safeTerm adds that margin.
 func safeTerm(self string, seenTerm uint64, configs [][]string, said []witness) (term uint64, ok bool) {
 	configs = slices.Clone(configs)
 	var heard []string

@@ -37,8 +37,8 @@ const (
 type Node interface {
 	// Guard runs f, which uses the store. If the store has a fatal fault, f ends and Guard returns the fault.
 	Guard(f func() error) error
-	// WithoutRaft is Guard while Raft neither runs nor starts. If Raft does, it returns an error and does not run f. If
-	// f meets a full disk, it may make room and repeat f.
+	// WithoutRaft runs f as Guard does, but only while Raft is stopped. If Raft is running or starting, it returns an
+	// error and does not run f. If f fails on a full disk, WithoutRaft may free space and run f again.
 	WithoutRaft(f func() error) error
 	// IsRaftRunning reports whether Raft runs. While it does, entries that it has yet to read are not
 	// replaced.
@@ -51,7 +51,7 @@ type Node interface {
 	StandBack(ctx context.Context, d raftstore.Damage, interrupted bool) bool
 	// Resume starts Raft if no damage prevents it. It returns true if that has to be tried again.
 	Resume() (again bool)
-	// Fail ends the node.
+	// Fail stops the node with a fatal error.
 	Fail(err error)
 }
 
@@ -63,8 +63,8 @@ type Config struct {
 	Node      Node
 	Source    Source
 	Logger    hclog.Logger
-	// Forgot reports whether a node had acknowledged entries from first on, and its log, which ends at newest, has lost
-	// them. It may be nil.
+	// Forgot reports whether a node has lost entries that it had acknowledged, at or after the given index. The last
+	// argument is the newest entry that the node's log has. Forgot may be nil.
 	Forgot func(id string, first uint64, newest raftstore.EntryID) bool
 	// Installs counts checkpoints that replaced all of this node's data.
 	Installs   prometheus.Counter
@@ -137,8 +137,7 @@ func (r *Repairer) Run(ctx context.Context) {
 	}
 }
 
-// round tries once to repair all damage. left is true if some remains, and progress if it is less
-// than before.
+// round tries once to repair all damage. It reports whether any work is left, and whether the damage has shrunk.
 func (r *Repairer) round(ctx context.Context) (left, progress bool) {
 	// The order matters: a Raft that is still starting may have lost a goroutine already, and the next round
 	// must see that.
@@ -173,7 +172,7 @@ func errorsOf(d raftstore.Damage) []error {
 	return slices.DeleteFunc([]error{d.Stable, d.Checkpoint, d.Base}, func(err error) bool { return err == nil })
 }
 
-// hasLessDamage reports whether now has less damage than was.
+// hasLessDamage reports whether the second report lists less damage than the first.
 func hasLessDamage(was, now raftstore.Damage) bool {
 	count := func(d raftstore.Damage) (n uint64) {
 		for _, l := range d.Log {
@@ -196,7 +195,7 @@ func (r *Repairer) done() {
 	r.Logger.Info("all damage is repaired", "node", r.ID)
 }
 
-// reportRemaining notes what the repair waits for, and logs it when it changes.
+// reportRemaining stores the remaining damage and its reason for WaitsFor, and logs them when they change.
 func (r *Repairer) reportRemaining(d raftstore.Damage, err error) {
 	var what []string
 	for _, e := range errorsOf(d) {
@@ -258,8 +257,8 @@ func (r *Repairer) repair(ctx context.Context, d raftstore.Damage) error {
 	return errors.Join(errs...)
 }
 
-// uncommittedDamage returns the first damage to entries that are not known to be committed, if Raft is
-// stopped for it.
+// uncommittedDamage returns the first run of damaged entries that are not known to be committed. It returns none while
+// Raft is running.
 func (r *Repairer) uncommittedDamage() (d commitlog.Damage, ok bool) {
 	if r.Node.IsRaftRunning() {
 		return d, false
@@ -273,8 +272,8 @@ func (r *Repairer) uncommittedDamage() (d commitlog.Damage, ok bool) {
 	return d, false
 }
 
-// noPeerError returns the error for damage that no other node can repair, and ends the node if Raft cannot
-// run with it.
+// noPeerError returns the error for damage that no other node can repair. If Raft cannot run with that damage, it also
+// stops the node.
 func (r *Repairer) noPeerError(d raftstore.Damage) error {
 	err := errors.New("no other node is known to have the data; restore this node's data directory from a backup (logd inspect, logd recover)")
 	if d.Blocked && !r.Node.IsRaftRunning() {

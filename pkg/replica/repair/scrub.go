@@ -16,7 +16,7 @@ import (
 // all the time.
 const scrubPause = time.Minute
 
-// scrubNoted is the time between two notes within a pass.
+// scrubNoted is how often the Scrubber saves its progress during a pass.
 const scrubNoted = time.Minute
 
 // Scrubber reads everything in a store repeatedly, so that damage is found while the other nodes still have
@@ -25,14 +25,14 @@ type Scrubber struct {
 	ID     string // of this node
 	Store  *raftstore.Store
 	FS     vfs.FS
-	Dir    string // of the replica; a note there records the Scrubber's progress
+	Dir    string // the replica's directory, where the Scrubber saves its progress in a datadir.ScrubNote
 	Rate   int64  // bytes a second
 	Guard  func(func() error) error
 	Logger hclog.Logger
 
 	pace  pacer
 	note  datadir.ScrubNote
-	noted time.Time // when it was written
+	noted time.Time // when the note was last saved
 }
 
 // Run reads until ctx ends. It resumes where the node's last run stopped.
@@ -55,7 +55,7 @@ func (s *Scrubber) Run(ctx context.Context) {
 	}
 }
 
-// pass reads everything once, starting at the position in the note.
+// pass reads everything once, starting at the entry index that the saved progress names.
 func (s *Scrubber) pass(ctx context.Context) error {
 	if s.note.Began.IsZero() {
 		s.note.Began = time.Now()
@@ -81,7 +81,7 @@ func (s *Scrubber) pass(ctx context.Context) error {
 	return err
 }
 
-// write makes the note durable. Nothing is lost if that fails.
+// write saves the progress durably. A failure loses no data, so it is only logged.
 func (s *Scrubber) write() {
 	s.noted = time.Now()
 	s.note.Damaged = s.Store.Log().Stats().Damaged
@@ -96,7 +96,7 @@ type pacer struct {
 	next time.Time // when the next read may begin
 }
 
-// wait blocks until the next read may begin, and charges that read with bytes.
+// wait blocks until the next read may begin, and counts the size of that read against the rate.
 func (p *pacer) wait(ctx context.Context, bytes int64) error {
 	now := time.Now()
 	if p.next.Before(now) {

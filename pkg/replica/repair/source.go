@@ -22,8 +22,8 @@ type Source interface {
 	Known() []string
 	// Standing returns the Raft state that a node reports.
 	Standing(ctx context.Context, id string) (Standing, error)
-	// Entries passes those of the entries [first, last] that a node has to take, in order and a part at a
-	// time. If the node has none, it calls take once without entries. It returns take's error.
+	// Entries fetches the entries in [first, last] that a node has. It passes them to the callback in order, a few at
+	// a time. If the node has none, it calls the callback once without entries. It returns the callback's error.
 	Entries(ctx context.Context, id string, first, last uint64, take func(Extract) error) error
 	// Checkpoint returns a node's newest checkpoint at or below max. Index is 0 if there is none.
 	Checkpoint(ctx context.Context, id string, max uint64) (Checkpoint, error)
@@ -32,10 +32,10 @@ type Source interface {
 // Standing is the Raft state that another node reports about itself.
 type Standing struct {
 	Term    uint64 // as stored; 0 if the node does not know it
-	Running bool   // its Raft runs, so its log is whole above its newest checkpoint
+	Running bool   // its Raft runs, so its log is intact after its newest checkpoint
 	Leads   bool
 	Voters  []string // of its configuration; nil while its Raft does not run
-	// Frontiers says, in election's wire form, how far the nodes had acknowledged.
+	// Frontiers records up to which entry each node had acknowledged the log, as package election encodes it.
 	Frontiers []byte
 	// Newest is the last entry of its log. The term is 0 if that entry is damaged.
 	Newest raftstore.EntryID

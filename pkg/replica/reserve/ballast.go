@@ -17,8 +17,8 @@ const (
 	// ballastBytes is enough for the largest checkpoint and the small files that go with it. A log with smaller
 	// segments gets the size of one segment.
 	ballastBytes = 2 * raftstore.MaxStateBytes
-	// ballastSteps is the number of parts in which the file shrinks. Another program may take what is left over of a
-	// part, and the other parts then serve later deletions.
+	// ballastSteps is the number of steps in which the file shrinks. Another program may take the space that one step
+	// frees and retention does not use. The remaining steps are then still available for later deletions.
 	ballastSteps = 8
 	// ballastPause is how long the file stays small, so that the caller of shrink gets the space.
 	ballastPause = time.Minute
@@ -33,14 +33,14 @@ type ballast struct {
 	segment int64 // the size of the log's segments
 
 	mu      sync.Mutex
-	isWhole bool      // this process has allocated it; guarded by mu
+	isWhole bool      // this process has allocated the file at its full size; guarded by mu
 	shrunk  time.Time // when it last shrank; guarded by mu
 }
 
 func (b *ballast) path() string { return path.Join(b.dir, ballastFile) }
 
-// grow gives the file its full size. It does nothing if that would take the space that shrink has freed, most of the
-// free space, or the space of the last segment that fits.
+// grow gives the file its full size. It does nothing if the file has shrunk within ballastPause, if the file would
+// take more than half of the free space, or if a new segment fits on the disk only without the file.
 func (b *ballast) grow() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -90,8 +90,8 @@ func (d *Disk) growBallast() {
 	}
 }
 
-// WithBallast calls write, which frees more disk space than it takes. While write meets a full disk, WithBallast
-// shrinks the ballast file and calls it again. It returns the last error.
+// WithBallast calls the given function, which must free more disk space than it takes. As long as the function fails
+// on a full disk, WithBallast shrinks the ballast file and calls it again. It returns the last error.
 func (d *Disk) WithBallast(write func() error) error {
 	err, parts := write(), 0
 	for ; parts < ballastSteps && diskfull.IsInText(err) && d.ballast.shrink(); parts++ {

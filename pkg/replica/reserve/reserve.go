@@ -27,8 +27,9 @@ const (
 	// leastReserve and usualReserve bound the default reserve; see reserveOf.
 	leastReserve = 4 * raftstore.MaxStateBytes
 	usualReserve = 256 << 20
-	// lastRecordBytes is how many bytes of records a bare node still accepts: twice the entries that can be
-	// in flight when its disk fills. The node thus also gets the entries that follow them in the log.
+	// lastRecordBytes is how many bytes of records a node still accepts once it is bare (below half its reserve; see
+	// Disk). It is twice the size of the entries that can be in flight when the disk fills. Accepting those entries
+	// lets the node also receive the entries that follow them in the log.
 	lastRecordBytes = 2 * batcher.MaxEntriesInFlight * entry.MaxBatchBytes
 )
 
@@ -43,8 +44,8 @@ type Config struct {
 	Registerer prometheus.Registerer // may be nil
 }
 
-// Disk watches the free space on this node's disk, so that the node acts before the disk is full. There are
-// three levels. The node leaves a lower level an eighth of the reserve above where it entered it:
+// Disk watches the free space on this node's disk, so that the node acts before the disk is full. There are three
+// levels. To return to a higher level, the room must exceed the threshold by an eighth of the reserve:
 //
 //	room ≥ reserve        nothing is refused
 //	low: below it         the node tells its leader, which accepts records only while
@@ -54,8 +55,9 @@ type Config struct {
 //	bare: below half      a follower takes entries without records only, and the
 //	                      few records that were on their way (lastRecordBytes)
 //
-// Commits and acknowledgements pass while the leader and a majority can still append an eighth of the reserve:
-// to preallocated space, or beside a new segment. That rest is for the entries that free space.
+// Cursor commits and queue acknowledgements are accepted as long as the leader and a majority can still append an
+// eighth of the reserve. That much must be left either in preallocated space, or after allocating a new segment. This
+// last eighth is kept for the entries that free space.
 //
 // Room is the filesystem's free space plus the space that the log has preallocated, which no other program
 // can take.
@@ -66,10 +68,10 @@ type Disk struct {
 	diskReserve prometheus.Gauge
 	diskLow     prometheus.Gauge
 
-	state   atomic.Pointer[diskState] // written by look alone
-	taken   atomic.Int64              // bytes of records taken since the node is bare
-	since   atomic.Int64              // bytes of records taken since Note last requested a check
-	refused atomic.Uint64             // the log's last index + 1 when Admit last refused; 0: it has not since the node is bare
+	state   atomic.Pointer[diskState] // only the method look writes it
+	taken   atomic.Int64              // bytes of records accepted since the node became bare
+	since   atomic.Int64              // bytes of records accepted since Note last requested a check
+	refused atomic.Uint64             // the log's last index + 1 at Admit's last refusal; 0: none since becoming bare
 	soon    chan struct{}             // capacity 1: check now
 	// Planted is zero outside tests.
 	Planted planted.Reserve
@@ -78,7 +80,7 @@ type Disk struct {
 	hasWarnedOfBallast bool // used only by Run
 }
 
-// New returns a Disk after a first look.
+// New returns a Disk that has already checked the free space once.
 func New(cfg Config) *Disk {
 	d := &Disk{
 		cfg: cfg, soon: make(chan struct{}, 1),
@@ -100,13 +102,13 @@ func New(cfg Config) *Disk {
 	return d
 }
 
-// State returns the free bytes and the reserve at the last look, and IsLow.
+// State returns the free bytes and the reserve at the last check, and whether the node is below its reserve.
 func (d *Disk) State() (room, reserve uint64, low bool) {
 	s := d.state.Load()
 	return s.room, s.reserve, s.low
 }
 
-// diskState is what one look found. It is immutable.
+// diskState is the result of one check of the disk. It is immutable.
 type diskState struct {
 	room, reserve uint64 // bytes
 	preallocated  uint64 // the part of room that is in the log's files
@@ -120,7 +122,7 @@ func reserveOf(room, used, segment uint64) uint64 {
 	return max(min(max(usualReserve, 4*segment), (room+used)/4), segment+leastReserve)
 }
 
-// Run looks at the disk and keeps the ballast file until stop is closed.
+// Run checks the free space and maintains the ballast file, until stop is closed.
 func (d *Disk) Run(stop <-chan struct{}) {
 	ticks := time.NewTicker(reservePeriod)
 	defer ticks.Stop()
@@ -205,17 +207,17 @@ func (d *Disk) Note(size int64) {
 // IsLow reports whether this node is below its reserve.
 func (d *Disk) IsLow() bool { return d.state.Load().low }
 
-// IsSpent reports whether this node has no room even for the entries of consumers.
+// IsSpent reports whether this node has no room even for cursor commits and queue acknowledgements.
 func (d *Disk) IsSpent() bool {
 	s := d.state.Load()
 	return s.preallocated < s.reserve/8 && s.room < d.cfg.Segment+s.reserve/8
 }
 
-// IsRefusing reports whether this node's log ends where Admit has refused records.
+// IsRefusing reports whether Admit has refused records, and the log's last index has not changed since.
 func (d *Disk) IsRefusing() bool { return d.refused.Load() == d.cfg.Log.Last()+1 }
 
-// Admit refuses entries with records while this node is bare. Entries that are already in its log do not
-// count.
+// Admit refuses entries with records while this node is bare (see Disk), once it has accepted lastRecordBytes. Entries
+// that are already in its log do not count.
 func (d *Disk) Admit(entries []*raft.Log) error {
 	last := d.cfg.Log.Last()
 	var size int64

@@ -14,11 +14,12 @@ import (
 // Settings are the parts of one node's configuration that delete records. They are immutable.
 type Settings struct {
 	Limits
-	// TopicAges has the positive ages of the topic blocks, by TopicKey.
+	// TopicAges holds the retention ages that the configuration's topic blocks set, by TopicKey. All are positive.
 	TopicAges map[uint64]int64
 }
 
-// TopicKey returns the key of a topic in Settings. A hash keeps the name from callers that may not list the topic.
+// TopicKey returns the key of a topic in Settings. The key is a hash, to hide the name from callers that may not list
+// the topic.
 func TopicKey(name string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(name))
@@ -45,8 +46,8 @@ type report struct {
 
 func (r report) isStale() bool { return time.Since(r.received) > readingAge }
 
-// Note records the settings of node id, and reports whether they are news. s is nil for a version that does not
-// report them.
+// Note records the settings of a node, and reports whether they are new or have changed. s is nil if the node runs a
+// version of logd that does not report its settings.
 func (r *Reports) Note(id string, s *Settings) (isNews bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -59,8 +60,8 @@ func (r *Reports) Note(id string, s *Settings) (isNews bool) {
 	return !known || !was.settings.equals(s)
 }
 
-// Agreement returns what the leader self, whose settings are own, knows of the voters. A version that reports no
-// settings agrees with the leader.
+// Agreement compares the leader's settings with those that the voters have reported. The first two arguments are the
+// leader's id and settings. A voter whose version of logd reports no settings counts as agreeing with the leader.
 func (r *Reports) Agreement(self string, own *Settings, voters []string) Agreement {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,8 +104,9 @@ func (a Agreement) TopicAge(name string) time.Duration {
 	return time.Duration(a.agreed(func(s *Settings) int64 { return s.TopicAges[key] }))
 }
 
-// MayExpire reports whether the leader may delete records of a topic by its present age, which is 0 if retain applies.
-// A voter objects if its block for the topic has a longer age, and a majority must not object.
+// MayExpire reports whether the leader may delete records of a topic under the topic's current retention age. That age
+// is 0 if the cluster-wide retention applies. A voter agrees unless its configuration sets a longer age for the topic,
+// and a majority must agree.
 func (a Agreement) MayExpire(name string, age time.Duration) bool {
 	key, agreeing := TopicKey(name), 0
 	for _, s := range a.all {

@@ -13,14 +13,14 @@ import (
 // readingAge is how old a reading of another node's clock or settings may be.
 const readingAge = 10 * time.Second
 
-// reading is the time that another node reported between sent and received. Those two carry a monotonic
-// reading, so this node's own clock may jump.
+// reading is the time that another node reported, with the local times of the request and of the answer. The local
+// times come from the monotonic clock, so a jump of this node's wall clock does not affect them.
 type reading struct {
 	clock          time.Time
 	sent, received time.Time
 }
 
-// skewBounds returns the least and the most that the other clock may be ahead of now.
+// skewBounds returns a lower and an upper bound on how far the other node's clock is ahead of the given time.
 func (g reading) skewBounds(now time.Time) (least, most time.Duration) {
 	return g.clock.Add(time.Since(g.received)).Sub(now), g.clock.Add(time.Since(g.sent)).Sub(now)
 }
@@ -31,8 +31,8 @@ type Clocks struct {
 	byID map[string]reading // guarded by mu
 }
 
-// Note records the clock that node id reported. The request left at sent and the answer arrived at received.
-// Both must come from time.Now.
+// Note records the time that a node reported. The last two arguments are when the request was sent and when the answer
+// was received. Both must come from time.Now.
 func (c *Clocks) Note(id string, clock, sent, received time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,10 +67,10 @@ func (c *Clocks) IsInAgreement(self string, voters []string, now time.Time) bool
 	return agreeing >= quorum.Of(len(voters))
 }
 
-// MajorityTime returns a time that the clocks of a majority of voters have certainly reached, without this
-// node's own. If the voters that have reported are a majority only with this node, it returns their earliest
-// time: a stamp that is too late keeps records longer, and one that is too early loses them. ok is false if fewer
-// have reported.
+// MajorityTime returns a time that the clocks of a majority of voters have certainly reached, not counting this node's
+// clock. If the voters that have reported are a majority only together with this node, it still returns a time, the
+// earliest of theirs. That is safer than none: a timestamp that is too late only keeps records longer, but one that is
+// too early loses them. ok is false if even fewer voters have reported.
 func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,8 +87,8 @@ func (c *Clocks) MajorityTime(self string, voters []string) (_ time.Time, ok boo
 	return times[max(len(times)-quorum.Of(len(voters)), 0)], true
 }
 
-// Stamper corrects the timestamps of a leader whose clock is behind. Retention would otherwise take new records for
-// old ones as soon as the clock is right. The zero value corrects none.
+// Stamper corrects the timestamps of a leader whose clock is behind. Retention would otherwise mistake new records for
+// old ones as soon as the clock is set right. The zero value leaves all timestamps unchanged.
 type Stamper struct{ majority atomic.Pointer[reading] }
 
 // Set takes the result of Clocks.MajorityTime.

@@ -1,5 +1,5 @@
-// Package retention decides which records a cluster gives up, and how fast a node removes their files (I18 in
-// replica's DESIGN.md). The replica carries the decisions out.
+// Package retention decides which records a cluster deletes, and how fast a node removes their files (I18 in replica's
+// DESIGN.md). The replica carries the decisions out.
 package retention
 
 import (
@@ -13,8 +13,8 @@ const (
 	// clockTolerance is how far the clocks of voters may differ from the leader's, and how far in the future
 	// a valid timestamp may lie.
 	clockTolerance = time.Minute
-	// ageSteps and its two bounds limit how often age moves the lowest position: at most once per Age/ageSteps,
-	// clamped to the bounds. Each move costs an entry in the log.
+	// The age limit advances the lowest position at most once per Age/ageSteps, because each advance costs an entry in
+	// the log. That interval is clamped to [minAgeStep, maxAgeStep].
 	ageSteps   = 100
 	minAgeStep = time.Second
 	maxAgeStep = 10 * time.Minute
@@ -37,16 +37,17 @@ type Log interface {
 	Expired(cutoff, future int64, was commitlog.Expiry) (commitlog.Expiry, error)
 }
 
-// Policy decides which records the cluster gives up. Only the leader has one, and each leadership starts with
-// a new one.
+// Policy decides which records the cluster deletes. Only the leader has a Policy, and it starts with a new one each
+// time it becomes leader.
 type Policy struct {
 	Limits
 	expiry commitlog.Expiry
 	aged   time.Time // when age last moved the lowest position
 }
 
-// Decide returns the lowest position to keep, which is log.Lowest() if no record may go. clock is true if now
-// can be trusted. Otherwise no record expires by age. An error affects only the age limit.
+// Decide returns the lowest position to keep, which is log.Lowest() if no record may be deleted. The last argument
+// says whether the given time can be trusted. If it cannot, no record expires by age. An error affects only the age
+// limit.
 func (p *Policy) Decide(log Log, now time.Time, clock bool) (lowest record.Position, err error) {
 	lowest = record.Position(log.Lowest())
 	if p.Bytes > 0 {
