@@ -40,7 +40,7 @@ type ackCall struct {
 	dispatch.Finish
 	req    logv1.AckRequest
 	action dispatch.Action
-	lease  time.Duration // that an extension gave
+	lease  time.Duration // the new lease, if the action is Extend
 }
 
 // ack answers Topics.Ack.
@@ -97,7 +97,7 @@ func (s *Server) Finish(ctx context.Context, req *nodev1.FinishRequest) (*nodev1
 	by, calls, all := callerOf(ctx), make([]ackCall, len(acks)), make([]*dispatch.Finish, len(acks))
 	for i := range calls {
 		c := &calls[i]
-		if all[i] = &c.Finish; i > 0 { // admit has counted the first
+		if all[i] = &c.Finish; i > 0 { // Server.admit has counted the first call against the rate limit
 			c.Err = by.rates.Call(by.principal)
 		}
 		if c.Err == nil {
@@ -122,8 +122,8 @@ func (s *Server) Finish(ctx context.Context, req *nodev1.FinishRequest) (*nodev1
 	return resp, nil
 }
 
-// openAck decodes a request into c, and returns its refusal or nil. A caller that may not receive at the moment
-// gets no further records.
+// openAck decodes a request into c, and returns an error if the request is refused. If the caller lacks the right to
+// receive or is over its read rate, the acknowledgement proceeds, but leases no further records.
 func (s *Server) openAck(ctx context.Context, in *frame, c *ackCall) error {
 	req := &c.req
 	if err := in.decode(req); err != nil {
@@ -133,7 +133,7 @@ func (s *Server) openAck(ctx context.Context, in *frame, c *ackCall) error {
 	switch {
 	case !known:
 		return apierr.Invalid{Field: "action", Why: fmt.Sprintf("this node knows no action %d", req.GetAction())}
-	case req.GetDelayMs() != 0 && action != dispatch.Retry: // a retry that forgets its action would finish the record
+	case req.GetDelayMs() != 0 && action != dispatch.Retry: // a client that forgot to set Retry would finish the record
 		return apierr.Invalid{Field: "delay_ms", Why: "only the action retry has a delay"}
 	case req.GetNextRecords() != 0 && action != dispatch.Done:
 		return apierr.Invalid{Field: "next_records", Why: "only the action done leases further records"}

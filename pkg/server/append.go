@@ -25,9 +25,9 @@ const (
 	// most five, each of 256 KiB or of one record.
 	appendWindow = 16
 	appendBytes  = 8 << 20
-	// appendPatience is how long a batch may wait for the batches before it in its principal's rate. Its own
-	// bytes take at most a second more. A proxy treats a leader that is silent for three seconds as gone.
-	// After OVERLOADED, it retries at the given time with the same sequences.
+	// appendPatience is how long the principal's rate limit may delay a batch because of earlier batches. The batch's
+	// own size adds at most another second. The total must stay short, because a proxy treats a leader that is silent
+	// for three seconds as gone. After OVERLOADED, the proxy retries at the given time with the same sequence numbers.
 	appendPatience = time.Second
 )
 
@@ -44,7 +44,7 @@ func (s *Server) appendStream(stream grpc.ServerStream) error {
 			w.batch.Owner = owner
 			w.batch.SentAt, sentAt = sentAt, nil
 			if err == nil && w.batch.SentAt != nil && !s.replica.View().IsLeader {
-				err = s.leads(ctx) // a new leader would refuse it until it has applied its log
+				err = s.leads(ctx) // a new leader would refuse the batch until it has applied its log
 			}
 			return w, err
 		},
@@ -66,8 +66,8 @@ func sentAtOf(ctx context.Context) *record.Position {
 	return new(record.Position(at))
 }
 
-// parseAppend returns the write of an AppendRequest. The proxy has checked the records, too. The node
-// does not rely on it, since a record cannot be taken out of the log again.
+// parseAppend converts an AppendRequest to a write. It checks the records although the proxy has already done so,
+// since a record cannot be taken out of the log again.
 func (s *Server) parseAppend(ctx context.Context, by caller, in []byte) (w write, err error) {
 	r, err := record.ParseAppend(in)
 	switch {
@@ -96,8 +96,9 @@ func (s *Server) appendDefault(by caller, r *record.AppendRequest) (write, error
 	return write{batch: replica.Batch{Count: r.Count, Key: r.Key, Records: records, Timestamp: now}}, nil
 }
 
-// appendParts returns the write of a batch with parts. The proxy has enabled topics, but the cluster may have
-// been restored from an older copy since. Any permitted group then enables them again.
+// appendParts converts a batch with parts to a write. The proxy has enabled topics before sending it, but the cluster
+// may since have been restored from an older copy. In that case, the first permitted group of parts enables topics
+// again.
 func (s *Server) appendParts(ctx context.Context, by caller, parts []record.Part) (w write, err error) {
 	w = s.judge(by, parts)
 	if s.topics.IsEnabled() {

@@ -50,12 +50,13 @@ func (a *audit) denied(by caller, method string, err error) {
 	a.left.Inc()
 }
 
-// allowed logs a permitted call. more holds further key-value pairs for the line.
+// allowed logs a permitted call. The trailing arguments are further key-value pairs for the line.
 func (a *audit) allowed(by caller, method string, more ...any) {
 	a.allowedWithin(&a.changes, by, method, more...)
 }
 
-// consumer logs a call that may change a cursor or a queue. Clients' lines do not crowd out the operators'.
+// consumer logs a call that may change a cursor or a queue. Admins and other roles have separate limits, so that lines
+// about clients do not crowd out those about operators.
 func (a *audit) consumer(by caller, name record.Consumer, more ...any) {
 	q := &a.users
 	if by.identity.Role == tlsconf.RoleAdmin {

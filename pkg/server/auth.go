@@ -31,7 +31,7 @@ type caller struct {
 	// certificate.
 	principal string
 	grant     authz.Grant
-	rates     *throttle.Throttle // of principal; nil: it has none
+	rates     *throttle.Throttle // limits the principal's rates; nil: no limits apply
 	connected time.Time          // when its connection was opened
 }
 
@@ -94,8 +94,8 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 			return nil, err
 		}
 	}
-	// A proxy's own calls, such as watching the cluster, do not count against its clients' rates. Peers and
-	// operators have no rates, because they must get through especially under load.
+	// A proxy's own calls, such as watching the cluster, do not count against its clients' rate limits. Peers and
+	// operators have no rate limits, because they must get through especially under load.
 	if id.Role == tlsconf.RoleClient || ask.Proxied {
 		by.rates = s.rates
 		if err := by.rates.Call(by.principal); err != nil {
@@ -108,9 +108,9 @@ func (s *Server) admit(ctx context.Context, method string) (context.Context, err
 	return context.WithValue(ctx, callerKey{}, by), nil
 }
 
-// checkProxyCluster refuses a call that a proxy meant for another cluster. All nodes of that cluster may have been wiped,
-// and this cluster started at their addresses. It lacks the records that the proxy's clients wrote, and their
-// new records are not meant for it. The proxy tries another node, as it does when a node is not ready.
+// checkProxyCluster refuses a call that a proxy meant for another cluster. All nodes of that cluster may have been
+// wiped, and this cluster started at their addresses. This cluster lacks the records that the proxy's clients wrote,
+// and must not receive their new ones. The proxy tries another node, as it does when a node is not ready.
 func (s *Server) checkProxyCluster(ctx context.Context, by caller, method string) error {
 	meant := metadata.ValueFromIncomingContext(ctx, record.MetadataCluster)
 	if len(meant) == 0 {
@@ -153,7 +153,7 @@ type grantWatch struct {
 	by caller
 }
 
-// changed returns a channel that is closed when the rules have changed since the last look.
+// changed returns a channel that is closed when the access rules have changed since the grant was last checked.
 func (g *grantWatch) changed() <-chan struct{} { return g.by.grant.Changed() }
 
 // look renews the grant. It returns the refusal if the stream may not go on.
@@ -252,7 +252,7 @@ type callerStream struct {
 
 func (s *callerStream) Context() context.Context { return s.ctx }
 
-// wrapStream returns the stream with c as its caller, so that it lasts only as long as the grant of c.
+// wrapStream returns the stream with c as its caller, so that the stream ends when c loses its grant.
 func (c caller) wrapStream(stream grpc.ServerStream) grpc.ServerStream {
 	return &callerStream{ServerStream: stream, ctx: context.WithValue(stream.Context(), callerKey{}, c)}
 }

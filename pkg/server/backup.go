@@ -17,13 +17,14 @@ import (
 const (
 	// backupReadBytes is how much a backup reads from the log for one message.
 	backupReadBytes = 256 << 10
-	// backupBatches bounds the batches of a message, whose topic names may outweigh their records.
+	// backupBatches limits the batches in one message, because their topic names may be larger than their records.
 	backupBatches = 8192
 )
 
-// PlanBackup returns the topics at one position, after everything acknowledged before the call. The log shows
-// whole entries only, so that position cuts no atomic batch. The cursors and queues come from the same entry.
-// So the backup has the output or the dead letter of a record exactly if its consumer has finished that record.
+// PlanBackup returns the state of the topics at one position, which includes everything acknowledged before the call.
+// The records of an entry become readable together, so that position never splits an atomic batch. The state of the
+// cursors and queues comes from the same entry. So the backup contains the output or the dead letter of a record if
+// and only if its consumer has finished that record.
 func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
 	by, name := callerOf(ctx), req.GetTopic()
 	if name != "" { // first, so that only a caller with the right learns whether the topic exists
@@ -34,7 +35,7 @@ func (s *Server) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) 
 	if err := s.progress.catchUp(ctx, waitOf(req.GetWaitMs())); err != nil {
 		return nil, err
 	}
-	oldest := s.log.Lowest() // before the topics' lowest offsets, which lie at or above it
+	oldest := s.log.Lowest() // read before the topics' lowest offsets, so that their records lie at or above it
 	topics, consumers, err := s.topics.Moment(ctx)
 	if err != nil {
 		return nil, err
@@ -68,7 +69,7 @@ func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
 	return &nodev1.BackupTopic{Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), RetainNanos: int64(t.Age)}
 }
 
-// planConsumers adds consumers to the plan: those of the topic named by only, or all if only is empty.
+// planConsumers adds the consumers of onlyTopic to the plan, or all consumers if onlyTopic is empty.
 func planConsumers(plan *nodev1.BackupPlan, onlyTopic string, consumers []*machine.Consumer, topics []catalog.Topic) {
 	for _, c := range consumers {
 		if onlyTopic != "" && c.Topic != onlyTopic {
@@ -85,8 +86,8 @@ func planConsumers(plan *nodev1.BackupPlan, onlyTopic string, consumers []*machi
 	}
 }
 
-// permitBackup refuses a caller that may not consume every topic of the plan. The channel is closed when
-// the rules have changed since.
+// permitBackup refuses a caller that may not consume every topic of the plan. The returned channel is closed when the
+// access rules change after this check.
 func (s *Server) permitBackup(by caller, plan *nodev1.BackupPlan) (changed <-chan struct{}, _ error) {
 	for i, t := range plan.GetTopics() {
 		granted, err := s.permit(by, t.GetName())
@@ -103,8 +104,8 @@ func (s *Server) permitBackup(by caller, plan *nodev1.BackupPlan) (changed <-cha
 	return changed, nil
 }
 
-// refusePartialBackup refuses a backup by a program that knows no topics, if it would leave out a topic or a
-// cursor.
+// refusePartialBackup refuses a backup by a version of logd that predates topics, if the backup would leave out a
+// topic or a cursor.
 func (s *Server) refusePartialBackup() error {
 	topics, err := s.topics.List()
 	if len(topics) > 1 || len(s.topics.Consumers()) > 0 {
@@ -150,11 +151,12 @@ func (s *Server) FetchBackup(req *nodev1.FetchBackupRequest, stream nodev1.Node_
 type backupStream struct {
 	s       *Server
 	at, end record.Position
-	missing map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First moves on
+	missing map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First advances
 	single  *catalog.Topic                 // set if the plan has a single topic, which is read without the others
 }
 
-// openBackup checks that the ids in the plan belong to its names, since rights go by name and records by id.
+// openBackup starts reading a plan. It checks that each topic id in the plan matches its name, since rights are
+// checked by name but records are read by id.
 func (s *Server) openBackup(plan *nodev1.BackupPlan) (*backupStream, error) {
 	b := &backupStream{s: s, at: record.Position(plan.GetBegin()), end: record.Position(plan.GetEnd()), missing: map[uint64]*nodev1.BackupTopic{}}
 	for _, want := range plan.GetTopics() {
@@ -220,7 +222,8 @@ func (b *backupStream) readLog(resp *nodev1.FetchBackupResponse, r *room) error 
 	return err
 }
 
-// take moves past a batch of the topic id, and adds to resp those of its records that come next in the plan.
+// take advances the stream past a batch of the topic with that id. It adds to resp the batch's records that the plan
+// needs next.
 func (b *backupStream) take(resp *nodev1.FetchBackupResponse, id uint64, batch record.Batch) {
 	b.at = batch.End()
 	t, first := b.missing[id], uint64(batch.First)

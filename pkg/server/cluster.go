@@ -98,7 +98,7 @@ type growth struct {
 // next returns a channel that is closed when the log has grown.
 func (g *growth) next(s *Server) <-chan struct{} {
 	g.once.Do(func() {
-		told := s.log.Visible() // read here, or follow would miss the records that come before it runs
+		told := s.log.Visible() // read before the goroutine starts, so that it misses no growth
 		s.helpers.Go(func() { g.follow(s, told) })
 	})
 	g.mu.Lock()
@@ -106,7 +106,7 @@ func (g *growth) next(s *Server) <-chan struct{} {
 	return g.signal.Next()
 }
 
-// follow runs until the server stops.
+// follow fires the signal whenever the log has grown, until the server stops.
 func (g *growth) follow(s *Server, told uint64) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -206,8 +206,8 @@ func (s *Server) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Joi
 			return nil, apierr.Invalid{Field: "id", Why: why}
 		}
 	}
-	// Only a node that was in the configuration is bound to the cluster. But a leader that is deposed without
-	// knowing it may have missed the node's addition, so confirm leadership first.
+	// A node has a cluster id only if it was once in the configuration, so this one seems to have been removed. But a
+	// leader that is deposed without knowing it may have missed the node's addition, so confirm leadership first.
 	if req.GetClusterId() != "" {
 		if _, err := s.replica.ReadIndex(ctx); err != nil {
 			return nil, fmt.Errorf("join %s: %w", req.GetId(), err)
@@ -355,11 +355,12 @@ func (s *Server) tryRemoval(ctx context.Context, id string) error {
 var ErrDiskLow = errors.New("low on disk space")
 
 // checkRemoval refuses a removal that the remaining voters could not commit because too few of them answer. This
-// happens when an operator names a live node instead of a dead one. Raft uses the new configuration at once,
-// so the cluster would have no leader until the others are back, although the removed node is alive. bearable
-// asks the voters directly, because a new leader does not know yet which nodes are dead.
+// happens when an operator names a live node instead of a dead one. Raft uses the new configuration at once, so the
+// cluster would have no leader until the others are back, although the removed node is alive. checkRemoval asks the
+// voters directly, because a new leader does not know yet which nodes are dead.
 //
-// A voter with a low disk may take no entries. It counts only if the removed node is no better.
+// A voter that is low on disk space may refuse entries. It counts as available only if the node to be removed is also
+// low on disk space or does not answer.
 func (s *Server) checkRemoval(ctx context.Context, id string, peers []replica.Peer) error {
 	if s.cfg.Answers == nil {
 		return nil
@@ -389,7 +390,7 @@ func (s *Server) checkRemoval(ctx context.Context, id string, peers []replica.Pe
 	for _, other := range others {
 		s.helpers.Go(func() { answers <- answer{other, ask(other)} })
 	}
-	need := (len(others) + 1) / 2 // and this node, of len(others)+1
+	need := (len(others) + 1) / 2 // with this node, a majority of the len(others)+1 remaining voters
 	var silent []string
 	for range others {
 		if need == 0 {

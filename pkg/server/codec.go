@@ -17,20 +17,22 @@ import (
 type frame struct {
 	// in is a received message; it belongs to the receiver.
 	in []byte
-	// borrows asks the codec to put a large message into pooled. The receiver returns that to the pool.
+	// borrows asks the codec to copy a large message into a pooled buffer, and to set the next field to it. The
+	// receiver returns that buffer to the pool.
 	borrows bool
 	pooled  *[]byte
 	// waits is true if the request asks to wait for a record.
 	waits bool
-	// out is a message to send, in pieces that do not change any more, unless they
-	// lie in room.
+	// out is a message to send, in pieces. The pieces never change, except that pooled memory (see the next field) is
+	// reused after the send.
 	out [][]byte
-	// room, which may be nil, holds pieces of out. The frame is sent only once, and gRPC then owns room. gRPC
-	// frees it for the next read when everything is written.
+	// room is the pooled memory that backs pieces of the outgoing message, or nil. The frame is sent only once, and
+	// gRPC then owns this memory. gRPC returns it to the pool when the whole message is written.
 	room mem.Buffer
 }
 
-// IsLongPoll tells package telemetry that the duration of this request is no latency.
+// IsLongPoll reports whether the request waits for records. Package telemetry leaves such calls out of its latency
+// histogram.
 func (f *frame) IsLongPoll() bool { return f.waits }
 
 // receiveRequest decodes the only request of a stream into m.
@@ -42,7 +44,8 @@ func receiveRequest(stream grpc.ServerStream, m proto.Message) error {
 	return req.decode(m)
 }
 
-// decode moves the received message into m. A call that waits thus keeps only the fields that it has checked.
+// decode unmarshals the received message into m, and drops the raw bytes and unknown fields. A call that waits thus
+// keeps only the fields that it has checked in memory.
 func (f *frame) decode(m proto.Message) error {
 	in := f.in
 	f.in = nil

@@ -6,8 +6,8 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// CompareHash returns this node's hash of the state at an announced entry to a peer. If the hashes differ,
-// this node asks the voters as well.
+// CompareHash answers a peer with this node's hash of the state at an entry that was announced for comparison. If the
+// peer's hash differs, this node also compares its own with those of the voters.
 func (s *Server) CompareHash(ctx context.Context, req *nodev1.CompareHashRequest) (*nodev1.CompareHashResponse, error) {
 	known, hash, err := s.replica.CompareHash(callerOf(ctx).identity.Name, req.GetIndex(), req.GetHash())
 	if err != nil {

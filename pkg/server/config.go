@@ -56,8 +56,8 @@ type Replica interface {
 	// Recall marks the parts of a group whose request key is known as duplicates. It needs the leader.
 	Recall(group []record.Part) ([]machine.PartOutcome, error)
 	WaitPosition(ctx context.Context, position record.Position, bound time.Duration) error
-	// CompareHash returns this node's fingerprint of the state at an announced entry. name is the
-	// certificate name of the asking peer, and digest is that peer's fingerprint.
+	// CompareHash returns this node's hash of the state at an entry that was announced for comparison. name is the
+	// certificate name of the asking peer, and digest is that peer's hash.
 	CompareHash(name string, index, digest uint64) (known bool, own uint64, err error)
 	// ReadIndex returns the position that a linearizable read has to see. It needs the leader.
 	ReadIndex(ctx context.Context) (record.Position, error)
@@ -105,10 +105,10 @@ type Pending interface {
 type Log interface {
 	Visible() uint64
 	Lowest() uint64
-	// Wait blocks until off is readable.
+	// Wait blocks until the record at the given position is readable.
 	Wait(ctx context.Context, off uint64) error
-	// ReadInto returns whole batches, starting with the one that contains off. It calls room to get the
-	// memory for data that it reads from the disk.
+	// ReadInto returns complete batches, starting with the one that contains the given position. It calls the given
+	// function to allocate memory for data that it reads from the disk.
 	ReadInto(off uint64, maxBytes int, room func(n int) []byte) ([]commitlog.RecordBatch, error)
 }
 
@@ -132,7 +132,8 @@ type Config struct {
 	NodeID  string
 	Version string
 	Process string // random; differs at each start of the node
-	// Hold returns how firmly the process holds NodeID. Nil: Stats omits it.
+	// Hold returns this process's claim to NodeID, which decides which of two processes with the same id keeps
+	// running. Nil: Stats omits it.
 	Hold func() *nodev1.Hold
 	// Retention returns the node's settings that delete records. Nil: Stats omits them.
 	Retention func() *nodev1.Retention
@@ -143,8 +144,8 @@ type Config struct {
 	Keyring  Keyring // nil: there is no gossip
 	TLS      *tlsconf.Source
 	Authz    *authz.Authorizer // nil: roles alone decide
-	// Declared returns the age in this node's topic block of that name, if there is such a block. Nil: there
-	// are none.
+	// Declared returns the retention age that this node's configuration sets for a topic. ok is false if the
+	// configuration has no block for that topic. Nil: there are no topic blocks.
 	Declared func(topic string) (age time.Duration, ok bool)
 
 	// Addresses returns the host:port of a node's RPC listener, or "" if it is unknown.
@@ -155,7 +156,8 @@ type Config struct {
 	// Autopilot returns this node's assessment of the servers while it leads, and nil otherwise.
 	// Nil: Stats omits it.
 	Autopilot func() *nodev1.Autopilot
-	// Answers returns nil if another node answers a call, or ErrDiskLow. Nil: no node is asked before a removal.
+	// Answers probes another node. It returns nil if the node answers, ErrDiskLow if it answers but is low on disk
+	// space, and another error otherwise. Nil: no node is probed before a removal.
 	Answers func(ctx context.Context, id string) error
 	// Readers counts the calls that read. Nil: they are not counted.
 	Readers *Readers
@@ -168,10 +170,10 @@ type Config struct {
 	HandshakeTimeout     time.Duration  // TLS and HTTP/2 preface, each
 	ConnectionAge        time.Duration  // ± 10 % jitter
 	SendTimeout          time.Duration  // how long one message or burst may wait for its receiver
-	Rates                throttle.Rates // of each principal; nodes and admins have none
+	Rates                throttle.Rates // limits for each principal; nodes and admins have none
 	OffsetsInterval      time.Duration  // between views on WatchCluster when only offsets move
-	// Connections bounds the connections of clients and proxies, half of Kept for
-	// each. Zero: derived from the process's limit on file descriptors.
+	// Connections limits the connections of clients and of proxies. Each of the two roles gets half of Budget.Kept.
+	// Zero: derived from the process's limit on file descriptors.
 	Connections netlimit.Budget
 
 	// Clock stamps records. Lags are measured against it, and Stats reports it. It may jump, and it may

@@ -11,13 +11,13 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// connections counts and limits the connections to the RPC port. Clients and proxies have separate limits, so
-// that a client that forgets to close keeps no proxy out. One client may use at most half of the clients'
-// limit, so that it does not keep out all others. Nodes and admins are only counted.
+// connections counts and limits the connections to the RPC port. Clients and proxies have separate limits, so that a
+// client that leaks connections cannot lock out a proxy. One client may use at most half of the clients' limit, so
+// that it cannot lock out all other clients. Nodes and admins are only counted.
 type connections struct {
-	fresh   *netlimit.Newest // have shown no certificate yet
+	fresh   *netlimit.Newest // connections that have not presented a certificate yet
 	known   map[tlsconf.Role]*netlimit.Gate
-	refused *prometheus.CounterVec // by why: client, proxy, unknown, handshake
+	refused *prometheus.CounterVec // by reason: client, proxy, unknown, handshake
 }
 
 func newConnections(b netlimit.Budget, reg prometheus.Registerer) (*connections, error) {

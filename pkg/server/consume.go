@@ -122,12 +122,12 @@ func (s *Server) streamFrom(stream grpc.ServerStream, q readCall) error {
 
 // responder makes the ConsumeResponses of a stream.
 type responder struct {
-	encode func(to, rec []byte, offset record.Offset) []byte // appends one, with a copy of the record
+	encode func(to, rec []byte, offset record.Offset) []byte // appends a response with a copy of the record
 	extra  int                                               // the most that encode adds to a plain response
 }
 
-// sendSome waits for the record at q.offset and for the caller's rate. It sends some of the records from
-// there on, and moves q.offset past them.
+// sendSome waits until the record at q.offset exists and the caller's rate limit allows a read. It sends some of the
+// records from there on, and moves q.offset past them.
 func (s *Server) sendSome(ctx context.Context, snd *sender, q *readCall, respond responder) error {
 	if err := q.wait(ctx, q.offset); err != nil {
 		return err

@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// permitConsumer is permit for the topic of a cursor or a queue. A node that knows another leader refuses the
-// call here, before it has sent headers or written an audit line.
+// permitConsumer checks the caller's right on the topic of a cursor or a queue (see Server.permit). A node that knows
+// another leader refuses the call here, before it has sent headers or written an audit line.
 func (s *Server) permitConsumer(ctx context.Context, name record.Consumer, actions ...authz.Action) (caller, error) {
 	by, err := s.permit(callerOf(ctx), name.Topic, actions...)
 	if err = cmp.Or(err, name.Check()); err != nil {
@@ -28,7 +28,7 @@ func (s *Server) permitConsumer(ctx context.Context, name record.Consumer, actio
 	return by, nil
 }
 
-// dispatchCaller returns c as the caller of a call that may create the consumer.
+// dispatchCaller converts c to a dispatch.Caller, for a call that may create the named cursor or queue.
 func (c caller) dispatchCaller(name record.Consumer) dispatch.Caller {
 	return dispatch.Caller{Principal: c.principal, Creator: c.creator(record.Part{Topic: name.Topic})}
 }
@@ -40,14 +40,14 @@ func (s *Server) auditFirstUse(by caller, name record.Consumer) {
 	}
 }
 
-// consumerState is a cursor or a queue with the figures of this moment.
+// consumerState is a cursor or a queue with its current activity and lag.
 type consumerState struct {
 	*machine.Consumer
 	dispatch.Activity
 	lag catalog.Lag
 }
 
-// stateOf returns the figures of c. With an error, the lag or its age is 0.
+// stateOf returns c with its current activity and lag. If it returns an error, the lag or the age of the lag is 0.
 func (s *Server) stateOf(c *machine.Consumer) (consumerState, error) {
 	lag, err := s.topics.Lag(c, s.cfg.Clock())
 	return consumerState{c, s.replica.Consumers().Activity(c), lag}, err
@@ -71,8 +71,8 @@ func (s *Server) changeConsumer(ctx context.Context, name record.Consumer, chang
 	return state, err
 }
 
-// listConsumers calls add for one page of the queues, or else of the cursors, that the caller may see. It
-// reports whether another page follows.
+// listConsumers lists one page of either the queues or the cursors that the caller may see, and passes each to the
+// callback. It reports whether another page follows.
 func (s *Server) listConsumers(ctx context.Context, req *logv1.ListConsumersRequest, queues bool, add func(consumerState)) (more bool, _ error) {
 	by, topic, name := callerOf(ctx), req.GetTopic(), req.GetName()
 	if err := s.openList(ctx, by, topic); err != nil {
@@ -81,7 +81,7 @@ func (s *Server) listConsumers(ctx context.Context, req *logv1.ListConsumersRequ
 	after := record.Consumer{Topic: cmp.Or(req.GetAfterTopic(), topic), Name: req.GetAfterName(), Queue: queues}
 	room := min(cmp.Or(req.GetLimit(), maxListed), maxListed)
 	for _, c := range s.topics.Consumers() {
-		if err := ctx.Err(); err != nil { // a large policy may take its time over each name
+		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
 			return false, err
 		}
 		if c.Queue != queues || c.Compare(after) <= 0 || topic != "" && c.Topic != topic || name != "" && c.Name != name || !by.canSee(c.Topic) {

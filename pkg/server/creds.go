@@ -26,7 +26,7 @@ type door struct {
 	raft    func(conn net.Conn, name string)
 
 	conns *connections
-	turns *netlimit.Turns // of the handshakes
+	turns *netlimit.Turns // limits concurrent handshakes
 	// client wraps a client's connection before gRPC gets it.
 	client func(net.Conn) net.Conn
 

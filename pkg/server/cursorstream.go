@@ -21,8 +21,9 @@ type holdRequest interface {
 	GetExclusive() bool
 }
 
-// withCursorHold runs work as a tail that holds a cursor. The context of work ends with the hold. The cursor is then
-// free at once, even if work is stuck in a send.
+// withCursorHold takes hold of a cursor and runs the callback as a reading stream (see Server.tail). When the hold
+// ends, the callback's context is cancelled and the cursor is released at once, even if the callback is stuck in a
+// send.
 func (s *Server) withCursorHold(stream grpc.ServerStream, req holdRequest, work func(context.Context, *sender, *dispatch.Hold) error) error {
 	name := cursorOf(req)
 	by, err := s.permitCursorRead(stream.Context(), name, req.GetDone())

@@ -1,5 +1,5 @@
-// Package server serves a node's RPC port: the services log.v1.Log, log.v1.Topics and node.v1.Node over
-// mutual TLS. It also hands over Raft's connections, which come to the same port.
+// Package server serves a node's RPC port: the services log.v1.Log, log.v1.Topics and node.v1.Node over mutual TLS.
+// Raft's connections arrive at the same port, and the server passes them to Raft.
 //
 // Invariants. A record leaves with the offset that the log gave it. The server removes a client's offset,
 // term and type from every record before submitting it, and appends the offset to the stored bytes on the way
@@ -8,10 +8,10 @@
 // id belongs to another record is refused, never acknowledged. The server reads a caller's identity from its
 // certificate once per connection, and every method names the roles that it accepts.
 //
-// The refusal of a part is an outcome of its batch, and ends no Append stream (parts.go). The right on a
-// topic is checked before the topic is looked up, so a refusal does not tell whether it exists (rights.go).
-// Every read by offset goes through the catalog, and log.v1.Log means the topic "default" (reading.go).
-// Only the leader answers for cursors and queues, through package dispatch. longpoll.go says when a wait ends.
+// A refused part is reported in the result of its batch, and does not end an Append stream (parts.go). The right on a
+// topic is checked before the topic is looked up, so a refusal does not reveal whether it exists (rights.go). Every
+// read by offset goes through the catalog, and log.v1.Log means the topic "default" (reading.go). Only the leader
+// answers for cursors and queues, through package dispatch. longpoll.go says when a wait ends.
 //
 // A node that has lost leadership makes its clients reconnect, by writing a GOAWAY between gRPC's frames.
 // reconnect.go explains why. Proxies know the leader, and stay connected.

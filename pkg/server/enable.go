@@ -30,8 +30,9 @@ func (s *Server) EnableTopics(ctx context.Context, req *nodev1.EnableTopicsReque
 	return &nodev1.EnableTopicsResponse{}, s.enableFor(ctx, by, parts...)
 }
 
-// enableFor enables topics if there are parts. The caller already has the right on their topics. The switch
-// cannot be undone, so enableFor first refuses a request that can never succeed. It does not judge conditions.
+// enableFor enables topics if the request has parts. The caller's rights on their topics are already checked. Enabling
+// cannot be undone, so enableFor first refuses a request that can never succeed. It does not check the expected
+// offsets of conditional writes.
 func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part) error {
 	if len(parts) == 0 || s.topics.IsEnabled() {
 		return nil
@@ -51,7 +52,7 @@ func (s *Server) enableFor(ctx context.Context, by caller, parts ...record.Part)
 
 // mayEnable returns the refusal that the state machine would give for a group if topics were enabled now.
 func (s *Server) mayEnable(by caller, group []record.Part) error {
-	if done := group[0].Done; done != nil { // this cluster has given no tokens
+	if done := group[0].Done; done != nil { // a cluster without topics has issued no done tokens
 		return &dispatch.RefusedError{Consumer: done.Consumer, Verdict: machine.Moved}
 	}
 	for _, p := range group {
@@ -62,8 +63,8 @@ func (s *Server) mayEnable(by caller, group []record.Part) error {
 	return nil
 }
 
-// leads returns nil once a majority has confirmed that this node leads. The catalog then shows all that
-// the cluster has acknowledged before the call.
+// leads returns nil once a majority has confirmed that this node leads. The catalog then reflects everything that the
+// cluster acknowledged before the call.
 func (s *Server) leads(ctx context.Context) error {
 	_, err := s.progress.confirm(ctx)
 	if errors.As(err, new(apierr.Behind)) {

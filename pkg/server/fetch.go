@@ -48,7 +48,7 @@ func (s *Server) parseFetch(by caller, in []byte, named bool) (f *fetchCall, err
 	return f, err
 }
 
-// fetch returns the handler of Node.Fetch or, if named, of Node.FetchTopic.
+// fetch returns the handler of Node.FetchTopic if the argument is true, and otherwise that of Node.Fetch.
 func (s *Server) fetch(named bool) frameHandler {
 	return func(ctx context.Context, req *frame) (*frame, error) {
 		f, err := s.parseFetch(callerOf(ctx), req.in, named)
@@ -80,8 +80,8 @@ func (s *Server) fetchOnce(ctx context.Context, f *fetchCall) (*frame, error) {
 	return s.nextFetchResponse(f, (*throttle.Throttle).HasRead)
 }
 
-// nextFetchResponse returns a response with the batches from f.offset on, and moves f.offset past them. It passes their
-// size to count.
+// nextFetchResponse returns a response with the batches from f.offset on, and moves f.offset past them. The callback
+// counts their size against the caller's rate limit.
 func (s *Server) nextFetchResponse(f *fetchCall, count func(t *throttle.Throttle, principal string, n int)) (*frame, error) {
 	var r room
 	batches, err := s.read(f.topic, f.offset, fetchBytes(f.req.GetMaxBytes()), &r)
@@ -94,7 +94,8 @@ func (s *Server) nextFetchResponse(f *fetchCall, count func(t *throttle.Throttle
 	return &frame{out: f.response(batches), room: r.buf}, nil
 }
 
-// response encodes a FetchResponse in the caller's terms. Without batches it is a heartbeat.
+// response encodes a FetchResponse, with positions or offsets as the caller expects. Without batches it is a
+// heartbeat.
 func (f *fetchCall) response(batches []record.Batch) [][]byte {
 	next := record.Position(f.shown())
 	for i := range batches {
@@ -111,7 +112,8 @@ func (f *fetchCall) response(batches []record.Batch) [][]byte {
 	return record.FetchResponse(batches, next, lowest, f.cluster)
 }
 
-// fetchStream returns the handler of Node.FetchStream or, if named, of Node.FetchTopicStream.
+// fetchStream returns the handler of Node.FetchTopicStream if the argument is true, and otherwise that of
+// Node.FetchStream.
 func (s *Server) fetchStream(named bool) streamHandler {
 	return func(stream grpc.ServerStream) error {
 		in := new(frame)
@@ -134,7 +136,7 @@ func (s *Server) fetchStream(named bool) streamHandler {
 		if ms := f.req.GetHeartbeatMs(); ms != 0 {
 			heartbeat = min(max(time.Duration(ms)*time.Millisecond, minHeartbeat), maxWait)
 		}
-		waits := !named // the first message tells the topic's id at once
+		waits := !named // for a named topic, send the first message at once, to report the topic's id
 		return s.follow(stream, &f.readCall, f.req.GetMinPosition(), waitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *sender) error {
 			if waits {
 				if err := f.waitFor(ctx, f.offset, heartbeat); err != nil {
@@ -166,8 +168,8 @@ func (s *Server) sendFetched(ctx context.Context, snd *sender, f *fetchCall, hea
 	return snd.send(out)
 }
 
-// follow runs a stream that reads a topic, for as long as the caller has the right on that topic. It
-// opens q within the bound, and then repeats step until that fails.
+// follow runs a stream that reads a topic, for as long as the caller has the right on that topic. It opens q within
+// the given time limit, and then calls the step function repeatedly until it fails.
 func (s *Server) follow(stream grpc.ServerStream, q *readCall, seen uint64, bound time.Duration, step func(context.Context, *sender) error) error {
 	if err := unaryOnly(q.linear); err != nil {
 		return err
@@ -186,9 +188,9 @@ func (s *Server) follow(stream grpc.ServerStream, q *readCall, seen uint64, boun
 	})
 }
 
-// tail runs a stream that reads, and sends its headers at once. It cancels the context of work with DRAINING
-// when the server stops, and with PERMISSION_DENIED when the caller loses its right. This takes effect after
-// the message or burst under way.
+// tail runs the callback to serve a stream that reads, and sends the stream's headers at once. It cancels the
+// callback's context with DRAINING when the server stops, and with PERMISSION_DENIED when the caller loses its right.
+// This takes effect after the message or burst under way.
 func (s *Server) tail(stream grpc.ServerStream, work func(context.Context, *sender) error) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(errEnded)

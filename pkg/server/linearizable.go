@@ -17,7 +17,7 @@ const (
 	// linearWait limits a linearizable read, unless the caller's deadline is earlier. It covers the leader's
 	// answer and, on a follower, the wait to catch up with that answer.
 	linearWait = 5 * time.Second
-	// askTimeout bounds one question to the leader, for all reads that wait for it.
+	// askTimeout limits one ReadIndex request to the leader, which all waiting reads share.
 	askTimeout = 2 * time.Second
 )
 
@@ -35,13 +35,13 @@ func linearTime(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, left, errUnconfirmed)
 }
 
-// ReadPoint is what a node must show before it answers a linearizable read.
+// ReadPoint is how far a node must have applied the log before it answers a linearizable read.
 type ReadPoint struct {
 	Position     record.Position
 	TopicChanges uint64 // counts creations, changes and deletions of topics, which take no position
 }
 
-// confirm returns what this node shows after a majority has confirmed that it leads.
+// confirm has a majority confirm that this node leads, and then returns this node's ReadPoint.
 func (r *nodeProgress) confirm(ctx context.Context) (ReadPoint, error) {
 	ctx, cancel := linearTime(ctx)
 	defer cancel()
@@ -52,8 +52,8 @@ func (r *nodeProgress) confirm(ctx context.Context) (ReadPoint, error) {
 	return ReadPoint{position, r.topics.Changes()}, err
 }
 
-// catchUp waits until this node shows all that the cluster has acknowledged before the call. The
-// bound is for the wait after the leader's answer.
+// catchUp waits until this node has applied everything that the cluster acknowledged before the call. The time limit
+// applies only to the wait after the leader has answered.
 func (r *nodeProgress) catchUp(ctx context.Context, bound time.Duration) error {
 	point, err := r.linearize(ctx)
 	if err != nil {
@@ -70,8 +70,8 @@ func (r *nodeProgress) catchUp(ctx context.Context, bound time.Duration) error {
 	return err
 }
 
-// linearize returns the point that a read which begins now has to see. A follower
-// asks the leader; reads that come together share the question.
+// linearize returns the point that a read which begins now has to see. A follower asks the leader, and concurrent
+// reads share one request.
 func (r *nodeProgress) linearize(ctx context.Context) (point ReadPoint, err error) {
 	if r.replica.View().LeaderID == r.self {
 		return r.confirm(ctx)

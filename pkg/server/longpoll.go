@@ -27,14 +27,14 @@ type pollAnswer struct {
 	position record.Position
 }
 
-// longPoll runs a unary read that may wait for waitMs, under the caller's read rate. The context of read ends
-// when the server stops or the caller loses its right.
+// longPoll runs the callback as a unary read that may wait for waitMs, under the caller's read rate limit. The
+// callback's context ends when the server stops or the caller loses its right.
 func (s *Server) longPoll(ctx context.Context, by caller, waitMs uint32, read func(context.Context, time.Duration) (pollAnswer, error)) (*frame, error) {
 	if err := by.rates.MayRead(by.principal); err != nil {
 		return nil, err
 	}
 	wait := millis(waitMs)
-	if wait > 0 && wait <= dispatch.MaxWait { // read refuses a longer one
+	if wait > 0 && wait <= dispatch.MaxWait { // the callback refuses a longer wait
 		wait = min(wait, s.longestWait(ctx, by))
 		watched, cancel := context.WithCancelCause(ctx)
 		defer cancel(errEnded)
@@ -59,9 +59,9 @@ func (s *Server) setPositionTrailer(ctx context.Context, position record.Positio
 	_ = grpc.SetTrailer(ctx, metadata.MD{record.MetadataPosition: {told}}) // fails only if the caller has gone
 }
 
-// longestWait returns how long a call can wait and still answer before its deadline, and before gRPC closes its
-// connection for its age. The grace begins after nine tenths of that age at the earliest, and has not begun for
-// a connection that brings new calls.
+// longestWait returns how long a call can wait and still answer before its deadline, and before gRPC closes the
+// connection for exceeding ConnectionAge. gRPC closes it after a grace period (ageGrace). That period begins after
+// nine tenths of ConnectionAge at the earliest, and cannot have begun while the connection still delivers new calls.
 func (s *Server) longestWait(ctx context.Context, by caller) time.Duration {
 	left := max(0, s.cfg.ConnectionAge/10*9-time.Since(by.connected)) + ageGrace
 	if deadline, ok := ctx.Deadline(); ok {

@@ -28,7 +28,8 @@ func (m *mirrorServer) StartTopic(ctx context.Context, req *nodev1.StartTopicReq
 	return &nodev1.StartTopicResponse{}, m.s.replica.StartTopic(ctx, req.GetTopic(), record.Offset(req.GetOffset()))
 }
 
-// Copy appends batches to their copies. The source has accepted the records, so this node's max_record_size does not apply.
+// Copy appends batches from the source cluster to this cluster's copies of their topics. The source has accepted the
+// records, so this node's max_record_size does not apply.
 func (m *mirrorServer) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.CopyResponse, error) {
 	by, batches := callerOf(ctx), make([]entry.Copied, len(req.GetBatches()))
 	for i, b := range req.GetBatches() {
@@ -61,14 +62,14 @@ func (m *mirrorServer) ChangeLink(ctx context.Context, req *nodev1.MirrorChangeR
 	return resp, err
 }
 
-// ChangeCopies changes copies that the caller administers.
+// ChangeCopies changes this cluster's copies of mirrored topics. The caller must administer those topics.
 func (m *mirrorServer) ChangeCopies(ctx context.Context, req *nodev1.MirrorChangeRequest) (*nodev1.MirrorChangeResponse, error) {
 	c, err := m.decode(req, entry.Bind, entry.SkipGap)
 	if err != nil {
 		return nil, err
 	}
 	by := callerOf(ctx)
-	if len(c.Consumers) > 0 && !by.canAdminister("*") { // their version counts for all topics of the link
+	if len(c.Consumers) > 0 && !by.canAdminister("*") { // copied consumers have one version for the whole link
 		return nil, apierr.PermissionDenied{Why: "copying cursors and queues takes the right admin on *"}
 	}
 	for i := range c.Consumers {
@@ -87,7 +88,7 @@ func (m *mirrorServer) ChangeCopies(ctx context.Context, req *nodev1.MirrorChang
 	return m.change(ctx, c)
 }
 
-// decode returns the change of a request, whose op lies in [first, last].
+// decode returns the change in a request. It refuses a change whose op is outside [first, last].
 func (m *mirrorServer) decode(req *nodev1.MirrorChangeRequest, first, last entry.MirrorOp) (*entry.MirrorChange, error) {
 	c, err := entry.DecodeControl(req.GetChange())
 	if err != nil || c.Mirror == nil || c.Mirror.Op < first || c.Mirror.Op > last {
@@ -112,7 +113,8 @@ func (m *mirrorServer) checkCluster(meant string) error {
 	return nil
 }
 
-// permitMatch is permit for a topic that the caller has selected by a pattern, and whose name it may not know.
+// permitMatch checks the caller's right on a topic that it has selected by a pattern. The refusal omits the topic's
+// name if the caller may not see that topic.
 func (m *mirrorServer) permitMatch(by caller, topic string) error {
 	_, err := m.s.permit(by, topic)
 	if errors.As(err, new(apierr.PermissionDenied)) && !by.canSee(topic) {

@@ -38,11 +38,11 @@ func (m *mirrorServer) Describe(ctx context.Context, req *nodev1.DescribeRequest
 	return d, nil
 }
 
-// describeTopics adds the topics to d. It reads the consumers before the topics' offsets, so that the output of
-// every finished input lies below those offsets.
+// describeTopics adds the topics to d. It reads the consumers before the topics' offsets. So if a consumer has
+// finished a record, the output that it produced for that record lies below those offsets.
 func (m *mirrorServer) describeTopics(by caller, req *nodev1.DescribeRequest, d *nodev1.Description) error {
 	c := m.s.topics
-	settledID, _ := c.NextID() // the consumers of a newer topic's name may belong to a deleted topic
+	settledID, _ := c.NextID() // for a newer topic, the consumers below may be those of a deleted one of that name
 	consumers := map[string][][]byte{}
 	for _, k := range c.Consumers() {
 		consumers[k.Topic] = append(consumers[k.Topic], k.Append(nil))
@@ -104,13 +104,13 @@ func (m *mirrorServer) describeTopic(t catalog.Topic, req *nodev1.DescribeReques
 
 // appendedAt returns when the record of t at offset was appended, in unix ns, or 0 if the node does not know.
 func (m *mirrorServer) appendedAt(t catalog.Topic, lowest, offset record.Offset) int64 {
-	if offset+1 == t.Next && t.End > 0 && t.LastWrite != 0 { // it outlasts the record
+	if offset+1 == t.Next && t.End > 0 && t.LastWrite != 0 { // LastWrite is known even after the record is deleted
 		return t.LastWrite
 	}
 	if offset < lowest || offset >= t.Next {
 		return 0
 	}
-	if _, appended, err := m.s.topics.Locate(t, offset); err == nil { // retention may just have taken it
+	if _, appended, err := m.s.topics.Locate(t, offset); err == nil { // retention may just have deleted the record
 		return appended
 	}
 	return 0

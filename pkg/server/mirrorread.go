@@ -20,7 +20,7 @@ type mirrorStream struct {
 	patterns entry.Patterns
 	at       record.Position
 	wanted   map[uint64]*wantedTopic // by id
-	nextID   uint64                  // the stream has decided about all topics below it
+	nextID   uint64                  // the stream has selected or skipped every topic with a lower id
 }
 
 // wantedTopic is a topic that a stream sends.
@@ -79,10 +79,11 @@ func (r *mirrorStream) open(offsets map[uint64]uint64) error {
 	return nil
 }
 
-// discover adds the new topics that match, up to the one with that id at least, and forgets deleted ones.
+// discover adds the new topics that match the patterns, and forgets deleted topics. It covers at least all topics up
+// to the given id.
 func (r *mirrorStream) discover(id uint64) error {
 	nextID, _ := r.s.topics.NextID()
-	nextID = max(nextID, id+1) // the log shows its records, so List shows it and all before it
+	nextID = max(nextID, id+1) // this topic's records are readable, so List includes it and all older topics
 	topics, err := r.s.topics.List()
 	if err != nil {
 		return err
@@ -99,7 +100,7 @@ func (r *mirrorStream) discover(id uint64) error {
 	return nil
 }
 
-// send reads on, and sends a message if it has met wanted records.
+// send reads the next part of the log, and sends a message if that part has records of the selected topics.
 func (r *mirrorStream) send(snd *sender) error {
 	var memory room
 	defer memory.free() // sending encodes a copy
@@ -110,7 +111,8 @@ func (r *mirrorStream) send(snd *sender) error {
 	return snd.send(resp)
 }
 
-// fill moves the stream on to a position outside any atomic batch. The end of the log is one.
+// fill adds batches to resp. It stops only at a position that does not split an atomic batch, such as the end of the
+// log.
 func (r *mirrorStream) fill(resp *nodev1.ReadResponse, memory *room) error {
 	var got []commitlog.RecordBatch
 	for size, end := 0, r.s.progress.nextPosition(); r.at < end; got = got[1:] {

@@ -57,7 +57,8 @@ func (s *Server) offsetsForProxy(ctx context.Context, req *nodev1.OffsetsRequest
 	return resp, nil
 }
 
-// offsets opens q and returns the range of its topic, with the offset at a time unless that is nil.
+// offsets opens q and returns the range of offsets in its topic. If unixNano is not nil, it also returns the offset at
+// that time.
 func (s *Server) offsets(ctx context.Context, q *readCall, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
 	if err := s.awaitOwnTerm(ctx); err != nil {
 		return nil, err

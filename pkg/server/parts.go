@@ -12,7 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// judge returns the write for parts, and modifies them.
+// judge checks each group of parts, and returns them as one write. It modifies the parts in place: it converts their
+// records to the stored form, or marks them as refused.
 func (s *Server) judge(by caller, parts []record.Part) write {
 	w := write{batch: replica.Batch{Parts: parts, Timestamp: s.cfg.Clock().UnixNano()}}
 	room := entry.MaxBatchBytes
@@ -29,8 +30,8 @@ func (s *Server) judge(by caller, parts []record.Part) write {
 	return w
 }
 
-// refuse refuses the group of n parts that begins with the part at. The group stays in the batch without its
-// records, so that the producer's sequence moves on and the other groups keep their outcome.
+// refuse marks a group of n parts as refused, starting at the given index. The group stays in the batch without its
+// records, so that the producer's sequence number advances and the other groups are not affected.
 func (w *write) refuse(at, n int, err error) {
 	if w.refused == nil {
 		w.refused = make([]error, len(w.batch.Parts))
@@ -42,8 +43,8 @@ func (w *write) refuse(at, n int, err error) {
 	}
 }
 
-// storeGroup converts the records of a group to their stored form, in at most room bytes, or returns why the
-// group is refused.
+// storeGroup converts the records of a group to their stored form, or returns why the group is refused. The last
+// argument is how many bytes are left in the batch.
 func (s *Server) storeGroup(by caller, group []record.Part, now int64, room int) error {
 	for i := range group {
 		p := &group[i]
@@ -70,16 +71,16 @@ func partBytes(parts []record.Part) (n int) {
 	return n
 }
 
-// partsPending is a Pending with parts. Its result has the refusals that the state machine cannot give.
+// partsPending is the Pending of a batch with parts. It adds this server's own refusals to the state machine's result.
 type partsPending struct {
 	Pending
 	s       *Server
 	parts   []record.Part
-	refused []error // as in write
+	refused []error // see write.refused
 }
 
-// Result returns the outcome of each part. FirstOffset is that of the first part, and Duplicate is set
-// if any part is one.
+// Result returns the outcome of each part. FirstOffset is that of the first part, and Duplicate is set if any part is
+// a duplicate.
 func (p *partsPending) Result() (replica.Result, error) {
 	r, err := p.Pending.Result()
 	if err != nil {
@@ -98,7 +99,7 @@ func (p *partsPending) Result() (replica.Result, error) {
 }
 
 // refusalOf returns the error of the group of parts [at, end), or nil if its records are in the log.
-// They may be there although this node has refused them: an earlier attempt was allowed.
+// The records may be in the log although this node refused them, if an earlier attempt was allowed.
 func (p *partsPending) refusalOf(r replica.Result, at, end int) error {
 	first, result := &p.parts[at], r.Parts[at]
 	e, refused := errors.AsType[*replica.TopicError](result.Err)
@@ -106,8 +107,8 @@ func (p *partsPending) refusalOf(r replica.Result, at, end int) error {
 	case refused && first.Refused:
 		return p.refused[at]
 	case refused && e.Verdict == machine.KeyReused && p.s.checkReuse(e.Topic, e.Next, r.Position, p.parts[e.Part].Records) == nil:
-		// This may be a true repeat, if one of its topics was deleted or a key was forgotten. After a
-		// refusal, the client would send it again under another id.
+		// The request may be a genuine retry, if one of its topics was deleted or a request key was forgotten. Report
+		// an unknown outcome, because after a refusal the client would send the records again under another id.
 		return apierr.OutcomeUnknown{Topic: e.Topic, Offset: uint64(e.Next)}
 	case result.Err != nil || !result.Duplicate || result.Resent || first.Key == record.Key{}:
 		return result.Err
@@ -120,7 +121,7 @@ func (p *partsPending) refusalOf(r replica.Result, at, end int) error {
 	return nil
 }
 
-// firstRefusal returns the error of a batch's first group, which is the only one of a client's request.
+// firstRefusal returns the error of a batch's first group of parts. A request from a client has only one group.
 func firstRefusal(r replica.Result) error {
 	if len(r.Parts) == 0 {
 		return nil

@@ -24,7 +24,7 @@ type submission struct {
 	seq     uint64 // the stream's sequence number for the batch
 	number  uint64 // among the batches of the stream, from 1
 	count   uint32
-	cost    int64 // bytes taken from the pipeline's room
+	cost    int64 // bytes acquired from pipeline.room
 	pending Pending
 	trace   *batchTrace
 	err     error
@@ -32,8 +32,8 @@ type submission struct {
 
 // stages are the steps that a kind of stream applies to each message. An error of a stage ends the stream.
 type stages struct {
-	// prepare turns a received message into a write. It may wait. The write must not refer to in, whose
-	// memory is reused for another message.
+	// prepare turns a received message into a write. It may wait. The write must not refer to the message's bytes,
+	// because that memory is reused for another message.
 	prepare func(ctx context.Context, in []byte) (write, error)
 	// submit hands the write to the replica. It does not wait.
 	submit func(w write) (submission, error)
@@ -60,7 +60,7 @@ type pipeline struct {
 	ended bool          // guarded by mu; once true, nothing is submitted or queued
 	count uint64        // of the batches submitted; guarded by mu
 	queue []submission  // oldest first: a slot each, and one for the end; guarded by mu
-	news  chan struct{} // room for one: something was queued
+	news  chan struct{} // capacity 1: signals that something was queued
 }
 
 func newPipeline(window int, bytes int64, pace func(context.Context, int) error, st stages) *pipeline {
@@ -154,8 +154,8 @@ func (p *pipeline) put(b submission) {
 	wait.Wake(p.news)
 }
 
-// takeQueued empties the queue and returns its batches. The queue reuses before, the result of the previous call.
-// A stream thus allocates only for the batches that it has had in flight, not for its whole window.
+// takeQueued empties the queue and returns its batches. The argument is the result of the previous call, whose memory
+// the queue reuses. A stream thus allocates only for the batches that it has had in flight, not for its whole window.
 func (p *pipeline) takeQueued(before []submission) []submission {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -196,8 +196,8 @@ func (p *pipeline) acknowledge(ctx context.Context, snd *sender) error {
 	}
 }
 
-// settleAll settles the batches in order, and clears them. over is true if the stream ends among them, with
-// err as the client's error.
+// settleAll settles the batches in order, and zeroes their elements of the slice. It returns true if the stream ends
+// at one of them, together with the error for the client.
 func (p *pipeline) settleAll(ctx context.Context, out *acks, some []submission) (over bool, err error) {
 	for i, b := range some {
 		some[i] = submission{}
@@ -214,7 +214,8 @@ func (p *pipeline) settleAll(ctx context.Context, out *acks, some []submission) 
 	return false, nil
 }
 
-// settle waits for the outcome of b, and adds its acknowledgement to out. It flushes out before it waits.
+// settle waits for the outcome of b, and gathers its acknowledgement. If it has to wait, it first sends the
+// acknowledgements gathered so far.
 func (p *pipeline) settle(ctx context.Context, out *acks, b submission) error {
 	select {
 	case <-b.pending.Done():
@@ -231,8 +232,8 @@ func (p *pipeline) settle(ctx context.Context, out *acks, b submission) error {
 	r, err := b.pending.Result()
 	b.trace.settled(r, err)
 	if err != nil {
-		// Later batches are not acknowledged either. Their outcome is unknown to the client, and their
-		// sequences let a retry settle it.
+		// Later batches are not acknowledged either. Their outcome is unknown to the client, which can learn it by
+		// retrying with the same sequence numbers.
 		p.end(err)
 		return settled(err)
 	}
@@ -281,8 +282,9 @@ func (a *acks) flush(ctx context.Context) error {
 	return nil
 }
 
-// refuse ends the stream at b, and returns the client's error. A refusal promises that no later batch is
-// appended. So the outcome is unknown if more are in flight, as when b's topic was deleted meanwhile.
+// refuse ends the stream at b, and returns the error for the client. A refusal promises that no later batch is
+// appended. So if later batches are already in flight, refuse reports an unknown outcome instead. This can happen if
+// b's topic was deleted meanwhile.
 func (p *pipeline) refuse(b submission, refusal error) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -55,7 +55,8 @@ func (s *Server) singleRecordWrite(rec []byte) (write, error) {
 	return write{batch: replica.Batch{Count: 1, Records: stored, Timestamp: now}}, nil
 }
 
-// topicRecord parses a TopicProduceRequest. A record for "default" without a condition or a done needs no part.
+// topicRecord parses a TopicProduceRequest. A record for the topic "default" that has neither a condition nor a done
+// token becomes a batch without parts.
 func (s *Server) topicRecord(by caller, in []byte) (write, error) {
 	r, err := record.ParseTopicProduce(in, "")
 	if err != nil {
@@ -181,8 +182,8 @@ func (s *Server) submit(w write, t *batchTrace) (p Pending, err error) {
 	return &partsPending{p, s, w.batch.Parts, w.refused}, nil
 }
 
-// pace returns a function that makes a stream's message wait for the caller's rates. most limits each wait; 0
-// means no limit. pace returns nil if the caller has no rates.
+// pace returns a function that delays a stream's message until the caller's rate limits allow it. waitLimit bounds
+// each wait; 0 means no bound. pace returns nil if the caller has no rate limits.
 func (c caller) pace(waitLimit time.Duration) func(ctx context.Context, n int) error {
 	if c.rates == nil {
 		return nil

@@ -44,7 +44,7 @@ func (s *Server) receive(ctx context.Context, in *frame) (*frame, error) {
 	})
 }
 
-// encodeDeliveries encodes each delivery with add. It also returns the bytes of their records.
+// encodeDeliveries encodes each delivery with the given function. It also returns the total size of their records.
 func encodeDeliveries(got []dispatch.Delivery, add func(b, rec []byte, receipt *record.Mark, lease time.Duration) []byte) (b []byte, read int) {
 	around := 0
 	for i := range got {

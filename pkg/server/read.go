@@ -15,8 +15,8 @@ func size(batches []record.Batch) (n int) {
 	return n
 }
 
-// read returns batches of t from exactly off on, together at most limit bytes unless the
-// first alone is larger. Their records may lie in r.
+// read returns batches of t, starting exactly at the given offset. Their total size stays within the limit, unless the
+// first batch alone is larger. Their records may point into the memory of r.
 func (s *Server) read(t catalog.Topic, off record.Offset, limit int, r *room) ([]record.Batch, error) {
 	got, err := s.topics.Read(t, off, limit, r.get)
 	if err != nil {
@@ -43,7 +43,7 @@ func (s *Server) read(t catalog.Topic, off record.Offset, limit int, r *room) ([
 	return batches, nil
 }
 
-// trimBefore returns the part of the batch from off on.
+// trimBefore returns the batch without the records before the given offset.
 func trimBefore(g record.Batch, off record.Offset) (record.Batch, error) {
 	b := g
 	for b.First < off && b.Count > 0 {

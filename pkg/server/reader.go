@@ -31,7 +31,7 @@ type nodeProgress struct {
 	logger  hclog.Logger
 	// readIndex asks the node with that id for its ReadIndex. Nil: followers refuse linearizable reads.
 	readIndex func(ctx context.Context, leader string) (ReadPoint, error)
-	asks      *rounds.Group[ReadPoint] // questions to the leader, which reads share
+	asks      *rounds.Group[ReadPoint] // ReadIndex requests to the leader, which concurrent reads share
 }
 
 func newNodeProgress(cfg Config) *nodeProgress {
@@ -43,10 +43,10 @@ func newNodeProgress(cfg Config) *nodeProgress {
 // nextPosition returns the position that the next record gets on this node.
 func (r *nodeProgress) nextPosition() record.Position { return record.Position(r.log.Visible()) }
 
-// behind returns the error of a node that has not come far enough.
+// behind returns the BEHIND error, which says that this node has not applied enough of the log.
 func (r *nodeProgress) behind() error { return apierr.Behind{Visible: uint64(r.nextPosition())} }
 
-// reach waits until this node shows everything below position. It returns the rest of the bound.
+// reach waits until all records below position are readable on this node. It returns what remains of the time limit.
 func (r *nodeProgress) reach(ctx context.Context, position record.Position, bound time.Duration) (time.Duration, error) {
 	if position <= r.nextPosition() {
 		return bound, nil

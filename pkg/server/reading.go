@@ -17,27 +17,28 @@ import (
 // readCall is one call that reads a topic. It is the only type that decides whether an offset may be read
 // now; nodeProgress only waits for positions. A call goes through these steps:
 //
-//	open     this node shows what the caller has seen and, if linear, what the leader has; the topic is there
-//	find     the record is there; for a stream, begin: it is there or is the next one
-//	explain  puts an error of any step into the caller's terms
+//	open     waits until this node has what the caller has seen (or, for a linearizable read, also what the
+//	         leader has), and looks up the topic
+//	find     waits until the record exists; a stream uses begin instead, which also accepts the next offset
+//	explain  converts an error of any step to positions or offsets, as the caller expects
 type readCall struct {
 	*nodeProgress
 	by     caller // its grant is for this topic
 	name   string
-	id     uint64        // the id that the topic must have; 0: any, until the first look
+	id     uint64        // the id that the topic must have; 0: any, until the first lookup
 	offset record.Offset // to read next
-	linear bool          // once open, this node has come as far as the leader, and may answer like it
-	// positions is true if the caller counts in positions. Other callers see the topic as the whole log.
-	// So the number that a caller has seen or is shown is a position or an offset, depending on the caller's
-	// version, and stays a plain uint64.
+	linear bool          // linearizable: once opened, this node has caught up and may answer like the leader
+	// positions is true if the caller counts in positions. Other callers see the topic as the whole log. So the
+	// progress that a caller sends or receives is a position or an offset, depending on the caller's version, and
+	// stays a plain uint64.
 	positions bool
 	// movesOn is true if the caller tries another node after BEHIND, as a proxy does.
 	movesOn bool
 
-	topic catalog.Topic // at the last look
+	topic catalog.Topic // as of the last lookup
 }
 
-// readDefault begins a read by a method that means the topic "default".
+// readDefault begins a read for a method that always reads the topic "default".
 func (s *Server) readDefault(by caller) readCall {
 	return readCall{nodeProgress: s.progress, by: by, name: record.DefaultTopic}
 }
@@ -54,7 +55,8 @@ type proxyRequest interface {
 	GetPositions() bool
 }
 
-// readForProxy begins a read of node.v1. named is true if the method reads the request's topic.
+// readForProxy begins a read for a method of node.v1. The last argument is true if the method reads the topic that the
+// request names, and false if it reads only "default".
 func (s *Server) readForProxy(by caller, req proxyRequest, named bool) (q readCall, err error) {
 	switch topic := req.GetTopic(); {
 	case named:
@@ -68,7 +70,7 @@ func (s *Server) readForProxy(by caller, req proxyRequest, named bool) (q readCa
 	return q, err
 }
 
-// shown returns how much this node showed at the last look: the next position if q.positions, and
+// shown returns this node's progress as of the last lookup of the topic: the next position if q.positions is set, and
 // otherwise the topic's next offset. It can be either, so it is a plain uint64.
 func (q *readCall) shown() uint64 {
 	if q.positions {
@@ -77,8 +79,9 @@ func (q *readCall) shown() uint64 {
 	return uint64(q.topic.Next)
 }
 
-// open waits until this node shows what the caller has seen, and then looks the topic up. It returns
-// the rest of the bound. seen is a position if q.positions, and otherwise an offset.
+// open waits until this node has caught up with what the caller has already seen, and then looks the topic up. It
+// returns what remains of the time limit. The caller's progress is a position if q.positions is set, and otherwise an
+// offset.
 func (q *readCall) open(ctx context.Context, seen uint64, bound time.Duration) (left time.Duration, err error) {
 	if q.linear {
 		if err := q.catchUp(ctx, bound); err != nil {
@@ -125,7 +128,7 @@ func (q *readCall) peek() error {
 	return nil
 }
 
-// awaitTopic waits until this node has the topic, at most for the bound.
+// awaitTopic waits until this node has the topic, or until the time limit expires.
 func (q *readCall) awaitTopic(ctx context.Context, bound time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
@@ -158,7 +161,7 @@ func (q *readCall) look(ctx context.Context) error {
 	return apierr.TopicNotFound{Topic: q.name}
 }
 
-// wait blocks until off is readable, and updates q.topic.
+// wait blocks until the record at the given offset is readable, and updates q.topic.
 func (q *readCall) wait(ctx context.Context, off record.Offset) error {
 	for {
 		t, err := q.topics.Wait(ctx, q.topic, off)
@@ -172,7 +175,8 @@ func (q *readCall) wait(ctx context.Context, off record.Offset) error {
 	}
 }
 
-// waitFor waits until off is readable, at most for the bound. q.topic tells which of the two happened.
+// waitFor waits until the record at the given offset is readable, or until the time limit expires. A timeout is not an
+// error: the caller compares the offset with q.topic.Next.
 func (q *readCall) waitFor(ctx context.Context, off record.Offset, bound time.Duration) error {
 	if q.peek() == nil && off < q.topic.Next {
 		return nil
@@ -186,14 +190,14 @@ func (q *readCall) waitFor(ctx context.Context, off record.Offset, bound time.Du
 	return err
 }
 
-// beyond returns the error for an offset that could not be read at the last look. It returns nil if the
-// offset can be read by now, or has become the next one.
+// beyond returns the error for an offset that was past the topic's last record at the last lookup. It returns nil if
+// the offset can be read by now, or has become the topic's next offset.
 //
-// Only some nodes know that a record does not exist: a leader that has applied an entry of its own term, and
-// a node that has caught up for a linearizable read. Any other node may just be behind. A deposed leader that
-// does not know of its successor would deny an offset that the successor has. So a leader denies an offset
-// above the next one only after a majority has confirmed that it leads. Denying the next offset needs no
-// confirmation, because that answer was true a moment ago in any case.
+// Only some nodes know that a record does not exist: a leader that has applied an entry of its own term, and a node
+// that has caught up for a linearizable read. Any other node may just be behind. A deposed leader that does not know
+// of its successor would report an offset as out of range although the successor has it. So a leader reports that for
+// an offset above the next one only after a majority has confirmed that it leads. For the next offset itself it needs
+// no confirmation, because that answer was true a moment ago in any case.
 func (q *readCall) beyond(ctx context.Context, off record.Offset) error {
 	leads, far := q.linear || q.replica.View().IsLeader, off > q.topic.Next
 	if leads && far && !q.linear {
@@ -211,8 +215,8 @@ func (q *readCall) beyond(ctx context.Context, off record.Offset) error {
 	return q.topics.OutOfRange(q.topic, off)
 }
 
-// find waits until a single read can read q.offset, at most for the bound. If patient is false, a leader
-// answers at once that the next record is not there yet.
+// find waits, within the time limit, until a unary read can read q.offset. If the last argument is false, a leader
+// does not wait for the topic's next record, but answers at once that it does not exist yet.
 func (q *readCall) find(ctx context.Context, bound time.Duration, patient bool) error {
 	off := q.offset
 	if off < q.topic.Next {
@@ -229,11 +233,11 @@ func (q *readCall) find(ctx context.Context, bound time.Duration, patient bool) 
 	if err := q.beyond(ctx, off); err != nil || off < q.topic.Next {
 		return err
 	}
-	return q.behind() // it was beyond next and is next now
+	return q.behind() // the topic has grown up to this offset, but has no record there yet
 }
 
-// begin waits until a stream may begin at off, at most for the bound: off is in the topic or is the next
-// one.
+// begin waits, within the time limit, until a stream may start at the given offset. That offset must not be above the
+// topic's next offset.
 func (q *readCall) begin(ctx context.Context, off record.Offset, bound time.Duration) error {
 	if off <= q.topic.Next {
 		return nil
@@ -246,8 +250,8 @@ func (q *readCall) begin(ctx context.Context, off record.Offset, bound time.Dura
 	return q.beyond(ctx, off)
 }
 
-// explain returns err in the caller's terms: with the position if it counts in positions, and otherwise
-// with offsets alone.
+// explain converts err to the numbers that the caller understands. The error includes the position if the caller
+// counts in positions, and otherwise has only offsets.
 func (q *readCall) explain(err error) error {
 	switch {
 	case err == nil:
@@ -256,7 +260,7 @@ func (q *readCall) explain(err error) error {
 			return apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.At(q.shown())
 		}
 	case errors.As(err, new(apierr.Behind)), errors.As(err, new(*replica.BehindError)):
-		_ = q.peek() // if it fails, the last look counts
+		_ = q.peek() // if it fails, the result of the last lookup is used
 		return apierr.Behind{Visible: q.shown()}
 	}
 	return err

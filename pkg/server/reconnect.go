@@ -16,10 +16,11 @@ import (
 // are any. So this file writes the frame between two of gRPC's own.
 
 const (
-	// movedAfter is how long another node must have led before clients are told. A node that regains
-	// leadership meanwhile tells no client. By then all followers know the leader, so the client may ask any.
+	// movedAfter is how long another node must have led before this node sends GOAWAYs. If this node regains
+	// leadership meanwhile, it sends none. After this time all followers know the leader, so a client may ask any
+	// node.
 	movedAfter = 250 * time.Millisecond
-	// movedPace is the pause between telling two clients, since each of them makes handshakes with several
+	// movedPace is the pause between the GOAWAYs for two clients, since each client then makes handshakes with several
 	// nodes.
 	movedPace = 2 * time.Millisecond
 )
@@ -39,7 +40,7 @@ func (s *Server) client(conn net.Conn) net.Conn {
 	if c.all == nil {
 		c.all = make(map[*clientConn]bool)
 	}
-	leader := s.replica.View().LeaderID // under mu, so that led cannot run in between
+	leader := s.replica.View().LeaderID // under mu, so that markAll cannot run in between
 	c.all[cc] = leader == "" || leader == s.cfg.NodeID
 	return cc
 }
@@ -50,7 +51,8 @@ func (c *clients) remove(cc *clientConn) {
 	delete(c.all, cc)
 }
 
-// markAll marks all connections when this node leads, because their clients then produce here.
+// markAll marks all connections as having to reconnect once another node leads. It is called while this node leads,
+// because the clients then produce here.
 func (c *clients) markAll() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -118,7 +120,7 @@ func (s *Server) followLeader(done <-chan struct{}) {
 type clientConn struct {
 	net.Conn
 	of     *clients
-	wanted atomic.Bool // the client is to be told to leave
+	wanted atomic.Bool // a GOAWAY is waiting to be sent
 
 	mu     sync.Mutex // held over a write
 	frames frames     // what was written; guarded by mu

@@ -81,7 +81,7 @@ func (s *Server) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointR
 	}, nil
 }
 
-// acquireExtractSlot takes one of the maxExtracts slots for peers under repair. leave frees it.
+// acquireExtractSlot takes one of the maxExtracts slots for peers under repair. The returned function frees the slot.
 func (s *Server) acquireExtractSlot() (leave func(), err error) {
 	select {
 	case s.extracts <- struct{}{}:

@@ -12,7 +12,7 @@ import (
 // produceRecord returns the record of a log.v1.ProduceRequest, unchecked.
 func produceRecord(req []byte) ([]byte, error) {
 	rec, err := record.OfRequest(req)
-	if err == nil { // return early, because declaring wrong allocates
+	if err == nil { // return early, because the variable for errors.As below costs an allocation
 		return rec, nil
 	}
 	var wrong *record.StructureError

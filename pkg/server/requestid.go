@@ -50,10 +50,10 @@ func (s *Server) submitKeyed(b replica.Batch) (Pending, error) {
 
 // submitKeyedParts hands a batch with parts and request ids to the replica.
 //
-// The state machine finishes the input of every group whose key it knows, and does not compare records. So a
-// group with a done is refused here if its request id belongs to other records. A refusal after the commit
-// would leave the input finished without its output. The lock keeps other records with that id from coming
-// between the check and the batch.
+// If the state machine knows a group's request key, it finishes the input record that the group's done token names,
+// without comparing records. So a group with a done token is refused here if its request id belongs to other records.
+// A refusal after the commit would leave the input finished without its output. The lock keeps other records with that
+// id from being submitted between the check and this batch.
 func (s *Server) submitKeyedParts(w *write) (Pending, error) {
 	s.requests.mu.Lock()
 	defer s.requests.mu.Unlock()
@@ -81,9 +81,9 @@ func (s *Server) submitKeyedParts(w *write) (Pending, error) {
 	return p, err
 }
 
-// checkFinishing returns an error if a group has a done, and its request id belongs to other records in the
-// log or in flight. own are the group's requests. The caller made them before this call, so that a rival that
-// is appended meanwhile is found in one of the two places.
+// checkFinishing returns an error if a group has a done token, and its request id belongs to other records in the log
+// or in flight. The caller has already compared groupRequests with the requests in flight, and this function checks
+// the log. In that order, one of the two checks finds a conflicting request that is appended meanwhile.
 func (s *Server) checkFinishing(group []record.Part, groupRequests []*request) error {
 	if group[0].Done == nil {
 		return nil
@@ -125,9 +125,9 @@ func (k *keyedPending) Result() (replica.Result, error) {
 // anywhere is a position after every record.
 const anywhere record.Position = math.MaxUint64
 
-// checkReuse compares records with the earlier ones of the same request id, at offset in a topic. It returns a
-// refusal if they differ. The earlier records lie below end, unless the name has passed to a new topic.
-// Records that cannot be read, because they were removed or are damaged, count as the same.
+// checkReuse compares records with those stored earlier under the same request id, at the given offset of a topic. It
+// returns a refusal if they differ. It ignores stored records at or above the end position, because those belong to a
+// new topic with the same name. Records that cannot be read, because they were removed or are damaged, count as equal.
 func (s *Server) checkReuse(topic string, offset record.Offset, end record.Position, records []byte) error {
 	var r room
 	defer r.free()

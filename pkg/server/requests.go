@@ -31,8 +31,8 @@ type request struct {
 	pending   Pending  // nil until it is submitted
 }
 
-// add appends the requests of a group with a request key to fresh, the earlier requests of the same batch.
-// It marks those that are contested. mu is held.
+// add takes the requests collected so far for a batch, and appends those of a group with a request key. It marks a new
+// request as contested if different records with its key are in flight. mu is held.
 func (r *requests) add(fresh []*request, group []record.Part) []*request {
 	from := len(fresh)
 	for _, p := range group {
@@ -54,7 +54,7 @@ func (r *requests) add(fresh []*request, group []record.Part) []*request {
 	return fresh
 }
 
-// lastWith returns the last of some that has the key, or nil.
+// lastWith returns the last request in the slice that has the key, or nil.
 func lastWith(some []*request, key topicKey) *request {
 	for _, q := range slices.Backward(some) {
 		if q.topicKey == key {
@@ -64,7 +64,7 @@ func lastWith(some []*request, key topicKey) *request {
 	return nil
 }
 
-// underWay returns the last request with the key, or nil if all have their outcome. mu is held.
+// underWay returns the last request with the key if it is still in flight, and otherwise nil. mu is held.
 func (r *requests) underWay(key topicKey) *request {
 	if q := r.byKey[key]; q != nil && !q.isDecided() {
 		return q

@@ -23,7 +23,7 @@ func (s *Server) permit(by caller, topic string, actions ...authz.Action) (calle
 	return by, nil
 }
 
-// permitDone decides whether a produce may finish the input that done names. done may be nil.
+// permitDone checks that a produce call may finish the input record that its done token names. The token may be nil.
 func (s *Server) permitDone(by caller, done *record.Mark) (err error) {
 	switch {
 	case done == nil:
@@ -42,8 +42,8 @@ func (c caller) canSee(topic string) bool { return c.grant.CanSee(topic) }
 
 func (c caller) canAdminister(topic string) bool { return c.grant.Can(topic, authz.Admin) }
 
-// creator returns the number under which the cluster counts the topics that the parts create. If the caller
-// administers all of them, it returns 0, which has no limits of its own.
+// creator returns the id against which the cluster counts the topics that the parts create, for its limits per
+// principal. If the caller administers all those topics, it returns 0, to which no such limits apply.
 func (c caller) creator(parts ...record.Part) uint64 {
 	if slices.ContainsFunc(parts, func(p record.Part) bool { return !c.canAdminister(p.Topic) }) {
 		return max(hash(c.principal), 1)

@@ -17,7 +17,7 @@ type room struct {
 // get returns n bytes with arbitrary content.
 func (r *room) get(n int) []byte {
 	if r.buf != nil {
-		return make([]byte, n) // a read that had to look twice; it is rare
+		return make([]byte, n) // a second allocation within one read, which is rare
 	}
 	p := buffers.Pool.Get(max(n, buffers.MinPooled)) // so that short reads are pooled, too
 	b := (*p)[:n]
@@ -26,7 +26,7 @@ func (r *room) get(n int) []byte {
 	return b
 }
 
-// free lets the next read have the memory.
+// free returns the memory to the pool.
 func (r *room) free() {
 	if r.buf != nil {
 		r.buf.Free()

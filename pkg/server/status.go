@@ -95,7 +95,7 @@ func (s *Server) kind(err error) error {
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
 	case errors.Is(err, replica.ErrTopicsDisabled):
-		return apierr.NotSent{} // a Raft that started again has yet to replay the entry that enables them
+		return apierr.NotSent{} // Raft has restarted and has yet to replay the entry that enables topics
 	case errors.Is(err, catalog.ErrRestoring):
 		return apierr.Behind{}
 	case errors.As(err, &gap):
@@ -153,7 +153,7 @@ func topicRefusal(e *replica.TopicError) error {
 	case machine.KeyReused:
 		return apierr.RequestIDReused{Offset: uint64(e.Next)}
 	}
-	return apierr.NotSent{} // an earlier attempt was refused for a reason that has passed
+	return apierr.NotSent{} // an earlier attempt was refused for a reason that no longer applies
 }
 
 // consumerRefusal translates a verdict about a cursor or a queue.
@@ -196,8 +196,8 @@ func consumerLimit(e *dispatch.RefusedError) error {
 	return apierr.ConsumerLimit{Topic: e.Topic, Name: e.Name, Limit: limit.Limit, Why: why}
 }
 
-// settled returns the error to report for a submitted batch. The batch was proposed, so its outcome is
-// unknown unless err shows that it was certainly not appended. A caller takes every other reason as
+// settled returns the error to report for a submitted batch. The batch was proposed, so its outcome is unknown unless
+// err proves that it was not appended. This matters because a caller takes every error except an unknown outcome as
 // permission to send the batch again.
 func settled(err error) error {
 	var (

@@ -14,7 +14,7 @@ import (
 // it waits for the receiver's window.
 type sender struct {
 	stream grpc.ServerStream
-	born   time.Time    // the origin of since, on the monotonic clock
+	born   time.Time    // the time from which the next field counts, on the monotonic clock
 	since  atomic.Int64 // when the current send began, in ns; 0: no send is under way
 }
 
@@ -37,10 +37,10 @@ func (s *sender) stuckFor() time.Duration {
 // cutTimeout limits how long the last message may wait for a reader that has lost its right.
 const cutTimeout = time.Second
 
-// supervise runs work on its own goroutine and returns its result. If a send is stuck for longer than
-// SendTimeout, supervise ends the stream with the error stuck, without waiting for work. It calls ending
-// once, with the reason, when the server begins to stop or when changed rules refuse the caller. If ending
-// returns true, a stuck send gets at most cutTimeout.
+// supervise runs the work function on its own goroutine and returns its result. If a send is stuck for longer than
+// SendTimeout, supervise ends the stream with stuckErr, without waiting for that goroutine. It calls onEnd once, with
+// the reason, when the server begins to stop or when changed access rules refuse the caller. If onEnd returns true, a
+// stuck send gets at most cutTimeout.
 func (s *Server) supervise(snd *sender, stuckErr error, onEnd func(why error) (cut bool), work func() error) error {
 	done := make(chan error, 1) // room for the one result, which may not be waited for
 	s.helpers.Go(func() { done <- work() })

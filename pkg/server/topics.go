@@ -46,7 +46,7 @@ func (t *topicsServer) ListTopics(ctx context.Context, req *logv1.ListTopicsRequ
 	limit := int(min(cmp.Or(req.GetLimit(), maxListed), maxListed))
 	resp := &logv1.ListTopicsResponse{}
 	for _, topic := range all {
-		if err := ctx.Err(); err != nil { // a large policy may take its time over each name
+		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
 			return nil, err
 		}
 		if topic.Name <= req.GetAfter() || !strings.HasPrefix(topic.Name, req.GetPrefix()) || !by.canSee(topic.Name) {
@@ -78,7 +78,7 @@ func (t *topicsServer) CreateTopic(ctx context.Context, req *logv1.CreateTopicRe
 	case age != 0 && !by.canAdminister(name):
 		return nil, s.refused(by, by.grant.Method(), fmt.Errorf("retain_seconds: only an administrator of topic %q may set it, on a node", name))
 	}
-	if by.canAdminister(name) || !s.topics.IsEnabled() { // clients' lines would crowd out the operators'
+	if by.canAdminister(name) || !s.topics.IsEnabled() { // auditing every client would crowd out operators' lines
 		s.audit.allowed(by, by.grant.Method(), "topic", name, "retain_age", age)
 	}
 	if err := s.replica.CreateTopic(ctx, name, age, by.creator(record.Part{Topic: name})); err != nil {
@@ -133,7 +133,8 @@ func (t *topicsServer) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRe
 	return resp, nil
 }
 
-// declaredTopic refuses a change that the leader would undo at once.
+// declaredTopic returns the refusal for a change to a topic that the configuration declares. The leader would undo
+// such a change at once.
 func declaredTopic(name, advice string) error {
 	return apierr.Precondition{Why: fmt.Sprintf("the configuration has a block topic %q, which would undo this: %s on every node, and reload", name, advice)}
 }

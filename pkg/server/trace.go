@@ -42,7 +42,7 @@ func (s *Server) traceAppend(parent []byte, count uint32, bytes int) *batchTrace
 	return &batchTrace{ctx: ctx, tracer: s.tracer, span: span}
 }
 
-// commitInfo returns where the replica records how the batch is committed.
+// commitInfo returns the struct in which the replica records the details of the batch's commit.
 func (t *batchTrace) commitInfo() *replica.Commit {
 	if t == nil {
 		return nil
