@@ -25,7 +25,7 @@ type AccessLog struct {
 	log hclog.Logger
 
 	mu    sync.Mutex
-	kinds map[accessKind]*accessWindow // guarded by mu; at most accessKinds and one
+	kinds map[accessKind]*accessWindow // guarded by mu; at most accessKinds+1 entries
 }
 
 type accessKind struct {

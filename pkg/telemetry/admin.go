@@ -38,8 +38,8 @@ type AdminOptions struct {
 	// Status returns the answer of /api/status, which is sent as JSON. It must not block. Nil:
 	// 404.
 	Status func() any
-	// Page answers all other paths, but only for this machine. Its owner has to end its streams
-	// before the ctx of Run ends. Nil: 404.
+	// Page serves all other paths, but only to clients on this machine and, with TLS, to admins. Its owner has to end
+	// its streams before the ctx of Run ends. Nil: 404.
 	Page http.Handler
 	// Drain begins the drain for POST /api/drain. It must not block, and may be called again.
 	// Nil: 404.
@@ -105,7 +105,7 @@ func httpLogs() *hclog.StandardLoggerOptions {
 // Addr returns the address that the server has bound.
 func (a *Admin) Addr() net.Addr { return a.listener.Addr() }
 
-// adminGrace is how long requests may still take at the end.
+// adminGrace is how long requests in progress may continue at shutdown.
 const adminGrace = 2 * time.Second
 
 // Run serves until ctx ends or Close is called. Then it gives requests in progress adminGrace to
@@ -232,8 +232,8 @@ func (a *Admin) handler(o AdminOptions, logger hclog.Logger) http.Handler {
 	return withServerHeader(o.Program, guard(mux, o.TLS))
 }
 
-// withServerHeader sets the Server header of next's answers to program. Commands check it, since the default
-// ports of the programs are easily confused.
+// withServerHeader sets the Server header of every response to the program's name. Commands check the header, since
+// the default ports of the programs are easily confused.
 func withServerHeader(program string, next http.Handler) http.Handler {
 	if program == "" {
 		return next
@@ -251,8 +251,8 @@ type Reloaded struct {
 	Warnings []string `json:"warnings,omitempty"` // effects that the operator may not have meant
 }
 
-// handlePost registers do for POST requests to path. It refuses requests from other sites: a form on
-// any web page can send a POST.
+// handlePost registers a handler for POST requests to path. It refuses requests from other sites: a form on any web
+// page can send a POST.
 func handlePost(mux *http.ServeMux, path string, do http.HandlerFunc) {
 	mux.Handle("POST "+path, http.NewCrossOriginProtection().Handler(do))
 }

@@ -15,7 +15,7 @@ type metricMapping struct {
 	kind   kind
 	name   string // after the program's prefix
 	help   string
-	labels []string // the labels in go-metrics; see renamed
+	labels []string // the labels in go-metrics; see ownLabelNames
 }
 
 // ownLabelNames returns our names for the labels of go-metrics.
@@ -30,7 +30,7 @@ func ownLabelNames(labels []string) []string {
 	return out
 }
 
-// bridge returns the metrics to take over. The keys are those of raft v1.8.0 (with
+// bridge returns the go-metrics keys that are exported to Prometheus. The keys are those of raft v1.8.0 (with
 // NoLegacyTelemetry), serf v0.11.0 and memberlist v0.7.0.
 func bridge() []metricMapping {
 	peer := []string{"peer_id"}

@@ -138,7 +138,8 @@ func (m *Method) EndUnary(code codes.Code, took time.Duration) {
 	m.seconds.Observe(took.Seconds())
 }
 
-// EndLongPoll is EndUnary for a call that asked to wait for records. Its duration is no latency, and is left out.
+// EndLongPoll is EndUnary for a call that asked to wait for records. It does not record the duration, which would
+// distort the latency histogram.
 func (m *Method) EndLongPoll(code codes.Code) {
 	if code == codes.OK {
 		m.sent.Inc()
@@ -159,7 +160,7 @@ func CodeOf(err error) codes.Code {
 	return status.Code(err)
 }
 
-// Stream returns ss with a count of its messages.
+// Stream wraps ss so that its messages are counted.
 func (m *Method) Stream(ss grpc.ServerStream) grpc.ServerStream { return &countedServer{ss, m} }
 
 type countedServer struct {
@@ -233,7 +234,8 @@ func (c *Calls) DialOptions() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(c.UnaryClient), grpc.WithChainStreamInterceptor(c.StreamClient)}
 }
 
-// countedClient counts the messages of a stream. The stream ends when a receive reports that.
+// countedClient counts the messages of a stream. It counts the stream as ended when RecvMsg fails or returns the only
+// response.
 type countedClient struct {
 	grpc.ClientStream
 	m     *Method

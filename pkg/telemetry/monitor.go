@@ -63,8 +63,8 @@ func (l *Logger) IsInfo() bool  { return l.InterceptLogger.IsInfo() || l.watch.i
 func (l *Logger) IsWarn() bool  { return l.InterceptLogger.IsWarn() || l.watch.isWatched(hclog.Warn) }
 func (l *Logger) IsError() bool { return l.InterceptLogger.IsError() || l.watch.isWatched(hclog.Error) }
 
-// Trace and the similar methods are those of hclog, with one difference: in JSON, they write a
-// value with a String method as that string, not as a struct. Raft logs whole nodes.
+// Trace and the similar methods are those of hclog, with one difference: in JSON, they write a value with a String
+// method as that string, not as a struct. This matters because Raft passes its entire node struct as a value.
 func (l *Logger) Trace(msg string, args ...any) {
 	if l.IsTrace() {
 		l.InterceptLogger.Trace(msg, l.stringifyArgs(args)...)
@@ -99,7 +99,8 @@ func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
 	l.InterceptLogger.Log(level, msg, l.stringifyArgs(args)...)
 }
 
-// stringifyArgs returns args as JSON should show them.
+// stringifyArgs replaces each fmt.Stringer in args with its string if the log is JSON. It skips values that implement
+// encoding.TextMarshaler.
 func (l *Logger) stringifyArgs(args []any) []any {
 	if !l.watch.json {
 		return args
@@ -179,8 +180,8 @@ func (w *watcher) Accept(name string, level hclog.Level, msg string, args ...any
 	w.out.Accept(name, level, msg, args...)
 }
 
-// isUnder returns whether a logger has the name part or is below it. The name of the program may
-// be missing in part.
+// isUnder reports whether the logger named by the first argument is the one named by the second, or a descendant of
+// it. The second name may omit leading components, such as the name of the program.
 func isUnder(name, part string) bool {
 	for {
 		if name == part || strings.HasPrefix(name, part+".") {
@@ -238,10 +239,7 @@ func (w *watch) update() {
 // monitor answers GET /api/monitor with the new lines of the log, until the client goes or the
 // server stops.
 //
-//	log_level  trace, debug, info (the default), warn or error, whatever the process's own level
-//
-// is
-//
+//	log_level  trace, debug, info (the default), warn or error, regardless of the process's own level
 //	format     text or json; by default, as in the process's own log
 //	name       only the logger with that name, and those below it
 func (a *Admin) monitor(l *Logger) http.HandlerFunc {

@@ -55,7 +55,7 @@ func TraceCollector(configured string, getenv func(string) string) (Collector, e
 	case "", "grpc":
 		return Collector{URL: endpoint}, nil
 	case "http/protobuf":
-		if getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") == "" { // this variable contains the whole path
+		if getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") == "" { // if set, this variable already includes the path
 			endpoint = strings.TrimSuffix(endpoint, "/") + "/v1/traces"
 		}
 		return Collector{URL: endpoint, HTTP: true}, nil

@@ -30,7 +30,7 @@ type Output struct {
 	mu      sync.Mutex
 	news    sync.Cond                 // signalled if there are lines or closed is set; its lock is mu
 	waiting []byte                    // whole lines; guarded by mu
-	full    uint64                    // lines that did not fit since waiting was taken; guarded by mu
+	full    uint64                    // lines that did not fit since the last call of take; guarded by mu
 	closed  bool                      // guarded by mu
 	missing func(lines uint64) []byte // formats the line about missing lines; guarded by mu
 }
@@ -115,8 +115,8 @@ func (o *Output) pass() {
 	}
 }
 
-// take blocks until there are lines, and returns them with the number of lines that did not fit
-// after them. It reuses the memory of done. At the end, more is false.
+// take blocks until there are lines, and returns them with the number of later lines that did not fit. The argument is
+// the previous result, whose memory it reuses. It returns false once the Output is closed and empty.
 func (o *Output) take(done []byte) (lines []byte, full uint64, more bool) {
 	if cap(done) > outputKept {
 		done = nil

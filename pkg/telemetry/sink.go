@@ -13,7 +13,7 @@ import (
 // bridge.go: go-metrics makes names from peers and events, and does not distinguish durations
 // from counts, or milliseconds from bytes.
 type Sink struct {
-	counters map[string][]bridgedMetric[*prometheus.CounterVec] // by key; one key has two names
+	counters map[string][]bridgedMetric[*prometheus.CounterVec] // by key; a key may be exported under two names
 	gauges   map[string]bridgedMetric[*prometheus.GaugeVec]
 	samples  map[string]bridgedMetric[prometheus.ObserverVec]
 }

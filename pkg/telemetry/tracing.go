@@ -39,8 +39,8 @@ const (
 type TraceOptions struct {
 	Program, Version string
 	Collector        Collector // the zero value: no traces
-	// SampleRatio is the part of the traces that is recorded, from 0 to 1. It applies to traces
-	// that begin here. For others, the client decides.
+	// SampleRatio is the fraction of traces that is recorded, from 0 to 1. It applies to traces that begin here. For
+	// others, the client decides.
 	SampleRatio float64
 	Logger      hclog.Logger          // nil: quiet
 	Registerer  prometheus.Registerer // nil: no metrics
@@ -83,9 +83,9 @@ func OpenTracing(o TraceOptions) (*Tracing, error) {
 	)}, nil
 }
 
-// exporter returns the exporter of the library, which also reads the variables for headers,
-// compression and certificates. It drops spans that it cannot export at once, so that a collector
-// that comes back does not get those of an hour.
+// exporter returns the library's exporter, which also reads the environment variables for headers, compression and
+// certificates. It drops spans that it cannot export at once, so that a collector does not get a long backlog after an
+// outage.
 func exporter(to Collector) *otlptrace.Exporter {
 	if to.HTTP {
 		return otlptrace.NewUnstarted(otlptracehttp.NewClient(otlptracehttp.WithEndpointURL(to.URL),
