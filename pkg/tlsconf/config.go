@@ -45,9 +45,9 @@ func IsHTTPClient(hello *tls.ClientHelloInfo) bool {
 	return len(hello.SupportedProtos) == 0 || slices.Contains(hello.SupportedProtos, alpnHTTP1)
 }
 
-// SharedServer returns the configuration of a listener for gRPC and HTTP, which prefers HTTP/2. If
-// anonymous is set, a peer that IsHTTPClient may come without a certificate, and the caller has to
-// identify it. All else is as with Server.
+// SharedServer returns the configuration of a listener for gRPC and HTTP, which prefers HTTP/2. If anonymous is set,
+// an HTTP client (see IsHTTPClient) may connect without a certificate, and the caller has to authenticate it in
+// another way. In all other respects it works like [Source.Server].
 func (s *Source) SharedServer(anonymous bool, allow ...Role) *tls.Config {
 	allow = slices.Clone(allow)
 	shared := s.Server([]string{ALPNgRPC}, allow...)
@@ -72,9 +72,9 @@ func (s *Source) SharedServer(anonymous bool, allow ...Role) *tls.Config {
 	return shared
 }
 
-// Open returns the configuration of a listener that asks for a certificate but also accepts a
-// peer without one. A handshake with a bad certificate fails. No protocol is negotiated. Holds
-// tells what a connection may do.
+// Open returns the configuration of a listener that asks for a certificate but also accepts a peer without one. A
+// handshake with a bad certificate fails. No protocol is negotiated. Use [Source.Holds] to check the role of a
+// connection's peer.
 func (s *Source) Open() *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,

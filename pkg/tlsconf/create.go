@@ -23,7 +23,7 @@ import (
 	"github.com/logd-io/logd/internal/wholefile"
 )
 
-// The default validity of certificates. They begin backdate in the past, for peers whose clocks are behind.
+// The default validity of certificates. Its start is backdated by a day, for peers whose clocks are behind.
 const (
 	DefaultCAValidity   = 10 * 365 * 24 * time.Hour
 	DefaultCertValidity = 365 * 24 * time.Hour

@@ -68,8 +68,8 @@ func chainError(cert *x509.Certificate, err error) *ChainError {
 	return &ChainError{Subject: subjectOf(cert), Issuer: cert.Issuer.String(), Err: err}
 }
 
-// Explain returns a *ChainError, which names the certificate, if err is a failed verification of
-// one. It returns all other errors, also nil, unchanged.
+// Explain converts a failed certificate verification to a *ChainError, which names the certificate. It returns any
+// other error, and nil, unchanged.
 func Explain(err error) error {
 	var ce *tls.CertificateVerificationError
 	if errors.As(err, &ce) && len(ce.UnverifiedCertificates) > 0 {

@@ -7,10 +7,9 @@ import (
 	"time"
 )
 
-// Foreign reads the files for dialling a service outside the cluster: the service's CAs, and the
-// certificate and key to show it. It does not check the certificate's issuer or holder,
-// since only that service cares. Otherwise it checks the files as Load does, and returns the same
-// errors.
+// Foreign reads the files for dialling a service outside the cluster: the service's CAs, and the client certificate
+// with its key. It does not check the certificate's issuer or holder, since those matter only to that service.
+// Otherwise it checks the files as Load does, and returns the same errors.
 func Foreign(files Files) (roots *x509.CertPool, cert tls.Certificate, err error) {
 	cas, wrong := readCAs(files.CA)
 	cert, _, badPair := loadPair(files)
@@ -36,9 +35,9 @@ func validNow(c *x509.Certificate) error {
 	return nil
 }
 
-// Secret reads a file with a password. The file must have the permissions of a key file: only its
-// owner may write it, and only its owner and group may read it. what names the file in errors,
-// which are of type *FileError.
+// Secret reads a file with a password. The file must have the permissions of a key file: only its owner may write it,
+// and only its owner and group may read it. The first argument describes the file in errors, which are of type
+// *FileError.
 func Secret(what, path string) ([]byte, error) {
 	b, wrong := readSecret(what, path)
 	if wrong != nil {

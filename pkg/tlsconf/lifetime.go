@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// IsEndingSoon returns whether a certificate has expired or is in the last fifth of its life, or in its last
-// seven days if that is shorter. Programs replace certificates that live for hours. People replace
-// certificates that live for years, and need days for it.
+// IsEndingSoon reports whether a certificate has expired or expires soon: within a fifth of its lifetime or within
+// seven days, whichever is shorter. The fifth suits certificates that last hours, which programs renew. The seven days
+// suit certificates that last years, which people need days to renew.
 func IsEndingSoon(c *x509.Certificate, now time.Time) bool {
 	fifth := c.NotAfter.Sub(c.NotBefore) / 5
 	return c.NotAfter.Sub(now) < min(fifth, endsSoon)

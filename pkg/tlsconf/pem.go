@@ -22,8 +22,8 @@ func readCAs(path string) ([]*x509.Certificate, FilesError) {
 	return cas, nil
 }
 
-// readCertificates returns the certificates in a file. There is at least one. Errors call the file what, and a
-// certificate kind.
+// readCertificates returns the certificates in a file, and fails if there are none. For error messages, the first
+// argument describes the file, and the last one the kind of certificate.
 func readCertificates(what, path, kind string) ([]*x509.Certificate, *FileError) {
 	text, wrong := readPEM(what, path)
 	if wrong != nil {
@@ -39,9 +39,8 @@ func readCertificates(what, path, kind string) ([]*x509.Certificate, *FileError)
 	return certs, nil
 }
 
-// checkCAs returns an error if cas contains only certificates of holders. A process that uses its
-// own certificate as its CA accepts itself but no peer. The certificate of a holder beside a CA
-// does no harm, and a self-signed one is its own CA.
+// checkCAs returns an error if cas contains only leaf certificates. A process that uses its own certificate as its CA
+// accepts itself but no peer. A leaf certificate beside a CA does no harm, and a self-signed one is its own CA.
 func checkCAs(cas []*x509.Certificate) error {
 	for _, ca := range cas {
 		if ca.IsCA || bytes.Equal(ca.RawIssuer, ca.RawSubject) {
@@ -128,8 +127,8 @@ func readFile(what, path string) ([]byte, *FileError) {
 	return b, nil
 }
 
-// readPEM reads a PEM file and tidies it: people indent certificates, as in YAML, and join files
-// of which one lacks its last line end.
+// readPEM reads a PEM file and corrects two common mistakes: indented lines, as in YAML, and a missing newline between
+// concatenated files.
 func readPEM(what, path string) ([]byte, *FileError) {
 	b, wrong := readFile(what, path)
 	return tidy(b), wrong

@@ -82,7 +82,7 @@ func (s *Source) Reload() error {
 	return err
 }
 
-// Prepare is the part of Reload that can fail. Calling use puts the new files in use.
+// Prepare is the part of Reload that can fail. The returned function activates the new files.
 func (s *Source) Prepare() (use func(), err error) {
 	m, err := load(s.files)
 	if err == nil {
@@ -96,8 +96,8 @@ func (s *Source) Prepare() (use func(), err error) {
 	return func() { s.current.Store(m) }, nil
 }
 
-// Certificates returns the certificate in use and the CA of its chain that expires first. Of several
-// chains, it takes the one that lasts longest. The caller must not change them.
+// Certificates returns the certificate in use, and the first CA in its chain to expire. If there are several chains,
+// it picks the chain that stays valid longest. The caller must not change the certificates.
 func (s *Source) Certificates() (leaf, ca *x509.Certificate) {
 	m := s.current.Load()
 	return m.cert.Leaf, m.issuer
@@ -185,7 +185,8 @@ func loadPair(files Files) (cert tls.Certificate, chain []*x509.Certificate, wro
 	return cert, chain, nil
 }
 
-// verifyChain returns an error unless the current CAs vouch for chain[0], now and for usage.
+// verifyChain returns an error unless chain[0] verifies against the current CAs, at the current time and for the given
+// usage.
 func (m *material) verifyChain(chain []*x509.Certificate, usage x509.ExtKeyUsage) error {
 	_, err := m.chains(chain, usage)
 	return err
