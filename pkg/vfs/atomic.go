@@ -16,8 +16,8 @@ const TempSuffix = ".tmp"
 // content is durable when WriteFileAtomic returns. If it fails, it tries to remove the temporary
 // file, since the disk may be full.
 //
-// If the error wraps one of the file system, nothing has changed. Only an error of the last sync
-// wraps none: then the new file is in place, but a crash may bring the old one back.
+// If the returned error wraps a filesystem error, the file is unchanged. Only a failure of the final directory sync is
+// not wrapped: then the new file is in place, but a crash may bring the old one back.
 func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	tmp := name + TempSuffix
 	if err := fsys.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -32,11 +32,11 @@ func WriteFileAtomic(fsys FS, name string, data []byte) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		_ = fsys.Remove(tmp) // the error of the write counts
+		_ = fsys.Remove(tmp) // only the error of the write is reported
 		return fmt.Errorf("write %s: %w", tmp, err)
 	}
 	if err := fsys.Rename(tmp, name); err != nil {
-		_ = fsys.Remove(tmp) // the error of the rename counts
+		_ = fsys.Remove(tmp) // only the error of the rename is reported
 		return fmt.Errorf("rename %s: %w", tmp, err)
 	}
 	if err := fsys.SyncDir(path.Dir(name)); err != nil {

@@ -73,7 +73,8 @@ func (o OS) mkdirAll(dir string, syncDir func(string) error) error {
 	info, err := os.Stat(dir)
 	switch {
 	case err == nil && info.IsDir():
-		// A call that ends between making a directory and syncing its parent leaves the directory empty.
+		// An earlier call may have been interrupted after making the directory and before syncing its parent. The
+		// directory is then still empty, so only an empty one needs the sync.
 		if names, err := o.List(dir); err == nil && len(names) > 0 {
 			return nil
 		}

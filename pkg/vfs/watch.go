@@ -4,9 +4,8 @@ import (
 	"sync"
 )
 
-// Watch returns fsys and a list of its operations in progress, so that one that hangs can be
-// noticed. The list contains only operations that change the disk, since reads may hang for a
-// while on a healthy disk that is busy.
+// Watch wraps fsys and returns a list of its operations in progress, so that the caller can notice one that hangs. The
+// list leaves out reads, since they may hang for a while on a healthy disk that is busy.
 func Watch(fsys FS) (FS, *Ops) {
 	w := &watchedFS{FS: fsys, ops: &Ops{m: make(map[uint64]Op)}}
 	if m, ok := fsys.(Mapper); ok {

@@ -41,8 +41,8 @@ const (
 type Op struct {
 	Kind  Kind
 	Path  string // the old name for a rename; for a file, the name it was opened by
-	Place int64  // of a read or write
-	Bytes int    // of a read or write
+	Place int64  // byte offset of a read or write
+	Bytes int    // length of a read or write
 }
 
 // FS wraps a filesystem and makes some of its operations fail. It is safe for concurrent use.
@@ -154,7 +154,7 @@ func (f *FS) Lock(name string) (io.Closer, error) {
 	return f.fs.Lock(name)
 }
 
-// Free implements [vfs.FS]. If a rule fails it, no space is free.
+// Free implements [vfs.FS]. If a rule fails the call, it returns 0 and the rule's error.
 func (f *FS) Free(dir string) (uint64, error) {
 	if err := f.fails(Free, dir); err != nil {
 		return 0, err

@@ -17,7 +17,7 @@ type Quota struct {
 
 	mu      sync.Mutex
 	limit   int64
-	outside int64            // bytes that others use; guarded by mu
+	outside int64            // bytes that other programs use; guarded by mu
 	used    int64            // bytes in our files; guarded by mu
 	nodes   map[string]*node // by path; guarded by mu
 }
@@ -60,7 +60,7 @@ func (q *Quota) count(dir string) error {
 	return nil
 }
 
-// Outside sets how many bytes others use. If that is more than are left, the disk is full.
+// Outside sets how many bytes of the disk other programs use. If that exceeds the remaining space, the disk is full.
 func (q *Quota) Outside(bytes int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/logd-io/logd/internal/wait"
 )
 
-// Predicate returns whether a rule applies to an operation. Predicates can be combined. One that
-// counts sees each operation that reaches it once.
+// Predicate reports whether a rule applies to an operation. Predicates can be combined. A counting predicate, such as
+// Nth, is called once for each operation that reaches it.
 type Predicate func(Op) bool
 
 // Action decides what happens to an operation. If n ≥ 0, a write stops after n bytes. If n < 0
@@ -74,7 +74,7 @@ type Switch struct{ on atomic.Bool }
 // Set turns the switch on or off.
 func (s *Switch) Set(on bool) { s.on.Store(on) }
 
-// On is the Predicate.
+// On is a Predicate that matches while the switch is on.
 func (s *Switch) On(Op) bool { return s.on.Load() }
 
 // Fail makes the operation fail with err, for example syscall.ENOSPC or syscall.EIO.
@@ -98,7 +98,7 @@ func NewHang() *Hang {
 	return &Hang{release: make(chan struct{}), entered: make(chan struct{}, 1)}
 }
 
-// Act is the Action.
+// Act is an Action that blocks until Release is called.
 func (h *Hang) Act(Op) (int, error) {
 	wait.Wake(h.entered)
 	<-h.release

@@ -2,8 +2,8 @@ package memfs
 
 import "math/rand/v2"
 
-// Chooser makes the decisions that a crash leaves open. Choose returns which of n things
-// happened, from 0 to n-1. If data may be lost, 0 means that all of it was.
+// Chooser picks among the possible outcomes of a crash. Choose returns one of n alternatives, from 0 to n-1. Where the
+// choice is about losing data, 0 means that all of that data is lost.
 type Chooser interface {
 	Choose(n int) int
 }
@@ -20,8 +20,8 @@ func (r *random) Choose(n int) int {
 	return int((r.pcg.Uint64() >> 32) * uint64(n) >> 32)
 }
 
-// Every tries all decisions in turn. A caller that makes one crash after each Next that returns
-// true makes every possible crash.
+// Every is a Chooser that enumerates all combinations of decisions. To cover every possible crash, call Next in a loop
+// and simulate one crash each time it returns true.
 type Every struct {
 	chosen, of []int // the decisions of this round, and the number of choices for each
 	at         int   // decisions made in this round

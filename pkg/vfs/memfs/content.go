@@ -37,7 +37,7 @@ func (c *content) set(sector int, p *page) {
 	c.pages[sector] = p
 }
 
-// read copies the bytes from off on into b, and returns how many there were.
+// read copies the bytes at the given offset into b, and returns how many it copied.
 func (c *content) read(b []byte, off int64) int {
 	if off >= c.size {
 		return 0
@@ -57,8 +57,8 @@ func (c *content) read(b []byte, off int64) int {
 	return len(b)
 }
 
-// pagesAfterWrite returns the pages that change when b is written at off, and the sector number of the first
-// one. It does not change c.
+// pagesAfterWrite returns the new pages that result from writing b at the given offset, and the sector number of the
+// first one. It does not change c.
 func (c *content) pagesAfterWrite(b []byte, off int64) (first int, pages []*page) {
 	first = int(off / SectorBytes)
 	last := int((off + int64(len(b)) - 1) / SectorBytes)
@@ -79,7 +79,7 @@ func (c *content) pagesAfterWrite(b []byte, off int64) (first int, pages []*page
 	return first, pages
 }
 
-// cutPage returns p with zeros from place on. It returns nil for nil.
+// cutPage returns p with its bytes zeroed from the given offset on, without changing p. It returns nil for nil.
 func cutPage(p *page, place int64) *page {
 	if p == nil || place >= SectorBytes {
 		return p

@@ -8,9 +8,15 @@ import (
 
 // What a power loss may leave of changes that were not synced:
 //
-//   - Names and sizes, in one of two ways. A journalling filesystem (ext4, xfs) keeps all changes up to some moment, over all files and directories. A weaker one (POSIX promises no more) keeps any of the changes of a directory, each completely, and for each file any of the sizes that it had.
-//   - Bytes, in any order and independent of the sizes. A disk writes 512 bytes or 4 KiB at once. Each such piece has its synced content, or the content after any later write. A truncation zeroes the rest of its block, and those zeros may arrive even if the new size does not.
-//   - Old data, in space that a file had not filled at its last sync, either beyond its length at that time or where an unsynced write went. Such space may contain sectors of files that were deleted, truncated or never named, at the same place or at another.
+//   - Names and sizes, in one of two ways. A journalling filesystem (ext4, xfs) keeps all changes up to some moment,
+//     over all files and directories. A weaker one (POSIX promises no more) keeps any subset of the changes of a
+//     directory, each completely, and for each file any of the sizes that it had.
+//   - Bytes, in any order and independent of the sizes. A disk writes 512 bytes or 4 KiB at once. Each such piece has
+//     its synced content, or the content after any later write. A truncation zeroes the rest of its block, and those
+//     zeros may reach the disk even if the new size does not.
+//   - Old data, in space that a file had not filled at its last sync, either beyond its length at that time or where
+//     an unsynced write went. Such space may contain sectors of files that were deleted, truncated or never named, at
+//     their old byte offset or at another.
 //
 // Space that was allocated and synced but never written reads as zeros, as vfs.File promises.
 
@@ -50,13 +56,13 @@ type fate struct {
 	journal uint64 // changes of names and sizes up to this one survive; 0: any may survive
 	block   int    // how many sectors are written and allocated at once
 	data    dataFate
-	until   uint64 // for inOrder
+	until   uint64 // with inOrder, the seq of the last write that survives
 }
 
 type dataFate int
 
 const (
-	anyData dataFate = iota // each piece may have another age
+	anyData dataFate = iota // each piece independently keeps any of its versions
 	inOrder                 // all writes up to some moment survive
 )
 
@@ -106,8 +112,8 @@ func (m *fate) survives(seq uint64) bool {
 	return m.Choose(2) == 1
 }
 
-// sizeOf decides how many of the sizes since the last sync survive. The last of them is the size
-// of the file.
+// sizeOf decides how many of the size changes since the last sync survive. The last surviving one gives the size of
+// the file.
 func (m *fate) sizeOf(sizes []resize) int {
 	if m.journal == 0 {
 		return m.Choose(len(sizes) + 1)
@@ -148,7 +154,7 @@ func (n *inode) highest() int {
 	return top
 }
 
-// crashPiece decides about the sectors [first, last), which the disk writes at once.
+// crashPiece decides what a crash leaves in the sectors [first, last), which the disk writes at once.
 func (n *inode) crashPiece(m *fate, left *content, first, last, kept int, stale func(int) *page) {
 	after, before, low := n.window(first, kept)
 	var seqs []uint64
@@ -189,9 +195,9 @@ func (n *inode) crashPiece(m *fate, left *content, first, last, kept int, stale 
 	}
 }
 
-// window returns which unsynced writes of a sector can survive if the file's first kept sizes do: those with
-// a seq in [after, before). If after is 0, the synced bytes count, too. low is the length below which the
-// file was never truncated.
+// window returns which unsynced writes of a sector can survive, given how many of the file's size changes survive: the
+// writes with a seq in [after, before). If that range starts at 0, the synced bytes can survive too. The third result
+// is the smallest of the synced size and the surviving sizes.
 func (n *inode) window(sector, kept int) (after, before uint64, low int64) {
 	before, low = ^uint64(0), n.durable.size
 	for i, s := range n.sizes {
@@ -232,7 +238,8 @@ func (n *inode) isFilling(first, last int, after, before uint64) bool {
 	return false
 }
 
-// stale decides about the old data in space that a file has not filled. It returns nil for zeros.
+// stale chooses the old data that appears in space that a file has not filled. It returns nil if that space reads as
+// zeros.
 func (m *fate) stale(freed []content) func(sector int) *page {
 	if len(freed) == 0 || m.Choose(2) == 0 {
 		return nil

@@ -43,7 +43,7 @@ type resize struct {
 type directory struct {
 	live    map[string]uint64 // name → inode
 	durable map[string]uint64
-	pending []rebinding // live is durable with these applied, in order
+	pending []rebinding // unsynced changes, in order; they turn the durable names into the live ones
 }
 
 // rebinding is one atomic change of a directory. Each of its parts may be empty.
@@ -180,7 +180,7 @@ func (d *disk) resize(n *inode, size int64) {
 	n.sizes = append(n.sizes, resize{d.seq, size})
 }
 
-// blockEnd returns the first sector after the block that contains place, or that ends there.
+// blockEnd rounds a byte offset up to a block boundary, and returns the number of the sector that starts there.
 func blockEnd(place int64) int {
 	const blockBytes = blockSectors * SectorBytes
 	return int((place+blockBytes-1)/blockBytes) * blockSectors
@@ -205,7 +205,7 @@ func (n *inode) sync() {
 	n.dirty, n.sizes = nil, nil
 }
 
-// free keeps the content of the file that loses its last name by r.
+// free adds a file's content to disk.freed if r removes or replaces the file's last name.
 func (d *disk) free(names map[string]uint64, r *rebinding) {
 	id, replaced := names[r.bind]
 	if r.bind == "" {

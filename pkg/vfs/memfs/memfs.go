@@ -4,7 +4,7 @@
 // what a disk could have kept; crash.go describes that. Clones share the bytes that do not
 // change, so that a test can make millions of them.
 //
-// Tests and simulations use it. It is never slow and never fails; faultfs does that.
+// Tests and simulations use it. It is never slow and never fails; use faultfs to inject delays and errors.
 package memfs
 
 import (
@@ -298,8 +298,8 @@ func (f *FS) Map(name string) (vfs.Mapping, error) {
 	return mapping(b), nil
 }
 
-// Corrupt flips bits of the byte at place in name. The change is durable, and no sync notices it,
-// as on a faulty disk.
+// Corrupt flips the bits of mask in the byte at the given offset of a file. The change is durable, and no sync notices
+// it, as on a faulty disk.
 func (f *FS) Corrupt(name string, place int64, mask byte) error {
 	return f.doOnFile("corrupt", name, op{kind: opCorrupt, off: place, data: []byte{mask}})
 }

@@ -12,13 +12,13 @@ import (
 
 const pageBytes = 4096
 
-// node is a file: the pages written here, over the content of the file below.
+// node is a file of the overlay: the pages written in memory, on top of the content of the underlying file.
 type node struct {
-	below string // name of the file below; "" if the file was made here
-	whole int64  // size of the file below with the same name; -1: it is another file
+	below string // name of the underlying file; "" if the file was created in the overlay
+	whole int64  // size of the underlying file; -1 if this file was created or renamed in the overlay
 
 	mu    sync.Mutex
-	shown int64 // how many bytes of the file below are still visible
+	shown int64 // how many bytes of the underlying file are still visible
 	size  int64
 	pages map[int64][]byte // by number, each of pageBytes
 }
@@ -33,7 +33,7 @@ func (n *node) isChanged() bool {
 type file struct {
 	node  *node
 	name  string
-	below vfs.File // nil if the file was made here
+	below vfs.File // nil if the file was created in the overlay
 	write bool
 	shut  atomic.Bool
 }

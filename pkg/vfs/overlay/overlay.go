@@ -1,12 +1,11 @@
 // Package overlay keeps all changes to a filesystem in memory and leaves the filesystem itself
 // unchanged.
 //
-// Invariant: no call changes the filesystem below. Through the same overlay, changed files read
-// as if they had been changed.
+// Invariant: no call changes the underlying filesystem. Reads through the overlay see all changes made through it.
 //
-// Commands use it to open the directory of a stopped node as the node would, and to show what
-// that would do. The overlay takes as much memory as the changed pages; preallocated space costs
-// nothing until it is written. No other process may change the files below meanwhile.
+// Commands use it to open the directory of a stopped node as the node would, and to show what that would do. The
+// overlay takes as much memory as the changed pages; preallocated space costs nothing until it is written. No other
+// process may change the underlying files meanwhile.
 package overlay
 
 import (
@@ -26,18 +25,18 @@ type FS struct {
 
 	mu    sync.Mutex
 	files map[string]*node // by name; nil: the file was removed; guarded by mu
-	dirs  map[string]bool  // made here; guarded by mu
-	locks map[string]bool  // locks without a file below; guarded by mu
+	dirs  map[string]bool  // directories created in the overlay; guarded by mu
+	locks map[string]bool  // locks without an underlying file; guarded by mu
 }
 
 var _ vfs.FS = (*FS)(nil)
 
-// New returns an overlay of below without any changes.
+// New returns an overlay without any changes, on top of the given filesystem.
 func New(below vfs.FS) *FS {
 	return &FS{below: below, files: map[string]*node{}, dirs: map[string]bool{}, locks: map[string]bool{}}
 }
 
-// Changed returns the names of the files that differ from those below, in order.
+// Changed returns the sorted names of the files that differ from the underlying filesystem.
 func (f *FS) Changed() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -56,7 +55,7 @@ func (f *FS) Changed() []string {
 	return names
 }
 
-// lookup returns the node of name. If there is none yet, it makes one from the file below.
+// lookup returns the node for a file name. If there is none yet, it makes one from the underlying file.
 func (f *FS) lookup(op, name string) (*node, error) {
 	if n, known := f.files[name]; known {
 		if n == nil {
@@ -103,7 +102,7 @@ func (f *FS) Create(name string) (vfs.File, error) {
 // Open implements [vfs.FS].
 func (f *FS) Open(name string) (vfs.File, error) { return f.open(name, false) }
 
-// OpenReadWrite implements [vfs.FS]. It opens the file below only for reading.
+// OpenReadWrite implements [vfs.FS]. It opens the underlying file only for reading.
 func (f *FS) OpenReadWrite(name string) (vfs.File, error) { return f.open(name, true) }
 
 func (f *FS) open(name string, write bool) (vfs.File, error) {
@@ -216,8 +215,8 @@ func (f *FS) SyncDir(dir string) error {
 	return nil
 }
 
-// Lock takes the lock of the file below, so that it fails if a process holds that. If there is no
-// such file, Lock makes none: then no process can hold it.
+// Lock locks the underlying file, so that it fails if another process holds that lock. If the file does not exist, no
+// process can hold its lock, and Lock does not create it.
 func (f *FS) Lock(name string) (io.Closer, error) {
 	name = path.Clean(name)
 	if _, err := f.below.Stat(name); !errors.Is(err, fs.ErrNotExist) {
