@@ -43,8 +43,11 @@ func (x *offsetIndex) find(off uint64, maxBytes int, dst []batch) ([]batch, erro
 	if err != nil {
 		return dst, x.noteIfDamaged(f, err)
 	}
-	for i--; i < f.count; i++ {
-		b, err := f.at(max(i, 0))
+	for i = max(i-1, 0); i < f.count; i++ {
+		b, err := f.at(i)
+		if err == nil && (off < b.FirstOffset || off >= b.next()) && !f.trust { // a misdirected write, see atChecked
+			err = &CorruptError{Path: f.path, Place: f.place(i), Reason: "offset record is misplaced"}
+		}
 		if err != nil && len(dst) > 0 {
 			break // the next call returns the error
 		}
@@ -54,7 +57,7 @@ func (x *offsetIndex) find(off uint64, maxBytes int, dst []batch) ([]batch, erro
 		if maxBytes -= int(b.Len); maxBytes < 0 && len(dst) > 0 {
 			break
 		}
-		dst = append(dst, b)
+		dst, off = append(dst, b), b.next()
 	}
 	return dst, nil
 }

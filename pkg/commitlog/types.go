@@ -53,7 +53,8 @@ type Options struct {
 	// *CorruptError.
 	AllowDamage bool
 	// OnDamage is called for each run of damaged entries that Open or a later call
-	// finds. The goroutine that found it makes the call and holds no lock. May be nil.
+	// finds. The goroutine that found it makes the call. OnDamage must not read entries or records, because a
+	// read that meets new damage waits for the call to return. May be nil.
 	OnDamage func(Damage)
 	// OnOffsetDamage is the same for files of the offset index.
 	OnOffsetDamage func(OffsetDamage)
