@@ -87,6 +87,31 @@ func TestOfflineListsTheDataAndChangesNothing(t *testing.T) {
 	require.Equal(t, ops, fs.Ops(), "looking changes nothing")
 }
 
+// Error messages tell operators to write the id files themselves.
+func TestEditedIDFilesServeNodesAndOfflineCommands(t *testing.T) {
+	t.Parallel()
+	fs, id := stopped(t)
+	for name, save := range map[string]func(string) string{
+		"no line ending":  func(s string) string { return s },
+		"CRLF":            func(s string) string { return s + " \r\n" },
+		"byte-order mark": func(s string) string { return "\ufeff" + s + "\n" },
+		"UTF-16":          func(s string) string { return "\xff\xfe" + strings.Join(strings.Split(s+"\r\n", ""), "\x00") + "\x00" },
+	} {
+		require.NoError(t, vfs.WriteFileAtomic(fs, "/"+datadir.NodeIDFile, []byte(save(strings.TrimPrefix(id, "n1.")))))
+		require.NoError(t, vfs.WriteFileAtomic(fs, "/data/"+datadir.ClusterIDFile, []byte(save(testCluster))))
+		loaded, err := datadir.LoadNodeID(fs, "/", "n1")
+		require.NoError(t, err, name)
+		require.Equal(t, id, loaded, name)
+
+		o := inspect(t, fs)
+		v, err := o.Verify(nil)
+		require.NoError(t, err, name)
+		require.Empty(t, v.Findings, name)
+		require.Equal(t, []string{id, testCluster}, []string{o.NodeID, o.Cluster}, name)
+		require.NoError(t, o.Close())
+	}
+}
+
 // Verify finds any flipped bit in a data directory.
 func TestVerifyFindsEveryFlippedBit(t *testing.T) {
 	t.Parallel()

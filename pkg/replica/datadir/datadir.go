@@ -20,7 +20,9 @@ import (
 	"io/fs"
 	"path"
 	"strings"
+	"unicode"
 
+	"github.com/logd-io/logd/internal/textfile"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -107,8 +109,7 @@ func WriteClusterID(fsys vfs.FS, dir, uuid string) error {
 }
 
 // readSmall reads a one-line file. ok is false without an error only if the file does not exist: callers then create
-// it, so other errors must not be reported this way. It accepts a byte-order mark and any line ending, which an editor
-// may have left.
+// it, so other errors must not be reported this way.
 func readSmall(fsys vfs.FS, name string) (line string, ok bool, err error) {
 	info, err := fsys.Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -124,7 +125,16 @@ func readSmall(fsys vfs.FS, name string) (line string, ok bool, err error) {
 	if err != nil {
 		return "", false, fmt.Errorf("read %s: %w", name, err)
 	}
-	return strings.TrimSpace(strings.TrimPrefix(string(b), "\ufeff")), true, nil
+	return Line(b), true, nil
+}
+
+// Line returns the text of a one-line file, without the byte-order mark, spaces and line ending that an editor may
+// have left. A vertical tab stays, because it is a line feed with a flipped bit.
+func Line(content []byte) string {
+	if text, err := textfile.UTF8(content); err == nil {
+		content = text
+	}
+	return strings.TrimFunc(string(content), func(r rune) bool { return unicode.IsSpace(r) && r != '\v' })
 }
 
 func writeSmall(fsys vfs.FS, name, line string) error {

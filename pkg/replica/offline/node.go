@@ -168,8 +168,8 @@ func (o *Node) readNames(view vfs.FS) error {
 		if err != nil {
 			return fmt.Errorf("read %s: %w", s.path, err)
 		}
-		line, ended := strings.CutSuffix(string(b), "\n")
-		if err := s.check(line); err != nil || !ended {
+		line := datadir.Line(b)
+		if s.check(line) != nil {
 			o.find(s.kind, s.path, 0, fmt.Sprintf("%.80q is not valid content for this file", b))
 			continue
 		}
