@@ -90,7 +90,7 @@ func (t *Topic) Offsets(ctx context.Context) (Offsets, error) {
 
 // OffsetAt is [Client.OffsetAt] for the topic.
 func (t *Topic) OffsetAt(ctx context.Context, at time.Time) (uint64, error) {
-	ns := at.UnixNano()
+	ns := int64(at.Sub(time.Unix(0, 0))) // Sub saturates where UnixNano would overflow
 	res, err := t.offsets(ctx, &ns)
 	if err != nil {
 		return 0, err
