@@ -155,7 +155,7 @@ func (r *Repairer) put(part []commitlog.Entry, commit uint64) (n uint64, err err
 		n, err = store.Repair(part, commit)
 		return err
 	})
-	r.metrics.entries.Add(float64(n))
+	defer func() { r.metrics.entries.Add(float64(n)) }()
 	var proof *commitlog.ProofError
 	if err == nil || !errors.As(err, &proof) {
 		return n, err
