@@ -194,7 +194,9 @@ func (f *quotaFile) WriteAt(b []byte, off int64) (int, error) {
 	if err != nil {
 		return n, err
 	}
-	f.resize(max(f.node.size, off+int64(n)))
+	if n > 0 {
+		f.resize(max(f.node.size, off+int64(n)))
+	}
 	if n < len(b) {
 		return n, f.full("write")
 	}

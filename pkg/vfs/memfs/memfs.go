@@ -111,7 +111,7 @@ func (f *FS) Kill() *FS {
 // that asks in ascending order replays each operation once.
 func (f *FS) replay(n int) *disk {
 	if f.base == nil || n > len(f.ops) {
-		panic(fmt.Sprintf("memfs: %d of %d operations were recorded", n, len(f.ops)))
+		panic(fmt.Sprintf("memfs: %d of %d operations were recorded", len(f.ops), n))
 	}
 	if f.past == nil || f.pastN > n {
 		f.past, f.pastN = f.base.clone(), 0
