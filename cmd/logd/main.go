@@ -67,7 +67,7 @@ func commands(build telemetry.Build) []cli.Command {
 		waitCommand(),
 		leaveCommand(),
 		monitorCommand(),
-		cli.ReloadCommand("node", "log_level, retain, the rates of limits,\nthe certificates and the acl", adminFlags),
+		cli.ReloadCommand("node", "log_level, retain, topics, topic, the rates\nof limits, the certificates and the acl", adminFlags),
 		cli.DebugCommand("logd", build.Version, "node", adminFlags),
 		listPeersCommand(),
 		removePeerCommand(),

@@ -126,7 +126,7 @@ func stateOf(n NodeStatus) (string, adminpage.Tone) {
 func (p *Proxy) nodesTable(st Status, now time.Time) adminpage.Table {
 	t := adminpage.Table{
 		ID: "nodes", Caption: "Nodes", Empty: "No node has been found.",
-		Note: "Calls, errors and durations are of clients' unary calls over the last ten seconds; streams count as open. Lag is in records.",
+		Note: "Calls and errors count the calls and streams that ended in the last ten seconds. Durations cover only unary calls. Lag is in records.",
 		Columns: []adminpage.Column{
 			{Name: "Node"}, {Name: "Role"}, {Name: "State"}, {Name: "Calls/s", Numeric: true}, {Name: "Errors/s", Numeric: true},
 			{Name: "p50", Numeric: true}, {Name: "p99", Numeric: true}, {Name: "Lag", Numeric: true},

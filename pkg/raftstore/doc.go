@@ -6,7 +6,7 @@
 //   - Everything that Raft was told is stored survives a crash unchanged. After a fault that makes this doubtful, no call returns to Raft.
 //   - The log is the only copy of the records. A snapshot here is a checkpoint, the small state at one entry. Raft itself never deletes or empties anything.
 //
-// Only pkg/replica uses the package. The package does not interpret entries or the state in checkpoints, and does not
+// The package does not interpret entries or the state in checkpoints, and does not
 // decide when to take a checkpoint or what to retain. It starts no goroutine. Other modules can import it, but its API
 // may change.
 package raftstore

@@ -13,7 +13,7 @@ import (
 
 // batchTrace holds the trace of one batch. It is nil for an untraced batch, and its methods then do nothing.
 type batchTrace struct {
-	ctx    context.Context //nolint:containedctx // whose span the commit's is below
+	ctx    context.Context //nolint:containedctx // carries the parent span of the commit
 	tracer trace.Tracer
 	span   trace.Span // the append's own span; nil if the call's span is used
 	commit replica.Commit

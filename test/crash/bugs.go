@@ -42,7 +42,7 @@ func bugs() []bug {
 		{"tail not rewritten", "what recovery finds in the page cache is not written again", byCrash, lying(rewriteSkipped)},
 		{"durable end not lowered", "a truncation does not lower the durable end first", byCrash, skips("sync", "durable-end")},
 		{"start last", "the start record is written when the segments below it are gone", byCrash, lying(startLast)},
-		{"nothing outlawed", "a reset does not outlaw the files of the emptied log", byCrash, lying(floorless)},
+		{"nothing outlawed", "a reset does not invalidate the files of the emptied log", byCrash, lying(floorless)},
 		{"checkpoint without fsync", "a checkpoint gets its name before it is synced", byCrash, skips("sync", ".ckp.tmp")},
 		{"vote without fsync", "a vote is given before it is synced", byCrash, skips("sync", "raft-state")},
 		{"offsets without fsync", "a checkpoint does not sync the offset index", byCrash, skips("sync", ".off")},

@@ -88,7 +88,7 @@ type UnknownError struct {
 
 func (e *UnknownError) Error() string {
 	return fmt.Sprintf("entry %d is a %s, which this version of logd does not know: a newer one wrote it, on the leader of term %d; "+
-		"start this node with that version; its data is whole, and nothing is lost", e.Index, e.What, e.Term)
+		"start this node with that version; its data is intact, and nothing is lost", e.Index, e.What, e.Term)
 }
 
 // IsControl reports whether payload is a control entry. Any other is a data entry, or of a kind
