@@ -131,8 +131,8 @@ type Retain struct {
 	// The maximum age of records, by the leader's clock and not their timestamps. It applies only while a
 	// majority's clocks are within a minute of the leader's.
 	Age time.Duration `hcl:"age,optional" reload:"yes"`
-	// The maximum size of the leader's segments. Allow extra disk space for up to three segments, a
-	// sixteenth of size (at least 4,096 entries or 64 MiB), and the last few seconds.
+	// The maximum size of the leader's segments. Allow extra disk space for up to three segments, a sixteenth of size
+	// (at least 4,096 entries or 64 MiB), and the records of the last few seconds.
 	Size Size `hcl:"size,optional" reload:"yes"`
 }
 

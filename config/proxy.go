@@ -202,7 +202,7 @@ type Session struct {
 
 // ProxyLimits are a proxy's defences against its clients.
 type ProxyLimits struct {
-	// Open client connections. 0: half of the file descriptors.
+	// Open client connections, at most half of the file descriptors. 0: that many.
 	MaxConnections int `hcl:"max_connections,optional"`
 	// Concurrent calls per connection.
 	MaxConcurrentStreams int `hcl:"max_concurrent_streams,optional"`

@@ -29,9 +29,15 @@ const referenceHead = `# Every setting
 
 - **Files** are HCL or JSON, in UTF-8 or UTF-16. ~-config~ may be repeated, and may name a directory, whose ~*.hcl~ and ~*.json~ are read in lexical order.
 - **Variables** are named after the setting: ~LOGD_PORTS_RPC~, ~LOGPROXY_LISTENER_ADDRESS~. Blocks with a label have none. Commas separate lists. Spaces and quotes around a value are ignored.
-- **Flags** beat variables, variables beat files, and later files beat earlier ones. ~logd validate -show~ and ~logproxy validate -show~ print each value and its source.
+- **Flags** beat variables, variables beat files, and later files beat earlier ones.
 - **A reload** (~logd reload~, ~logproxy reload~ or SIGHUP) applies certificates, the acl and the settings marked ↻. It applies nothing if a file does not load or another setting has changed.
 - **Commands** read ~LOGD_ADDR~ for ~-address~; ~LOGD_CACERT~, ~LOGD_CERT~ and ~LOGD_KEY~ for TLS; and ~LOGD_ADMIN_ADDR~ or ~LOGPROXY_ADMIN_ADDRESS~ for ~-admin~.
+
+| task | command (likewise with ~logproxy~) | expected output |
+|---|---|---|
+| check a change | ~logd validate /etc/logd/logd.hcl~ | ~Configuration is valid!~ |
+| find where a value comes from | ~logd validate -show /etc/logd/logd.hcl~ | the columns ~SETTING~, ~VALUE~ and ~FROM~ |
+| apply a change | ~logd reload~ | ~Reloaded~, and the changed settings |
 
 Each subheading is a block, as in ~ports { rpc = 8400 }~. Defaults are in parentheses.
 `

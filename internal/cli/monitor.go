@@ -18,7 +18,7 @@ func MonitorCommand(processKind string, adminFlags func(*flag.FlagSet, Env) *Adm
 		Long: `Shows new lines of the log until you stop it or the process ends. The level applies
 only here: the process's own log keeps its level. If lines come faster than they can
 be shown, some are dropped, and a line says how many.`,
-		Examples: "monitor -log-level debug\nmonitor -log-level trace -name replica -log-format json",
+		Examples: "monitor -log-level debug\nmonitor -log-level trace -name access -log-format json",
 		Setup: func(fs *flag.FlagSet, env Env) Action {
 			admin := adminFlags(fs, env)
 			q := url.Values{}
