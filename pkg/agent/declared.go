@@ -74,17 +74,17 @@ func (a *Agent) declareAll(ctx context.Context, declared []config.Topic) (first 
 
 var errNoMajority = errors.New("no majority of voters has a retain_age for this topic")
 
-// declareOne applies one topic block. The last parameter is the retention age that a majority of voters agrees to, or 0
-// if there is none. The longer of that age and the block's age applies. Without an agreed age, declareOne neither
-// lowers a topic's age nor sets one for a topic that has none.
-func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreed time.Duration) error {
-	d.RetainAge = max(d.RetainAge, agreed)
+// declareOne applies one topic block. agreedAge is the retention age that a majority of voters agrees to, or 0 if
+// there is none. The longer of that age and the block's age applies. Without an agreed age, declareOne neither lowers
+// a topic's age nor sets one for a topic that has none.
+func (a *Agent) declareOne(ctx context.Context, d config.Topic, agreedAge time.Duration) error {
+	d.RetainAge = max(d.RetainAge, agreedAge)
 	t, err := a.replica.Topics().Find(d.Name)
 	if err == nil && (d.RetainAge == 0 || d.RetainAge == t.Age) {
 		return nil
 	}
 	isRaise := err == nil && t.Age != 0 && d.RetainAge > t.Age
-	if d.RetainAge > 0 && agreed == 0 && !isRaise {
+	if d.RetainAge > 0 && agreedAge == 0 && !isRaise {
 		return errNoMajority
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)

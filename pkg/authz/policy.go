@@ -29,8 +29,7 @@ type policy struct {
 	mu    sync.RWMutex
 	known map[question]bool // guarded by mu; at most maxKnown
 
-	// asking is held during a decision. Casbin gets one question at a time, and only once if many
-	// streams ask the same.
+	// asking serializes calls to Casbin, so that many streams with the same question cause one call.
 	asking   sync.Mutex
 	enforcer *casbin.Enforcer   // guarded by asking
 	index    map[string][]right // under DefaultModel: the rights by principal; otherwise nil

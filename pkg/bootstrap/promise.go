@@ -65,8 +65,8 @@ type Store struct {
 	name string
 
 	mu sync.Mutex
-	// promise is the promise that was made, or that may have been: after a failed write it may or
-	// may not be on disk, so the node may make no other. Guarded by mu; the value is immutable.
+	// promise is this node's promise. It binds even after a failed write, which may have reached the disk. Guarded by
+	// mu; the value is immutable.
 	promise *Promise
 	durable bool // promise is known to be on disk; guarded by mu
 }

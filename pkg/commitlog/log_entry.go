@@ -123,8 +123,8 @@ func (l *Log) placeOf(index uint64) (int64, error) {
 	}
 }
 
-// misplacement checks for the offset index that b.place leads to the frame of b's entry. If it does not, misplacement
-// returns the reason. It returns "" if the place is right, or if the frame itself is damaged.
+// misplacement checks that b.place points to the frame of b's entry. If it does not, misplacement returns the reason.
+// It returns "" if the place is right, or if the frame itself is damaged.
 func (l *Log) misplacement(b *batch) string {
 	l.mu.RLock()
 	if b.Index <= l.start.Index || l.closed {

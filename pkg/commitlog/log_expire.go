@@ -107,15 +107,14 @@ func (l *Log) dropSpare() error {
 // offsets lower than Scanned.
 type Expiry struct{ Below, Scanned uint64 }
 
-// Expired returns the offset below which batches are older than cutoff. The last argument is the result of an earlier
-// call with an earlier cutoff. Batches have expired up to the first one whose timestamp is in [cutoff, future]. A
-// timestamp above that range comes from a wrong clock and is ignored: such a batch expires as soon as a later batch in
-// the log does.
+// Expired returns the offset below which batches are older than cutoff. prev is the result of an earlier call with an
+// earlier cutoff. Batches have expired up to the first one whose timestamp is in [cutoff, future]. A timestamp above
+// that range comes from a wrong clock and is ignored: such a batch expires as soon as a later batch in the log does.
 //
 // A call does not take long. It scans individual batches only where timestamps are above that range, and only a
 // limited number of them.
-func (l *Log) Expired(cutoff, future int64, was Expiry) (Expiry, error) {
-	return l.offsets.findExpired(cutoff, future, was)
+func (l *Log) Expired(cutoff, future int64, prev Expiry) (Expiry, error) {
+	return l.offsets.findExpired(cutoff, future, prev)
 }
 
 // OffsetWithin selects the newest segments that together fit in the given number of bytes on disk, preallocated space

@@ -44,9 +44,9 @@ func (x *offsetIndex) recover(start startRecord) error {
 	return nil
 }
 
-// recoverFile adds the named file to the index. The second argument lists the files that follow it. usable is false if
-// the index ends before the file.
-func (x *offsetIndex) recoverFile(name string, later []string) (usable bool, err error) {
+// recoverFile adds the named file to the index. laterNames lists the files that follow it. usable is false if the
+// index ends before the file.
+func (x *offsetIndex) recoverFile(name string, laterNames []string) (usable bool, err error) {
 	f, ok, err := x.openFile(name)
 	giveUp := func() (bool, error) {
 		if f == nil {
@@ -70,8 +70,8 @@ func (x *offsetIndex) recoverFile(name string, later []string) (usable bool, err
 		return giveUp() // only the first file may begin below the start
 	}
 	sealed := false
-	if len(later) > 0 {
-		if err = x.openSealed(f, later[0]); err != nil && !errors.Is(err, errDamagedFile) {
+	if len(laterNames) > 0 {
+		if err = x.openSealed(f, laterNames[0]); err != nil && !errors.Is(err, errDamagedFile) {
 			return giveUp()
 		}
 		sealed = err == nil

@@ -65,13 +65,13 @@ func (l *link) isDown() bool {
 	return l.down
 }
 
-// track registers conn. The second argument is the dialled address, or "" for an incoming connection. If the link is
-// cut, or if it is blocked and conn is incoming, track closes conn and returns false.
-func (l *link) track(conn net.Conn, to string) (net.Conn, bool) {
-	t := &trackedConn{Conn: conn, link: l, to: to}
+// track registers conn. addr is the dialled address, or "" for an incoming connection. If the link is cut, or if it
+// is blocked and conn is incoming, track closes conn and returns false.
+func (l *link) track(conn net.Conn, addr string) (net.Conn, bool) {
+	t := &trackedConn{Conn: conn, link: l, to: addr}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.down || l.shut && to == "" {
+	if l.down || l.shut && addr == "" {
 		_ = conn.Close()
 		return nil, false
 	}

@@ -246,9 +246,9 @@ func (p *Proxy) clusterRemark() string {
 	return fmt.Sprintf(" (nodes that answer are of cluster %s, and this proxy serves %s until it is restarted)", st.OtherID, st.ClusterID)
 }
 
-// NotReady returns the reasons why the proxy can serve nothing now, or none if it is ready. Without a leader,
-// the proxy stays ready for as long as calls wait for one, and after that while reads are answered. NotReady
-// does not block.
+// NotReady returns the reasons why the proxy can serve nothing now, or none if it is ready. Without a leader, the
+// proxy stays ready for the time that calls may wait for one. After that, it is ready only while nodes answer reads.
+// NotReady does not block.
 func (p *Proxy) NotReady() []string {
 	reasons := []string{}
 	if p.draining.Load() {

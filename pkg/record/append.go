@@ -37,7 +37,7 @@ type AppendRequest struct {
 	Parts         []Part // in place of Key and Records; Count is the sum of their counts
 }
 
-// InvalidError refuses the value of a message's field. No retry makes it valid.
+// InvalidError reports an invalid field of a message. No retry makes it valid.
 type InvalidError struct{ Field, Why string }
 
 func (e *InvalidError) Error() string { return e.Field + ": " + e.Why }

@@ -42,17 +42,17 @@ type TopicRequest struct {
 	Done        *Mark // nil: the request finishes no record of a cursor or queue
 }
 
-// ParseTopicProduce decodes a TopicProduceRequest and checks the name of its topic. The second argument is the Topic of
-// an earlier result, or empty. If the request names the same topic, that string is reused, which saves an allocation.
+// ParseTopicProduce decodes a TopicProduceRequest and checks the name of its topic. lastTopic is the Topic of an
+// earlier result, or empty. If the request names the same topic, that string is reused, which saves an allocation.
 // The error is a *StructureError or an *InvalidError.
-func ParseTopicProduce(req []byte, last string) (r TopicRequest, err error) {
+func ParseTopicProduce(req []byte, lastTopic string) (r TopicRequest, err error) {
 	if r.Record, err = OfRequest(req); err != nil {
 		return r, err
 	}
 	err = topicRequestSchema.each(req, func(num protowire.Number, data []byte, n uint64) (err error) {
 		switch num {
 		case requestTopic:
-			r.Topic = last
+			r.Topic = lastTopic
 			return setTopic(&r.Topic, data)
 		case requestExpected:
 			r.Expected, r.Conditional = Offset(n), true

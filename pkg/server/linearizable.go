@@ -112,7 +112,7 @@ func (r *nodeProgress) askLeader(ctx context.Context, _ int) (point ReadPoint, e
 	return point, r.behind()
 }
 
-// ReadIndex runs on the leader, and returns to a follower the point that a read which begins now has to see.
+// ReadIndex runs on the leader. It returns the point that a follower must reach before it serves a linearizable read.
 func (s *Server) ReadIndex(ctx context.Context, _ *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
 	point, err := s.progress.confirm(ctx)
 	if err != nil {

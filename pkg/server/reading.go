@@ -55,18 +55,18 @@ type proxyRequest interface {
 	GetPositions() bool
 }
 
-// readForProxy begins a read for a method of node.v1. The last argument is true if the method reads the topic that the
+// readForProxy begins a read for a method of node.v1. namesTopic is true if the method reads the topic that the
 // request names, and false if it reads only "default".
-func (s *Server) readForProxy(by caller, req proxyRequest, named bool) (q readCall, err error) {
+func (s *Server) readForProxy(by caller, req proxyRequest, namesTopic bool) (q readCall, err error) {
 	switch topic := req.GetTopic(); {
-	case named:
+	case namesTopic:
 		q, err = s.readTopic(by, topic, 0)
 	case topic == "" || topic == record.DefaultTopic:
 		q = s.readDefault(by)
 	default:
 		err = apierr.Invalid{Field: "topic", Why: `this method reads only "default"`}
 	}
-	q.positions, q.movesOn = named || req.GetPositions(), true
+	q.positions, q.movesOn = namesTopic || req.GetPositions(), true
 	return q, err
 }
 
@@ -215,14 +215,14 @@ func (q *readCall) beyond(ctx context.Context, off record.Offset) error {
 	return q.topics.OutOfRange(q.topic, off)
 }
 
-// find waits, within the time limit, until a unary read can read q.offset. If the last argument is false, a leader
-// does not wait for the topic's next record, but answers at once that it does not exist yet.
-func (q *readCall) find(ctx context.Context, bound time.Duration, patient bool) error {
+// find waits, within the time limit, until a unary read can read q.offset. If leaderWaits is false, a leader does not
+// wait for the topic's next record, but answers at once that it does not exist yet.
+func (q *readCall) find(ctx context.Context, bound time.Duration, leaderWaits bool) error {
 	off := q.offset
 	if off < q.topic.Next {
 		return nil
 	}
-	if (q.linear || q.replica.View().IsLeader) && (off > q.topic.Next || !patient) {
+	if (q.linear || q.replica.View().IsLeader) && (off > q.topic.Next || !leaderWaits) {
 		if err := q.beyond(ctx, off); err != nil {
 			return err
 		}

@@ -36,10 +36,9 @@ func validNow(c *x509.Certificate) error {
 }
 
 // Secret reads a file with a password. The file must have the permissions of a key file: only its owner may write it,
-// and only its owner and group may read it. The first argument describes the file in errors, which are of type
-// *FileError.
-func Secret(what, path string) ([]byte, error) {
-	b, wrong := readSecret(what, path)
+// and only its owner and group may read it. label describes the file in errors, which are of type *FileError.
+func Secret(label, path string) ([]byte, error) {
+	b, wrong := readSecret(label, path)
 	if wrong != nil {
 		return nil, wrong
 	}

@@ -65,9 +65,9 @@ func (n *Newest) Len() int {
 	return n.age.Len()
 }
 
-// Keep takes the connection out of the Newest, so that it is no longer closed for newer ones.
-// Unless g is nil, the gate must admit it. Keep returns net.ErrClosed if the connection is closed
-// already, or a *FullError. The caller then closes it.
+// Keep takes the connection out of the Newest, so that it is no longer closed for newer ones. Unless g is nil, the
+// gate must admit it. Keep returns net.ErrClosed if the connection is closed already, or a *FullError. After an
+// error, the caller closes the connection.
 func (c *Conn) Keep(g *Gate) error { return c.KeepFor(g, "") }
 
 // KeepFor is Keep for a connection of the given client.

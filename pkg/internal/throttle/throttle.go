@@ -367,17 +367,17 @@ func (t *Throttle) len() int {
 	return len(t.accounts)
 }
 
-// account returns a principal's account under the rates in r. The second argument is the principal's account under
-// oldTerms. Both arguments are nil for a new principal.
-func (r *terms) account(oldTerms *terms, a *account) *account {
-	if a == nil {
-		oldTerms, a = &terms{}, &account{}
+// account returns a principal's account under the rates in r. oldAccount is the principal's account under oldTerms.
+// Both arguments are nil for a new principal.
+func (r *terms) account(oldTerms *terms, oldAccount *account) *account {
+	if oldAccount == nil {
+		oldTerms, oldAccount = &terms{}, &account{}
 	}
 	return &account{
-		ended: r.ended, used: a.used, told: a.told,
-		produce:  bucketFor(r.Produce, oldTerms.Produce, a.produce, leastStore),
-		consume:  bucketFor(r.Consume, oldTerms.Consume, a.consume, leastStore),
-		requests: bucketFor(r.Requests, oldTerms.Requests, a.requests, 0),
+		ended: r.ended, used: oldAccount.used, told: oldAccount.told,
+		produce:  bucketFor(r.Produce, oldTerms.Produce, oldAccount.produce, leastStore),
+		consume:  bucketFor(r.Consume, oldTerms.Consume, oldAccount.consume, leastStore),
+		requests: bucketFor(r.Requests, oldTerms.Requests, oldAccount.requests, 0),
 	}
 }
 

@@ -90,10 +90,10 @@ func New(cfg Config) (*Control, error) {
 	return c, nil
 }
 
-// NotLeader records that a node answered that it does not lead. The first argument is that node's id. The leader's id,
-// its address and the term come from the answer, and are empty or 0 if it gave none. NotLeader does not block.
-func (c *Control) NotLeader(from, leader, addr string, term uint64) {
-	c.hint(func(l *loop) { l.notLeader(from, leader, addr, term) })
+// NotLeader records that a node answered that it does not lead. nodeID is that node's id. The leader's id, its
+// address and the term come from the answer, and are empty or 0 if it gave none. NotLeader does not block.
+func (c *Control) NotLeader(nodeID, leader, addr string, term uint64) {
+	c.hint(func(l *loop) { l.notLeader(nodeID, leader, addr, term) })
 }
 
 // Failed records that a request failed on node id in a way that suggests a fault of the node. The caller must

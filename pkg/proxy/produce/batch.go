@@ -41,8 +41,8 @@ type batch struct {
 	kept, keptOfStreams load
 }
 
-// message returns the batch ready to be sent once, with references of its own, so that the
-// message outlives the batch. The appender's mu is held.
+// message returns the encoded batch for one send. The message holds its own buffer references, so it can outlive the
+// batch. The appender's mu is held.
 func (b *batch) message() *relay.Encoded {
 	b.head.Ref()
 	b.records.Ref()

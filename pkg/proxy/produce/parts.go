@@ -160,7 +160,8 @@ func (a *appender) judgeParts(b *batch, r *nodev1.AppendResponse, errs []error, 
 		}
 		err := errs[i]
 		if b.parts[i].shared && b.parts[i].Count > 1 && errors.As(err, new(apierr.Invalid)) {
-			// The part was made for a leader with a higher limit, and the fault may be another op's.
+			// Several ops share this part, which was built under an earlier leader's higher size limit. Another op's record
+			// may have caused the refusal.
 			b.giveBack(o)
 			switch {
 			case a.isTooLarge(len(o.rec)):

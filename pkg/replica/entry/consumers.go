@@ -119,7 +119,7 @@ func (p *Progress) Check() error {
 	return p.Consumer.Check()
 }
 
-// MaxSize returns how many bytes Append appends when Open is full.
+// MaxSize returns the encoded size of p with MaxOpen open records.
 func (p *Progress) MaxSize() int {
 	size := 3 + len(p.Topic) + len(p.Name) + 8
 	if p.Queue {

@@ -52,12 +52,12 @@ const (
 	VerdictUnknown  = "unknown" // the batch's entry follows missing ones
 )
 
-// Entries passes entries to the callback, in order. The first argument is an entry index, or a position if byPosition
-// is set. Entries begins after the newest checkpoint before that point, or at the start of the log if there is no such
+// Entries passes entries to the callback, in order. startAt is an entry index, or a position if byPosition is set.
+// Entries begins after the newest checkpoint before that point, or at the start of the log if there is no such
 // checkpoint. It judges every batch again, as the state machine did. It adds any damage to Findings, and stops if the
 // callback returns an error.
-func (o *Node) Entries(from uint64, byPosition bool, each func(*Entry) error) error {
-	r, err := o.replayerBefore(from, byPosition)
+func (o *Node) Entries(startAt uint64, byPosition bool, each func(*Entry) error) error {
+	r, err := o.replayerBefore(startAt, byPosition)
 	if err != nil {
 		return err
 	}

@@ -297,7 +297,7 @@ func (i *importer) flush() error {
 	return nil
 }
 
-// checkpoint takes a checkpoint of the applied state. It first makes the offsets that it covers durable.
+// checkpoint takes a checkpoint of the applied state. It first syncs the offset index.
 func (i *importer) checkpoint() error {
 	if i.m.Applied == importIndex {
 		return nil // the log starts at this checkpoint

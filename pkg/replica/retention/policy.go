@@ -45,10 +45,9 @@ type Policy struct {
 	aged   time.Time // when age last moved the lowest position
 }
 
-// Decide returns the lowest position to keep, which is log.Lowest() if no record may be deleted. The last argument
-// says whether the given time can be trusted. If it cannot, no record expires by age. An error affects only the age
-// limit.
-func (p *Policy) Decide(log Log, now time.Time, clock bool) (lowest record.Position, err error) {
+// Decide returns the lowest position to keep, which is log.Lowest() if no record may be deleted. trustClock says
+// whether the given time can be trusted. If it cannot, no record expires by age. An error affects only the age limit.
+func (p *Policy) Decide(log Log, now time.Time, trustClock bool) (lowest record.Position, err error) {
 	lowest = record.Position(log.Lowest())
 	if p.Bytes > 0 {
 		lowest = max(lowest, record.Position(log.OffsetWithin(p.Bytes)))
@@ -56,7 +55,7 @@ func (p *Policy) Decide(log Log, now time.Time, clock bool) (lowest record.Posit
 	if p.Age <= 0 {
 		return lowest, nil
 	}
-	if !clock {
+	if !trustClock {
 		p.expiry = commitlog.Expiry{} // it was found with a clock that is now in doubt
 		return lowest, nil
 	}
