@@ -24,7 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// patience ends a test on a machine that hangs. Nothing here takes nearly as long.
+// patience is the timeout that ends a test if the machine hangs. No step here takes nearly as long.
 const patience = 2 * time.Minute
 
 var gossipKey = base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
@@ -168,8 +168,8 @@ func TestFatalFaultsAreTold(t *testing.T) {
 	require.Equal(t, plain, asFatal(plain))
 }
 
-// A version that kept a variable's quotes began the node's log in a directory with quotes in its name.
-// The node must not begin a second log.
+// An older version kept the quotes around an environment variable's value, and so created the node's log in a directory
+// with quotes in its name. The node must not create a second log.
 func TestDataUnderAVariablesQuotes(t *testing.T) {
 	file, _ := node(t, tlsconf.RoleStorage)
 	t.Chdir(t.TempDir())

@@ -31,7 +31,7 @@ type archivist struct {
 	nodev1.UnimplementedNodeServer
 	ends   func() error                                                    // returns the error for a read beyond the end
 	stream func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error // serves the streams, one after the other
-	asked  []uint64                                                        // offsets
+	asked  []uint64                                                        // the offset that each stream asked for
 }
 
 func (a *archivist) Fetch(_ context.Context, req *nodev1.FetchRequest) (*nodev1.FetchResponse, error) {
@@ -54,7 +54,8 @@ func end() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 2, N
 
 const archived = "3a3a1e60-8b5e-4a3e-9f1c-1f3a7d1f0c55"
 
-// some returns a response of that cluster with count batches of two records each, starting at from.
+// some returns a response from the given cluster with count batches of two records each. The first batch starts at the
+// given offset.
 func some(cluster string, from uint64, count int) *nodev1.FetchResponse {
 	r := &nodev1.FetchResponse{ClusterId: cluster, Lowest: 2, Visible: 12}
 	for i := range count {
@@ -65,7 +66,7 @@ func some(cluster string, from uint64, count int) *nodev1.FetchResponse {
 	return r
 }
 
-// backUp runs the command against a.
+// backUp runs logd backup against the fake node, and returns the backup's path and the command's result.
 func backUp(t *testing.T, a *archivist, args ...string) (file string, got result) {
 	t.Helper()
 	if a.ends == nil {
@@ -200,7 +201,7 @@ func TestBackupRefuses(t *testing.T) {
 					return err
 				}
 			}
-			return apierr.OutOfRange{Offset: 4, Lowest: 6, Next: 12} // retention was faster
+			return apierr.OutOfRange{Offset: 4, Lowest: 6, Next: 12} // retention has deleted the next records
 		}
 	}
 	short := some(archived, 2, 1)

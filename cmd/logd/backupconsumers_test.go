@@ -83,7 +83,7 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	}
 	ok(finish())
 	admin.ok("backup -topic orders -to 2 -o", file("part"))
-	// The cursor moves on during the backup, which lacks the output of that step.
+	// During the backup, one call advances the cursor and appends a record to "bills". The backup lacks that record.
 	via := &interrupter{node: nodev1.NewNodeClient(conn), between: sync.OnceFunc(func() {
 		_, err := finish()
 		assert.NoError(t, err)
@@ -107,7 +107,7 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	require.Equal(t, online, offline)
 
 	for _, step := range []struct {
-		file   string // "": rebuild
+		file   string // the backup to import; "": rebuild with logd recover instead
 		cursor uint64
 		queue  string // offset/attempt
 	}{{"", 4, "1/2 2/1 4/1"}, {"all", 3, "1/2 2/1 4/1"}, {"all", 3, "1/2 2/1 4/1"}, {"last", 4, "1/2 2/1 4/1"}, {"part", 2, "1/2 2/1 3/1"}} {
@@ -143,7 +143,8 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	}
 }
 
-// A rewind takes no position. A backup without it would skip the records that the cursor has to read again.
+// Rewinding a cursor appends no record, so the cluster's position does not show whether a follower has applied it. A
+// backup that missed the rewind would skip the records that the cursor has to read again.
 func TestBackupOfALateFollowerHasTheLastRewind(t *testing.T) {
 	t.Parallel()
 	c := clustertest.Start(t)

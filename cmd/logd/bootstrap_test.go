@@ -18,8 +18,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// promised makes a stopped node that has promised, and returns its data directory
-// and the id it promised under.
+// promised creates a stopped node that has made a bootstrap promise. The callback runs before the replica is closed.
+// promised returns the node's data directory and the id under which it made the promise.
 func promised(t *testing.T, uuid string, then func(r *replica.Replica, id string)) (home, id string) {
 	t.Helper()
 	home = filepath.Join(t.TempDir(), "n1")

@@ -27,7 +27,7 @@ func TestCommands(t *testing.T) {
 	})
 }
 
-// The help's examples name the data directory that the packages' configuration has.
+// The examples in the help text use the same data directory as the configuration in the Debian package.
 func TestExamplesNameTheDataDirectory(t *testing.T) {
 	const dir = "/var/lib/logd/data"
 	packaged, err := os.ReadFile("../../deploy/deb/logd.hcl")

@@ -69,7 +69,7 @@ func TestDevConsole(t *testing.T) {
 
 	admin := c.Files(tlsconf.RoleAdmin)
 	node := []string{"-address", c.Nodes()[0].Addr(), "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key}
-	// A busy machine is enough for an election, during which no node leads.
+	// A busy machine can cause an election, during which no node leads.
 	until(func() bool {
 		got = logd(t, "", append([]string{"members"}, node...)...)
 		return strings.Count(got.stdout, "leader") == 1 && strings.Count(got.stdout, "follower") == 2
@@ -167,7 +167,7 @@ func TestDevConsole(t *testing.T) {
 	require.NoError(t, gone.Kill())
 	got = logd(t, "", append([]string{"operator", "raft", "remove-peer", id}, node...)...)
 	require.Equal(t, result{0, "==> Removed " + id + "\n", ""}, got)
-	require.Eventually(t, func() bool { // the node asked may follow, and learn it a moment later
+	require.Eventually(t, func() bool { // a follower learns of the removal a moment later
 		return !strings.Contains(logd(t, "", append([]string{"members"}, node...)...).stdout, id)
 	}, patience, 10*time.Millisecond)
 

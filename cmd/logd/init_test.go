@@ -266,7 +266,7 @@ func TestInitOneMachineHasBoth(t *testing.T) {
 	require.Contains(t, made.Steps[2].Commands, "logd consume -address 127.0.0.1:7310")
 }
 
-// Of concurrent runs in one folder, each either completes or reports that it changed nothing.
+// When several runs of init share a folder, each either completes or reports that it changed nothing.
 func TestInitsAtOnce(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "cluster")
 	const runs = 8

@@ -26,8 +26,8 @@ import (
 
 const inspectedCluster = "0f0e0d0c-0b0a-4908-8706-050403020100"
 
-// runNode runs a node alone over a data directory until use returns. If voters is not nil, the node
-// begins a cluster with them.
+// runNode runs a single node on a data directory until the callback returns. If voters is not nil, the node bootstraps a
+// cluster with them.
 func runNode(t *testing.T, home string, cluster string, voters []string, use func(r *replica.Replica)) string {
 	t.Helper()
 	id, err := datadir.LoadNodeID(vfs.OS{}, home, "n1")
@@ -260,7 +260,8 @@ func recordLines(dump string) (lines []string) {
 	return lines
 }
 
-// A start does not read old segments, and the rebuilt cluster would have no other copy of them.
+// logd recover prefers a survivor without damage in old segments. A node does not read those segments when it starts,
+// and the rebuilt cluster would have no other copy of them.
 func TestRecoverPrefersAWholeSurvivor(t *testing.T) {
 	whole := filepath.Join(t.TempDir(), "n1")
 	runNode(t, whole, inspectedCluster, []string{}, func(r *replica.Replica) {
@@ -317,7 +318,8 @@ func TestAnInterruptedRecoverIsRepeated(t *testing.T) {
 	require.Contains(t, got.stdout, "is cluster "+plan.Cluster)
 }
 
-// The operator trusts the label. If a shorter survivor has it, recover loses records without a warning.
+// The operator trusts the label "has the most". If a survivor with a shorter log gets that label, logd recover loses
+// records without a warning.
 func TestAWholeSurvivorHasTheMostOnlyIfItIsAsLong(t *testing.T) {
 	self := inspection{DataDir: "a", Cluster: inspectedCluster, NextStart: inspectedNext{Last: 10, Refused: "a bit"}}
 	for last, says := range map[uint64]string{9: "", 10: "has the most", 11: "has the most"} {

@@ -58,7 +58,8 @@ func TestAnExportSaysHowMuchALostSegmentHad(t *testing.T) {
 	require.Regexp(t, `lacks the entries 1 to 1\d .*\n.*incomplete or damaged`, logd(t, "", "inspect", "export", home).stderr)
 }
 
-// No later entry says that the last one is committed, and one without records is not in the offset index.
+// The export cannot tell that the last entry is committed: no later entry says so, and an entry without records is not
+// in the offset index.
 func TestAnExportTakesTheUncommittedEndOnRequest(t *testing.T) {
 	home := agedNode(t)
 	got := logd(t, "", "inspect", "export", home)
@@ -70,7 +71,8 @@ func TestAnExportTakesTheUncommittedEndOnRequest(t *testing.T) {
 	require.Regexp(t, `default +0 +2 +1h`, logd(t, got.stdout, "inspect", "verify", "-").stdout)
 }
 
-// agedNode returns a data directory with an old and a new record. Its last entry gives their topic the age of an hour.
+// agedNode returns a data directory with an old and a new record. Its last entry sets the retention age of their topic
+// to one hour.
 func agedNode(t *testing.T) (home string) {
 	home = filepath.Join(t.TempDir(), "n1")
 	runNode(t, home, inspectedCluster, []string{}, func(r *replica.Replica) {

@@ -49,8 +49,8 @@ func logdIn(t *testing.T, environ []string, stdin string, args ...string) result
 	return result{code, stdout, stderr}
 }
 
-// inTime calls try with a time that doubles, until try returns true. On a busy machine, a short timeout may
-// pass at an earlier step than the one under test.
+// inTime calls the function with a timeout that doubles each time, until the function returns true. On a busy machine, a
+// short timeout may expire at an earlier step than the one under test.
 func inTime(t *testing.T, try func(timeout time.Duration) bool) {
 	t.Helper()
 	for timeout := 300 * time.Millisecond; !try(timeout); timeout *= 2 {

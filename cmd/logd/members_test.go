@@ -28,7 +28,7 @@ func TestServers(t *testing.T) {
 		logd(t, "", "servers", "-address", addr, "-format", "json").stdout)
 }
 
-// member answers for a node.
+// member is a fake node that serves a fixed cluster view and fixed statistics.
 type member struct {
 	nodev1.UnimplementedNodeServer
 	view  *nodev1.ClusterView

@@ -33,7 +33,7 @@ import (
 	"github.com/logd-io/logd/test/memlog"
 )
 
-// memoryLog is a log in memory on two servers.
+// memoryLog is an in-memory log whose GetServers reports two servers.
 type memoryLog struct{ *memlog.Log }
 
 // Consume serves only linearizable reads. Other reads use streams.
@@ -79,7 +79,7 @@ func TestProduceValues(t *testing.T) {
 	require.Equal(t, "hello\ntwo\nlines\n\n", logd(t, "", "consume", "-address", addr).stdout)
 }
 
-// On a terminal, control characters in a value are shown and not obeyed.
+// On a terminal, logd consume escapes the control characters in a value, so that the terminal does not act on them.
 func TestConsumeOnATerminal(t *testing.T) {
 	_, addr := startLog(t, "\x1b[2Jgone", "tab\tسلام\u200c", "two\nlines", "\xff")
 	var out, errs bytes.Buffer
@@ -296,7 +296,8 @@ func TestALineThatAFailedReadCutsIsNoRecord(t *testing.T) {
 	}
 }
 
-// A script must not take a part of the records for all of them. An interrupt is how a tail ends.
+// An interrupted consume fails, so that a script does not mistake partial output for all records. With -follow it
+// succeeds, since an interrupt is the normal way to end it.
 func TestAnInterruptedConsumeFailsUnlessItFollows(t *testing.T) {
 	_, user, _ := oneNode(t)
 	user.typed(0, "produce -topic t", strings.Repeat(strings.Repeat("x", 1000)+"\n", 20_000))

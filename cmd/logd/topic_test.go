@@ -47,8 +47,8 @@ func (s shell) ok(line string, more ...string) string {
 	return s.ends(0, line, more...).stdout
 }
 
-// oneNode starts a cluster of one node, which no election disturbs. It returns a shell for the proxy and an
-// administrator's for the node.
+// oneNode starts a cluster of one node, which no election disturbs. It also returns two shells: one connects to the
+// proxy, and the other connects to the node as an administrator.
 func oneNode(t *testing.T) (c *devcluster.Cluster, user, admin shell) {
 	t.Parallel()
 	c = clustertest.Start(t, func(o *devcluster.Options) { o.Nodes, o.Configure = 1, ownLoopback })
@@ -176,7 +176,7 @@ func TestTopicNamesAreCompleted(t *testing.T) {
 	require.Empty(t, offered("logd topic delete o", "LOGD_ADDR="+testutil.UnusedAddr(t)))
 }
 
-// interrupter passes a backup on to a node, and ends each stream after one message.
+// interrupter forwards the calls of a backup to a node, and ends each stream after one message.
 type interrupter struct {
 	nodev1.UnimplementedNodeServer
 	node    nodev1.NodeClient

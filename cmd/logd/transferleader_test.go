@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// An operator who cannot connect to the leader moves the lead by way of a follower.
+// An operator who cannot connect to the leader can request a leadership transfer through a follower.
 func TestTransferFromALeaderThatCannotBeReached(t *testing.T) {
 	opt := devOptions(t)
 	opt.Heartbeat = 300 * time.Millisecond
@@ -21,7 +21,7 @@ func TestTransferFromALeaderThatCannotBeReached(t *testing.T) {
 	defer func() { require.NoError(t, c.Close()) }()
 	whole(t, c)
 	admin := c.Files(tlsconf.RoleAdmin)
-	// On a busy machine an election can come in between, so each attempt begins with the leader of the moment.
+	// On a busy machine an election can happen at any time, so each attempt looks up the current leader.
 	testutil.Eventually(t, patience, func() error {
 		old, err := c.WaitLeader(testutil.Context(t, patience))
 		require.NoError(t, err)

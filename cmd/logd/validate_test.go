@@ -17,7 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// saved are the ways in which editors and PowerShell write a text.
+// saved holds functions that give a text the encoding and line endings with which an editor or PowerShell saves it.
 var saved = map[string]func(t *testing.T, text string) string{
 	"as it is":          func(_ *testing.T, text string) string { return text },
 	"with a mark":       func(_ *testing.T, text string) string { return "\ufeff" + text },

@@ -80,7 +80,7 @@ func TestWork(t *testing.T) {
 		require.NoError(t, os.WriteFile(job, []byte("\x7fELF\x00"), 0o700))
 		p.start().says("waiting: cannot start")
 		require.NoError(t, os.WriteFile(job+".new", []byte("#!/bin/sh\ncat\n"), 0o700))
-		require.NoError(t, os.Rename(job+".new", job)) // a file refuses writes while a process starts it
+		require.NoError(t, os.Rename(job+".new", job)) // a file cannot be written in place while it is being executed
 		p.says("^abc").interrupt().ends(0)
 	})
 	user.run("a closed output ends the work", func(t *testing.T, s shell) {

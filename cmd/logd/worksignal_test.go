@@ -13,7 +13,7 @@ import (
 
 func TestWorkTakesTheTwoSignalsOfTimeoutAsOne(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		signals := make(chan os.Signal, 2) // 2: as in work
+		signals := make(chan os.Signal, 2) // 2: the capacity that logd work uses
 		for _, at := range []time.Duration{time.Hour, time.Hour + time.Millisecond} {
 			time.AfterFunc(at, func() { signals <- syscall.SIGTERM })
 		}

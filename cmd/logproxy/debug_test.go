@@ -74,7 +74,7 @@ func TestDebugWritesNoFileIfTheProxyIsUnreachable(t *testing.T) {
 // The command writes an archive that lists the missing files, even if the process sends too little,
 // the process goes away, or the user does not wait.
 func TestDebugOfAProcessInTrouble(t *testing.T) {
-	asked := make(chan struct{}, 2) // 1 each of log and events
+	asked := make(chan struct{}, 2) // 2: one request for the log and one for the events
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/api/status":
@@ -93,7 +93,7 @@ func TestDebugOfAProcessInTrouble(t *testing.T) {
 	defer srv.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	go func() { // done once both are read
+	go func() { // ends once both requests have arrived
 		<-asked
 		<-asked
 		cancel()
