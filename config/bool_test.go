@@ -8,8 +8,8 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-// A setting that is true or false can be given in a file and in the environment, and
-// one that has no default can be left alone.
+// A boolean setting can be set in a file or in the environment. An optional one, such as admin.tail, stays nil if
+// neither sets it.
 func TestTrueAndFalse(t *testing.T) {
 	load := func(text string, environ ...string) (config.Proxy, error) {
 		return config.LoadProxy(config.From{

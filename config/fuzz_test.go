@@ -10,8 +10,7 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-// Whatever is in a file, it is a configuration or is refused with a problem that
-// can be shown.
+// Any file either loads as a configuration or is refused with a problem that can be printed.
 func FuzzFile(f *testing.F) {
 	for _, name := range []string{"node.hcl", "cluster/n1.hcl", "broken.hcl", "dev.hcl"} {
 		if b, err := os.ReadFile(filepath.Join("../examples/hcl", name)); err == nil {

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var testKey = base64.StdEncoding.EncodeToString(make([]byte, config.GossipKeyLen))
 
-// minimal is the least a node must be told.
+// minimal is the smallest valid configuration of a node.
 var minimal = `
 data_dir         = "/data"
 bootstrap_expect = 1
@@ -53,7 +53,7 @@ func problems(t *testing.T, err error) []string {
 	return out
 }
 
-// A file for the other program is one mistake, and not as many as it has settings.
+// A configuration file for the other program causes one error, rather than one for each of its settings.
 func TestTheOtherProgramsFile(t *testing.T) {
 	const proxy = `{"log_level": "info", "discovery": {"static": {"nodes": ["n1:8400"]}}, "produce": {"hold_timeout": "5s"}}`
 	dir := t.TempDir()
@@ -293,7 +293,7 @@ func TestRenderGolden(t *testing.T) {
 	require.Equal(t, string(want), out.String())
 }
 
-// Of a file that is no configuration the first lines tell enough.
+// If a file is not a configuration at all, Render prints only the first 20 problems and counts the rest.
 func TestRenderOfAWrongFile(t *testing.T) {
 	file := write(t, t.TempDir(), "n.hcl", strings.Repeat("x=1\n", 3000))
 	_, err := config.LoadNode(config.From{Paths: []string{file}})

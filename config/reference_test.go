@@ -19,10 +19,10 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-// referencePage is made of the structs: their comments are what operators read.
+// referencePage is the page that is generated from the configuration structs, so operators read their comments.
 const referencePage = "../docs/ops/configuration.md"
 
-// referenceHead has ~ for `.
+// referenceHead is the beginning of the page. Each ~ stands for a backquote, which a raw string cannot contain.
 const referenceHead = `# Every setting
 
 ~go test ./config -run TestReference -update~ generates this page. [examples/hcl](../../examples/hcl) has complete files.
@@ -60,7 +60,7 @@ func TestReference(t *testing.T) {
 	require.Equal(t, r.String(), string(page), "go test ./config -run TestReference -update writes it anew")
 }
 
-// comments are those of the package's structs ("Node") and their fields ("Node.Name").
+// comments returns the comments of the package's structs and their fields, with keys such as "Node" and "Node.Name".
 func comments(t *testing.T) map[string]string {
 	t.Helper()
 	docs := map[string]string{}
@@ -90,14 +90,14 @@ func comments(t *testing.T) map[string]string {
 	return docs
 }
 
-// line is a comment on one line.
+// line returns the text of a comment as a single line.
 func line(c *ast.CommentGroup) string {
 	text := c.Text()
 	var p comment.Parser
 	return strings.Join(strings.Fields(string(new(comment.Printer).Text(p.Parse(text)))), " ")
 }
 
-// reference is the page while it is written.
+// reference builds the text of the page.
 type reference struct {
 	strings.Builder
 	t         *testing.T
@@ -159,7 +159,7 @@ func blocks(path string, v reflect.Value) (all []block) {
 	return all
 }
 
-// about is what a block is for: its comment without the Go name it begins with.
+// about returns the description of a block: the comment of its type, without the Go name at the beginning.
 func about(t *testing.T, docs map[string]string, typ reflect.Type) string {
 	t.Helper()
 	text := docs[typ.Name()]
@@ -185,7 +185,7 @@ func hasSettings(v reflect.Value) bool {
 	return false
 }
 
-// ofKind begins the comment of a setting that only blocks with one label have.
+// ofKind matches the prefix that marks a setting's comment if the setting applies only to blocks with a certain label.
 var ofKind = regexp.MustCompile(`^Of ("\w+"): `)
 
 // settings writes a line for each setting in v. Settings that logd has too share one line.
@@ -230,7 +230,8 @@ func (r *reference) settings(path string, v reflect.Value) {
 	}
 }
 
-// written is a default as it would stand in a file; nothing for a zero that says so.
+// written formats a default value as it would appear in a configuration file. It returns "" for an empty string, a list
+// or an unset boolean.
 func written(v reflect.Value) string {
 	switch x := v.Interface().(type) {
 	case time.Duration:

@@ -9,7 +9,8 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-// A variable comes out of a file that docker, Kubernetes, an editor or Windows had in hands.
+// Spaces, line endings and quotes around a variable's value are ignored. The value may come from a file in which Docker,
+// Kubernetes, an editor or Windows has left them.
 func TestVariablesAsFilesHoldThem(t *testing.T) {
 	file := write(t, t.TempDir(), "n.hcl", minimal)
 	for _, value := range []string{"/srv/logd", "/srv/logd\n", "/srv/logd\r\n", " /srv/logd\t", `"/srv/logd"`, `'/srv/logd'`, "“/srv/logd”", "\" /srv/logd \"\r\n"} {
@@ -33,7 +34,7 @@ func TestVariablesAsFilesHoldThem(t *testing.T) {
 	require.Equal(t, "/data", c.DataDir, "nothing in quotes says nothing")
 }
 
-// Text that cannot be meant as a file has it is refused, whatever the setting.
+// In any setting, a string that is almost certainly a mistake is refused, such as one that ends with a space.
 func TestTextThatIsNotMeant(t *testing.T) {
 	for value, want := range map[string]string{
 		`"/srv/logd "`:      "begins or ends with a space",

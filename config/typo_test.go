@@ -28,7 +28,7 @@ func TestTyposInTheEnvironment(t *testing.T) {
 		config.NodeTypos([]string{"LOGD_LOG_LEVEI=debug"})[0].String())
 }
 
-// Kubernetes and our own commands have such variables, too.
+// Kubernetes and the client commands also use variables that begin with LOGD_ or LOGPROXY_. These are not typos.
 func TestVariablesOfOthersAreNoTypos(t *testing.T) {
 	require.Empty(t, config.NodeTypos([]string{
 		"LOGD_ADDR=a:1", "LOGD_CACERT=a", "LOGD_CERT=a", "LOGD_KEY=a", "LOGD_ADMIN_ADDR=a:1",

@@ -37,7 +37,7 @@ func TestValidateNode(t *testing.T) {
 
 	tests := map[string]struct {
 		change func(*config.Node)
-		path   string // of the one problem
+		path   string // the setting that the only problem names
 	}{
 		"no data directory":           {func(c *config.Node) { c.DataDir = "" }, "data_dir"},
 		"slash in name":               {func(c *config.Node) { c.Name = "a/b" }, "name"},
@@ -167,7 +167,7 @@ func TestValidateSources(t *testing.T) {
 	tests := map[string]struct {
 		of     config.Discovery
 		change func(*config.Discovery)
-		path   string // "" is valid
+		path   string // the setting that the problem names; "": the configuration is valid
 	}{
 		"zookeeper":                {zoo, func(*config.Discovery) {}, ""},
 		"zookeeper with a user":    {zoo, func(d *config.Discovery) { d.User, d.PasswordFile = "logd", "/k" }, ""},

@@ -48,7 +48,7 @@ func TestTheACLExampleGrantsTheDocumentedRights(t *testing.T) {
 		_, err := a.Check(authz.Caller{Role: "proxy", Name: proxy, Principal: "alice", Proxied: true}, "/node.v1.Node/Append")
 		require.NoError(t, err)
 	}
-	// The book's model has no groups, so it takes the other lines.
+	// The model from "Distributed Services with Go" has no groups, so this policy, which uses them, does not load with it.
 	files.Model = "acl/model.conf"
 	require.ErrorContains(t, authz.Verify(files), "acl/policy.csv")
 }

@@ -23,7 +23,7 @@ func TestArchitectureNamesExistingFiles(t *testing.T) {
 	require.NotEmpty(t, sections)
 	for _, section := range sections {
 		spans := codeSpan.FindAllStringSubmatch(section, -1)
-		folder := spans[0][1] // of the heading
+		folder := spans[0][1] // the folder that the heading names
 		for _, span := range spans {
 			path := span[1]
 			switch {

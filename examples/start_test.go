@@ -21,7 +21,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// process is what an example starts.
+// process is a node or a proxy that runs with an example configuration.
 type process interface {
 	Run(ctx context.Context) error
 	Close() error

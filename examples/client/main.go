@@ -90,7 +90,7 @@ type loader struct {
 	acked, repeated atomic.Uint64
 	longest         atomic.Int64 // nanoseconds from a record's first attempt to its outcome
 
-	read, twice, late atomic.Uint64 // of the records read
+	read, twice, late atomic.Uint64 // records read, read twice, and read after a gap
 }
 
 // finish is how long calls in progress may take at the end.
@@ -101,7 +101,7 @@ func load(ctx context.Context, address string, producers, rate int) error {
 	if err != nil {
 		return err
 	}
-	// A proxy that is down returns in a moment. By default, gRPC backs off to one attempt every two minutes.
+	// A proxy that is down usually restarts quickly. By default, gRPC backs off to one attempt every two minutes.
 	soon := backoff.DefaultConfig
 	soon.MaxDelay = time.Second
 	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(creds),
@@ -114,7 +114,7 @@ func load(ctx context.Context, address string, producers, rate int) error {
 	_, _ = rand.Read(id[:]) // never fails
 	l := &loader{log: logv1.NewLogClient(conn), run: hex.EncodeToString(id[:])}
 
-	// life outlives ctx, whose end only asks the client to stop.
+	// Cancelling ctx only asks the client to stop. Calls use a context that outlives it, so that they can finish.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	from, err := l.beginning(ctx)
@@ -122,7 +122,7 @@ func load(ctx context.Context, address string, producers, rate int) error {
 		return err
 	}
 	tailed := make(chan struct{})
-	go func() { // ended by end, and waited for below
+	go func() { // runs until its context is cancelled, and is waited for below
 		defer close(tailed)
 		l.tail(life, from, producers)
 	}()
