@@ -65,7 +65,7 @@ func TestReadAtWithAllSomeAndNoBytesInThePageCache(t *testing.T) {
 		for _, off := range []int64{-1, 0, 4095, 2<<20 - 1, fileBytes - 1, fileBytes, fileBytes + 1, math.MaxInt64} {
 			for _, size := range []int{0, 1, 8193, fileBytes} {
 				require.NoError(t, unix.Fadvise(int(f.Fd()), cached, 0, unix.FADV_DONTNEED))
-				_ = compare(t, f, size, off) // compared already
+				_ = compare(t, f, size, off) // the helper has already checked the error
 			}
 		}
 	}
@@ -93,7 +93,8 @@ func testErrors(t *testing.T) {
 	require.ErrorIs(t, Fdatasync(int(open(t, os.DevNull, os.O_WRONLY).Fd())), syscall.EINVAL)
 }
 
-// The call fails at once, so the monitor has no time to take the processor away.
+// The system call fails at once, so the runtime's monitor (sysmon) has no time to take the processor away. If the other
+// goroutine runs, Fdatasync itself has released the processor.
 func TestAWaitingGoroutineRunsDuringASync(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const tries = 200
@@ -108,7 +109,7 @@ func TestAWaitingGoroutineRunsDuringASync(t *testing.T) {
 	require.Greater(t, during, tries/2) // the scheduler sometimes prefers the caller
 }
 
-// growStack leaves the caller a stack that the collector would shrink, and so move.
+// growStack grows the caller's stack so far that the garbage collector would later shrink it, which moves it.
 func growStack(depth int) byte {
 	var frame [1024]byte
 	if depth > 0 {
@@ -117,7 +118,8 @@ func growStack(depth int) byte {
 	return frame[depth/2]
 }
 
-// A disk that hangs must not stop the process: its watchdog has to run, and a collection stops all goroutines.
+// A disk that hangs must not stop the process, since its watchdog has to run. A garbage collection stops all goroutines,
+// so it must not wait for the blocked call.
 func TestCollectionsGoOnDuringACall(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var pipe [2]int

@@ -79,7 +79,7 @@ func TestCommandLine(t *testing.T) {
 	tests := map[string]struct {
 		args           string
 		code           int
-		stdout, stderr string // contained
+		stdout, stderr string // text that each output must contain
 	}{
 		"a command":                  {"echo a b", 0, "table:a b\n", ""},
 		"single dash":                {"echo -upper a", 0, "table:A\n", ""},
@@ -403,7 +403,7 @@ func TestAnEchoOfTheFirstSignalEndsNothing(t *testing.T) {
 	require.GreaterOrEqual(t, time.Since(began), cli.EchoTime)
 }
 
-// stopping is in the environment of a process that is to be ended by a signal.
+// stopping is the environment variable that marks the child process which a test ends with a signal.
 const stopping = "LOGD_TEST_STOPPING"
 
 // Once a command is stopping, for whatever reason, the next signal ends it.

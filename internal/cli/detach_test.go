@@ -88,8 +88,8 @@ func fill(t *testing.T, w *os.File) {
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 }
 
-// journal returns both ends of a socket, and the variable by which systemd says that it is
-// the journal's.
+// journal returns both ends of a socket, and the environment variable with which systemd marks that socket as a
+// connection to its journal.
 func journal(t *testing.T) (r, w *os.File, environ string) {
 	t.Helper()
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
@@ -131,7 +131,7 @@ func TestOtherCommandsEndWithTheirReader(t *testing.T) {
 	require.Equal(t, syscall.SIGPIPE, status.Signal())
 }
 
-// written returns all that a command writes to w, its standard error, which r reads.
+// written runs a command with w as its standard error, and returns all that arrives at the other end, r.
 func written(t *testing.T, command string, r, w *os.File, environ ...string) string {
 	t.Helper()
 	all := make(chan string, 1) // 1: what was read
@@ -139,7 +139,7 @@ func written(t *testing.T, command string, r, w *os.File, environ ...string) str
 		text, _ := io.ReadAll(r)
 		all <- string(text)
 	}()
-	require.NoError(t, syscall.SetNonblock(int(w.Fd()), false)) // as a program gets it
+	require.NoError(t, syscall.SetNonblock(int(w.Fd()), false)) // a program normally inherits a blocking descriptor
 	ends(t, command, nil, w, environ...)
 	require.NoError(t, w.Close())
 	return <-all
@@ -159,6 +159,6 @@ func TestACrashNeedsNoReader(t *testing.T) {
 	require.Equal(t, 2, ends(t, "crash", nil, unread(t)).ExitCode())
 	_, w, environ := journal(t)
 	fill(t, w)
-	require.NoError(t, syscall.SetNonblock(int(w.Fd()), false)) // as a program gets it
+	require.NoError(t, syscall.SetNonblock(int(w.Fd()), false)) // a program normally inherits a blocking descriptor
 	require.Equal(t, 2, ends(t, "crash", nil, w, environ).ExitCode())
 }

@@ -50,7 +50,8 @@ func TestMakeFile(t *testing.T) {
 	require.ErrorIs(t, cli.MakeFile(env, file, func(w io.Writer) error { return errors.Join(hello(w), why) }), why)
 	require.NoFileExists(t, file)
 
-	// The name appears only with the complete file, and does not replace one that another command has made meanwhile.
+	// The file appears under its name only when it is complete. It does not replace a file that another command has
+	// created meanwhile.
 	require.ErrorIs(t, cli.MakeFile(env, file, func(io.Writer) error {
 		require.NoFileExists(t, file)
 		return cli.MakeFile(env, file, hello)

@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// A start that takes minutes is extended exactly as long as it lasts. The test is internal because
-// sockets do not follow the fake clock.
+// During a start that takes minutes, the process keeps extending the service manager's timeout, and stops doing so when
+// the start ends. The test is internal because sockets do not follow the fake clock.
 func TestOpeningIsExtended(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var mu sync.Mutex

@@ -36,7 +36,7 @@ func (m *manager) env(more ...string) cli.Env {
 	return cli.Env{Stdout: io.Discard, Stderr: io.Discard, Environ: append(more, "NOTIFY_SOCKET="+m.Path)}
 }
 
-// next returns the next message, by variable.
+// next returns the next message as a map from variable names to values.
 func (m *manager) next() map[string]string {
 	m.t.Helper()
 	lines := m.Next(time.Minute)
@@ -97,7 +97,8 @@ func (p *fakeProcess) stands(reasons ...string) {
 	p.changed <- struct{}{}
 }
 
-// served runs a service. end cancels its context, and ended receives the result of Serve.
+// served runs a service. It returns a function that cancels the service's context, and a channel that receives the
+// result of Serve.
 func served(t *testing.T, env cli.Env, s cli.Service) (end func(), ended <-chan error) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1) // 1: Serve's result
@@ -115,7 +116,7 @@ func TestNotifyTheServiceManager(t *testing.T) {
 	// A status can contain text from other processes, which must not become a message of its own.
 	p.stands("refused:\nMAINPID=1", "and more")
 	require.Equal(t, map[string]string{"STATUS": "refused: MAINPID=1; and more"}, m.next())
-	p.stands("refused:\nMAINPID=1", "and more") // nothing new
+	p.stands("refused:\nMAINPID=1", "and more") // an unchanged status is not sent again
 	p.stands()
 	require.Equal(t, map[string]string{"STATUS": "ready"}, m.next())
 
@@ -131,7 +132,7 @@ func TestNotifyTheServiceManager(t *testing.T) {
 
 	end()
 	require.Equal(t, map[string]string{"STOPPING": "1", "STATUS": "draining", "EXTEND_TIMEOUT_USEC": "45000000"}, m.next())
-	p.stands("draining") // too late to be of interest
+	p.stands("draining") // no status is sent after STOPPING
 	close(p.stop)
 	require.NoError(t, <-ended)
 	conn, err := net.Dial("unixgram", m.Path)
@@ -143,7 +144,7 @@ func TestNotifyTheServiceManager(t *testing.T) {
 }
 
 func TestNotifyOfAProcessThatOthersWaitFor(t *testing.T) {
-	m := newManager(t, "@logd-test-"+strconv.Itoa(os.Getpid())) // an abstract one
+	m := newManager(t, "@logd-test-"+strconv.Itoa(os.Getpid())) // an abstract socket
 	p := newReadinessReporter("no node has been found")
 	_, ended := served(t, m.env(), cli.Service{Process: p, Reload: p.reload, Useful: true})
 	require.Equal(t, map[string]string{"STATUS": "no node has been found"}, m.next())

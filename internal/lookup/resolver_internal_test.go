@@ -55,7 +55,7 @@ func TestALookupEndsWithItsContext(t *testing.T) {
 	began := time.Now()
 	_, err := new(Resolver{Nameserver: s.Dial}).LookupNetIP(ctx, "ip", "node1.test.")
 	require.Error(t, err)
-	require.Less(t, time.Since(began), 5*time.Second) // and no goroutine is left, as TestMain sees
+	require.Less(t, time.Since(began), 5*time.Second) // TestMain also checks that no goroutine is left
 }
 
 func TestANameThatIsNotThereIsSaidAtOnce(t *testing.T) {

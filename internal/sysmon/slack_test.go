@@ -44,7 +44,8 @@ func hasCgo() bool {
 	return errno == syscall.ENOTSUP
 }
 
-// slowedThreads counts the threads with the monitor's slack. ok is false without the privilege to look.
+// slowedThreads counts the threads with the monitor's timer slack. ok is false if the process lacks the privilege to
+// read a thread's slack.
 func slowedThreads(t *testing.T) (n int, ok bool) {
 	t.Helper()
 	threads, err := os.ReadDir("/proc/self/task")

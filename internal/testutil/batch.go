@@ -2,7 +2,7 @@ package testutil
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// Batch returns records as a batch holds them: each after its length.
+// Batch encodes records as a batch holds them: each record is prefixed with its length.
 func Batch[T string | []byte](records ...T) (batch []byte) {
 	for _, r := range records {
 		batch = protowire.AppendBytes(batch, []byte(r))

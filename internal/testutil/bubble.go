@@ -26,7 +26,7 @@ var oneCPU cpuLimit
 type cpuLimit struct {
 	mu      sync.Mutex
 	holders int
-	before  int // GOMAXPROCS without holders
+	before  int // the GOMAXPROCS to restore after the last holder
 }
 
 // hold sets the limit, and returns the function that gives it up.

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// ReportCPU starts to count the CPU time of the whole process, and done reports it per operation. On
-// a busy machine that says more than the elapsed time.
+// ReportCPU starts to count the CPU time of the whole process. The returned function reports that time per operation. On
+// a busy machine, CPU time is more informative than elapsed time.
 func ReportCPU(b *testing.B) (done func()) {
 	used := func() time.Duration {
 		var u syscall.Rusage

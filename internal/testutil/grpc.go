@@ -22,8 +22,8 @@ func Listen(t testing.TB) net.Listener {
 	return lis
 }
 
-// Serve runs srv on lis until the test ends or calls stop. stop waits for the end of Serve, and may
-// be called several times.
+// Serve runs srv on lis until the test ends or calls the returned function. That function waits until the server has
+// stopped, and may be called several times.
 func Serve(t testing.TB, srv *grpc.Server, lis net.Listener) (stop func()) {
 	done := make(chan error, 1) // 1: Serve's result
 	go func() { done <- srv.Serve(lis) }()

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Page is the whole answer to a GET.
+// Page is the complete response to a GET.
 type Page struct {
 	Code   int
 	Header http.Header
@@ -40,7 +40,7 @@ func Open(ctx context.Context, client *http.Client, url string, header ...string
 	return client.Do(req)
 }
 
-// Fetch is Open for an answer that ends. It returns the page with any status.
+// Fetch is like Open, but reads the body to its end. It does not treat any HTTP status as an error.
 func Fetch(ctx context.Context, client *http.Client, url string, header ...string) (Page, error) {
 	res, err := Open(ctx, client, url, header...)
 	if err != nil {
@@ -51,7 +51,7 @@ func Fetch(ctx context.Context, client *http.Client, url string, header ...strin
 	return Page{res.StatusCode, res.Header, string(body)}, err
 }
 
-// Get is Fetch on a connection of its own. It fails the test if no whole answer arrives.
+// Get is like Fetch, but uses a new connection. It fails the test unless a complete response arrives.
 func Get(ctx context.Context, t testing.TB, url string, header ...string) Page {
 	t.Helper()
 	page, err := Fetch(ctx, OneShot(), url, header...)

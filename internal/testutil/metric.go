@@ -80,8 +80,8 @@ func hasLabels(m *dto.Metric, labels []string) bool {
 	return true
 }
 
-// SeriesAroundFlood calls call concurrently with the numbers below 1000. It returns the number of
-// series after the first ten calls and after all of them.
+// SeriesAroundFlood calls the function concurrently, once for each number below 1000. It returns the number of series
+// after the first ten calls and after all of them.
 func SeriesAroundFlood(t testing.TB, g prometheus.Gatherer, call func(i int)) (before, after int) {
 	t.Helper()
 	flood := func(from, to int) (series int) {

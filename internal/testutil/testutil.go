@@ -45,8 +45,8 @@ func Eventually(t testing.TB, bound time.Duration, check func() error) {
 	EventuallyOn(t, bound, nil, check)
 }
 
-// EventuallyOn is Eventually for state that announces its changes. It calls changes before each
-// check, and checks again when the returned channel is closed.
+// EventuallyOn is like Eventually, for state that announces its changes. Before each check it gets a channel from
+// changes(), and it checks again when that channel is closed.
 func EventuallyOn(t testing.TB, bound time.Duration, changes func() <-chan struct{}, check func() error) {
 	t.Helper()
 	if err := wait(t.Context(), bound, changes, check); err != nil {
@@ -83,8 +83,8 @@ func wait(ctx context.Context, bound time.Duration, changes func() <-chan struct
 	}
 }
 
-// Receive returns the next value of ch. If none arrives within bound, it fails the test with what,
-// the name of the awaited value.
+// Receive returns the next value of ch. If none arrives within the time limit, it fails the test with a message that
+// includes the given description of the value.
 func Receive[T any](t testing.TB, bound time.Duration, ch <-chan T, what string) (v T) {
 	t.Helper()
 	deadline := time.NewTimer(bound)

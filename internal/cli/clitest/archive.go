@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Archive returns the content of the files in a .tar.gz by the last part of their names. It fails
-// the test if others than the owner may read a file.
+// Archive returns the contents of the files in a .tar.gz, keyed by base name. It fails the test if users other than the
+// owner may read a file.
 func Archive(t *testing.T, file string) map[string]string {
 	t.Helper()
 	b, err := os.ReadFile(file)

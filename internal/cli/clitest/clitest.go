@@ -44,8 +44,8 @@ func Commands(t *testing.T, commands []cli.Command, formatless map[string]string
 	}
 }
 
-// format checks that every command with a result has -format, and that every command for an admin
-// server reads its variable.
+// format checks that every command with a result has -format, and that the help of every -admin flag names its
+// environment variable.
 func format(t *testing.T, commands []cli.Command, formatless map[string]string) {
 	t.Helper()
 	without := map[string]bool{}
@@ -70,12 +70,12 @@ func format(t *testing.T, commands []cli.Command, formatless map[string]string) 
 
 func example(t *testing.T, c cli.Command, line string) {
 	t.Helper()
-	line, _, _ = strings.Cut(line, " | ") // what comes after is another program's
+	line, _, _ = strings.Cut(line, " | ") // the rest of a pipeline belongs to another program
 	rest, ok := strings.CutPrefix(line, c.Name)
 	require.True(t, ok, "%s: %q is an example of another command", c.Name, line)
 	var words []string
 	for _, w := range strings.Fields(rest) {
-		if !strings.HasPrefix(w, "<") && !strings.HasPrefix(w, ">") { // the shell's
+		if !strings.HasPrefix(w, "<") && !strings.HasPrefix(w, ">") { // skip the shell's redirections
 			words = append(words, w)
 		}
 	}
@@ -84,7 +84,7 @@ func example(t *testing.T, c cli.Command, line string) {
 	c.Setup(fs, cli.Env{})
 	args, err := cli.Parse(fs, words)
 	require.NoError(t, err, line)
-	if !strings.HasPrefix(c.Args, "[") { // as some need none
+	if !strings.HasPrefix(c.Args, "[") { // brackets mean that the arguments are optional
 		require.Equal(t, c.Args != "", len(args) > 0, "%q: arguments", line)
 	}
 }
