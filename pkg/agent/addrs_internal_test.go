@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// fullFS is a filesystem that refuses new files while on is set.
+// fullFS is a filesystem that refuses new files while it is switched on.
 type fullFS struct {
 	vfs.FS
 	on bool
@@ -27,7 +27,7 @@ func (f *fullFS) Create(name string) (vfs.File, error) {
 	return f.FS.Create(name)
 }
 
-// A disk that is full must not end a node over a file it can do without.
+// A node can run without saving its address book, so it must not stop if a full disk refuses that file.
 func TestAddressBookOutlivesAFullDisk(t *testing.T) {
 	disk := &fullFS{FS: memfs.New()}
 	require.NoError(t, disk.MkdirAll("/data"))
@@ -49,7 +49,7 @@ func TestAddressBookOutlivesAFullDisk(t *testing.T) {
 	require.Equal(t, "10.0.0.1:8400", again.address("n1.00000001"))
 }
 
-// A damaged address book costs time, not the node: gossip fills it again.
+// A damaged address book only delays a node, which learns the addresses from gossip again.
 func TestAddressBookStartsAnewWhenDamaged(t *testing.T) {
 	for name, text := range map[string]string{"empty": "", "cut off": `{"n1.00000001": "10.0`, "something else": "[1]", "nothing": "null", "huge": string(make([]byte, maxJSON+1))} {
 		disk := memfs.New()

@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// The admin port shows the node's own certificate.
+// The admin port presents the node's own certificate.
 func TestAdminSpeaksTLS(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)

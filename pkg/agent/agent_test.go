@@ -30,19 +30,19 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-// patience is for a machine that hangs; no test asserts a time.
+// patience is the timeout that ends a test if the machine hangs. No test asserts how long a step takes.
 const patience = 2 * time.Minute
 
 const cluster = "test"
 
-// world makes nodes that can meet each other.
+// world creates nodes that share a CA and can join each other.
 type world struct {
 	t    *testing.T
 	ca   *tlstest.CA
 	dir  string
 	join []string // gossip addresses of the running nodes
 
-	heartbeat time.Duration // Raft's
+	heartbeat time.Duration // the nodes' Raft heartbeat setting
 }
 
 func newWorld(t *testing.T) *world {
@@ -151,8 +151,8 @@ func (w *world) dial(n *node, role tlsconf.Role) *grpc.ClientConn {
 	return tlstest.DialNode(w.t, w.files(role, "some-"+string(role)), n.Addr(), "")
 }
 
-// produce appends at the leader among nodes. The leader may change before the call arrives, since a busy
-// machine is enough for an election.
+// produce appends a record at whichever of the nodes leads. The leader may change before the call arrives, since a busy
+// machine can cause an election.
 func (w *world) produce(value string, nodes ...*node) (offset uint64) {
 	w.t.Helper()
 	ctx := metadata.AppendToOutgoingContext(testutil.Context(w.t, patience), "logd-request-id", fmt.Sprint(rand.Uint64()))
@@ -196,7 +196,7 @@ func TestThreeAtOnceAreOneCluster(t *testing.T) {
 				a, err := agent.Open(w.config(fmt.Sprintf("n%d", i+1), 3), agent.Deps{})
 				require.NoError(t, err)
 				agents = append(agents, a)
-				w.join = append(w.join, a.GossipAddr()) // the later ones know the earlier
+				w.join = append(w.join, a.GossipAddr()) // later nodes join the earlier ones
 			}
 			rand.Shuffle(len(agents), func(i, j int) { agents[i], agents[j] = agents[j], agents[i] })
 			var nodes []*node
@@ -289,7 +289,7 @@ func TestLeaderCrashesAndComesBackOnItsPorts(t *testing.T) {
 // SIGTERM hands leadership over, and removes no node from the cluster.
 func TestDrainHandsLeadershipOn(t *testing.T) {
 	w := newWorld(t)
-	w.heartbeat = 3 * time.Second // a busy machine causes no election
+	w.heartbeat = 3 * time.Second // long, so that a busy machine causes no election
 	nodes := w.three()
 	old := leaderOf(t, nodes...)
 	term := old.View().Term
@@ -354,8 +354,8 @@ func TestOpenReportsWhyItFails(t *testing.T) {
 	w.produce("undisturbed", first)
 }
 
-// A node that lost its log and kept its id does not come back as if it still had
-// what it acknowledged.
+// A node that lost its log but kept its id is refused. It must not rejoin as if it still had the entries that it
+// acknowledged.
 func TestNodeThatLostItsLogIsRefused(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)
@@ -380,8 +380,7 @@ func TestNodeThatLostItsLogIsRefused(t *testing.T) {
 	require.NoError(t, a.Close())
 }
 
-// A wiped disk is another node, and its name is not free before the old id is
-// removed.
+// A node whose disk was wiped gets a new id. It cannot join under the same name until its old id is removed.
 func TestWipedNodeIsRefusedUntilItsOldIDIsRemoved(t *testing.T) {
 	w := newWorld(t)
 	nodes := w.three()

@@ -15,10 +15,10 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// evenCatalog has topics with the offsets [100, 1000), of which each got a record every second.
+// evenCatalog is a fake catalog. Each of its topics has the offsets [100, 1000), with one record per second.
 type evenCatalog struct {
 	all   []*machine.Consumer
-	reads int // of the index
+	reads int // counts the reads of the index
 }
 
 func (e *evenCatalog) Consumers() []*machine.Consumer { return e.all }

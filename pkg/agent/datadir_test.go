@@ -30,7 +30,7 @@ func TestDataDirHasOneOwner(t *testing.T) {
 	require.NoError(t, a.Close())
 }
 
-// A configuration whose files are not there leaves nothing behind.
+// If a file that the configuration names is missing, Open fails without creating the data directory.
 func TestNoDataDirWithoutACertificate(t *testing.T) {
 	c := newWorld(t).config("n1", 1)
 	c.TLS.CertFile += ".moved"
@@ -62,7 +62,8 @@ func TestDataDirOpenToOthersIsTold(t *testing.T) {
 	}
 }
 
-// An import with a wrong -name gives such a node. It never elects a leader.
+// An import with a wrong -name leaves a single node whose name differs from the name in its data. Such a node never
+// elects a leader.
 func TestASoleNodeUnderAnotherNameSaysSo(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)
@@ -98,7 +99,7 @@ func TestANodeWritesNothingIntoADirectoryThatReplacesItsOwn(t *testing.T) {
 	}
 }
 
-// It would acknowledge records that are in no directory.
+// A node that kept running after its files were removed would acknowledge records that are only in deleted files.
 func TestANodeEndsWhenItsFilesAreRemoved(t *testing.T) {
 	for _, part := range []string{".", "raft", "raft/log"} {
 		t.Run(part, func(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/config"
 )
 
-// DeclareAlone applies a block that no other voter has.
+// DeclareAlone applies a topic block of the configuration as if no other voter had that block.
 func (a *Agent) DeclareAlone(ctx context.Context, name string, age time.Duration) error {
 	return a.declareOne(ctx, config.Topic{Name: name, RetainAge: age}, 0)
 }

@@ -33,8 +33,8 @@ func TestTheMostInformativeJoinRefusalIsPreferred(t *testing.T) {
 	}
 }
 
-// plain keeps the other node's message and the context that this node adds. It drops gRPC's words and
-// the field of the request, which no operator has written.
+// The function plain keeps the other node's message and the context that this node adds. It drops gRPC's prefix, and the
+// name of the request's field, which means nothing to an operator.
 func TestPlain(t *testing.T) {
 	invalid := apierr.Invalid{Field: "id", Why: "remove that id first"}.GRPCStatus().Err()
 	for want, err := range map[string]error{

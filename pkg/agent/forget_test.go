@@ -44,7 +44,7 @@ func TestForgettingThatWasInterruptedIsFinishedByTheNode(t *testing.T) {
 		disk := changes(n)
 		o, err := offline.Open(disk, c.DataDir, "raft")
 		require.NoError(t, err)
-		dropped, err := bootstrap.Open(disk, c.DataDir) // which syncs
+		dropped, err := bootstrap.Open(disk, c.DataDir) // Open syncs, so the fault can hit it too
 		if err == nil {
 			err = o.Unbind(uuid)
 		}

@@ -17,8 +17,8 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// A minute where a month was meant deletes records at once and for good. The log and the page report how
-// many. They do not report a change that deletes nothing.
+// If an operator sets retain.age to a minute instead of a month, the node deletes records at once and permanently. Its
+// log and its admin page report how many. They do not report a change that deletes nothing.
 func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	w := newWorld(t)
 	c := w.config("n1", 1)
@@ -70,7 +70,8 @@ func TestAChangeOfRetainReportsHowManyRecordsItDeletes(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// The operator reads the warning in the output of logd reload. It counts only the topics that follow retain.
+// The operator reads the warning in the output of logd reload. The warning counts only the topics to which the node's
+// retain settings apply.
 func TestAReloadAnswersWithTheTopicsThatLoseRecords(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// operateThree starts a cluster with those settings, and returns its leader first.
+// operateThree starts a cluster of three with those settings, and returns its nodes with the leader first.
 func (w *world) operateThree(keep config.Retain, declared ...config.Topic) []*operatedNode {
 	var all []*operatedNode
 	for i := range 3 {
@@ -56,7 +56,8 @@ func TestANodeWithOldSettingsDeletesNothing(t *testing.T) {
 	stale.lists("audit 1-1 1h", "brief 1-1 1h", "default 1-1 0h")
 }
 
-// The followers exempt a topic from retain, and the leader has missed that. Its own new block counts for nothing.
+// The followers have a topic block that exempts a topic from the retain settings. The leader lacks that block, but keeps
+// the topic's records. A new topic block that only the leader has takes no effect.
 func TestTheBlocksOfAMajorityCount(t *testing.T) {
 	t.Parallel()
 	brief := config.Topic{Name: "brief", RetainAge: time.Hour}

@@ -9,15 +9,15 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// Two processes hold one id, and ask each other in every order, while each learns more in between. They
-// never both yield, and in the end one does.
+// Two processes claim the same node id. They read each other's hold (the strength of the claim) in every possible order,
+// while the holds grow. They never both yield, and in the end one does.
 func TestOneOfTwoGoesOn(t *testing.T) {
 	const (
 		ask1    = iota // the first process reads the hold of the second
 		ask2           // and the other way round
 		decide1        // the first process decides by what it has read
 		decide2
-		grow1 // the first process learns more
+		grow1 // the hold of the first process grows
 		grow2
 		settle1
 		settle2
@@ -72,7 +72,7 @@ func TestOneOfTwoGoesOn(t *testing.T) {
 
 // The fields of a hold decide in this order, whichever process compares them.
 func TestFirmerHold(t *testing.T) {
-	holds := []*nodev1.Hold{ // each is firmer than the one before
+	holds := []*nodev1.Hold{ // each is stronger than the one before
 		{},
 		{Age: 5},
 		{Settled: true},
@@ -101,7 +101,7 @@ func TestAHoldNeverShrinks(t *testing.T) {
 	require.Equal(t, uint64(3), h.report().GetTerm())
 	require.Equal(t, uint64(9), h.report().GetIndex())
 	require.True(t, h.hasToYield(&nodev1.Hold{Term: 4}, "b"))
-	next = &nodev1.Hold{Term: 5} // it learns more before it has ended
+	next = &nodev1.Hold{Term: 5} // the process sees a higher term after it has yielded
 	require.Equal(t, uint64(3), h.report().GetTerm(), "it has given way")
 	require.True(t, h.hasToYield(&nodev1.Hold{}, "b"))
 }

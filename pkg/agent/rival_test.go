@@ -131,7 +131,7 @@ func TestACopyEnds(t *testing.T) {
 	})
 }
 
-// looking starts a process that looks for the one that was there before it. dial may be nil.
+// looking starts a node, and waits until it searches for the process that used its id before. dial may be nil.
 func (w *world) looking(c config.Node, dial func(context.Context, string, string) (net.Conn, error)) *node {
 	w.t.Helper()
 	var log testutil.Log
@@ -147,7 +147,7 @@ func (w *world) looking(c config.Node, dial func(context.Context, string, string
 	return n
 }
 
-// A process that still looks for another one ends when it is told to.
+// A process can be stopped while it still searches for another process with its id.
 func TestLookingForAnotherProcessEnds(t *testing.T) {
 	w := newWorld(t)
 	c := w.alone()
@@ -169,12 +169,12 @@ func TestAKilledNodeMoves(t *testing.T) {
 	n.until("ready", isReady)
 }
 
-// In a cluster of three the directories of the leader and of a follower are copied. The
-// copies end, also while another node restarts, and no other node leads.
+// In a cluster of three, the data directory of each node is copied. Processes that start on the copies exit, even while
+// a follower restarts, and the leader does not change.
 func TestCopiesInACluster(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.heartbeat = 5 * time.Second // a busy machine causes no election
+	w.heartbeat = 5 * time.Second // long, so that a busy machine causes no election
 	configs := map[string]config.Node{}
 	var nodes []*node
 	for _, name := range []string{"n1", "n2", "n3"} {

@@ -49,7 +49,7 @@ func (w *world) stoppedNode() stoppedNode {
 	return s
 }
 
-// copied returns the configuration for a copy of the directory, after change has modified the copy.
+// copied copies the data directory, lets the callback modify the copy, and returns a configuration for the copy.
 func (s stoppedNode) copied(t *testing.T, change func(dir string)) config.Node {
 	t.Helper()
 	c := s.Node
@@ -71,7 +71,7 @@ func (s stoppedNode) opens(t *testing.T, c config.Node) string {
 	return log.String()
 }
 
-// damage applies one of damages to a file.
+// damage applies a function from the damages table to a file.
 func damage(t *testing.T, name string, how func([]byte) []byte) {
 	t.Helper()
 	text, err := os.ReadFile(name)

@@ -135,7 +135,8 @@ func TestTheLeaderAppliesTopicBlocks(t *testing.T) {
 	o.shows("/", "a change of retain_age deletes 3 records")
 }
 
-// One reload shortens retain and exempts a topic from it. The exemption has to wait for a member.
+// One reload shortens retain.age and gives a topic a longer age of its own. That age cannot take effect while a member
+// is down, and the topic must lose no record meanwhile.
 func TestRetainWaitsForADeclaredAge(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
