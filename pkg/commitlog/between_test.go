@@ -16,7 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// A cut ends its segment, so the next entry needs another one. On a full disk the call is
+// TruncateSuffix ends the segment that it cuts, so the next entry needs a new segment. On a full disk the call is
 // refused before it drops anything.
 func TestFullDiskRefusesATruncation(t *testing.T) {
 	var full faultfs.Switch
@@ -94,7 +94,7 @@ func TestReadsWhileRewinding(t *testing.T) {
 	}
 	on.Set(true)
 	rewound := make(chan error)
-	go func() { rewound <- l.Rewind(13) }() // within the newest sealed file, which is loaded for it
+	go func() { rewound <- l.Rewind(13) }() // offset 13 is in the newest sealed file, which Rewind has to load
 	<-hang.Entered()
 	for off := range uint64(18) {
 		require.NoError(t, read(off), "offset %d during the rewind", off)
@@ -111,7 +111,7 @@ func TestReadsWhileRewinding(t *testing.T) {
 	require.NoError(t, read(17))
 }
 
-// truncating is a filesystem that calls then after it has truncated a file.
+// truncating is a filesystem that runs a callback after it has truncated a file.
 type truncating struct {
 	vfs.FS
 	then func()
@@ -133,8 +133,8 @@ func (f truncatingFile) Truncate(size int64) error {
 	return err
 }
 
-// A node that has restarted applies its entries while a new leader cuts those behind them. A
-// search for an entry before the cut must not fail at the new end of the file.
+// A node that has restarted applies its entries while a new leader cuts off later entries. A search for an entry before
+// the cut must not fail at the new end of the file.
 func TestReadsWhileCutting(t *testing.T) {
 	mem := memfs.New()
 	o := small(mem)
@@ -192,7 +192,7 @@ func TestDamageThatIsCutWhileItIsLookedInto(t *testing.T) {
 			require.NoError(t, l.TruncateSuffix(8))
 			require.NoError(t, l.Append(want[7:]))
 		}
-		var place int64 // of the frame of entry 9; all frames have the same length
+		var place int64 // where the data of entry 9 begins in the file; all frames have the same length
 		first, err := vfs.ReadFile(mem, dir+"/"+segments(t, mem)[0])
 		require.NoError(t, err)
 		place = int64(bytes.Index(first, es[8].Data))

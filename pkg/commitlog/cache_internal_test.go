@@ -7,9 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The test compares the cache with a list, after pushes, cuts, and a new beginning when it
-// is empty. In any order of these, the cache holds the newest entries that fit, and no
-// chunk without an entry.
+// The test compares the cache with a plain list while it pushes entries, truncates them, and restarts an empty cache at
+// a random index. After each step the cache holds the newest entries that fit, and no empty chunk.
 func TestCacheAgainstAList(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 0))

@@ -29,10 +29,11 @@ func switched(t *testing.T, o commitlog.Options, n int) *topicLog {
 	return l
 }
 
-// unmapped returns fs without its mappings, which show neither later damage nor faults.
+// unmapped returns fs without support for memory mapping. Reads through a mapping would see neither later damage nor
+// injected faults.
 func unmapped(fs vfs.FS) vfs.FS { return struct{ vfs.FS }{fs} }
 
-// on opens the same log on fs.
+// on returns a copy of l whose log is opened on the given filesystem.
 func (l *topicLog) on(fs vfs.FS) *topicLog {
 	c := *l
 	c.options.FS = fs
@@ -40,7 +41,7 @@ func (l *topicLog) on(fs vfs.FS) *topicLog {
 	return &c
 }
 
-// files returns the paths of the log's files with that extension, rising.
+// files returns the paths of the log's files with that extension, in ascending order.
 func (l *topicLog) files(ext string) (paths []string) {
 	names, err := l.options.FS.List(dir)
 	require.NoError(l.t, err)
@@ -64,8 +65,8 @@ func (l *topicLog) findings() (found []commitlog.Finding) {
 	return found
 }
 
-// refused reads from every linked batch on. Each read must be right or a *CorruptError, and refused
-// counts the latter.
+// refused starts a read at each retained batch of each topic, and returns how many reads fail with a *CorruptError. All
+// other reads must return the right batches.
 func (l *topicLog) refused() (n int) {
 	for topic, c := range l.heads {
 		for want := l.of(topic); len(want) > 0; want = want[1:] {
@@ -96,8 +97,8 @@ func (l *topicLog) repairAll() {
 	}
 }
 
-// I9, I12, I15: a flipped bit gives no wrong answer, a refused read reports it, and the repair
-// restores the very bytes.
+// I9, I12, I15: a flipped bit never causes a wrong answer. A read that is refused reports the damage, and the repair
+// restores exactly the original bytes.
 func TestFlippedBitsAmongTopics(t *testing.T) {
 	mem := memfs.New()
 	whole := switched(t, small(mem), 8)
@@ -134,7 +135,8 @@ func TestFlippedBitsAmongTopics(t *testing.T) {
 	}
 }
 
-// I17: retention deletes what lies below the answers of these searches, on all nodes and for good.
+// I17: damage must never raise the result of OffsetWithin or OffsetAt, since retention permanently deletes the records
+// below that result on all nodes.
 func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
 	mem := memfs.New()
 	whole := switched(t, small(mem), 40)
@@ -172,7 +174,7 @@ func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
 			try(name, place, []byte{data[place] ^ 1})
 		}
 	}
-	for _, name := range files[2 : len(files)-1] { // two whole records of an old or a new file land in the wrong one
+	for _, name := range files[2 : len(files)-1] { // two intact records of an old or a new file land in the wrong file
 		for _, from := range []string{files[2], files[len(files)-2]} {
 			for place := 104; place < 4*104; place += 104 {
 				try(name, place, get(t, mem, from)[104:3*104])
@@ -182,7 +184,7 @@ func TestDamageRaisesNoAnswerOfASearch(t *testing.T) {
 	require.NotZero(t, lowered)
 }
 
-// withDamagedOffsets returns a log of 12 entries whose start is at index, and whose first offset file is damaged.
+// withDamagedOffsets returns a log of 18 entries whose start is at index, and whose first offset file is damaged.
 func withDamagedOffsets(t *testing.T, index uint64) *topicLog {
 	mem := memfs.New()
 	l := switched(t, small(mem), 12)
@@ -204,7 +206,7 @@ func TestARewindNeverEndsTheIndexBelowTheStart(t *testing.T) {
 	}
 }
 
-// I15: reads go round a wrong skip pointer. They, the scrub and an inspection each report it.
+// I15: reads succeed despite a wrong skip pointer. The reads, the scrub and an inspection each report the pointer.
 func TestAWrongSkipPointerIsCaught(t *testing.T) {
 	o := small(memfs.New())
 	o.Planted.WrongSkip = true
@@ -222,7 +224,7 @@ func TestAWrongSkipPointerIsCaught(t *testing.T) {
 	l.requireWhole()
 }
 
-// I15: a link that is wrong under a good checksum is damage, and never another answer.
+// I15: a wrong link with a valid checksum is reported as damage, and never makes a read return other records.
 func TestAWrongLinkIsDamage(t *testing.T) {
 	for name, breakLink := range map[string]func(l *topicLog, b *commitlog.Applied){
 		"another topic":    func(l *topicLog, b *commitlog.Applied) { b.Link.Previous = l.heads[2].End },
@@ -298,7 +300,8 @@ func TestRepairOfAnOffsetFileThatBeginsBelowTheStart(t *testing.T) {
 	}
 }
 
-// A file may be sealed when it is wholly below the start. No repair could replay it, and none has to.
+// An offset file may be sealed when all its batches are below the start. A repair could not replay those batches, and
+// does not have to.
 func TestDamageWhollyBelowTheStartIsIgnored(t *testing.T) {
 	mem := memfs.New()
 	l := newTopicLog(t, small(mem), 1)
@@ -310,7 +313,7 @@ func TestDamageWhollyBelowTheStartIsIgnored(t *testing.T) {
 	require.Empty(t, l.DamagedOffsets())
 }
 
-// The disk fills up at each operation around the change of formats.
+// The disk fills up at each operation in turn, while the offset index changes to the format with topic links.
 func TestTopicsOnAFullDisk(t *testing.T) {
 	for n := int64(1); n < 20; n++ {
 		var full faultfs.Switch

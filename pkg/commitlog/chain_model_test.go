@@ -45,7 +45,8 @@ func newTopicLog(t *testing.T, o commitlog.Options, seed uint64) *topicLog {
 		heads: heads{1: {Topic: 1, Next: 7, Bytes: 70}}}
 }
 
-// compose adds an entry with a batch for each topic to the lists alone. Topic 0 is not linked.
+// compose adds an entry with one batch per topic to the expected lists, but not to the log. A batch of topic 0 is not
+// linked.
 func (l *topicLog) compose(topics ...uint64) (commitlog.Entry, []commitlog.Applied) {
 	e := commitlog.Entry{Index: uint64(len(l.entries) + 1), Term: 1, Data: []byte("head")}
 	for _, topic := range topics {
@@ -83,7 +84,7 @@ func (l *topicLog) reopen() {
 	l.Log = open(l.t, l.options)
 }
 
-// startAt returns the start of a log that begins behind the entry at index.
+// startAt returns the start of a log that begins after the entry at index.
 func (l *topicLog) startAt(index uint64) commitlog.Start {
 	s := commitlog.Start{Index: index, Term: 1, Offset: l.next}
 	if i := slices.IndexFunc(l.batches, func(b commitlog.Applied) bool { return b.Index > index }); i >= 0 {
@@ -108,7 +109,7 @@ func (l *topicLog) asRead(b commitlog.Applied) commitlog.RecordBatch {
 		Records: l.entries[b.Index-1].Data[b.Pos:][:b.Len], Topic: b.Link.Topic, TopicOffset: b.Link.Offset}
 }
 
-// seek is SeekChain by a scan of every record.
+// seek computes the expected result of SeekChain by scanning every record.
 func (l *topicLog) seek(c commitlog.Chain, position uint64) (offset, bytes uint64) {
 	position = max(position, c.Floor, l.Lowest())
 	for _, b := range l.of(c.Topic) {
@@ -160,7 +161,7 @@ func (l *topicLog) scrub() {
 	require.NoError(l.t, l.Scrub(l.t.Context(), 0, free))
 }
 
-// requireWhole compares all topics and positions with the lists, and finds no damage.
+// requireWhole compares all topics and positions with the lists, and requires that the log reports no damage.
 func (l *topicLog) requireWhole() {
 	t := l.t
 	require.Equal(t, l.next, l.Visible())

@@ -41,7 +41,7 @@ func (f watchedFile) ReadAt(b []byte, place int64) (int, error) {
 	return f.File.ReadAt(b, place)
 }
 
-// work is what a call read: records of the index, and from segments.
+// work counts what a call has read: the index records, and the number and total bytes of its reads from segments.
 type work struct{ records, reads, bytes int }
 
 func (w *watchedFS) workOf(call func()) (sum work) {
@@ -62,7 +62,7 @@ func watchedLog(t *testing.T) (*topicLog, *watchedFS) {
 	return newTopicLog(t, commitlog.Options{FS: fs, Dir: dir, SegmentBytes: 1 << 20, CacheBytes: 1, OffsetBatches: 64}, 1), fs
 }
 
-// I16: the topic keeps 2,000 batches while ten times as many pass.
+// I16: lookups stay cheap in a topic that retains 2,000 batches while ten times as many are written to it.
 func TestLookupsStayLogarithmicUnderRetention(t *testing.T) {
 	l, fs := watchedLog(t)
 	for round := range uint64(200) {

@@ -45,7 +45,7 @@ func TestFlippedBitIsCorruption(t *testing.T) {
 		used := len(strings.TrimRight(string(b), "\x00"))
 		for place := 0; place < used; place++ {
 			if place >= 52 && place < 64 {
-				continue // zeros of the header that mean nothing
+				continue // unused padding in the header
 			}
 			fs := mem.Kill()
 			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 1<<(place%8)))
@@ -91,8 +91,8 @@ func tail(t *testing.T, count int) (mem *memfs.FS, path string, places []int64) 
 	return mem, dir + "/" + segments(t, mem)[0], places
 }
 
-// I3: damage above the durable end in the newest write is a torn tail, even if a later
-// frame of the same write is whole. Everything before it stays.
+// I3: damage above the durable end in the newest write is a torn tail, even if a later frame of the same write is
+// intact. Everything before the damage stays.
 func TestTornTailIsCut(t *testing.T) {
 	for torn := range 4 {
 		for _, within := range []int64{0, 8, 30, 47, 48, 90, 147} {
@@ -103,7 +103,7 @@ func TestTornTailIsCut(t *testing.T) {
 			l := open(t, o)
 			want := entries(1, uint64(2+torn), 1, 100)
 			requireEntries(t, l, want)
-			// I5: the frames behind, which were cut, never come back.
+			// I5: the later frames, which were cut, never come back.
 			next := entry(uint64(3+torn), 2, 100, 9)
 			require.NoError(t, l.Append([]commitlog.Entry{next}))
 			require.NoError(t, l.Close())
@@ -112,7 +112,7 @@ func TestTornTailIsCut(t *testing.T) {
 	}
 }
 
-// I2: each of three facts proves that damage is no torn tail.
+// I2: each of three facts proves that damage is not a torn tail.
 func TestDamageThatIsNoTornTail(t *testing.T) {
 	big := func(fs vfs.FS) commitlog.Options {
 		o := small(fs)
@@ -152,7 +152,7 @@ func TestDamageThatIsNoTornTail(t *testing.T) {
 	t.Run("the file is gone", func(t *testing.T) {
 		mem, path, _ := tail(t, 1)
 		require.NoError(t, mem.Remove(path))
-		for range 2 { // and again: nothing forgets it
+		for range 2 { // the first Open must not erase the evidence
 			_, err := commitlog.Open(big(mem))
 			var corrupt *commitlog.CorruptError
 			require.ErrorAs(t, err, &corrupt)
@@ -236,7 +236,7 @@ func TestDamagedOffsetIndex(t *testing.T) {
 		}
 		for place := range len(body) {
 			if within := place % 56; within >= 52 || place < 56 && within >= 28 {
-				continue // zeros that mean nothing
+				continue // unused padding
 			}
 			fs := mem.Kill()
 			require.NoError(t, fs.Corrupt(dir+"/"+name, int64(place), 0x10))

@@ -145,7 +145,7 @@ func TestRandomDamageIsRepaired(t *testing.T) {
 		for range count {
 			n := len(names)
 			if count > 1 {
-				n-- // without the durable end a lost tail is lost
+				n-- // spare durable-end: without it, the log cannot detect a lost tail
 			}
 			name := dir + "/" + names[rng.IntN(n)]
 			b := get(t, fs, name)

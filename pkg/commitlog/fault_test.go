@@ -15,14 +15,14 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// faulty opens a log on a disk that fails by the rules, and counts the calls of OnFatal.
+// faulty opens a log on a filesystem with injected faults, and collects the errors that OnFatal receives.
 func faulty(t *testing.T, fs vfs.FS, fatal *[]error) *commitlog.Log {
 	t.Helper()
 	o := small(fs)
 	o.OnFatal = func(err error) { *fatal = append(*fatal, err) }
 	l, err := commitlog.Open(o)
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = l.Close() }) // on a broken disk
+	t.Cleanup(func() { _ = l.Close() }) // Close may fail on a broken disk
 	return l
 }
 
@@ -100,7 +100,7 @@ func retain(l *commitlog.Log) error {
 	return l.SetStart(commitlog.Start{Index: 1, Term: 1, Offset: 1})
 }
 
-// I4: a full disk shows before anything is written, and is not fatal.
+// I4: the log detects a full disk before it writes anything, and the error is not fatal.
 func TestFullDisk(t *testing.T) {
 	for name, kind := range map[string]faultfs.Kind{"no inode": faultfs.Create, "no space": faultfs.Allocate} {
 		t.Run(name, func(t *testing.T) {

@@ -161,7 +161,7 @@ func TestRollOnAFullDisk(t *testing.T) {
 	require.Empty(t, fatal)
 }
 
-// halfAllocating is a full ext4: a refused allocation keeps the blocks that fitted.
+// halfAllocating behaves like a full ext4 filesystem: a refused allocation keeps the blocks that fitted.
 type halfAllocating struct {
 	vfs.FS
 	isFull  bool

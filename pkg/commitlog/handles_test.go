@@ -66,8 +66,8 @@ func (l *countedLock) Close() error {
 	return l.Closer.Close()
 }
 
-// I4: whichever operation fails, Close leaves no file open. A process with several logs
-// goes on without this one.
+// I4: whichever operation fails, Close leaves no file open. This matters because a process with several logs keeps
+// running after one has failed.
 func TestNothingStaysOpenAfterAFault(t *testing.T) {
 	life := func(l *commitlog.Log) error {
 		es := entries(1, 40, 1, 90)

@@ -133,8 +133,8 @@ func TestRepairBesideEverything(t *testing.T) {
 	all.is(t, l, mem, "in the end")
 }
 
-// A full disk stops a repair, which goes on when there is room. A disk that fails ends the
-// log. In both cases whole entries stay whole.
+// A full disk stops a repair, which continues when there is room. An I/O error is fatal to the log. In both cases intact
+// entries stay intact.
 func TestRepairOnATroubledDisk(t *testing.T) {
 	mem, m := build(t, 40, 60)
 	names := segments(t, mem)
@@ -145,7 +145,7 @@ func TestRepairOnATroubledDisk(t *testing.T) {
 		for _, errno := range []error{syscall.ENOSPC, syscall.EIO} {
 			for _, op := range []faultfs.Kind{faultfs.Write, faultfs.Sync} {
 				if errors.Is(errno, syscall.ENOSPC) && op == faultfs.Sync {
-					continue // a full disk shows at the write
+					continue // a full disk fails the write, not the sync
 				}
 				fs := mem.Kill()
 				harm(fs)

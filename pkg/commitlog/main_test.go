@@ -40,7 +40,7 @@ func entry(index, term uint64, size int, variant byte) commitlog.Entry {
 	return commitlog.Entry{Index: index, Term: term, Type: uint8(index % 4), AppendedAt: int64(1000 + index), Data: data}
 }
 
-// entries returns the entries from from to to, both included.
+// entries returns the entries with the indexes [from, to].
 func entries(from, to, term uint64, size int) (es []commitlog.Entry) {
 	for i := from; i <= to; i++ {
 		es = append(es, entry(i, term, size, 0))
@@ -67,8 +67,8 @@ func requireEntries(t testing.TB, l *commitlog.Log, want []commitlog.Entry, msg 
 	require.Equal(t, commitlog.ErrNotFound, err, "bare, before the first entry")
 }
 
-// batches returns one batch of count records for each entry, with offsets from off on. The
-// records are all of the entry's data.
+// batches returns one batch of count records for each entry, beginning at the given offset. Each batch covers all of its
+// entry's data.
 func batches(es []commitlog.Entry, off uint64, count uint32) (bs []commitlog.Applied) {
 	for _, e := range es {
 		bs = append(bs, commitlog.Applied{FirstOffset: off, Count: count, Index: e.Index, Pos: 0, Len: uint32(len(e.Data)), Timestamp: e.AppendedAt})

@@ -26,7 +26,7 @@ func drive(t *testing.T, fs vfs.FS, script []byte) {
 		last      uint64
 		commit    uint64
 		term      = uint64(1)
-		published []commitlog.Applied // from start.Offset on, or below
+		published []commitlog.Applied // begins at or below start.Offset
 		visible   uint64
 	)
 	var es []commitlog.Entry
@@ -154,8 +154,8 @@ func (r relocated) SyncDir(dir string) error             { return r.OS.SyncDir(r
 func (r relocated) Lock(name string) (io.Closer, error)  { return r.OS.Lock(r.root + name) }
 func (r relocated) Map(name string) (vfs.Mapping, error) { return r.OS.Map(r.root + name) }
 
-// I8: readers see every visible record, whole and in order, while entries are appended,
-// uncommitted ones cut, and old ones removed.
+// I8: readers see every visible record, intact and in order, while entries are appended, uncommitted ones cut, and old
+// ones removed.
 func TestReadersWhileWriting(t *testing.T) {
 	for name, cacheBytes := range map[string]int64{"no cache": 1, "a small cache": 2000, "a large cache": 1 << 20} {
 		t.Run(name, func(t *testing.T) {
@@ -175,7 +175,7 @@ func TestReadersWhileWriting(t *testing.T) {
 						got, err := l.Read(off, 100*r)
 						var out *commitlog.OutOfRangeError
 						if errors.As(err, &out) && out.Lowest > off {
-							off = out.Lowest // retired meanwhile
+							off = out.Lowest // retention has removed the record meanwhile
 							continue
 						}
 						if err != nil {

@@ -9,8 +9,9 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// I2: one kill interrupts a cut, and another the Open that abandons it. If a power loss brought the cut back, Open
-// would take later damage for its remains, and drop the acknowledged entries behind that damage.
+// I2: one kill interrupts a cut (TruncateSuffix), and a second kill interrupts the Open that abandons the cut. If a
+// power loss brought the cut back, Open would mistake later damage for leftovers of the cut, and drop the acknowledged
+// entries after that damage.
 func TestAnAbandonedCutDoesNotComeBack(t *testing.T) {
 	cutting := memfs.New()
 	l := open(t, small(cutting))
@@ -51,7 +52,7 @@ func findFrame(t *testing.T, fs *memfs.FS, index uint64) (file string, place int
 	return file, place
 }
 
-// A kill interrupts the repair of a full segment. If the next Open finds the entry whole, it stays whole.
+// A kill interrupts the repair of a full segment. If the next Open finds the entry intact, it stays intact.
 func TestAnUnsyncedRepairOutlivesAPowerLoss(t *testing.T) {
 	repairing, want := memfs.New(), entries(1, 20, 1, 100)
 	require.NoError(t, open(t, small(repairing)).Append(want))

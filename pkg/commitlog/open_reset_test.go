@@ -21,7 +21,8 @@ func afterReset(fs vfs.FS) commitlog.Options {
 	return o
 }
 
-// withoutStart returns a log that was reset, took later, and lost both start records, and its files before the reset.
+// withoutStart resets a log, appends the given entries, and removes both start records. It returns the resulting
+// filesystem, and a copy from before the reset.
 func withoutStart(t *testing.T, later []commitlog.Entry) (fs, before *memfs.FS) {
 	fs = memfs.New()
 	l := open(t, small(fs))

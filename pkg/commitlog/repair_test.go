@@ -66,8 +66,8 @@ func inDamage(list []commitlog.Damage, index uint64) bool {
 	return false
 }
 
-// repairLog repairs l with the entries of the model, as a peer has them, and drops what may
-// be behind the last one.
+// repairLog repairs l with the model's entries, which stand in for a peer's. It drops a damaged tail that follows the
+// last entry.
 func (m *model) repairLog(l *commitlog.Log, committed uint64) error {
 	for range m.entries {
 		list := l.Damage()
@@ -81,7 +81,7 @@ func (m *model) repairLog(l *commitlog.Log, committed uint64) error {
 			}
 			continue
 		}
-		// Pass the entries behind the damage, too, up to one whose term is known for sure.
+		// Also pass the entries after the damage, up to one whose term is known for sure.
 		last := d.Last + 1
 		for inDamage(list, last) && last < m.last() {
 			last++
@@ -227,7 +227,7 @@ func TestRepairNeedsAProof(t *testing.T) {
 		var gap *commitlog.GapError
 		_, err := l.Repair([]commitlog.Entry{es[0], es[2]}, 99)
 		require.ErrorAs(t, err, &gap)
-		n, err := l.Repair(es[1:], 0) // up to what follows
+		n, err := l.Repair(es[1:], 0) // includes the entry after the damage, which is the proof
 		require.NoError(t, err)
 		require.EqualValues(t, 1, n)
 	})
@@ -255,9 +255,9 @@ func TestRepairInPieces(t *testing.T) {
 		for len(l.Damage()) > 0 {
 			d := l.Damage()[0]
 			require.Equal(t, first, d.First)
-			n, err := l.Repair(m.slice(d.First, min(d.Last, d.First+2)), d.First+1) // of three, two are committed
+			n, err := l.Repair(m.slice(d.First, min(d.Last, d.First+2)), d.First+1) // two of the three are committed
 			require.NoError(t, err)
-			if n > 2 { // up to the next one here, which is a proof as well
+			if n > 2 { // the piece reaches the next intact local entry, which is also a proof
 				require.Equal(t, d.Last, d.First+2)
 			}
 			first, steps = first+n, steps+1
@@ -299,7 +299,7 @@ func TestDropDamagedTail(t *testing.T) {
 		require.NoError(t, l.DropDamagedTail(m.last()))
 		(&model{entries: m.slice(1, m.last()-1)}).is(t, l, fs, "cut")
 	})
-	t.Run("and what follows", func(t *testing.T) { // an uncommitted fork, with entries that are whole
+	t.Run("and what follows", func(t *testing.T) { // an uncommitted fork, with intact entries
 		fs, l := damagedLog(t, 0)
 		from := m.last() - 5
 		require.NoError(t, l.DropDamagedTail(from))
@@ -312,13 +312,13 @@ func TestDropDamagedTail(t *testing.T) {
 		require.Error(t, l.DropDamagedTail(m.last()))
 		require.Equal(t, m.last(), l.Last())
 	})
-	t.Run("without a durable end", func(t *testing.T) { // how much there was is not known
+	t.Run("without a durable end", func(t *testing.T) { // the log cannot know how many entries it had
 		fs := mem.Kill()
 		put(t, fs, last, get(t, fs, last)[:64+48+30])
 		require.NoError(t, fs.Remove(dir+"/durable-end"))
 		o := small(fs)
 		first := m.last()
-		for ; first > 0; first-- { // of the last segment
+		for ; first > 0; first-- { // find the first index of the last segment
 			if strings.HasPrefix(names[len(names)-1], fmt.Sprintf("%020d-", first)) {
 				break
 			}
@@ -330,7 +330,7 @@ func TestDropDamagedTail(t *testing.T) {
 		d := l.Damage()[0]
 		require.True(t, d.Open)
 		require.Equal(t, []uint64{first, first + 1}, []uint64{d.First, d.Last})
-		_, err = l.Repair(m.slice(d.First, d.Last+1), d.Last+1) // there was more, as a peer knows
+		_, err = l.Repair(m.slice(d.First, d.Last+1), d.Last+1) // the peer has one more entry
 		require.NoError(t, err)
 		d = l.Damage()[0]
 		require.Equal(t, []uint64{first + 3, first + 2}, []uint64{d.First, d.Last})
@@ -353,7 +353,7 @@ func TestRepairFromALogWithOtherSegments(t *testing.T) {
 		o := small(memfs.New())
 		change(&o)
 		twin := open(t, o)
-		for i := uint64(1); i <= m.last(); i += 5 { // and written in other parts
+		for i := uint64(1); i <= m.last(); i += 5 { // the peer also groups its appends differently
 			require.NoError(t, twin.Append(m.slice(i, i+4)))
 		}
 		require.NotEqual(t, segments(t, mem), segments(t, o.FS))
@@ -380,7 +380,7 @@ func TestRepairFromALogWithOtherSegments(t *testing.T) {
 							require.NoError(t, err)
 							run = append(run, e)
 						}
-						if len(run) == 0 { // the end of both
+						if len(run) == 0 { // both logs end here
 							require.NoError(t, l.DropDamagedTail(d.First))
 							continue
 						}

@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// free is a pace that never blocks.
+// free is a pacing function for Scrub that never blocks.
 func free(context.Context, int64) error { return nil }
 
 // used creates a log of n entries with one record each. Its start has moved.
@@ -51,14 +51,13 @@ func (m *model) reads(l *commitlog.Log) (bad int, err error) {
 	return bad, nil
 }
 
-// I12: the scrub finds every flipped bit in every file of a log in use. It writes again
-// what the log knows, and reports the rest. When that is repaired, a second pass finds
-// nothing, and neither does Open.
+// I12: the scrub finds every flipped bit in every file of a log in use. It rewrites the data that the log can restore by
+// itself, and reports all other damage. After the repair, neither a second pass nor Open finds damage.
 func TestScrubFindsEveryFlippedBit(t *testing.T) {
 	mem := memfs.New()
 	l, m := used(t, mem, 30)
 	require.NoError(t, l.Close())
-	l, err := commitlog.Open(small(mem)) // and what lies below its start is gone
+	l, err := commitlog.Open(small(mem)) // Open removes the files below the start
 	require.NoError(t, err)
 	require.NoError(t, l.Close())
 	names, err := mem.List(dir)
@@ -73,12 +72,12 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 			within := place % 56
 			switch {
 			case kind == "durable-end", kind == "lock":
-				continue // not trusted
+				continue // the log does not trust these files
 			case (kind == "start" || kind == "copy") && place >= 52, kind == "seg" && place >= 52 && place < 64,
 				kind == "off" && (within >= 52 || place < 56 && within >= 28):
-				continue // zeros that mean nothing
+				continue // unused padding
 			case (kind == "seg" && place > 64 || kind == "off" && place > 120) && rng.IntN(4) > 0:
-				continue // some of them
+				continue // test only a sample of these bytes
 			case kind == "seg" && name[:20] == "00000000000000000001" && place >= 64 && place < 64+4*112:
 				continue // below the start
 			}
@@ -130,7 +129,7 @@ func TestScrubFindsEveryFlippedBit(t *testing.T) {
 			require.Equal(t, n, len(told)+len(offsets), what)
 			require.NoError(t, l.Close(), what)
 			if n == 0 {
-				found[kind]++ // written again
+				found[kind]++ // the scrub has rewritten the damaged data
 				now := get(t, fs, dir+"/"+name)
 				require.True(t, string(b[:end]) == string(now[:end]), what)
 			}
@@ -230,7 +229,7 @@ func TestScrubGoesOn(t *testing.T) {
 func TestRewindIntoARottenFile(t *testing.T) {
 	for rec := range 4 {
 		mem := memfs.New()
-		o := small(mem) // eight batches a file
+		o := small(mem) // four batches per offset file
 		l, err := commitlog.Open(o)
 		require.NoError(t, err)
 		es := entries(1, 20, 1, 60)
@@ -268,7 +267,7 @@ func TestScrubWhileItsFindIsRepaired(t *testing.T) {
 	require.Len(t, l.Damage(), 1)
 	reads := 0
 	require.NoError(t, l.Scrub(t.Context(), 0, func(context.Context, int64) error {
-		if reads++; reads == 3 { // the damage is behind it
+		if reads++; reads == 3 { // the scrub has already read the damaged bytes
 			return m.repairLog(l, 0)
 		}
 		return nil

@@ -14,9 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// A disk has room for the start record and none for its copy. What the call returns has to
-// match the state on the disk: if Reset answered "full" and the record counted all the same, the
-// next Open would drop every entry acknowledged since.
+// A disk has room for the start record but not for its copy. The call's result must match the state on the disk. If
+// Reset reported a full disk although the record took effect, the next Open would drop every entry acknowledged since.
 func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
 	to := commitlog.Start{Index: 20, Term: 1, Offset: 20}
 	for name, move := range map[string]func(*commitlog.Log) error{
@@ -75,8 +74,8 @@ func TestNoRoomForTheCopyOfTheStart(t *testing.T) {
 	}
 }
 
-// If the disk is full only at the sync of the directory, the new start record is there
-// already. The reset was not refused then, and the log takes no entries any more.
+// If the disk is full only at the sync of the directory, the new start record already exists. The reset cannot count as
+// refused then, so the log fails and accepts no more entries.
 func TestAResetThatIsHalfDoneIsFatal(t *testing.T) {
 	mem := memfs.New()
 	started := func(faultfs.Op) bool {

@@ -93,8 +93,7 @@ func TestOpenRemovesUnsweptSegments(t *testing.T) {
 	require.ErrorIs(t, err, commitlog.ErrClosed)
 }
 
-// A reader in the middle of a file that is removed reads on. Its next read says that the
-// log begins later.
+// A read succeeds even if its file is removed meanwhile. The next read reports that the log begins later.
 func TestReadersOutliveTheirFiles(t *testing.T) {
 	fs := memfs.New()
 	var l *commitlog.Log
@@ -202,13 +201,13 @@ func TestOffsetWithin(t *testing.T) {
 	}
 }
 
-// Batches become old in the order of the log. Stamps from the future, by a leader with a wrong clock, neither
-// keep earlier batches from expiring nor make later ones expire.
+// Batches expire in the order of the log. Future timestamps, from a leader with a wrong clock, neither keep earlier
+// batches from expiring nor make later ones expire.
 func TestExpired(t *testing.T) {
 	const cutoff, future = 100, 200
 	for name, tc := range map[string]struct {
 		stamps []int64
-		below  uint64 // batches that are old
+		below  uint64 // the number of expired batches
 	}{
 		"nothing there":                         {nil, 0},
 		"all young":                             {[]int64{100, 120, 200}, 0},
@@ -255,8 +254,8 @@ func TestExpired(t *testing.T) {
 	}
 }
 
-// Expired looks at each batch of a long run of stamps from the future once, a limited
-// number in a call.
+// In a long run of batches with future timestamps, Expired examines each batch only once, and only a limited number of
+// batches per call.
 func TestExpiredIsBounded(t *testing.T) {
 	o := small(memfs.New())
 	o.OffsetBatches = 4

@@ -11,13 +11,14 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Most small appends overwrite zeros, and large ones write none. No write passes the preallocated size.
+// Most small appends overwrite zeros that the log has written ahead. Large appends write no zeros ahead. No write goes
+// beyond the preallocated size.
 func TestZerosAhead(t *testing.T) {
 	const most, segment, appends = 64 << 10, 1 << 20, 1000
 	for name, c := range map[string]struct {
 		sizes         []int   // of the appends, in turn
 		fresh         int     // at most this many writes reach bytes that were never written
-		amplification float64 // at most
+		amplification float64 // the highest allowed ratio of bytes written to bytes of data
 	}{
 		"small": {[]int{4000}, appends / 12, 2},
 		"large": {[]int{most / 4}, appends, 1.01},
