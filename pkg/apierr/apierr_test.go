@@ -283,7 +283,7 @@ func TestAnswered(t *testing.T) {
 		errors.New("dial"):                         false,
 		context.DeadlineExceeded:                   false,
 		status.Error(codes.Unavailable, "x"):       false,
-		apierr.Draining{}:                          true, // it is there
+		apierr.Draining{}:                          true, // a draining server has answered
 		apierr.PermissionDenied{Why: "no"}:         true,
 		apierr.Unauthenticated{Why: "no identity"}: true,
 		status.Error(codes.Unimplemented, ""):      true,

@@ -27,7 +27,7 @@ func methods() (all []string) {
 
 func role(r tlsconf.Role) authz.Caller { return authz.Caller{Role: string(r), Name: "x"} }
 
-// through returns the Caller of a proxy's call for principal.
+// through returns the Caller for a call that a proxy makes on behalf of a principal.
 func through(proxy, principal string) authz.Caller {
 	return authz.Caller{Role: string(tlsconf.RoleProxy), Name: proxy, Principal: principal, Proxied: true}
 }

@@ -14,8 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 )
 
-// bookModel and bookPolicy are the files of "Distributed Services with Go", as
-// they stand there.
+// bookModel and bookPolicy are the unchanged files from the book "Distributed Services with Go".
 const (
 	bookModel = `# Request definition
 [request_definition]
@@ -41,7 +40,7 @@ const (
 	consume = "/log.v1.Log/ConsumeStream"
 )
 
-// files is a policy in a folder, with a model unless that is empty.
+// files names a policy file and an optional model file in a temporary folder.
 type files struct {
 	authz.Files
 	t *testing.T
@@ -153,7 +152,7 @@ p, gateway, *, join
 		"a proxy with a policy for join, promise": {through("gateway", "node1"), "/node.v1.Node/Promise", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for range 2 { // the second time from memory
+			for range 2 { // the second decision comes from the cache
 				require.Equal(t, tc.want, canCall(a, tc.caller, tc.method))
 			}
 		})

@@ -21,7 +21,7 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 )
 
-// alone returns a policy that lets only name produce.
+// alone returns a policy that allows only the named principal to produce.
 func alone(name string) string { return "p, " + name + ", *, produce\n" }
 
 // watchedAuthorizer is an Authorizer that runs in a bubble.
@@ -172,8 +172,8 @@ func TestLinksThatAreTurned(t *testing.T) {
 	})
 }
 
-// A caller that is told of a reload, or is admitted during one, ends up with the new rules. A grant that
-// outlives its rules is always notified.
+// A caller that is notified of a reload, or is admitted during one, ends up with the new rules. When a reload replaces
+// the rules under which a Grant was given, the Grant's Changed channel always fires.
 func TestReloadsRaceCalls(t *testing.T) {
 	f := write(t, "", alone("alice"))
 	a, err := authz.Open(authz.Options{Files: f.Files})

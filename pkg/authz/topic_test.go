@@ -25,10 +25,10 @@ func canCallOn(a *authz.Authorizer, c authz.Caller, method, topic string) bool {
 	return err == nil
 }
 
-// matching returns the book's model with another test of the object.
+// matching returns bookModel with the given expression in place of its comparison of objects.
 func matching(test string) string { return strings.Replace(bookModel, "r.obj == p.obj", test, 1) }
 
-// denying returns the model with rules that allow or deny, and another effect.
+// denying changes a model so that each rule says allow or deny, and replaces its policy effect with the given one.
 func denying(model, effect string) string {
 	return strings.NewReplacer("p = sub, obj, act", "p = sub, obj, act, eft", "some(where (p.eft == allow))", effect).Replace(model)
 }

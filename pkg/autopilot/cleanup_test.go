@@ -107,7 +107,7 @@ func TestCleanupForgets(t *testing.T) {
 	require.Len(t, c.voters, 2)
 }
 
-// A leader that stood still does not know what happened meanwhile, so the grace period of dead servers begins
+// A leader whose process was paused does not know what happened meanwhile, so the grace period of dead servers begins
 // again.
 func TestAPausedLeaderRestartsTheGracePeriod(t *testing.T) {
 	const grace = time.Minute

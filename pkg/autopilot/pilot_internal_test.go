@@ -68,7 +68,7 @@ func TestCleanupKeepsMinQuorumBesideAnotherRemoval(t *testing.T) {
 					dead.voters[string(id)] = 1 // so that only minQuorum keeps a dead server
 				}
 				quiet := newSilence(func(context.Context, string) (Stats, error) { return Stats{}, errors.New("gone") })
-				for range 2 + tc.rounds { // the first asks the dead servers, and the second begins their grace
+				for range 2 + tc.rounds { // round 1 asks the dead servers, and round 2 begins their grace period
 					p.clean(t.Context(), &delegate{stable: newStability(time.Second)}, dead, quiet, st)
 					quiet.wait()
 					time.Sleep(p.cfg.Grace)

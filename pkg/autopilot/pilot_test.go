@@ -37,11 +37,11 @@ func (noState) Apply(*raft.Log) any                 { return nil }
 func (noState) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.New("no snapshots") }
 func (noState) Restore(r io.ReadCloser) error       { return r.Close() }
 
-// group is one leader and a real second server, in memory.
+// group is a cluster of real Raft servers in memory, one of which leads.
 type group struct {
 	t             *testing.T
 	leader        *raft.Raft
-	grace         time.Duration // of the dead; 0: autopilot's default
+	grace         time.Duration // grace period of dead servers; 0: autopilot's default
 	stabilization time.Duration // 0: short
 	servers       map[string]*raft.Raft
 
@@ -92,7 +92,7 @@ func newGroup(t *testing.T, voters []string, running ...string) *group {
 	return g
 }
 
-// View and the methods below are the leader's replica, as far as a Pilot uses it.
+// View and the methods below implement the part of the leader's replica that a Pilot uses.
 
 func (g *group) View() replica.View {
 	f := g.leader.GetConfiguration()
@@ -224,8 +224,8 @@ func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 		before := g.peers()
 		failed := membership.Member{ID: idB, Role: membership.RoleStorage, State: membership.Failed}
 		left := membership.Member{ID: idC, Role: membership.RoleStorage, State: membership.Left}
-		// d was never seen in gossip, and the leader's own event is late. A live
-		// member that does not run Raft shows that rounds go on.
+		// Gossip has never seen server d, and does not list the leader yet. Later d appears as a live member that does not
+		// run Raft, so that the test can count the pilot's rounds by its requests to d.
 		g.set(func() { g.members = []membership.Member{failed, left} })
 		g.fly()
 		g.set(func() { g.members = []membership.Member{failed, left, alive(idD, membership.RoleStorage)} })
@@ -234,7 +234,7 @@ func TestDefect06FailedMemberIsRemoved(t *testing.T) {
 	})
 }
 
-// A dead server leaves once its grace is over and another is promoted in its place.
+// A dead server is removed once its grace period is over and another server is promoted in its place.
 func TestADeadServerIsReplaced(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA, idB}, idA, idB, idC)
@@ -335,8 +335,8 @@ func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
 	})
 }
 
-// A non-voter that is healthy again and again, and never for long, is not promoted
-// however long that goes on; once it is healthy for long enough, it is.
+// A non-voter that is healthy only for short periods is never promoted, however many there are. It is promoted once it
+// stays healthy for long enough.
 func TestANonVoterThatComesAndGoesIsNotPromoted(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		g := newGroup(t, []string{idA}, idA, idB)

@@ -70,8 +70,8 @@ func requireTurns(t *testing.T, pol balance.Policy) {
 	require.Equal(t, []int{100, 100, 100}, got)
 }
 
-// A new table comes with a new picker several times a second while a cluster
-// changes; the round must not begin again each time.
+// While a cluster changes, the proxy builds a new routing table and a new picker several times a second. The rotation
+// must not restart each time.
 func TestRoundRobinGoesOnOverNewPickers(t *testing.T) {
 	requireTurns(t, balance.NewRoundRobin())
 }

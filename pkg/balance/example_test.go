@@ -6,7 +6,7 @@ import (
 	"github.com/logd-io/logd/pkg/balance"
 )
 
-// server is a candidate, with the calls that are open to it.
+// server is a candidate with its number of calls in flight.
 type server struct {
 	id    string
 	calls int64

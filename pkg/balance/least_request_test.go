@@ -99,14 +99,13 @@ func (q queues) run(n int, policy func() balance.Policy) (p99 time.Duration, got
 	return took[n*99/100], got
 }
 
-// One follower of the usual two, or of more, has become slow: it still keeps up,
-// narrowly, with the share that round robin gives it.
+// One of two or more followers has become slow. It barely keeps up with the share that round robin gives it.
 func TestLeastRequestHasAShorterTailThanRoundRobin(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
 		name  string
 		q     queues
-		times time.Duration // the least factor by which the tail of round robin is longer
+		times time.Duration // the p99 of round robin is at least this many times as long
 	}{
 		{"two followers", queues{[]time.Duration{ms, 4 * ms}, 1, 2222 * time.Microsecond}, 4},
 		{"three followers", queues{[]time.Duration{ms, ms, 4 * ms}, 1, 1481 * time.Microsecond}, 4},

@@ -79,7 +79,7 @@ func (a asker) Promise(_ context.Context, id string, p bootstrap.Promise) error 
 
 func candidate(id string) bootstrap.Peer { return bootstrap.Peer{ID: id, Expect: 3, Alive: true} }
 
-// begin returns node id with three expected, and its parts for a test to change.
+// begin returns the configuration and the fake Raft of a node that expects a cluster of three. A test may change both.
 func begin(t *testing.T, id string, peers ...bootstrap.Peer) (bootstrap.Config, *raft) {
 	t.Helper()
 	store, err := bootstrap.Open(newFS(t), dir)
@@ -365,8 +365,8 @@ func TestRunEnds(t *testing.T) {
 	})
 }
 
-// A node that begins alone needs no promise that could keep it from beginning a second cluster. So it first
-// waits for an answer from every configured address.
+// A node that bootstraps alone needs no promise from a peer, so no peer can stop it from creating a second cluster. It
+// therefore first waits for an answer from every configured address.
 func TestASingleNodeBootstrapsOnlyAfterAllAddressesAnswer(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		r := newRaft()

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// seedCount is how many histories a test looks at: LOGD_SEEDS, or a few.
+// seedCount returns how many seeds a test simulates: the value of LOGD_SEEDS, or 25.
 func seedCount() uint64 {
 	if n, err := strconv.ParseUint(os.Getenv("LOGD_SEEDS"), 10, 64); err == nil {
 		return n
@@ -21,8 +21,8 @@ func seedCount() uint64 {
 	return 25
 }
 
-// Whichever nodes die and whichever messages are lost, one uuid never has more than one list. Once all nodes
-// are up and hear each other, there is a cluster.
+// Whichever nodes die and whichever messages are lost, one uuid is never bootstrapped with two different lists of
+// servers. Once all nodes are up and can reach each other, they form a cluster.
 func TestNeverTwoClusters(t *testing.T) {
 	seeds := seedCount()
 	for _, n := range []int{3, 5} {

@@ -31,7 +31,7 @@ func newFS(t *testing.T) *memfs.FS {
 	return fs
 }
 
-// I1: one, durable, repeated.
+// I1: a node makes only one promise. The promise survives a crash, and making the same one again succeeds.
 func TestOnePromiseEver(t *testing.T) {
 	fs := newFS(t)
 	s, err := bootstrap.Open(fs, dir)

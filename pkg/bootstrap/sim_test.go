@@ -24,9 +24,8 @@ var (
 	errLost = errors.New("lost on the way")
 )
 
-// world is nodes that start in any order, die after any step on disk (killed, or
-// by power loss), ask each other over a network that loses requests and answers,
-// and see each other as gossip lets them.
+// world simulates nodes that start in any order and may die after any disk operation, by a kill or a power loss. Their
+// network loses requests and answers, and their gossip may hide one node from another.
 type world struct {
 	t      *testing.T
 	expect int
@@ -39,8 +38,8 @@ type world struct {
 	hidden map[[2]string]bool  // pairs in which the first node does not see the second
 	began  map[string][]string // lists that were bootstrapped, or may have been, by uuid
 	broken []string            // violated invariants
-	losses bool                // nodes are wiped, and promises forgotten, while there is trouble
-	bug    bug                 // planted
+	losses bool                // the faults include wiped nodes and forgotten promises
+	bug    bug                 // the planted bug, if any
 	late   sync.WaitGroup      // requests that are still on their way
 	stops  []error             // errors with which Runs ended by themselves
 	told   chan struct{}       // gossip changed
@@ -61,7 +60,7 @@ const (
 type node struct {
 	w    *world
 	name string
-	id   string // another one for every disk; guarded by w.mu once the world runs
+	id   string // a new disk gets a new id; guarded by w.mu once the world runs
 	gen  int
 	disk *memfs.FS
 	life *life // nil: down
@@ -162,7 +161,8 @@ func (w *world) changes() <-chan struct{} {
 	return w.told
 }
 
-// start begins a process of n, one that dies after left steps.
+// start starts a process on the node. The process dies after the given number of disk operations, unless that number is
+// negative.
 func (n *node) start(left int) {
 	w := n.w
 	ctx, cancel := context.WithCancel(w.ctx)
@@ -191,7 +191,7 @@ func (n *node) start(left int) {
 	})
 }
 
-// tick is everything else that happens: gossip, replication, starts, deaths.
+// tick simulates one step of the nodes' environment: gossip, replication, and processes that start or die.
 func (w *world) tick() {
 	w.mu.Lock()
 	var leaders, followers []*life
@@ -231,7 +231,7 @@ func (w *world) tick() {
 		require.NoError(w.t, json.Unmarshal([]byte(state), &p))
 		for _, to := range followers {
 			if slices.Contains(p.Servers, to.id) && to.Bound() == p.Cluster && !w.chance(0.5) {
-				_ = to.write("state", state) // it may die of it
+				_ = to.write("state", state) // the process may die during this write
 			}
 		}
 	}

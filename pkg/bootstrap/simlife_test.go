@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
-// life is one process of a node. Once dead is set nothing it does has effects.
+// life is one process of a node. After the process has died, its calls have no effect.
 type life struct {
 	vfs.FS
 	n      *node
@@ -109,7 +109,7 @@ func (f *file) Sync() error {
 	return f.File.Sync()
 }
 
-// The replica: a bound uuid and a configuration, each durable.
+// The methods below simulate the replica, which durably stores a bound uuid and a configuration.
 func (l *life) read(name string) string {
 	data, err := vfs.ReadFile(l.FS, path.Join(dir, name))
 	if err != nil {
@@ -126,7 +126,7 @@ func (l *life) HasState() bool           { return l.read("state") != "" }
 func (l *life) Bound() string            { return l.read("bound") }
 func (l *life) Changes() <-chan struct{} { return l.n.w.changes() }
 
-// Bind is more forgiving than the real one, so that promises alone have to hold.
+// Bind, unlike the real one, accepts a second uuid, so that the promises alone must prevent two clusters.
 func (l *life) Bind(uuid string) error {
 	if l.Bound() == uuid {
 		return nil
@@ -145,7 +145,7 @@ func (l *life) Bootstrap(_ context.Context, uuid string, servers []string) error
 		return err
 	}
 	l.n.w.mu.Lock()
-	l.n.w.begin(l.id, uuid, servers) // even if it now dies: the disk may have it
+	l.n.w.begin(l.id, uuid, servers) // counts even if the process dies below, since the write may reach the disk
 	l.n.w.mu.Unlock()
 	state, err := json.Marshal(promise(uuid, servers...))
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// buffer is a log.
+// buffer collects the watcher's log output.
 type buffer struct{ testutil.Log }
 
 func (b *buffer) count(line string) int {
@@ -42,7 +42,8 @@ type watchedFiles struct {
 	*certwatch.Watcher
 }
 
-// watch runs in a bubble of fake time, which begins before its certificates do.
+// watch creates certificates and starts a watcher of their files. Call it inside testutil.Bubble, so that the
+// certificates are dated by the fake clock.
 func watch(t *testing.T, tweaks ...func(*certwatch.Watcher)) *watchedFiles {
 	t.Helper()
 	w := &watchedFiles{t: t, ca: tlstest.NewCA(t, "prod"), reg: prometheus.NewRegistry(), log: new(buffer)}
@@ -248,7 +249,7 @@ func TestAKeyIsLoadedOnceItsModeIsCorrected(t *testing.T) {
 
 func TestCertificateThatEndsSoonIsToldDaily(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		w := watch(t, func(w *certwatch.Watcher) { w.LookEvery(10 * time.Second) }) // a day has many checks
+		w := watch(t, func(w *certwatch.Watcher) { w.LookEvery(10 * time.Second) }) // fewer checks, since the test simulates a day
 		const line = "the certificate expires soon"
 		w.later()
 		require.Zero(t, w.log.count(line))

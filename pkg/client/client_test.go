@@ -25,8 +25,8 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-// service is a log in memory whose lowest offset is 3. It answers a time with the same number as
-// an offset, so that a test sees what was asked.
+// service is a log in memory whose lowest offset is 3. A lookup by time returns the requested timestamp as the offset,
+// so that a test can see which timestamp the client sent.
 type service struct{ memlog.Log }
 
 func (s *service) GetOffsets(_ context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
@@ -165,7 +165,7 @@ func TestFollowGoesOnWhereItWas(t *testing.T) {
 	require.False(t, s.WillBreak(), "the stream broke on the way")
 }
 
-// An error from the server itself ends Follow, even if it has no reason.
+// An error from the server itself ends Follow, even if it carries no apierr reason.
 func TestFollowEndsWithTheServersWord(t *testing.T) {
 	for _, said := range []error{status.Error(codes.Unknown, "a fault"), apierr.PermissionDenied{}.GRPCStatus().Err()} {
 		s := memlog.Of("0", "1")

@@ -35,7 +35,7 @@ func ExampleCursor() {
 	defer end()
 	billing := c.Topic("orders").Cursor("billing")
 
-	// Each commits by itself.
+	// Cursor.Each commits the cursor automatically.
 	ctx, stop := context.WithCancel(context.Background())
 	fmt.Println(billing.Each(ctx, func(r *logv1.ConsumeResponse) error {
 		defer stop() // usually a signal does that
@@ -43,7 +43,7 @@ func ExampleCursor() {
 		return nil
 	}))
 
-	// Follow leaves that to the caller. Of several exclusive streams, one reads and the others stand by.
+	// Cursor.Follow leaves the commit to the caller. If several streams are exclusive, one reads and the others stand by.
 	ctx, stop = context.WithCancel(context.Background())
 	fmt.Println(billing.Follow(ctx, client.FollowOptions{Exclusive: true}, func(r *logv1.ConsumeResponse) error {
 		defer stop()

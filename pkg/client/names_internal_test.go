@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
 
-// A call by name ends in its time though the first nameserver is silent: gRPC's own resolver
-// waits five seconds for that one.
+// A call to a host name meets its deadline even if the first nameserver is silent. gRPC's own resolver would wait five
+// seconds for that nameserver.
 func TestACallDoesNotWaitForASilentNameserver(t *testing.T) {
 	lis := testutil.Listen(t)
 	srv := grpc.NewServer()

@@ -78,7 +78,8 @@ func (p *playedCall) RecvMsg(reply any) error {
 	return status.FromContextError(p.ctx.Err()).Err()
 }
 
-// answer answers the next call, unless with is nil, and returns its request.
+// answer waits for the next call, sends it the given reply, and returns its request. A nil reply leaves the call
+// unanswered.
 func (s *scene) answer(with any) any {
 	c := <-s.calls
 	if with != nil {

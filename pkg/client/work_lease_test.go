@@ -15,7 +15,7 @@ import (
 
 func TestWorkCancelsARecordWhoseLeaseIsLost(t *testing.T) {
 	play(t, func(s *scene) {
-		reported := make(chan error, 2) // 2: those below
+		reported := make(chan error, 2) // 2: the errors that the test causes below
 		s.work(client.WorkOptions{OnError: func(err error) { reported <- err }}, untilCancelled)
 		s.answer(delivery("r", 1))
 		began := time.Now()

@@ -41,7 +41,8 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 	})
 }
 
-// Workers that went on would create the queue again in the next topic of that name, without its settings.
+// Work ends when its topic is deleted. Otherwise the workers would recreate the queue, without its settings, in the next
+// topic of that name.
 func TestWorkEndsWithItsTopic(t *testing.T) {
 	play(t, func(s *scene) {
 		s.work(client.WorkOptions{}, untilCancelled)
@@ -92,7 +93,7 @@ func untilCancelled(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// A low disk refuses dead letters, but not the other records' acknowledgements.
+// A node that is low on disk space refuses dead letters, but accepts the acknowledgements of other records.
 func TestWorkGoesOnBesideARefusedDeadLetter(t *testing.T) {
 	play(t, func(s *scene) {
 		s.work(client.WorkOptions{Workers: 2}, func(context.Context) error { return client.ErrGiveUp })
@@ -111,7 +112,7 @@ func TestAWorkerGoesOnIfThereIsNoRoomForItsDeadLetter(t *testing.T) {
 	play(t, func(s *scene) {
 		s.work(client.WorkOptions{}, func(context.Context) error { return client.ErrGiveUp })
 		s.answer(delivery("r", 1))
-		for i := range 15 { // only the last five count
+		for i := range 15 { // only the last five refusals, for low disk space, count towards the limit
 			require.IsType(s, &logv1.AckRequest{}, s.answer(apierr.Overloaded{RetryAfter: time.Second, IsDiskLow: i >= 10}))
 		}
 		require.IsType(s, &logv1.ReceiveRequest{}, s.answer(nil))

@@ -55,7 +55,7 @@ func lead(t *testing.T, c *devcluster.Cluster, n *devcluster.Node) {
 func TestClockAnHourBack(t *testing.T) {
 	const behind = "node2"
 	clock := new(skewedClock)
-	// No other node may come to lead and stamp records because the machine is busy.
+	// The long heartbeat keeps a busy machine from causing an election, after which another node would stamp records.
 	c := start(t, devcluster.Options{Heartbeat: 3 * time.Second, Clocks: map[string]func() time.Time{behind: clock.now}})
 	slow, other := c.Node(behind), c.Node("node1")
 	log := naive(t, c)
@@ -85,7 +85,7 @@ func TestClockAnHourBack(t *testing.T) {
 	lead(t, c, other)
 	produce("after ")
 
-	// at asks a node for the first offset at a time, once it has everything.
+	// at waits until a node has all records, and returns the offset that it finds for the given time.
 	at := func(n *devcluster.Node, when time.Time) uint64 {
 		ns, log := when.UnixNano(), logv1.NewLogClient(dialNode(t, c, n, tlsconf.RoleClient))
 		var resp *logv1.GetOffsetsResponse

@@ -96,7 +96,7 @@ func isBuiltIn(p balance.Policy) bool {
 	return of.PkgPath() == reflect.TypeFor[balance.Policy]().PkgPath()
 }
 
-// keys are what every policy has to cope with.
+// keys are the keys that the suite passes to Pick. Every policy must handle both.
 var keys = []string{"", "key"}
 
 func (s Suite) skips(t *testing.T) {
@@ -221,16 +221,16 @@ func (s Suite) blocks(t *testing.T) {
 				cs[i] = stuck{cs[i].(Candidate), func() { asked("load") }}
 			}
 			p := pol.Build(cs)
-			go func() { // joined by done
+			go func() { // the test waits for it below
 				defer close(done)
 				p.Pick(key, func(string) bool { asked("skip"); return false })
 			}()
 			select {
-			case <-entered: // held up
+			case <-entered: // the Pick is blocked
 				others := make(chan struct{})
-				go func() { // joined by others
+				go func() { // the select below waits for it
 					defer close(others)
-					for range 8 { // the other callers' own code is quick
+					for range 8 { // the callbacks of these Picks do not block
 						pol.Build(Candidates(3)).Pick(key, nil)
 						if where == "skip" {
 							p.Pick(key, nil)
@@ -244,7 +244,7 @@ func (s Suite) blocks(t *testing.T) {
 				}
 				close(release)
 				<-others
-			case <-done: // the policy does not call it
+			case <-done: // the policy does not call the blocking function
 				close(release)
 			case <-time.After(bound):
 				t.Errorf("a pick hangs")

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
-// A program's test: no record is lost with the leader.
+// This test uses the package as an application's test would. No record is lost when the leader dies.
 func TestALeaderDies(t *testing.T) {
 	cluster := clustertest.Start(t)
 	log := clustertest.Dial(t, cluster)
