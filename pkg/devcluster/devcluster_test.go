@@ -29,7 +29,8 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 const patience = 90 * time.Second
 
-// apart returns opt with a loopback address for each node, on which its ports stay free while it is down.
+// apart returns opt, changed so that each node has a loopback address of its own. No other socket then takes a node's
+// ports while the node is down.
 func apart(opt devcluster.Options) devcluster.Options {
 	configure := opt.Configure
 	opt.AnyPort, opt.Heartbeat = true, max(opt.Heartbeat, time.Second)

@@ -31,9 +31,9 @@ func checkpoints(t *testing.T, dir string) []string {
 	return names
 }
 
-// tamper changes the rolling hash in a checkpoint so that the file still verifies, as if a bit had
-// flipped in memory before the write. raftstore draws the format of the file, and replica that of the
-// state.
+// tamper changes the rolling hash in a checkpoint so that the file still verifies, as if a bit had flipped in memory
+// before the write. Package raftstore documents the format of the file, and package replica the format of the state in
+// it.
 func tamper(t *testing.T, name string) {
 	t.Helper()
 	b, err := os.ReadFile(name)

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/devcluster"
 )
 
-// A record is written while the leader is down. In a test, package clustertest does the rest.
+// A record is written while the leader is down. A test can use package clustertest to start and stop the cluster.
 func Example() {
 	cluster, err := devcluster.Start(devcluster.Options{AnyPort: true})
 	if err != nil {

@@ -34,8 +34,8 @@ func TestLinearizableReadOnALaggingFollower(t *testing.T) {
 	writer, reader, atLeader := naive(t, c), direct(t, c, follower), direct(t, c, lead)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	// linear repeats a read while the node answers that it cannot tell. The node must never deny a
-	// record that exists.
+	// linear makes a linearizable read, and repeats it while the node answers NOT_LEADER or BEHIND. The node must never
+	// report that an existing record is missing.
 	repeated := 0
 	linear := func(from logv1.LogClient, off uint64) (*logv1.ConsumeResponse, error) {
 		for again := 0; ; again = 1 {

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
 
-// Nodes that have names elect a leader, and the proxy finds it, while no nameserver answers.
+// Nodes that advertise host names elect a leader, and the proxy finds it, while no nameserver answers.
 func TestFailoverWorksWhileNoNameserverAnswers(t *testing.T) {
 	s := dnstest.New(t)
 	c := start(t, devcluster.Options{

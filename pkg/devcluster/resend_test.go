@@ -86,7 +86,7 @@ func TestAResentFirstBatchIsAppendedOnce(t *testing.T) {
 	for name, tc := range map[string]struct {
 		isDelivered bool
 		others      int
-		offset      uint64 // from the log's end before the produce
+		offset      uint64 // the expected offset, relative to the next offset before the produce
 		reason      apierr.Reason
 	}{
 		"never arrived":   {others: remembered - 1, offset: remembered - 1},

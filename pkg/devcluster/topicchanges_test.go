@@ -15,7 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// Creating and deleting a topic take no position, so a follower has to wait for them by their count.
+// Creating or deleting a topic does not advance the position, so a follower has to wait until its count of topic
+// changes has caught up.
 func TestALaggingFollowerSeesTopicsComeAndGo(t *testing.T) {
 	c := start(t, devcluster.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
