@@ -1,5 +1,5 @@
 // Package discoverytest is the suite that every discovery.Source must pass.
 //
-// It checks what control relies on: that sources send whole sets in order, and stop when they are
-// asked to. Only tests use it; no program links it.
+// It checks what the proxy's package control relies on: that sources send complete sets of nodes in order, and stop
+// when they are asked to. Only tests use it; no program links it.
 package discoverytest

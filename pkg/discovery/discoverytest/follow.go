@@ -10,8 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/discovery"
 )
 
-// Follow runs src until the test ends, and requires that it then returns the context's error. next
-// returns the next set, or nil if the source sends none within quiet.
+// Follow runs src until the test ends, and requires that src then returns the context's error. The returned function
+// waits for the next set of nodes, and returns nil if the source sends none within the given duration.
 func Follow(t testing.TB, src discovery.Source, quiet time.Duration) (next func() []discovery.Node) {
 	ctx, cancel := context.WithCancel(t.Context())
 	up, done := make(chan []discovery.Node), make(chan error, 1)

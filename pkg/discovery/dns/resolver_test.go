@@ -56,7 +56,7 @@ func TestWithGoesResolver(t *testing.T) {
 		askedMore()
 	}
 	s.Set("logd.test.", "10.0.0.3")
-	next("10.0.0.3:8400") // and nothing between
+	next("10.0.0.3:8400") // the source sent no set during the failures
 }
 
 func TestSRVWithGoesResolver(t *testing.T) {

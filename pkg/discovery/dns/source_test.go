@@ -109,7 +109,8 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// follow runs a source in a bubble. next returns the next set, or nil if none comes within an hour.
+// follow runs a source in a synctest bubble. The returned function waits for the next set of nodes, and returns nil if
+// none comes within an hour.
 func follow(t *testing.T, cfg dns.Config) (next func() []discovery.Node) {
 	return discoverytest.Follow(t, source(t, cfg), time.Hour)
 }
@@ -191,7 +192,7 @@ func TestNewRefusesAMissingNameOrAnInvalidPort(t *testing.T) {
 	}
 }
 
-// slow answers later than Go's own resolver waits for a silent nameserver.
+// slow is a resolver that takes 12 s to answer, which is longer than Go's resolver waits for a silent nameserver.
 type slow struct{ names }
 
 func (s *slow) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
@@ -208,7 +209,7 @@ func TestASlowResolverIsWaitedFor(t *testing.T) {
 	})
 }
 
-// hanging never answers. The source must give up on it, and end its lookup when the source ends.
+// hanging is a resolver that never answers. The source must give up on it, and cancel the lookup when it stops.
 type hanging struct{ names }
 
 func (*hanging) LookupNetIP(ctx context.Context, _, _ string) ([]netip.Addr, error) {

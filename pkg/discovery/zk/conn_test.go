@@ -27,7 +27,7 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 const bound = 30 * time.Second // for a machine that hangs; not a claim about speed
 
-// server answers one connection after the other with serve.
+// server starts a server that passes one connection at a time to serve, and returns a client configuration for it.
 func server(t testing.TB, serve func(net.Conn)) zk.Config {
 	lis := testutil.Listen(t)
 	done := make(chan struct{})
@@ -63,7 +63,7 @@ func frame(parts ...any) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
 }
 
-// hello is the answer to connect: a session of ten seconds.
+// hello returns the answer to a connect request. It grants a session with a timeout of ten seconds.
 func hello() []byte {
 	return frame(int32(0), int32(10_000), int64(7), string(make([]byte, 16)), []byte{0})
 }
@@ -149,7 +149,7 @@ func TestTheServerOfTheLastConnectionIsTriedLast(t *testing.T) {
 // cut closes c and ignores the error.
 func cut(c *zk.Conn) { _ = c.Close() }
 
-// head is the beginning of the answer to the first request.
+// head returns the header of an answer, with the given request id and error code.
 func head(xid, code int32) []byte { return frame(xid, int64(1), code)[4:] }
 
 func TestAnswersThatAreWrongEndTheCallOrTheConnection(t *testing.T) {
@@ -224,7 +224,7 @@ func TestAnAnswerBeforeTheEndOfTheConnectionCounts(t *testing.T) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
 		return &lateWriter{Conn: conn, closed: make(chan struct{})}, err
 	}
-	for range 40 { // the caller finds both the answer and the end, and could take either
+	for range 40 { // Get finds both the answer and the closed connection, and could pick either
 		c, err := dial(t, cfg)
 		require.NoError(t, err)
 		data, err := c.Get(t.Context(), "/a/b")
@@ -374,7 +374,7 @@ func FuzzAnswers(f *testing.F) {
 	f.Add(frame(head(-1, 0), int32(4), int32(3), "/a/b"))
 	f.Add(frame(head(1, -101)))
 	f.Add(frame(head(1, 0), int32(1<<31-1)))
-	answers := make(chan []byte, 1) // capacity 1: that of the next connection
+	answers := make(chan []byte, 1) // holds the answer for the next connection
 	cfg := server(f, func(c net.Conn) {
 		zkwiretest.Read(c)
 		_, _ = c.Write(hello())

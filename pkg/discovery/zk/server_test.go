@@ -94,7 +94,7 @@ func TestMembersComeAndGo(t *testing.T) {
 	require.ErrorIs(t, <-done, context.Canceled)
 }
 
-// A member that its ACL hides does not keep the source from reading the others.
+// If an ACL forbids reading one member, the source still reads the others.
 func TestAMemberThatMayNotBeRead(t *testing.T) {
 	s := zktest.New(t)
 	s.Set("/a/b/member_0000000000", data(t, "n0:8400"))

@@ -21,7 +21,7 @@ import (
 
 const place = "/discovery/test/logd"
 
-// zoo is a fake ZooKeeper. It holds the children of place; nil means that the path does not exist.
+// zoo is a fake ZooKeeper. It holds the children of the watched path; a nil map means that the path does not exist.
 type zoo struct {
 	mu       sync.Mutex
 	children map[string]string
@@ -144,7 +144,8 @@ func TestConformance(t *testing.T) {
 	}.Run(t)
 }
 
-// follow runs a source in a bubble. next returns the next set, or nil if none comes within ten minutes.
+// follow runs a source in a synctest bubble. The returned function waits for the next set of nodes, and returns nil if
+// none comes within ten minutes.
 func follow(t *testing.T, z *zoo, opt Options) (next func() []discovery.Node) {
 	t.Cleanup(func() { require.Zero(t, z.open, "sessions that were not closed") }) // runs after the source has ended
 	return discoverytest.Follow(t, newSource(place, opt, z.dial), 10*time.Minute)
@@ -310,7 +311,7 @@ func TestNotEveryMemberOfACrowdIsRead(t *testing.T) {
 	})
 }
 
-// A set that changes all the time is not read all the time.
+// The source limits how often it reads a set that changes constantly.
 func TestChangesThatComeTogetherAreOne(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		z := newZoo(map[string]string{"member_0000000000": member("a")})

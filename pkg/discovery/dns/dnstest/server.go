@@ -46,7 +46,7 @@ func New(t testing.TB) *Server {
 	return s
 }
 
-// Resolver returns a resolver of Go that asks only this server.
+// Resolver returns a pure-Go resolver that asks only this server.
 func (s *Server) Resolver() *net.Resolver {
 	return &net.Resolver{PreferGo: true, Dial: s.Dial}
 }
@@ -56,7 +56,7 @@ func (s *Server) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "udp", s.conn.LocalAddr().String())
 }
 
-// Set gives name, which ends in a dot, these addresses. Without any, the name does not exist.
+// Set replaces the addresses of a name, which must end in a dot. A name without addresses does not exist.
 func (s *Server) Set(name string, addrs ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,7 +66,7 @@ func (s *Server) Set(name string, addrs ...string) {
 	}
 }
 
-// SetSRV gives name, which ends in a dot, these records.
+// SetSRV replaces the SRV records of a name, which must end in a dot.
 func (s *Server) SetSRV(name string, records ...SRV) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
