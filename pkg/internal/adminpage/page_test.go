@@ -131,7 +131,7 @@ func TestThePageEscapesNamesAndMessages(t *testing.T) {
 	require.GreaterOrEqual(t, strings.Count(body, "&lt;script&gt;alert"), 15)
 }
 
-// No request leaves the origin, and nothing runs that the policy would have to allow.
+// The page requests nothing from another origin, and needs no exception from its strict Content-Security-Policy.
 func TestPageIsItsOwn(t *testing.T) {
 	_, s := serve(t, adminpage.Config{})
 	res, body := get(t, s.URL)
@@ -152,7 +152,7 @@ func TestPageIsItsOwn(t *testing.T) {
 		require.Equal(t, http.StatusOK, res.StatusCode, asset.name)
 		require.Contains(t, res.Header.Get("Content-Type"), asset.kind)
 		require.Equal(t, "nosniff", res.Header.Get("X-Content-Type-Options"))
-		require.NotRegexp(t, `https?://(?:[^w]|w[^w])`, body, asset.name) // but for a namespace
+		require.NotRegexp(t, `https?://(?:[^w]|w[^w])`, body, asset.name) // no URL except an XML namespace
 		require.NotRegexp(t, `innerHTML|outerHTML|insertAdjacentHTML|document\.write|eval\(|@import`, body, asset.name)
 	}
 	for _, path := range []string{"/assets/", "/assets", "/assets/../page.go", "/other", "/api/other"} {
@@ -190,7 +190,7 @@ func TestEventsCarryTheStatusAndResume(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(next(t, listen(t, s.URL+"/api/events?page=1"), "page").data), &v))
 	require.Equal(t, view("n1"), &v)
 
-	for i := range 300 { // each of a kind of its own
+	for i := range 300 { // each event has a different kind
 		log.Addf(fmt.Sprint("kind", i), events.Info, "", "more")
 	}
 	ms = listen(t, s.URL+"/api/events", "Last-Event-ID", one.id)
@@ -231,7 +231,7 @@ func TestALeftPlaceIsFree(t *testing.T) {
 	}
 }
 
-// The admin server's limits are for requests that end.
+// The admin server's read and write timeouts apply to ordinary requests, not to event streams.
 func TestStreamsOutliveTheServersLimits(t *testing.T) {
 	p, err := adminpage.New(adminpage.Config{
 		Status: func() any { return 1 }, View: func() *adminpage.View { return view("x") }, Events: events.New(),

@@ -68,7 +68,7 @@ func TestValuesAreTextOrBase64AndCut(t *testing.T) {
 	long := strings.Repeat("é", 600) // 1,200 bytes; the first KiB ends between letters
 	odd := "x" + long                // and here in the middle of one
 	values := []string{"plain\ntext\t", "\xff\x00", "bell\a", long, odd, strings.Repeat("\x01", 2000), ""}
-	// A no-break space, a wide space, a letter that is kept from joining the next, an emoji of three.
+	// The text has a no-break space, a wide space, a zero-width non-joiner, and an emoji that is joined from three.
 	people := "10\u00a0km　日本 می\u200cخواهم 👨\u200d👩\u200d👧"
 	values = append(values, people)
 	_, s := serve(t, adminpage.Config{Tail: &adminpage.Tail{

@@ -24,7 +24,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// socket is the connection below a client. It notes the size of each write.
+// socket is the connection underneath a TLS client. It records the size of each write.
 type socket struct {
 	net.Conn
 	writes []int
@@ -86,7 +86,8 @@ func (l link) pass(t *testing.T, size int) []int {
 	return l.socket.writes
 }
 
-// The sizes end near the end of a record and of the buffer. TLS begins with small records, which grow.
+// The sizes of the writes lie near the boundaries of a TLS record and of the buffer. TLS begins with small records,
+// which grow.
 func TestEveryWriteArrivesWhole(t *testing.T) {
 	const record = 16 << 10
 	onLink(t, func(t *testing.T, l link) {
@@ -126,7 +127,7 @@ func TestConcurrentWritesStayWhole(t *testing.T) {
 	})
 }
 
-// A write after a failed one would follow a gap.
+// If a write succeeded after a failed one, the byte stream would have a gap.
 func TestAFailedSendFailsItsWriteAndAllLaterOnes(t *testing.T) {
 	for failAt := 1; failAt <= 5; failAt++ {
 		onLink(t, func(t *testing.T, l link) {

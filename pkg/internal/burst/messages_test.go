@@ -25,7 +25,7 @@ func contents(m burst.Messages) (messages []string) {
 func FuzzBursts(f *testing.F) {
 	f.Add([]byte{})
 	f.Add([]byte{0, 0, 0, 0, 0, 1})
-	f.Add([]byte{0x3f, 0xfb, 0, 0, 0x3f, 0xf6, 0, 0}) // one that fills a burst, then three that do
+	f.Add([]byte{0x3f, 0xfb, 0, 0, 0x3f, 0xf6, 0, 0}) // one message fills a burst, then three fill one together
 	f.Add([]byte{0, 9, 0xff, 0xff, 0, 9})
 	f.Add(bytes.Repeat([]byte{0, 100}, 400))
 	f.Fuzz(func(t *testing.T, sizes []byte) {
@@ -79,7 +79,7 @@ func TestTheRestOutlivesTheWhole(t *testing.T) {
 	rest := whole.From(1)
 	defer rest.Free()
 	whole.Free()
-	add(&b, other) // would reuse the memory
+	add(&b, other) // this would overwrite the remaining message if its memory had been freed
 	add(&b, other)
 	require.Equal(t, []string{string(one)}, contents(rest))
 }

@@ -38,7 +38,7 @@ func (*codec) Unmarshal(data mem.BufferSlice, v any) error {
 
 const window = 64 << 10
 
-// open returns a client's stream that handle answers.
+// open starts a server with the given handler, and returns a client's stream to it.
 func open(ctx context.Context, t *testing.T, c *codec, server []grpc.ServerOption, call []grpc.CallOption, handle func(grpc.ServerStream) error) grpc.ClientStream {
 	s := grpc.NewServer(append(server, grpc.ForceServerCodecV2(c), grpc.WaitForHandlers(true),
 		grpc.UnknownServiceHandler(func(_ any, ss grpc.ServerStream) error { return handle(ss) }))...)
@@ -58,7 +58,7 @@ func numbered(n int) string {
 	return fmt.Sprintf("%0100d", n)
 }
 
-// sendHundred sends the hundred messages from first on.
+// sendHundred sends a hundred numbered messages, beginning with the given number.
 func sendHundred(ss grpc.ServerStream, first int) error {
 	var b burst.Builder
 	for n := range 100 {
@@ -67,7 +67,8 @@ func sendHundred(ss grpc.ServerStream, first int) error {
 	return b.Flush(ss.Context(), ss.SendMsg)
 }
 
-// If the first case counts encoded messages, a new version of gRPC has changed the method that write calls.
+// If gRPC encodes any message by itself in the case "in bursts", a new version of gRPC has changed the internal method
+// that this package calls to write a burst.
 func TestTheClientGetsEachMessageInOrder(t *testing.T) {
 	const messages = 5000
 	for name, tc := range map[string]struct {

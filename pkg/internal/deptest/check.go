@@ -61,7 +61,7 @@ func (g Graph) sees(rel, pattern string) []string {
 	return g.Path(Module+"/"+rel, func(p string) bool { return Match(pattern, p) })
 }
 
-// Only allows direct imports of a library only to the packages in By.
+// Only is the rule that no package except those in By may import Library directly.
 type Only struct {
 	Library string
 	By      []string
@@ -94,8 +94,8 @@ type Row struct {
 	Imports []string
 }
 
-// Check returns a message for each import that no row allows, and for each package without a row.
-// All packages may import those in always.
+// Check returns a message for each import that no row allows, and for each package without a row. The list named always
+// has the packages that every package may import.
 func (m May) Check(g Graph, always []string) []string {
 	var broken []string
 	for _, rel := range g.Ours() {

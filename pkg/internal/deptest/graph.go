@@ -50,7 +50,7 @@ func Load(dir string) (Graph, error) {
 	}
 }
 
-// Ours returns the paths of the module's own packages within the module, sorted.
+// Ours returns the sorted paths of the module's own packages, relative to the module's root.
 func (g Graph) Ours() []string {
 	var ours []string
 	for path := range g {

@@ -128,8 +128,8 @@ var may = deptest.May{
 	{Package: "test/...", Imports: []string{"test/...", "config", "pkg/...", "internal/cli/...", "internal/planted"}},
 }
 
-// always lists the packages that every package may import. The rules below limit the first two to
-// compositions and transports.
+// always lists the packages that every package may import. The rules below limit pkg/tlsconf and pkg/telemetry to
+// packages that assemble a program or implement a transport.
 var always = []string{
 	"pkg/tlsconf", "pkg/telemetry", "pkg/internal/...", "internal/ascii", "internal/lookup", "internal/owner", "internal/startat", "internal/textfile",
 	"internal/defaults", "internal/diskfull", "internal/wait", "internal/wholefile", "internal/znode", "internal/testutil", "internal/exampletest",
@@ -193,7 +193,7 @@ var neverBoth = deptest.NeverBoth{
 	Why: "only devcluster and cmd/logd put a node and a proxy into one process",
 }
 
-// testOnly are the packages that help tests and are no tests themselves.
+// testOnly lists the packages that only support tests.
 var testOnly = []string{
 	"test/...", "internal/testutil", "internal/exampletest", "pkg/internal/http2test", "pkg/internal/throttle/throttletest", "internal/cli/clitest", "pkg/tlsconf/tlstest", "pkg/balance/balancetest", "pkg/discovery/discoverytest", "pkg/discovery/dns/dnstest", "pkg/discovery/zk/zktest",
 	"pkg/proxy/forward/forwardtest", "pkg/membership/membershiptest",

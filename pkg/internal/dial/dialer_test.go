@@ -30,7 +30,7 @@ type world struct {
 	names   map[string][]string // host → addresses
 	slow    time.Duration       // the duration of a lookup
 	lookups int
-	up      map[string]bool // address → it accepts; false: it refuses; missing: it is silent
+	up      map[string]bool // by address: true accepts, false refuses, and a missing address is silent
 	dialled []string
 	open    int // connections
 }
@@ -108,8 +108,8 @@ func (w *world) set(change func()) {
 	change()
 }
 
-// reach dials with the budget of a Raft connection. It returns where that led, and how
-// long it took.
+// reach dials with the timeout of a Raft connection. It returns the address that it connected to, and how long that
+// took.
 func (w *world) reach(t *testing.T, address string) (string, time.Duration, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -196,7 +196,7 @@ func TestAHostThatMovedIsFound(t *testing.T) {
 						}
 					})
 					began := time.Now()
-					for at := ""; at != "10.0.0.3:8400"; { // a handshake with another host fails
+					for at := ""; at != "10.0.0.3:8400"; { // dial again after reaching another host, as after a failed handshake
 						at, _, _ = w.reach(t, "node2:8400")
 						require.NoError(t, pause(t.Context(), 10*time.Millisecond))
 					}
@@ -225,7 +225,7 @@ func TestSilentAddressesAreTriedBesideOthers(t *testing.T) {
 		require.ErrorIs(t, err, errRefused)
 		require.Zero(t, took, "it fails at once")
 
-		// All addresses answer late and at the same time. Only one connection remains.
+		// Two addresses accept connections. The dial leaves no extra connection open.
 		w.set(func() { w.up = map[string]bool{"10.0.0.1:8400": true, "[fd00::1]:8400": true} })
 		_, _, err = w.reach(t, "log:8400")
 		require.NoError(t, err)

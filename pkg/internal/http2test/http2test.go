@@ -20,7 +20,7 @@ type Conn struct {
 	t *testing.T
 	net.Conn
 	*http2.Framer
-	last uint32 // stream
+	last uint32 // the id of the newest stream
 }
 
 // Connect opens a connection and sends the preface of an HTTP/2 client.
@@ -31,8 +31,8 @@ func Connect(t *testing.T, addr string, bound time.Duration) *Conn {
 	return c
 }
 
-// Dial opens a connection and sends nothing. The test has the time bound for everything that it
-// does with the connection.
+// Dial opens a connection and sends nothing. The given duration sets the deadline for all reads and writes on the
+// connection.
 func Dial(t *testing.T, addr string, bound time.Duration) *Conn {
 	t.Helper()
 	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", addr)
@@ -58,7 +58,7 @@ func (c *Conn) Hello() {
 	require.NoError(c.t, c.WriteSettings())
 }
 
-// Headers returns the header block of a call. more has names and values in turn.
+// Headers returns the header block of a call. Further headers are given as alternating names and values.
 func Headers(method string, more ...string) []byte {
 	var b bytes.Buffer
 	enc := hpack.NewEncoder(&b)
@@ -93,7 +93,7 @@ func (c *Conn) Call(method string, more ...string) uint32 {
 	return c.last
 }
 
-// Until reads frames until want accepts one.
+// Until reads frames until the given function returns true for one.
 func (c *Conn) Until(what string, want func(http2.Frame) bool) {
 	c.t.Helper()
 	for {

@@ -83,7 +83,7 @@ func TestGateCountsUntilClosed(t *testing.T) {
 	require.ErrorAs(t, s3.Keep(g), &full)
 	require.Equal(t, 2, full.Most)
 	require.NoError(t, s1.Close())
-	_ = s1.Close() // gives nothing back twice
+	_ = s1.Close() // a second Close does not free a second slot
 	require.NoError(t, s3.Keep(g))
 	s4, _ := pair(t, lis)
 	require.ErrorAs(t, s4.Keep(g), &full)

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/netlimit"
 )
 
-// shaking is a handshake that reads one byte, and then computes for a millisecond.
+// shaking starts a fake handshake that reads one byte and then computes for a millisecond.
 func shaking(t *testing.T, turns *netlimit.Turns) (peer net.Conn, over <-chan time.Time) {
 	near, far := net.Pipe()
 	done := make(chan time.Time, 1)
@@ -32,7 +32,7 @@ func shaking(t *testing.T, turns *netlimit.Turns) (peer net.Conn, over <-chan ti
 	return far, done
 }
 
-// Of many handshakes, the first finish at once, and silent peers delay no other.
+// When many handshakes compete, the earliest finish at once, and silent peers do not delay the others.
 func TestHandshakesTakeTurns(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		turns := netlimit.NewTurns()

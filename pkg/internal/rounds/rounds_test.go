@@ -14,8 +14,8 @@ import (
 
 // script runs rounds that the test releases one by one.
 type script struct {
-	began chan int      // calls of each round as it begins
-	let   chan struct{} // one for each round that may end
+	began chan int      // receives the number of calls in each round when it begins
+	let   chan struct{} // each value lets one round end
 	n     int           // rounds begun
 }
 

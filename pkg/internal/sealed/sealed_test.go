@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/sealed"
 )
 
-// The check value of CRC-32C.
+// The standard test vector of CRC-32C: the checksum of "123456789" is e3069283.
 const line, file = "123456789", "123456789\ne3069283\n"
 
 func TestAFileOpensAsItIsWrittenAndAsAnEditorSavesIt(t *testing.T) {

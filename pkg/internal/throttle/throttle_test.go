@@ -99,7 +99,8 @@ func TestRatesChange(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		wait("message", func() error { return th.Message(t.Context(), "a", 1, 0) }) // first for its request, at 100 ms
+		// It first waits 100 ms for the request rate.
+		wait("message", func() error { return th.Message(t.Context(), "a", 1, 0) })
 		wait("read", func() error { _, err := th.WaitRead(t.Context(), "a", 0); return err })
 		time.Sleep(50 * time.Millisecond)
 		th.Set(throttle.Rates{Produce: mib, Consume: mib, Requests: 10})
@@ -299,7 +300,8 @@ func TestCallsGetHalfOfARateBesideAStream(t *testing.T) {
 	}
 }
 
-// Any number of principals takes bounded memory, and none gains a higher rate by being forgotten.
+// The throttle uses bounded memory for any number of principals. A principal that the throttle forgets does not gain a
+// higher rate.
 func TestPrincipalsAreForgotten(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		th, reg := made(t, throttle.Rates{Produce: mib})

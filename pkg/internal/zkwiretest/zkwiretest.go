@@ -1,5 +1,5 @@
-// Package zkwiretest reads the frames of ZooKeeper's protocol for fake servers. It is not part of zktest,
-// whose exported names are released.
+// Package zkwiretest reads the frames of ZooKeeper's protocol for fake servers. It is not part of zktest, because the
+// exported names of that package are public API.
 package zkwiretest
 
 import (
