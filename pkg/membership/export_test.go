@@ -5,7 +5,8 @@ import "errors"
 // QueriesOnTheirWay returns how many of Serf's queries this member still passes on.
 func (g *Gossip) QueriesOnTheirWay() string { return g.serf.Stats()["query_queue"] }
 
-// OpenHeld is like Open, but the member takes no event from Serf until release. The caller must call release.
+// OpenHeld is like Open, but the member reads no event from Serf until the caller calls the returned function, which it
+// must do.
 func OpenHeld(cfg Config) (g *Gossip, release func(), err error) {
 	held := make(chan struct{})
 	g, err = open(cfg, switches{held: held})

@@ -56,7 +56,7 @@ func TestFailedStaysAndLeftLeaves(t *testing.T) {
 	for _, g := range []*running{n1, p1} {
 		sees(t, g, "n1:alive", "n2:left", "n3:failed", "p1:alive")
 	}
-	// No Run has ended, neither by its member's own leave nor by the death of others.
+	// Run has not returned for any of these members, although one has left and n3 has died.
 	for _, g := range []*running{n1, n2, p1} {
 		require.Empty(t, g.ended)
 	}

@@ -16,7 +16,7 @@ import (
 
 var next = bytes.Repeat([]byte("k"), membership.KeyBytes)
 
-// keyed is a cluster of two nodes that keep their keys and a proxy that does not.
+// keyed starts a cluster of two nodes that store their keys in a file, and a proxy that does not.
 func keyed(t *testing.T) (n1, n2, p1 *running, n2conf membership.Config) {
 	t.Helper()
 	node := func(id string) membership.Config {
@@ -59,8 +59,8 @@ func TestKeysAreRotated(t *testing.T) {
 	require.NoError(t, err)
 	require.ElementsMatch(t, []membership.Key{{ID: before, Has: 3, Speaks: 3}, {ID: after, Has: 3}}, ring.Keys)
 
-	// A proxy that joins with only the old key would be cut off. It joins once the members have stopped
-	// passing the new key on.
+	// A proxy that has only the old key would be cut off by a switch to the new one. Such a proxy joins below, after
+	// the members have stopped gossiping the new key.
 	for _, g := range []*running{n1, n2, p1} {
 		testutil.Eventually(t, time.Minute, func() error {
 			if n := g.QueriesOnTheirWay(); n != "0" {
@@ -89,7 +89,7 @@ func TestKeysAreRotated(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []membership.Key{{ID: after, Has: 4, Speaks: 4}}, ring.Keys)
 
-	// A restart goes on with the keys of the file, whatever the configuration says.
+	// A restarted node uses the keys in its keyring file, whatever its configuration says.
 	require.NoError(t, n2.stop())
 	n2 = start(t, n2conf)
 	sees(t, n2, "n1:alive", "n2:alive", "p1:alive", "p2:alive")
@@ -110,7 +110,7 @@ func TestKeysAreRotated(t *testing.T) {
 // A node that is down has only the old keys.
 func TestKeysWaitForNodesThatAreDown(t *testing.T) {
 	n1, n2, p1, _ := keyed(t)
-	require.NoError(t, p1.stop()) // a proxy that is gone comes back with its configuration
+	require.NoError(t, p1.stop()) // a stopped proxy restarts with the keys of its configuration
 	sees(t, n1, "n1:alive", "n2:alive", "p1:failed")
 	_, err := n1.InstallKey(next)
 	require.NoError(t, err)
@@ -182,7 +182,7 @@ func TestKeyringThatIsDamaged(t *testing.T) {
 			cfg.KeyringPath = filepath.Join(t.TempDir(), "keyring")
 			require.NoError(t, os.WriteFile(cfg.KeyringPath, fmt.Append(nil, text), 0o600))
 			cfg.RetryJoin = []string{n1.Addr()}
-			var said logged // a probe of memberlist's may outlive it
+			var said logged // a memberlist probe may still log after the member has stopped
 			cfg.Logger = said.logger()
 			n2 := start(t, cfg)
 			sees(t, n1, "n1:alive", "n2:alive")

@@ -21,14 +21,15 @@ const bound = time.Minute
 
 var key = []byte("0123456789abcdef0123456789abcdef")
 
-// anyPort returns a free port on an address of its own, so that a member can bind that port again later.
+// anyPort returns a new loopback address with port 0. No other socket uses that address, so a member can bind the same
+// port again later.
 func anyPort() string { return testutil.Loopback(rand.Text()) + ":0" }
 
 func config(id string, role membership.Role) membership.Config {
 	return membership.Config{ID: id, Role: role, BindAddr: anyPort(), Label: "test", Key: key}
 }
 
-// running is a Gossip whose Run goes on until stop.
+// running is a Gossip whose Run method runs until the test calls stop.
 type running struct {
 	*membership.Gossip
 	ended chan error // Run's result, sent once

@@ -41,7 +41,7 @@ func TestANodeMoves(t *testing.T) {
 	require.Empty(t, n2.ended)
 }
 
-// Two processes have one id. Ask decides which of them ends, with UDP and without it.
+// Two processes have the same id. Config.Ask decides which of them ends, whether or not UDP works.
 func TestTwoWithOneID(t *testing.T) {
 	for name, tc := range map[string]struct {
 		answer membership.Answer
@@ -86,7 +86,7 @@ func TestTwoWithOneID(t *testing.T) {
 					require.Equal(t, membership.ConflictError{ID: "n2", Addr: n2.Addr()}, *conflict)
 					require.ErrorContains(t, err, "name conflict")
 				} else {
-					_, err := got.Join([]string{n1.Addr()}) // it is told once more
+					_, err := got.Join([]string{n1.Addr()}) // the second process learns of the conflict again
 					require.NoError(t, err)
 					require.Empty(t, got.ended)
 				}

@@ -29,7 +29,7 @@ func (l *logged) logger() hclog.Logger {
 	return hclog.New(&hclog.LoggerOptions{Level: hclog.Info, Output: l})
 }
 
-// A member takes no events until its channel is full. Once it takes them, its list matches Serf's.
+// A member does not read Serf's events, so its channel overflows. Once it reads them, its member list matches Serf's.
 func TestEventsOverflow(t *testing.T) {
 	g, release, err := membership.OpenHeld(config("n1", membership.RoleStorage))
 	require.NoError(t, err)
@@ -116,7 +116,7 @@ func TestDamagedSnapshot(t *testing.T) {
 	made := 1
 	for name, tc := range map[string]struct {
 		text string
-		says string // empty: nothing
+		says string // expected in the log; empty if no message is expected
 	}{
 		"whole":                  {"alive: n2 127.0.0.1:1\n" + alive + "clock: 7\nevent-clock: 0\nquery-clock: 3\nleave\n", ""},
 		"cut short":              {alive + "not-alive: n", "lines_left_out=1"},
@@ -162,7 +162,7 @@ func TestSnapshotIsBounded(t *testing.T) {
 	cfg.SnapshotPath, cfg.Logger = snapshot(t), out.logger()
 	f, err := os.Create(cfg.SnapshotPath)
 	require.NoError(t, err)
-	require.NoError(t, f.Truncate(1<<40)) // takes no room
+	require.NoError(t, f.Truncate(1<<40)) // a sparse file, which takes no disk space
 	require.NoError(t, f.Close())
 	start(t, cfg)
 	require.True(t, out.has("snapshot cannot be read"))

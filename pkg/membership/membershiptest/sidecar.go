@@ -18,9 +18,9 @@ import (
 
 // Sidecar is a gossip member that nodes take for a proxy: they list it, probe it and exchange their lists with it.
 //
-// A Sidecar ignores other Sidecars, since a million entries in their lists would need several CPUs. It probes
-// as rarely as a proxy would reach a node among all members. It runs memberlist without Serf, and so takes no
-// part in a change of keys.
+// A Sidecar ignores other Sidecars, since a million entries in their member lists would need several CPUs. It probes
+// nodes only as often as a real proxy would, which spreads its probes over all members. It runs memberlist without
+// Serf, and so takes no part in a change of keys.
 type Sidecar struct{ list *memberlist.Memberlist }
 
 // Config says where a Sidecar listens and which cluster it joins.
@@ -61,7 +61,8 @@ func Join(cfg Config) (*Sidecar, error) {
 // Close ends the member without telling the others.
 func (s *Sidecar) Close() error { return s.list.Shutdown() }
 
-// ExchangeEvery returns how often one of that many members exchanges its whole list with another.
+// ExchangeEvery returns the interval at which a member exchanges its full member list with another, in a cluster of the
+// given size.
 func ExchangeEvery(members int) time.Duration {
 	doublings := bits.Len(uint(max(0, members-1) / 32))
 	return time.Duration(1+doublings) * membership.ExchangeEvery
