@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// force promotes to as if from were lost.
+// force promotes the target site by force, as if the source site were lost.
 func force(from, to *site) {
 	from.t.Helper()
 	blind := between(from, to)
@@ -54,7 +54,7 @@ func TestAPlannedTakeoverLetsNoConsumerSkipDroppedRecords(t *testing.T) {
 
 func TestWhichConsumersWouldSkip(t *testing.T) {
 	for name, tc := range map[string]struct {
-		begin uint64 // of the copy; the source has the offsets 100 to 199
+		begin uint64 // the lowest offset of the copy; the source has the offsets 100 to 199
 		next  record.Offset
 		open  []entry.Open
 		skips bool
@@ -79,7 +79,8 @@ func TestWhichConsumersWouldSkip(t *testing.T) {
 	}
 }
 
-// The stream describes a new topic when it meets it, and a mirror that lags gets that message late.
+// The source's stream describes a new topic when it first reaches the topic. A lagging mirror gets that message late,
+// so the retention age in it may be outdated.
 func TestTheStreamSetsNoOutdatedAge(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	topic, err := a.Topic("orders").Create(ctx, 24*time.Hour)

@@ -142,7 +142,7 @@ func TestATakeoverUnderLoadLosesNothingAndTheWayBackCopiesOnlyTheRest(t *testing
 	require.Len(t, jobs, 2)
 	require.Equal(t, []uint64{1, 4}, []uint64{jobs[0].GetRecord().GetOffset(), jobs[1].GetRecord().GetOffset()})
 
-	for range 2 { // back, and forth again
+	for range 2 { // swap the roles of the sites twice
 		a, b = b, a
 		a.produce("default", 2)
 		a.produce("new", 1)
@@ -156,7 +156,8 @@ func TestATakeoverUnderLoadLosesNothingAndTheWayBackCopiesOnlyTheRest(t *testing
 	}
 }
 
-// With its own old age, the first cluster would drop records that the second has promised to keep.
+// When the former source becomes the target, it takes over the new source's retention age. With its old age, it would
+// drop records that the new source has promised to keep.
 func TestTheWayBackTakesTheAgeOfTheNewSource(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	_, err := a.Topic("orders").Create(ctx, time.Hour)
@@ -222,7 +223,7 @@ func TestAForcedTakeoverTearsNoBatchAndReportsMissingRecords(t *testing.T) {
 	require.NoError(t, err)
 	require.NotNil(t, next.GetRecord(), "the cursor has not passed an input whose output is missing")
 
-	b.produce("x", 2) // as many as it lacks
+	b.produce("x", 2) // as many records as the copy is missing
 	a.restart()
 	s, err = between(a, b).Seal(ctx)
 	require.NoError(t, err)
@@ -322,7 +323,7 @@ func TestMistakesAreNamedAndChangeNothing(t *testing.T) {
 		require.Contains(t, get(path), "made it again")
 	}
 	require.Contains(t, get("/metrics"), "\nlogd_mirror_stopped_topics 1\n")
-	for range 2 { // the old copy, then one that the mirror is writing
+	for range 2 { // delete the old copy, and then the copy that the mirror is writing
 		_, err = b.Topic("orders").Delete(ctx)
 		require.NoError(t, err)
 		awaitEqual(a, b, "orders")

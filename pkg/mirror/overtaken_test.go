@@ -19,7 +19,8 @@ func openSession(ctx context.Context, a, b *site) (*session, nodev1.Mirror_ReadC
 	return s, stream
 }
 
-// buffer produces n records of "orders", which a mirror reads. flush makes that mirror write them without another survey.
+// buffer produces n records to "orders", and lets a mirror read them. The returned function makes that mirror write
+// them without another survey.
 func buffer(ctx context.Context, a, b *site, n int) (flush func()) {
 	a.t.Helper()
 	s, stream := openSession(ctx, a, b)
@@ -33,8 +34,8 @@ func buffer(ctx context.Context, a, b *site, n int) (flush func()) {
 	return func() { require.NoError(a.t, s.write(ctx, all, nil)) }
 }
 
-// overtakeStop leaves a copy of "orders" with a stop at 3 and five records. The source has lost all but the first,
-// and newest gives them back.
+// overtakeStop leaves a copy of "orders" with five records and a stop (see stopCursor) at offset 3. The source has lost
+// all records but the first. The returned function restores them.
 func overtakeStop(ctx context.Context, a, b *site) (newest func()) {
 	a.t.Helper()
 	older := copyThree(a, b, "orders")
@@ -95,7 +96,7 @@ func TestAnOvertakenStopEndsWhenTheSourceGetsItsNewestDisksBack(t *testing.T) {
 func TestAVoidStopIsRemovedBeforeTheCopyGrows(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	stopReversibly(a, b)()
-	a.produce("orders", 1) // a backlog holds the consumers back
+	a.produce("orders", 1) // the mirror does not copy consumers while it has a backlog
 	openSession(ctx, a, b)
 	require.Empty(t, b.cursorNames("orders"))
 }

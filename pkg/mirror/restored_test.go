@@ -125,7 +125,8 @@ func TestADeletedTopicShowsItsLastCopiedAndLastSeenOffsets(t *testing.T) {
 	require.Equal(t, TopicStatus{Name: "orders", State: Deleted, LastCopied: new(uint64(1)), LastSeen: new(uint64(4))}, topicOf(once(a, b), "orders"))
 }
 
-// A mirror that lags holds consumers back until their records are copied. The source may lose both meanwhile.
+// A lagging mirror copies a consumer only after it has copied the records that the consumer has read. Meanwhile the
+// source may lose both the records and the consumer's progress.
 func TestConsumersThatTheSourceHasLostAreNotAwaited(t *testing.T) {
 	for name, tc := range map[string]struct{ orders, others int }{ // the records after the restore
 		"the topic stays shorter":     {orders: 1},

@@ -149,7 +149,8 @@ func between(from, to *site, patterns ...string) *Mirror {
 	return m
 }
 
-// background runs f until stop or the end of the test. Both results wait for f and return its error.
+// background runs f in a goroutine until the test calls stop or ends. Both returned functions wait for f and return its
+// error.
 func background(t *testing.T, f func(context.Context) error) (stop, wait func() error) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*bound)
 	done := make(chan error, 1)

@@ -17,7 +17,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// copyThree leaves three records of the topic in both sites. restore takes the source back to the first of them.
+// copyThree leaves three records of the topic in both sites. The returned function restores the source to a state with
+// only the first record.
 func copyThree(a, b *site, topic string) (restore func()) {
 	a.t.Helper()
 	a.produce(topic, 1)
@@ -33,7 +34,7 @@ func goBack(a, b *site, topic string) {
 	copyThree(a, b, topic)()
 }
 
-// stoppedSites returns two sites after goBack, with the stop stored.
+// stoppedSites returns two sites after goBack. The mirror has stored a stop (see stopCursor) in the copy.
 func stoppedSites(t *testing.T, topic string) (context.Context, *site, *site) {
 	t.Helper()
 	ctx, a, b := twoSites(t)
@@ -42,7 +43,8 @@ func stoppedSites(t *testing.T, topic string) (context.Context, *site, *site) {
 	return ctx, a, b
 }
 
-// stopReversibly stops the copy of "orders". newest gives the source its lost records back.
+// stopReversibly makes the source lose records of "orders", so that the mirror stops copying the topic. The returned
+// function restores those records.
 func stopReversibly(a, b *site) (newest func()) {
 	a.t.Helper()
 	older := copyThree(a, b, "orders")
