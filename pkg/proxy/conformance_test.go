@@ -75,7 +75,7 @@ var plays = map[string]func(*node, grpc.ServerStream) error{
 		}
 		return st.Err()
 	},
-	// Counts until the client has closed its half.
+	// Counts messages until the client has half-closed the stream.
 	"/test.Play/Count": func(_ *node, ss grpc.ServerStream) error {
 		for n := 0; ; n++ {
 			var m wrapperspb.StringValue
@@ -87,7 +87,7 @@ var plays = map[string]func(*node, grpc.ServerStream) error{
 			}
 		}
 	},
-	// Sends 100 after the client has closed its half, and then refuses.
+	// Sends 100 messages after the client has half-closed the stream, and then returns an error.
 	"/test.Play/After": func(_ *node, ss grpc.ServerStream) error {
 		var m wrapperspb.StringValue
 		for err := error(nil); !errors.Is(err, io.EOF); err = ss.RecvMsg(&m) {

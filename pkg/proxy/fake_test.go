@@ -41,8 +41,8 @@ const (
 
 var gossipKey = base64.StdEncoding.EncodeToString(make([]byte, 32))
 
-// node is a storage node that leads a cluster of one, with an endless quiet log of
-// one record, and services that no proxy knows.
+// node is a fake storage node that leads a cluster of one. Its log has one record, and streams stay open after that
+// record. The node also has services that no proxy knows.
 type node struct {
 	nodev1.UnimplementedNodeServer
 	id, addr string

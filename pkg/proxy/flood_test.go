@@ -64,7 +64,7 @@ func TestNoCallerMakesUpSeries(t *testing.T) {
 // The number of upstream series is bounded, and those of removed nodes make room.
 func TestSeriesOfNodesThatHaveGoneMakeRoom(t *testing.T) {
 	for i, n := range proxy.UpstreamSeries(500) {
-		require.LessOrEqual(t, n, 66, "after %d nodes", i) // 64, none and other
+		require.LessOrEqual(t, n, 66, "after %d nodes", i) // 64 nodes, and the labels "none" and "other"
 	}
 }
 

@@ -132,7 +132,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	for _, cc := range all {
 		require.NoError(t, echo(ctx, cc), "open connections keep working")
 	}
-	require.NoError(t, one.Close()) // or it would try again, and take the place
+	require.NoError(t, one.Close()) // or it would reconnect and take the free slot
 	require.NoError(t, all[0].Close())
 	r.comesTo(t, "logproxy_connections", 3)
 	require.NoError(t, echo(ctx, testutil.Dial(t, r.Addr(), nil)))
@@ -391,7 +391,7 @@ func TestSlowHandshakes(t *testing.T) {
 	}
 }
 
-// A flood of silent connections pushes out the oldest of them, and no client.
+// In a flood of silent connections, the proxy closes the oldest silent ones, and no connection of a real client.
 func TestTheOldestOfTheSilentGivesWay(t *testing.T) {
 	_, r := limited(t, func(l *config.ProxyLimits) { l.HandshakeTimeout = time.Minute })
 	cc := testutil.Dial(t, r.Addr(), nil)

@@ -20,7 +20,7 @@ func TestRatesByNode(t *testing.T) {
 			took.WithLabelValues("Produce", node).Observe(s)
 		}
 	}
-	call(1000, "OK", "a", 1) // before the first look: it does not count
+	call(1000, "OK", "a", 1) // before the first sample, so these calls do not count
 	call(1000, "Unavailable", "a", 1)
 	begin := time.Now()
 	from := sample{at: begin, nodes: m.byNode(), newest: 100}
@@ -28,7 +28,7 @@ func TestRatesByNode(t *testing.T) {
 	call(90, "OK", "a", .0005)
 	call(5, "OutOfRange", "a", .05) // caused by the client's request
 	call(5, "Unavailable", "a", .05)
-	call(10, "OK", "b", 5) // above the last bound
+	call(10, "OK", "b", 5) // above the histogram's highest bucket
 	call(20, "ResourceExhausted", "c", .0005)
 	past.WithLabelValues("Produce", "c").Add(15)
 	r := ratesOf(from, sample{at: begin.Add(10 * time.Second), nodes: m.byNode(), newest: 1100})

@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// stream reads the proxy's server-sent events until the function until returns true or the stream ends. It
-// returns the kinds of the events.
+// stream reads the proxy's server-sent events until the callback returns true or the stream ends. It returns the kinds
+// of the events.
 func stream(t *testing.T, addr, path string, until func(kind, data string) bool) (kinds []string) {
 	t.Helper()
 	res, err := testutil.Open(testutil.Context(t, bound), testutil.OneShot(), "http://"+addr+path)

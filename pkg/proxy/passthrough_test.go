@@ -81,8 +81,8 @@ func TestMetadataThatStaysHere(t *testing.T) {
 	}
 }
 
-// A node percent-decodes the name, so a name with a percent sign must not reach it
-// as it is: it would be read as another client's.
+// A node percent-decodes the principal's name, so the proxy must escape a percent sign in it. Otherwise the node would
+// read it as the name of another principal.
 func TestANameIsNotReadAsAnother(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
@@ -207,7 +207,7 @@ func TestAPassedThroughCallWaitsForALeader(t *testing.T) {
 	n := startNode(t, ca)
 	n.leads("")
 	r := run(t, conf(t, ca, n))
-	r.isReady(t) // it can be read from
+	r.isReady(t) // the proxy is ready without a leader, since it can serve reads
 	cc := testutil.Dial(t, r.Addr(), nil)
 	ended := make(chan error, 1)
 	go func() {

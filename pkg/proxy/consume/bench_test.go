@@ -20,7 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// endless also serves clients directly, with a response that is encoded beforehand.
+// endless is a forwardtest.Endless that also serves clients directly, with a response that is encoded beforehand.
 type endless struct {
 	*forwardtest.Endless
 	record mem.BufferSlice // one ConsumeResponse

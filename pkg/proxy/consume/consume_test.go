@@ -46,8 +46,8 @@ func TestConsume(t *testing.T) {
 	})
 }
 
-// An offset that a client writes into its record does not reach consumers: the offset of the
-// log comes last.
+// An offset that a client writes into its record does not reach consumers. The log's offset is encoded after it, and
+// the last value of a protobuf field wins.
 func TestConsumeOverridesAStoredOffset(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
@@ -161,7 +161,7 @@ func TestGetOffsets(t *testing.T) {
 	resp, err := p.GetOffsets(forwardtest.Context(t, 5*time.Second), &logv1.GetOffsetsRequest{Time: proto.Int64(7)})
 	require.NoError(t, err)
 	require.True(t, proto.Equal(&logv1.GetOffsetsResponse{Next: 10, AtTime: proto.Uint64(5)}, resp), "%v", resp)
-	// Without a leader a follower answers, but not one behind what was told before.
+	// Without a leader a follower answers, but not a follower that lags behind the previous answer.
 	c.Lead("")
 	c.Nodes["a"].Kill()
 	for range 4 {
@@ -172,8 +172,8 @@ func TestGetOffsets(t *testing.T) {
 	}
 }
 
-// The proxy's own reads go the way of a client's Consume. They belong to no session, so what
-// they see does not make clients wait.
+// The proxy's own reads take the same path as a client's Consume. They belong to no session, so the positions that they
+// see do not make clients wait.
 func TestTheProxysOwnReads(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")

@@ -23,7 +23,7 @@ import (
 type cursorStream struct {
 	*topicWorld
 	topic string
-	asked nodev1.HoldCursorRequest // the last one
+	asked nodev1.HoldCursorRequest // the most recent request
 	got   chan *logv1.ConsumeResponse
 	end   chan error
 	leave context.CancelFunc
@@ -59,7 +59,8 @@ func (s *cursorStream) token(next int) string {
 	return m.Token()
 }
 
-// expect requires that the next 15 s bring exactly these offsets, the first one behind skipped records.
+// expect requires that the stream delivers exactly these offsets in the next 15 s. The first response must report the
+// given number of skipped records, and the others none.
 func (s *cursorStream) expect(skipped uint64, offsets ...int) {
 	s.t.Helper()
 	time.Sleep(15 * time.Second)
@@ -120,12 +121,12 @@ func TestExclusiveStreamDeliversOnlyWithItsHold(t *testing.T) {
 			require.True(t, s.asked.Exclusive)
 			s.expect(0, i)
 		}
-		w.Lead("") // the hold looks open, but the proxy may be cut off from the leader
+		w.Lead("") // the HoldCursor call looks open, but the proxy may be cut off from the leader
 		pauses()
 		w.Lead("a")
 		s.expect(0, 5)
 
-		w.Lead("b") // a hangs
+		w.Lead("b") // node a hangs
 		pauses()
 		w.b.Next(&s.asked).End(apierr.CursorMoved{Topic: "t", Cursor: "c"})
 		forwardtest.RequireReason(t, apierr.ReasonCursorMoved, <-s.end)

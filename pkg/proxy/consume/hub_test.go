@@ -23,8 +23,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// Any number of tails at one place cost the cluster one fetch. When the last tail has left,
-// there is none. (../DESIGN.md X30)
+// Any number of tails at the same offset cost the cluster one fetch. The fetch ends when the last tail has left.
+// (../DESIGN.md X30)
 func TestTailsShareOneFetch(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
@@ -92,8 +92,7 @@ func TestTailsOfOthersAreApart(t *testing.T) {
 	require.ElementsMatch(t, []string{"x", "y", "y"}, principals)
 }
 
-// Tails at different places have different fetches. They share one as soon as they are at the
-// same place.
+// Tails at different offsets have different fetches. They share one as soon as they reach the same offset.
 func TestTailsMeet(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
@@ -120,7 +119,7 @@ func TestTailsMeet(t *testing.T) {
 	b := c.Nodes["b"]
 	x = tailFrom(t, q, ctx, 30)
 	q.AwaitMetric(t, "tail_fetches", 1)
-	b.Freeze() // so that the two behind are together before they get on
+	b.Freeze() // so that y and z share a fetch before either gets a record
 	y, z := tailFrom(t, q, ctx, 0), tailFrom(t, q, ctx, 0)
 	q.AwaitMetric(t, "tails_sharing", 2)
 	b.Thaw()
@@ -156,7 +155,7 @@ func TestSlowTailGoesOnAlone(t *testing.T) {
 			for _, s := range quick {
 				expectBig(t, s, round*n, n, size)
 			}
-			synctest.Wait() // the deaf tail has sent all that it can
+			synctest.Wait() // the proxy has sent all that it can to the tail that does not read
 			require.LessOrEqual(t, p.Metric("tail_ring_bytes"), float64(share+64<<10+2*size))
 		}
 		require.Greater(t, rounds*n*size, 10*share)
@@ -192,8 +191,9 @@ func TestDeafTailsAskForNothing(t *testing.T) {
 			deaf = append(deaf, tailFrom(t, narrow(p), forwardtest.Context(t, 60*time.Second), 0))
 		}
 		p.AwaitMetric(t, "tails_sharing", 5)
-		time.Sleep(5 * time.Second) // time for a fetch that does not wait for its readers to show
-		// Of the 30 batches of 700 KiB: the one in hand, and what the windows take.
+		time.Sleep(5 * time.Second) // long enough to notice a fetch that runs ahead of its readers
+		// The log has 30 batches of 700 KiB. The node sends only the batch that the proxy is delivering, and those that
+		// fit into the flow-control windows.
 		require.Less(t, len(sent), 20)
 		require.Less(t, p.Metric("tail_ring_bytes"), float64(5<<20))
 		for _, s := range deaf {
@@ -202,7 +202,8 @@ func TestDeafTailsAskForNothing(t *testing.T) {
 	})
 }
 
-// A fetch that waits for its readers does not hear of a withdrawn right, so a new tail asks a node.
+// A fetch that waits for its readers does not notice that the right to read was revoked. So a new tail does not join
+// it, but asks a node.
 func TestANewTailAvoidsAParkedFeed(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
@@ -225,8 +226,8 @@ func TestANewTailAvoidsAParkedFeed(t *testing.T) {
 	})
 }
 
-// If the node of a shared fetch fails, the fetch goes on at another node, once for all tails. A
-// node that does not continue at the cursor ends all of them with an error. (../DESIGN.md X27)
+// If the node of a shared fetch fails, the fetch resumes at another node, once for all tails. If a node does not
+// continue at the expected offset, all tails end with an error. (../DESIGN.md X27)
 func TestSharedFetchResumes(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")

@@ -58,8 +58,8 @@ func TestLinearizableConsume(t *testing.T) {
 	})
 }
 
-// A follower that is behind what the leader said is passed over. So is one that has lost its
-// leader, or that the leader refuses.
+// The proxy tries another node if a follower is behind the position that the leader reported, has lost its leader, or
+// is refused by the leader.
 func TestLinearizableConsumeIsRetriedByReason(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
@@ -78,7 +78,7 @@ func TestLinearizableConsumeIsRetriedByReason(t *testing.T) {
 	}
 	require.NotEmpty(t, c.Nodes["a"].Fetches)
 
-	// No leader: it waits, and says so only when time is up.
+	// Without a leader the read waits, and fails only when the hold timeout has passed.
 	c.Lead("")
 	q := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.HoldTimeout = 100 * time.Millisecond })
 	_, err := q.Consume(forwardtest.Context(t, 20*time.Second), linear(0))

@@ -109,8 +109,8 @@ func TestThousandMoves(t *testing.T) {
 // forwardStall is the default of Config.StallTimeout.
 const forwardStall = time.Second
 
-// A fetch leaves a silent node a second after its last message. It stays with a node that only
-// sends heartbeats. In virtual time, so exactly.
+// A fetch leaves a silent node a second after the node's last message. It stays with a node that only sends heartbeats.
+// The test runs in virtual time, so the times are exact.
 func TestSilentNodeIsLeftInASecond(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")
@@ -120,7 +120,7 @@ func TestSilentNodeIsLeftInASecond(t *testing.T) {
 		defer p.Stop()
 		s := tailFrom(t, p, forwardtest.Context(t, time.Hour), 0)
 		forwardtest.Expect(t, s, 0, 5)
-		time.Sleep(10 * time.Minute) // quiet, and still there
+		time.Sleep(10 * time.Minute) // no records arrive, but the node is alive
 		require.Zero(t, p.Metric("stream_stalls_total"))
 		asked, _ := fetched(c)
 		require.Equal(t, 1, asked)
@@ -141,9 +141,9 @@ func TestSilentNodeIsLeftInASecond(t *testing.T) {
 	})
 }
 
-// A node that is cut off from the cluster, but not from the proxy, goes on sending heartbeats.
-// Once it is out of the table, its streams go on at another node with the next heartbeat. If
-// there is no other node, they stay. In virtual time, so exactly.
+// A node that is cut off from the cluster, but not from the proxy, goes on sending heartbeats. Once it is out of the
+// routing table, its streams move to another node at the next heartbeat. If there is no other node, they stay. The test
+// runs in virtual time, so the times are exact.
 func TestNodeOutOfTheTableIsLeft(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b", "c")

@@ -43,7 +43,7 @@ func TestTailsSpreadAgain(t *testing.T) {
 			time.Sleep(31 * time.Second)
 			spread("b", "c")
 		}
-		c.Lead("b") // and a follows
+		c.Lead("b") // node a becomes a follower
 		time.Sleep(31 * time.Second)
 		spread("a", "c")
 		before := p.Metric("stream_resumes_total")

@@ -54,7 +54,8 @@ func spreading(t *testing.T, n int, policy string, followers ...string) (c *forw
 			}
 			return "local", nil
 		}
-		cfg.Consume.AttemptTimeout, cfg.Consume.StallTimeout = time.Minute, time.Minute // a node that a test holds up is no failure
+		// A node that a test freezes must not count as failed.
+		cfg.Consume.AttemptTimeout, cfg.Consume.StallTimeout = time.Minute, time.Minute
 	})
 	_, err = p.Consume(forwardtest.Context(t, time.Minute), &logv1.ConsumeRequest{})
 	require.NoError(t, err)
@@ -165,7 +166,7 @@ func TestRoundRobinSpreadsWithinAHundredth(t *testing.T) {
 	}
 }
 
-// A newer table does not begin the round again. In a busy cluster there are several a second.
+// A new routing table does not restart the round robin. A busy cluster has several new tables a second.
 func TestRoundRobinSpreadsOverNewTables(t *testing.T) {
 	c, p, publish := spreading(t, 300, balance.NameRoundRobin, "b", "c", "d")
 	for i := range 300 {
@@ -234,7 +235,7 @@ func TestConsistentHashKeepsAKeyAtItsNode(t *testing.T) {
 
 func TestConsistentHashTakesTurnsWithoutAKey(t *testing.T) {
 	c, p, _ := spreading(t, 600, balance.NameConsistentHash, "b", "c", "d")
-	consume(t, p, 600, func(i int) []string { // an empty key is none
+	consume(t, p, 600, func(i int) []string { // an empty key counts as no key
 		if i%2 == 0 {
 			return nil
 		}
@@ -260,7 +261,7 @@ func TestLeastRequestAvoidsAFollowerThatHangs(t *testing.T) {
 	c.Nodes["c"].Freeze()
 	var wg sync.WaitGroup
 	held := func() (n int) { return int(c.Nodes["b"].InFlight() + c.Nodes["c"].InFlight()) }
-	for k := range 6 { // three each: of two, the one with less is next
+	for k := range 6 { // each follower gets three calls, since the one with fewer open calls is chosen
 		wg.Go(func() {
 			_, err := p.Consume(forwardtest.Context(t, time.Minute), &logv1.ConsumeRequest{})
 			if err != nil {
@@ -272,7 +273,7 @@ func TestLeastRequestAvoidsAFollowerThatHangs(t *testing.T) {
 	require.EqualValues(t, 3, c.Nodes["b"].InFlight())
 	c.Nodes["c"].Thaw()
 	waitUntil(t, func() bool { return c.Nodes["c"].InFlight() == 0 })
-	consume(t, p, 2, nil) // at most two at a time, so never more than b has
+	consume(t, p, 2, nil) // node c has at most two open calls, fewer than node b
 	for i := range 50 {
 		_, err := p.Consume(forwardtest.Context(t, time.Minute), &logv1.ConsumeRequest{Offset: uint64(i)})
 		require.NoError(t, err)
@@ -288,14 +289,14 @@ func TestLeastRequestAvoidsAFollowerThatHangs(t *testing.T) {
 // that has just come back has none. It gets the next streams, and most of the unary reads until
 // it has as many streams as the others.
 func TestLeastRequestCountsStreamsAsOpenCalls(t *testing.T) {
-	// In virtual time nothing comes while c is out of the table, so its streams stay.
+	// In virtual time no message arrives while node c is out of the routing table, so its streams do not move.
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p, publish := spreading(t, 100, balance.NameLeastRequest, "b", "c")
 		tails(t, p, 40, nil)
 		_, streams := counted(c)
 		require.Equal(t, map[string]int{"b": 20, "c": 20}, streams, "of two, the one with fewer is next")
 
-		synctest.Wait() // all have read what there is
+		synctest.Wait() // every stream has read all records
 		publish("b")
 		var open []context.CancelFunc
 		for i := range 10 {
@@ -332,8 +333,8 @@ func waitUntil(t *testing.T, ok func() bool) {
 	require.Eventually(t, ok, time.Minute, time.Millisecond)
 }
 
-// Control hears of a node that hangs, even if its clients never wait for as long as the proxy
-// would. It does not hear of a node whose clients gave it no time to answer.
+// The data path reports a hanging node to package control, even if the clients' deadlines are shorter than the proxy's
+// own timeout. It does not report a node if the deadlines gave the node no time to answer.
 func TestANodeThatLetsDeadlinesPassIsToldOf(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p, _ := spreading(t, 10, balance.NameRoundRobin, "b")
@@ -357,8 +358,8 @@ func TestANodeThatLetsDeadlinesPassIsToldOf(t *testing.T) {
 	})
 }
 
-// After failures, only an answer counts in favour of a node. A call whose client did not wait
-// for it does not, and neither does another failure.
+// After failures, only an answer counts in favour of a node. A call that its client abandoned does not count, and
+// neither does another failure.
 func TestOnlyAnAnswerCountsInFavourOfANode(t *testing.T) {
 	cut := func(*nodev1.FetchRequest) error { return forwardtest.ErrCut }
 	for name, tc := range map[string]struct {
@@ -366,7 +367,7 @@ func TestOnlyAnAnswerCountsInFavourOfANode(t *testing.T) {
 		frozen          bool
 		offset          uint64
 		patience        time.Duration
-		answers, failed int // failed: at least
+		answers, failed int // the number of failures is a minimum
 	}{
 		"a record":                      {patience: time.Minute, answers: 1},
 		"the end of the log":            {offset: 5, patience: time.Minute, answers: 1},

@@ -41,7 +41,7 @@ func TestConsumeStream(t *testing.T) {
 	})
 }
 
-// A stream outlives its nodes, at each point of a batch. (../DESIGN.md X27; P8)
+// A stream survives the failure of its node, at any point within a batch. (../DESIGN.md X27; P8)
 func TestConsumeStreamResumes(t *testing.T) {
 	for name, hurt := range map[string]func(n *forwardtest.Node){
 		"the node dies":         func(n *forwardtest.Node) { n.Kill() },
@@ -84,8 +84,7 @@ func TestConsumeStreamResumes(t *testing.T) {
 	}
 }
 
-// A node that does not continue at the cursor ends the stream with an error. No wrong record is
-// delivered.
+// If a node does not continue at the expected offset, the stream ends with an error. No wrong record is delivered.
 func TestPlantedWrongResumeIsCaught(t *testing.T) {
 	for name, edit := range map[string]func(b *nodev1.Batch) *nodev1.Batch{
 		"a gap":                      func(b *nodev1.Batch) *nodev1.Batch { b.FirstOffset += 1; return b },
@@ -103,7 +102,7 @@ func TestPlantedWrongResumeIsCaught(t *testing.T) {
 			s, err := p.ConsumeStream(forwardtest.Context(t, 20*time.Second), &logv1.ConsumeRequest{})
 			require.NoError(t, err)
 			forwardtest.Expect(t, s, 0, 21)
-			for _, n := range c.Nodes { // one of them is read
+			for _, n := range c.Nodes { // the stream reads from one of them
 				n.Set(func() { n.OnBatch = edit })
 			}
 			c.Fill(7)
@@ -129,7 +128,8 @@ func TestConsumeStreamSpreadsAndReleases(t *testing.T) {
 		c.Fill(3)
 		p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) {
 			cfg.Relay.Principal = func(ctx context.Context) (string, error) {
-				return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil // streams of one would share a fetch
+				// Streams of the same principal would share a fetch.
+				return metadata.ValueFromIncomingContext(ctx, "test-principal")[0], nil
 			}
 		})
 		ctx, cancel := context.WithCancel(context.Background())
@@ -141,13 +141,13 @@ func TestConsumeStreamSpreadsAndReleases(t *testing.T) {
 		}
 		require.EqualValues(t, 2, c.Nodes["b"].InFlight())
 		require.EqualValues(t, 2, c.Nodes["c"].InFlight())
-		cancel() // goes upstream
+		cancel() // the cancellation reaches the nodes
 		require.Eventually(t, func() bool { return c.Nodes["b"].InFlight()+c.Nodes["c"].InFlight() == 0 }, 10*time.Second, time.Millisecond)
 	})
 }
 
-// A client that does not read makes no node read for it, however long that lasts, and its
-// slowness is not the node's stall. In virtual time.
+// While a client does not read, however long that lasts, no node reads further records for it. The proxy does not
+// mistake the slow client for a stalled node. The test runs in virtual time.
 func TestSlowConsumerHoldsNothingUp(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")

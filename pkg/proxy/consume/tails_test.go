@@ -66,8 +66,8 @@ func tailFrom(t *testing.T, p *forwardtest.Proxy, ctx context.Context, offset ui
 	return s
 }
 
-// narrow returns p with a connection of its own, on which little can be on its way to a tail that does not
-// read. gRPC would otherwise widen the window at moments of its choice.
+// narrow returns a client of p on a new connection with a small, fixed flow-control window. So little data can be in
+// transit to a tail that does not read. By default, gRPC widens the window at unpredictable moments.
 func narrow(p *forwardtest.Proxy) *forwardtest.Proxy {
 	return &forwardtest.Proxy{LogClient: logv1.NewLogClient(p.Dial(grpc.WithStaticStreamWindowSize(64 << 10)))}
 }

@@ -101,7 +101,8 @@ func TestSessionGoesByPosition(t *testing.T) {
 	}
 }
 
-// A follower that has the asked topic, but not what the session has seen of another, does not answer.
+// A follower does not serve a read while it lacks records that the session has seen, even if those records belong to
+// another topic.
 func TestSessionCoversAllTopics(t *testing.T) {
 	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
 		w.FillTopic("audit", 1)
@@ -182,7 +183,8 @@ func TestReadsOfWrongTopicsAreRefused(t *testing.T) {
 	})
 }
 
-// The name returns while the node of the old streams hangs. (../DESIGN.md X27)
+// A topic is deleted and created again under the same name, while the node that serves its streams hangs. Those streams
+// end, and do not continue in the new topic. (../DESIGN.md X27)
 func TestStreamStaysWithItsTopic(t *testing.T) {
 	withTopics(t, nil, func(t *testing.T, w *topicWorld) {
 		w.CreateTopic("orders")

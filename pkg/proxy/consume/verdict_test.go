@@ -53,9 +53,9 @@ func TestRevokedTailsEnd(t *testing.T) {
 	}
 }
 
-// An error about the end of the log that a node gave for a lower position does not reach a tail
-// whose session has seen more: that tail asks for itself. A tail that asks for an unreachable
-// position does not affect others.
+// A node may refuse a shared fetch because the offset lies beyond the end of its log. That error does not reach a tail
+// whose session has seen a higher position: such a tail makes a fetch of its own. A tail that asks for an unreachable
+// position does not affect other tails.
 func TestVerdictsAreNotShared(t *testing.T) {
 	var denied atomic.Bool
 	for name, tc := range map[string]struct {
@@ -67,7 +67,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 			second: []string{"logd-session", "s", "logd-position", forwardtest.ClusterID + ":10"},
 			verdict: func(r *nodev1.FetchRequest) error {
 				if r.MinPosition == 10 {
-					return apierr.Behind{Visible: 5} // it would have to be sure, and is deposed
+					return apierr.Behind{Visible: 5} // the node is deposed, so it cannot confirm where the log ends
 				}
 				return apierr.OutOfRange{Offset: r.Offset, Next: 5}
 			},
@@ -93,7 +93,8 @@ func TestVerdictsAreNotShared(t *testing.T) {
 			c.Fill(5)
 			p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Consume.StallTimeout = unhurried })
 			a := c.Nodes["a"]
-			asked, answer := make(chan struct{}, 100), make(chan struct{}) // room for all that are asked
+			// The buffer has room for all fetches.
+			asked, answer := make(chan struct{}, 100), make(chan struct{})
 			a.Set(func() {
 				a.OnFetch = func(r *nodev1.FetchRequest) error {
 					asked <- struct{}{}
@@ -108,7 +109,7 @@ func TestVerdictsAreNotShared(t *testing.T) {
 			close(answer)
 			_, err := x.Recv()
 			forwardtest.RequireReason(t, tc.told, err)
-			<-asked // y asks for itself, and finds one that knows
+			<-asked // y makes a fetch of its own, which succeeds once the node has the records
 			c.Fill(10)
 			a.Set(func() { a.OnFetch = nil })
 			forwardtest.Expect(t, y, 10, 5)

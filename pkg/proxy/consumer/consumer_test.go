@@ -146,7 +146,7 @@ func TestWaitEndsEmptyBeforeTheDeadline(t *testing.T) {
 		var asked logv1.TopicConsumeRequest
 		var resp logv1.ConsumeResponse
 		end := w.start("Consume", &logv1.TopicConsumeRequest{Topic: "t", Cursor: "c", Done: "d", WaitMs: 20_000}, &resp)
-		w.a.Next(&asked) // and the leader is late even for the shorter wait
+		w.a.Next(&asked) // the leader does not answer, even after the shortened wait
 		require.EqualValues(t, 4500, asked.WaitMs)
 		_, endLong := w.receive(20_000)
 		_, endShort := w.receive(100)

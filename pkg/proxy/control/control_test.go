@@ -43,7 +43,8 @@ func TestAllOfAFewNodesAreWatched(t *testing.T) {
 	})
 }
 
-// In each situation, nodes 0, 1 and 2 of one cluster are known by id and send the views.
+// In each situation, discovery reports nodes 0, 1 and 2 of one cluster with their ids, and the nodes send the views
+// that the case sets.
 func TestSituations(t *testing.T) {
 	type view = *nodev1.ClusterView
 	for _, c := range []struct {
@@ -164,7 +165,7 @@ func TestDiscoveryMovesAddressesOnly(t *testing.T) {
 	require.Equal(t, id(0), lead)
 	require.Equal(t, []string{id(1), id(2)}, reads)
 
-	// It moves: the same node at another address gets a new connection.
+	// Node 0 moves to another address, and control opens a new connection to it.
 	r.nodes[0].stop()
 	r.sees("", id(1), id(2))
 	r.nodes[0].addr = ""
@@ -229,7 +230,7 @@ func TestOnlySomeOfManyNodesAreWatched(t *testing.T) {
 	}
 	r.eventually(settled)
 
-	// A watched node that goes is replaced by one that was not.
+	// When a watched node stops, control watches another node in its place.
 	for i := n - 1; i > 0; i-- {
 		if r.nodes[i].watched() == 1 {
 			r.nodes[i].stop()
@@ -325,7 +326,7 @@ func TestNodesThatAreBackInAnEarlierTerm(t *testing.T) {
 	r.all(func(v *nodev1.ClusterView) { v.Term = 7 })
 	r.known()
 	require.EqualValues(t, 7, r.sees(id(0), id(1), id(2)).Term)
-	// A starting node knows no leader yet, and another node may be late. Neither shows a restored disk.
+	// A starting node knows no leader yet, and another node's view may be late. Neither is a sign of a restored disk.
 	r.nodes[2].says(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 0, "" })
 	r.sees(id(0), id(1))
 	r.all(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 4, id(1) })
@@ -336,7 +337,7 @@ func TestNodesThatAreBackInAnEarlierTerm(t *testing.T) {
 
 func TestASeedThatIsReplacedByAnotherNode(t *testing.T) {
 	r := newRig(t, 2, nil)
-	// Alone in the configuration and the source, each is known by its seed only.
+	// The views list no peers and discovery sends no ids, so control knows a node only by its seed address.
 	r.all(func(v *nodev1.ClusterView) { v.Peers = nil })
 	r.nodes[1].says(func(v *nodev1.ClusterView) { v.LeaderId = "" })
 	r.seeds(1)

@@ -30,7 +30,7 @@ const (
 	bound = 30 * time.Second // only detects a hang; not a speed requirement
 )
 
-// fake is a node that says what a test tells it to.
+// fake is a node that sends the views that a test sets.
 type fake struct {
 	nodev1.UnimplementedNodeServer
 	t    *testing.T
@@ -38,13 +38,13 @@ type fake struct {
 	addr string
 
 	mu      sync.Mutex
-	view    *nodev1.ClusterView // what it says now
-	silent  bool                // it says nothing more, on any watch
+	view    *nodev1.ClusterView // the current view
+	silent  bool                // if true, the node sends nothing on any watch
 	changed chan struct{}       // closed and replaced, under mu, when the above change
 	watches int                 // open now
 	asked   time.Duration       // the heartbeat that the newest watch asked for
 
-	stop func() // stops the server that start has started last
+	stop func() // stops the most recently started server
 }
 
 func (f *fake) WatchCluster(req *nodev1.WatchClusterRequest, s grpc.ServerStreamingServer[nodev1.ClusterView]) error {
@@ -85,7 +85,7 @@ func (f *fake) watched() int {
 	return f.watches
 }
 
-// says changes what the node says.
+// says changes the view that the node sends.
 func (f *fake) says(change func(v *nodev1.ClusterView)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -103,7 +103,7 @@ func (f *fake) falls(silent bool) {
 
 func (f *fake) wake() { close(f.changed); f.changed = make(chan struct{}) }
 
-// start listens, on the node's address if it had one.
+// start starts the node's server. A restarted node listens on its previous address.
 func (f *fake) start() {
 	f.t.Helper()
 	addr := f.addr
@@ -118,7 +118,7 @@ func (f *fake) start() {
 	f.stop = testutil.Serve(f.t, srv, lis)
 }
 
-// voice is a source that says what a test tells it to.
+// voice is a discovery source that sends the sets of nodes that a test gives it.
 type voice chan []discovery.Node
 
 func (v voice) Run(ctx context.Context, up chan<- []discovery.Node) error {
@@ -134,7 +134,7 @@ func (v voice) Run(ctx context.Context, up chan<- []discovery.Node) error {
 	}
 }
 
-// rig is n fakes and a control that looks at them.
+// rig has several fake nodes and a Control that watches them.
 type rig struct {
 	t      *testing.T
 	nodes  []*fake
@@ -186,8 +186,9 @@ func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 	return r
 }
 
-// heard waits until control has acted on the hints it was given. After four sets in a row, the loop has taken
-// the second. So it has finished with the first, and with every earlier hint.
+// heard waits until control has acted on the hints it was given. It sends the set of nodes four times. Once the fourth
+// is sent, control's loop has received the second. So the loop has finished with the first set, and with every earlier
+// hint.
 func (r *rig) heard() {
 	for range 4 {
 		r.known()

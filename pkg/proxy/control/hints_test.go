@@ -45,7 +45,7 @@ func TestNotLeader(t *testing.T) {
 		r := newRig(t, 3, func(c *control.Config) { c.StallAfter = 200 * time.Millisecond })
 		r.known()
 		r.sees(id(0), id(1), id(2))
-		r.nodes[0].falls(true) // or its next view would undo the hint at once
+		r.nodes[0].falls(true) // silence the node, or its next view would undo the hint at once
 		r.eventually(func() error {
 			r.c.NotLeader(id(0), "", "", 1) // an earlier view may still arrive and undo the hint
 			if lead, _ := routes(r.holder.Load()); lead != "" {
@@ -116,7 +116,7 @@ func TestFailed(t *testing.T) {
 		r.fails(1)
 		r.sees(id(0), id(2))
 		r.fails(2)
-		r.sees(id(0), id(1)) // its ejection ends first
+		r.sees(id(0), id(1)) // node 1 is used, because its ejection ends first
 	})
 	t.Run("does not move the leader", func(t *testing.T) {
 		r := newRig(t, 3, forLong)

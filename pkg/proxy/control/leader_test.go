@@ -63,7 +63,7 @@ func TestADeadLeaderIsHeldForAndANewOneFound(t *testing.T) {
 	r.known()
 	r.sees(id(0), id(1), id(2))
 	r.nodes[0].stop()
-	r.sees("", id(1), id(2)) // although both still say that it leads
+	r.sees("", id(1), id(2)) // no leader, although both followers still name node 0
 	r.nodes[2].says(func(v *nodev1.ClusterView) { v.Term, v.LeaderId = 2, id(2) })
 	r.sees(id(2), id(1))
 

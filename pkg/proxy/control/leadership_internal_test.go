@@ -18,7 +18,7 @@ func TestLeadership(t *testing.T) {
 		name   string
 		heard  []said
 		term   uint64
-		leader string // empty: hold
+		leader string // empty: there is no leader, and calls are held
 	}{
 		{"no node has reported", nil, 0, ""},
 		{"one says", []said{{"a", 3, "b"}}, 3, "b"},

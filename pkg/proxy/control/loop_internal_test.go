@@ -68,7 +68,7 @@ func TestLastWordsDoNotBringANodeBack(t *testing.T) {
 	require.Empty(t, look().Nodes[1].Problem)
 }
 
-// The reason for ignoring a node distinguishes one that has lost its data from a stranger.
+// When control ignores a node, the reason says whether the node has lost its data or is a different node.
 func TestAlien(t *testing.T) {
 	l := &loop{cluster: "ours"}
 	for _, tt := range []struct{ id, cluster, want string }{

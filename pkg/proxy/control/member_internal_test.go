@@ -9,7 +9,8 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// A follower briefly knows no leader in every election. It counts as cut off only after that has lasted for patience.
+// A follower briefly knows no leader in every election. It counts as cut off only after it has known none for the
+// duration that is passed to isCutOff.
 func TestCutOff(t *testing.T) {
 	const patience = time.Second
 	t0 := time.Unix(1_000_000, 0)

@@ -13,8 +13,8 @@ func TestTrust(t *testing.T) {
 	type step struct {
 		after   time.Duration
 		fails   int
-		answers int           // after them
-		ejected time.Duration // from then on; 0: it is in use
+		answers int           // the number of answers after the failures
+		ejected time.Duration // how long the follower stays ejected after this step; 0: it is in use
 	}
 	const s = time.Second
 	for _, c := range []struct {

@@ -50,7 +50,7 @@ func TestDrain(t *testing.T) {
 		forwardtest.RequireReason(t, apierr.ReasonDraining, err)
 		require.Zero(t, time.Since(began))
 		_ = busy.Send(forwardtest.Request("too late")) // it may have ended
-		time.Sleep(2 * time.Second)                    // longer than the last chance that EndStreams gives
+		time.Sleep(2 * time.Second)                    // longer than calls wait for an outcome after EndStreams
 		select {
 		case err := <-unary:
 			t.Fatalf("the produce under way ended: %v", err)

@@ -103,8 +103,8 @@ func TestProduceRateSlowsStreams(t *testing.T) {
 	})
 }
 
-// A consume stream past the rate waits between records, and single reads have a share. A stream of another
-// principal at the same offset does not wait.
+// A consume stream that exceeds its principal's rate waits between records. Unary reads of that principal still get a
+// share of the rate. A stream of another principal at the same offset does not wait.
 func TestConsumeRate(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		const records, size = 200, 60 << 10
@@ -144,8 +144,8 @@ func TestConsumeRate(t *testing.T) {
 	})
 }
 
-// If a node refuses a read for the rate of its principal, no node is tried again, since all
-// principals pay for the retries.
+// If a node refuses a read because the principal exceeds its rate, the proxy does not retry at any node, since retries
+// come out of a budget that all principals share.
 func TestNodesRateIsFinal(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")

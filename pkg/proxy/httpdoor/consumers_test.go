@@ -95,7 +95,7 @@ func queuesShare(w world) {
 	ack(c).has(404, "QUEUE_NOT_FOUND")
 }
 
-// comesTo waits until the answer to a GET has part.
+// comesTo repeats a GET until the body of the answer contains the given text.
 func (s site) comesTo(path, part string, headers ...string) {
 	s.t.Helper()
 	testutil.Eventually(s.t, bound, func() error {

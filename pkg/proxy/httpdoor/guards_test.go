@@ -81,7 +81,7 @@ func slowAndHugeRequestsEnd(w world) {
 
 	s.post(at, "a").has(200, `"offset":0`)
 	live.next("id: -1@")
-	live.next(`id: 0@.*"a"`) // a tail outlasts the time of a request
+	live.next(`id: 0@.*"a"`) // a tail stays open beyond the timeout for requests
 }
 
 func limitsHold(w world) {
@@ -116,7 +116,7 @@ func limitsHold(w world) {
 func unreadTailsEnd(w world) {
 	const at = "/v1/topics/unread/records"
 	s := w.start(func(c *config.Proxy) { c.Limits.MaxUnread = 1 })
-	for range 3 { // six times as much in JSON, which fills the buffers of a connection
+	for range 3 { // each value is six times as large in JSON, so a list fills the connection's buffers
 		s.post(at, string(make([]byte, 900_000))).has(200)
 	}
 	var lists []answer
@@ -132,7 +132,8 @@ func unreadTailsEnd(w world) {
 	require.NotEqual(w, first == nil, second == nil, "one list is whole, and the other ends with an error")
 }
 
-// A tail that asked for the offsets again after each refusal of its stream would take the rate from the others.
+// Many tails share one request rate. If a tail asked for the offsets again after each refusal of its stream, it would
+// use up the rate that the other tails need.
 func tailsShareARate(w world) {
 	const at, tails = "/v1/topics/crowd/records", 20
 	w.start().post(at, "a").has(200)
@@ -153,11 +154,11 @@ func tailsShareARate(w world) {
 	}
 }
 
-// X39.
+// X39: in HTTP/1.0, a list that fails partway ends with a line that is not JSON.
 func aCutListOfHTTP10IsNoJSON(w world) {
 	const at = "/v1/topics/cut/records"
 	s := w.start()
-	for range 12 { // far more than the buffers on the way take
+	for range 12 { // far more data than the buffers between node and client hold
 		s.post(at, string(make([]byte, 900_000))).has(200)
 	}
 	list := bufio.NewReader(s.say("GET " + at + " HTTP/1.0\r\n\r\n"))
@@ -189,7 +190,7 @@ func drainAnswersAndEnds(w world) {
 	const at = "/v1/topics/drain/records"
 	s := w.start(func(c *config.Proxy) { c.Limits.HandshakeTimeout = time.Hour })
 	s.post(at, "a").has(200)
-	s.say("") // as a browser that connects ahead
+	s.say("") // an unused connection, such as a browser opens in advance
 	live := s.tail(at)
 	live.next("id: 0@")
 	body := linesOf(strings.Repeat("b", 1001))

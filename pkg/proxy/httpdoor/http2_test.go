@@ -105,9 +105,10 @@ func slowHTTP2Ends(w world) {
 		if _, err := s.send("GET", at+"?from=0", "", asEvents); err != nil {
 			return err
 		}
-		s.shows("/metrics", `logproxy_requests_total{code="Canceled",method="ConsumeStream".*`) // nothing reads it
+		// The proxy cancels the second tail, which the client does not read.
+		s.shows("/metrics", `logproxy_requests_total{code="Canceled",method="ConsumeStream".*`)
 		patient.post(at, "b").has(200)
-		_, err = io.Copy(io.Discard, live.rest) // the idle tail has outlived it
+		_, err = io.Copy(io.Discard, live.rest) // the idle tail has outlived the unread one
 		return err
 	})
 }

@@ -90,7 +90,8 @@ func TestBodiesShareABudget(t *testing.T) {
 	require.Equal(t, map[string]int{"b": half, "c": 1}, d.bodies.of)
 }
 
-// Any bytes come back from both forms of a record, and stay inside their header or line.
+// Arbitrary bytes survive a round trip through both HTTP forms of a record, and cannot break out of their header or
+// JSON line.
 func FuzzRecordForms(f *testing.F) {
 	for _, seed := range []string{"a", " a,b ", "%41+", "x\r\nSet-Cookie: y", "\xff\x00", "é\ufffd\u2028", `\ufffd`} {
 		f.Add([]byte(seed))

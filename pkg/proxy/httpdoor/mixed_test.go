@@ -33,7 +33,7 @@ func produceOn(stream produceStream, topic string, size int) (uint64, error) {
 	return resp.GetOffset(), err
 }
 
-// renamed sends requests under the name of a load balancer.
+// renamed is a transport that sets the Host of each request to the name of a load balancer.
 type renamed struct{ http.RoundTripper }
 
 func (r renamed) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -86,7 +86,7 @@ func grpcFollowsHTTP(w world) {
 
 func clientStreamsOutlastRequests(w world) {
 	hasty, ctx := w.start(secure, func(c *config.Proxy) { c.Limits.HandshakeTimeout = 250 * time.Millisecond }), testutil.Context(w, bound)
-	// A machine that stalls makes an attempt fail.
+	// Retry, because an attempt fails if the machine stalls.
 	testutil.Eventually(w, bound/2, func() error {
 		s := w.offeringBoth(hasty)
 		if _, err := s.send("GET", "/", ""); err != nil {
@@ -97,7 +97,7 @@ func clientStreamsOutlastRequests(w world) {
 		if _, err := produceOn(stream, "lasting", 1); err != nil {
 			return err
 		}
-		for range 2 { // so the stream is twice as old as a request may be
+		for range 2 { // two requests time out in turn, so the stream stays open for twice the request timeout
 			never, unwritten := io.Pipe()
 			later, err := s.client.Post(s.url+"/v1/topics/lasting/records", "", never)
 			if err != nil {

@@ -133,7 +133,7 @@ func (s site) shows(path, pattern string) {
 	})
 }
 
-// answer is a response. Its body is read, except for one of send.
+// answer is an HTTP response. Its body has already been read, unless the answer comes directly from site.send.
 type answer struct {
 	t      *testing.T
 	status int
@@ -182,7 +182,7 @@ func readAll(t *testing.T, r io.Reader) string {
 	return string(all)
 }
 
-// has requires the status, and each part in the body.
+// has requires that the answer has the given status, and that its body contains each of the parts.
 func (a answer) has(status int, parts ...string) answer {
 	a.t.Helper()
 	require.Equal(a.t, status, a.status, "%.300s", a.body)
@@ -217,7 +217,7 @@ func (s site) tail(path string, headers ...string) answer {
 	return a
 }
 
-// next requires that the next event, with a space behind each line, matches pattern. It returns the event's id.
+// next requires that the next event matches pattern, with a space in place of each line end. It returns the event's id.
 func (a answer) next(pattern string) (id string) {
 	a.t.Helper()
 	for event := ""; ; {

@@ -28,7 +28,7 @@ func TestNothingExpiresBehindABatchInTheMaking(t *testing.T) {
 	}
 	queue()
 	a.mu.Lock()
-	b := a.take(admitAll, new(results)) // and is about to build it
+	b := a.take(admitAll, new(results)) // as the sender does just before it builds the batch
 	a.setStalled(1)
 	a.mu.Unlock()
 	queue()
@@ -53,8 +53,8 @@ func TestNothingExpiresBehindABatchInTheMaking(t *testing.T) {
 	require.Error(t, err, "and then the one that waited")
 }
 
-// A leader that was idle for long is not late with a batch that is still being built. Otherwise
-// its stream would end and be opened again for nothing. (../DESIGN.md X22)
+// After a long idle time, the acknowledgement timeout does not fire for a batch that is still being built. Otherwise
+// the stream to the leader would end and be opened again needlessly. (../DESIGN.md X22)
 func TestAnIdleLeaderIsNotLateWithABatchBeingBuilt(t *testing.T) {
 	a := undriven(t, Config{})
 	a.lastAck = a.svc.now() - 2*int64(a.svc.cfg.AckTimeout)
@@ -129,7 +129,7 @@ func TestALoneCallIsSentByItsOwn(t *testing.T) {
 	wants(3, false)
 	acknowledge()
 
-	a.crowd.see(crowded, a.svc.now()) // more are coming: the sender may find them too
+	a.crowd.see(crowded, a.svc.now()) // more records are expected, so the sender may batch them with this one
 	a.idle = true
 	queue(1)
 	wants(3, true)

@@ -13,9 +13,9 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// Two batches in flight keep a leader busy. The records behind them are sent together when one
-// has its outcome. They are sent sooner if they make a full batch and the window
-// has room. A record with a request id travels alone, beside them. (../DESIGN.md X16)
+// Two batches in flight keep a leader busy. Later records wait, and are sent together when one of the two batches has
+// its outcome. They are sent sooner if they fill a batch and the window has room. A record with a request id is sent in
+// an additional batch of its own. (../DESIGN.md X16)
 func TestSmallBatchesAreTwoAtATime(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
@@ -53,13 +53,13 @@ func TestSmallBatchesAreTwoAtATime(t *testing.T) {
 	const full = 256 << 10
 	produce(1, full/2)
 	require.Equal(t, 3, batches(p))
-	produce(1, full/2) // the third is full without it
+	produce(1, full/2) // this record does not fit, so the waiting ones become the third batch in flight
 	made(4)
 	produce(1, 10, "logd-request-id", "x")
 	made(5)
-	produce(1, full) // the fourth and the fifth
+	produce(1, full) // this brings the batches in flight to five
 	made(7)
-	produce(1, full) // and there is no sixth
+	produce(1, full) // waits: the window has no room for a sixth batch
 	require.Equal(t, 7, batches(p))
 	close(step)
 	made(8)

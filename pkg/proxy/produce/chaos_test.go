@@ -151,7 +151,7 @@ func TestManyProducersThroughLeaderChanges(t *testing.T) {
 			old.Set(func() { old.OnAcked = fail(apierr.OutcomeUnknown{}) })
 		case 3:
 			old.Set(func() { old.OnAppend = fail(apierr.Draining{}) })
-		case 4: // deposed: it names the next one itself
+		case 4: // the leader is deposed, and names its successor
 			c.Elect(next)
 			once()
 		case 5: // SIGSTOP

@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// receipt returns a receipt with long names for an input.
+// receipt returns the receipt for the input record at the given offset. The topic and the queue have long names.
 func receipt(input int) string {
 	name := strings.Repeat("n", 120)
 	m := record.Mark{Consumer: record.Consumer{Topic: name, Name: name, Queue: true}, Epoch: 1, Offset: record.Offset(input), Attempt: 1, Term: 1}
@@ -28,7 +28,7 @@ func output(topic string, input int) *logv1.TopicProduceRequest {
 	return req
 }
 
-// Two workers have each input, plain records travel beside them, and the leader loses its answers.
+// Two workers produce an output for each input, mixed with ordinary records, and the leader's answers are lost.
 func TestEachInputHasOneOutputThroughAFailover(t *testing.T) {
 	for _, topic := range []string{"t", "default"} {
 		play(t, nil, func(t *testing.T, s scene) {

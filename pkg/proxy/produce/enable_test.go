@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/relay"
 )
 
-// answerEnable has a answer EnableTopics with err.
+// answerEnable makes node "a" answer EnableTopics with err.
 func (s scene) answerEnable(err error) {
 	s.a.Set(func() { s.a.OnEnable = func(*nodev1.EnableTopicsRequest) error { return err } })
 }
@@ -102,7 +102,7 @@ func TestALeaderWithoutTopics(t *testing.T) {
 		_, err := s.stream(to("default", "2")).end()
 		require.ErrorIs(t, err, io.EOF)
 
-		// Even a proxy that has seen topics enabled cannot make the node append a named record.
+		// Even a proxy that has seen topics enabled cannot make the node append a record to a named topic.
 		s.Lead("b")
 		s.call(to("t", "v")).gets(0)
 		s.Lead("a")

@@ -1,13 +1,13 @@
 package produce
 
-// IsStalled returns whether an appender has noted that its leader makes no progress. A test that
-// breaks a leader and then produces waits for it, since earlier records may still be sent.
+// IsStalled returns whether an appender has noted that its leader makes no progress. A test that breaks a leader waits
+// for IsStalled before it produces, since until then the appender may still send records.
 func (svc *Service) IsStalled() bool {
 	return svc.hasAppender(func(a *appender) bool { return a.stalled != 0 })
 }
 
-// IsFirstInDoubt returns whether the first batch of an epoch has no outcome yet. If a log forgets
-// the producer then, it takes the batch for new when it comes again.
+// IsFirstInDoubt returns whether the first batch of an epoch has no outcome yet. If the log forgets the producer at
+// that time, it treats a resent copy of the batch as new.
 func (svc *Service) IsFirstInDoubt() bool {
 	return svc.hasAppender(func(a *appender) bool { return len(a.inflight) > 0 && a.inflight[0].first == 0 })
 }

@@ -65,8 +65,8 @@ func awaitHeld(t *testing.T, p *forwardtest.Proxy, n int) {
 	p.AwaitMetric(t, "produce_records_held", float64(n))
 }
 
-// However much others have queued, a light client's record is in the next batch. If the window
-// has room, it is sent at once, and heavy clients leave three places. (../DESIGN.md X17)
+// However much other clients have queued, a light client's record is in the next batch. If the window has room, the
+// record is sent at once. Heavy clients leave room for three batches in the window. (../DESIGN.md X17)
 func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
@@ -86,7 +86,7 @@ func TestALightClientGoesIntoTheNextBatch(t *testing.T) {
 			go func() { _, _ = unary.Produce(context.Background(), forwardtest.Request(strings.Repeat("u", 100))) }()
 		}
 		synctest.Wait()
-		// The flood takes two places of the window, and more if its clients are still light at their first batch.
+		// The flood has two batches in flight, or more if its clients still count as light at their first batch.
 		const window = 5
 		for range window - batches(p) {
 			filler := p.NewClient()
@@ -157,11 +157,12 @@ func TestABatchIsSharedEvenly(t *testing.T) {
 			had[name] += got[name]
 		}
 		if max(had['a'], had['b'], had['c']) > each-batch {
-			break // from here on some have no waiting records
+			break // from here on, some clients have no waiting records
 		}
 		shared++
 		for name, size := range sizes {
-			// One record more or less at either end, and the bytes that are charged together.
+			// The tolerance allows for one record more or less at either end of the batch, and for the bytes that the
+			// proxy charges to a client in one step.
 			require.InDelta(t, batch/len(sizes), got[name], float64(2*4000+size+1024), "client %c", name)
 			require.InDelta(t, had['a'], had[name], float64(4000+size+2*1024), "client %c in all", name)
 		}
@@ -200,15 +201,15 @@ func TestAFloodOfRequestIDs(t *testing.T) {
 	require.LessOrEqual(t, batchOf(c, <-got), 7)
 }
 
-// A client may hold as much as is free, so no client can take the room of all others.
-// (../DESIGN.md X19)
+// The proxy holds at most as much for one client as it still has free, so a single client can fill only half of the
+// capacity, and other clients find room. (../DESIGN.md X19)
 func TestAClientHoldsItsShare(t *testing.T) {
 	for name, tc := range map[string]struct {
 		edit func(*forward.Config)
 		size int
 	}{
 		"of records": {func(cfg *forward.Config) { cfg.Produce.HoldRecords = 12 }, 10},
-		// What one costs is its encoding and 256 bytes.
+		// A record counts as its encoded size plus 256 bytes.
 		"of bytes": {func(cfg *forward.Config) { cfg.Produce.HoldBytes = 12 * (1000 + 3 + 256) }, 1000},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -235,7 +236,7 @@ func TestAClientHoldsItsShare(t *testing.T) {
 			fill(second, 3)
 			fill(third, 2)
 			fill(first, 0)
-			// The calls of a stream are a client of their own, and wait for room.
+			// A stream counts as a separate client, and its records wait for room.
 			s, err := first.ProduceStream(forwardtest.Context(t, 60*time.Second))
 			require.NoError(t, err)
 			for range 40 {
@@ -257,7 +258,7 @@ func TestAClientHoldsItsShare(t *testing.T) {
 	}
 }
 
-// Streams can be made to wait, so they leave half of the bounds to unary calls, which cannot.
+// Streams can be made to wait and unary calls cannot, so streams leave half of the proxy's capacity to unary calls.
 // (../DESIGN.md X19)
 func TestStreamsLeaveRoomForCalls(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
@@ -289,8 +290,8 @@ func TestStreamsLeaveRoomForCalls(t *testing.T) {
 	awaitHeld(t, p, 0)
 }
 
-// Beside a light client batches are small, since its next record waits for all that are in
-// flight. A client that is alone again, or beside clients that hold as much, gets large ones.
+// While a light client is active, batches are small, since its next record waits for all batches in flight. A heavy
+// client gets large batches when it is alone again, or when the other clients hold as much as it does.
 // (../DESIGN.md X17)
 func TestBatchesAreSmallBesideLightClients(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
@@ -303,7 +304,7 @@ func TestBatchesAreSmallBesideLightClients(t *testing.T) {
 			return nil
 		}
 		send := func(floods int, beside bool) (most int) {
-			c.Lead("") // so that all of it waits
+			c.Lead("") // so that the proxy holds all records of the flood
 			synctest.Wait()
 			largest = 0
 			var ss []logv1.Log_ProduceStreamClient
@@ -314,7 +315,7 @@ func TestBatchesAreSmallBesideLightClients(t *testing.T) {
 			if beside {
 				go func() { _, _ = p.Produce(context.Background(), forwardtest.Request("light")) }()
 			} else {
-				time.Sleep(time.Second) // the last light client counts for this long
+				time.Sleep(time.Second) // the proxy remembers the last light client for this long
 			}
 			synctest.Wait()
 			c.Lead("a")

@@ -124,12 +124,11 @@ func (m *timings) at(percent int) float64 {
 	return float64(m.took[len(m.took)*percent/100].Microseconds()) / 1000
 }
 
-// BenchmarkFairness measures a client that produces one record at a time, in turn alone, beside
-// a flood to another proxy and another leader in this process (apart), and beside a flood to
-// the same proxy for the same principal (beside). p99-ratio is what the flood costs the client
-// in all; its goal is at most 3. Apart, the flood costs CPU time only, since the client, the
-// flood, the proxies and the leaders share the CPUs of one process. So p99-to-apart is what the
-// proxy is responsible for.
+// BenchmarkFairness measures a client that produces one record at a time, in three situations: without a flood
+// ("alone"), with a flood to another proxy and another leader in this process ("apart"), and with a flood to the same
+// proxy for the same principal ("beside"). p99-ratio is the total slowdown that the flood causes; its goal is at most
+// 3. In "apart" the flood costs only CPU time, since the client, the flood, the proxies and the leaders share the CPUs
+// of one process. So p99-to-apart is the slowdown that the proxy is responsible for.
 func BenchmarkFairness(b *testing.B) {
 	for _, bc := range []struct {
 		name  string
@@ -139,14 +138,14 @@ func BenchmarkFairness(b *testing.B) {
 			here, elsewhere := newFairWorld(b), newFairWorld(b)
 			light := logv1.NewLogClient(here.light)
 			var none atomic.Int64
-			new(timings).measure(b, light, 300, 0, &none) // warm
+			new(timings).measure(b, light, 300, 0, &none) // warm-up
 			var alone, apart, beside timings
 			flooded := func(w fairWorld, m *timings) {
 				ctx, cancel := context.WithCancel(context.Background())
 				var wg sync.WaitGroup
 				var got atomic.Int64
 				bc.flood(ctx, b, logv1.NewLogClient(w.flooder), &got, &wg)
-				time.Sleep(100 * time.Millisecond) // until it is at its height
+				time.Sleep(100 * time.Millisecond) // let the flood reach its full rate
 				m.measure(b, light, 300, 0, &got)
 				cancel()
 				wg.Wait()
@@ -169,8 +168,8 @@ func BenchmarkFairness(b *testing.B) {
 	}
 }
 
-// BenchmarkProduceOfMany measures equal clients, with calls on eight connections, before a
-// leader with a disk.
+// BenchmarkProduceOfMany measures clients with equal loads, which make calls on eight connections. The leader simulates
+// the delays of a disk.
 func BenchmarkProduceOfMany(b *testing.B) {
 	for _, calls := range []int{64, 256} {
 		b.Run(fmt.Sprintf("calls=%d", calls), func(b *testing.B) {
@@ -188,7 +187,7 @@ func BenchmarkProduceOfMany(b *testing.B) {
 			for _, client := range clients {
 				floodCalls(calls/len(clients), 1000)(ctx, b, client, &got, &wg)
 			}
-			time.Sleep(1200 * time.Millisecond) // each was light until its calls were in flight
+			time.Sleep(1200 * time.Millisecond) // each client counts as light at first; wait until that has expired
 			begun, before, batches := time.Now(), got.Load(), w.leader.batches.Load()
 			for got.Load() < before+int64(b.N) {
 				time.Sleep(10 * time.Millisecond)
@@ -206,8 +205,8 @@ func BenchmarkProduceOfMany(b *testing.B) {
 // floodFunc sends all it can until ctx ends, and counts the acknowledged records.
 type floodFunc func(ctx context.Context, t testing.TB, client logv1.LogClient, got *atomic.Int64, wg *sync.WaitGroup)
 
-// floodCalls returns n calls at a time on one connection, each with those keys as metadata and
-// a value of its own.
+// floodCalls returns a flood of n concurrent calls on one connection. Each call has the given metadata keys, with a
+// value that is unique to the call.
 func floodCalls(n, size int, keys ...string) floodFunc {
 	return func(ctx context.Context, _ testing.TB, client logv1.LogClient, got *atomic.Int64, wg *sync.WaitGroup) {
 		req := forwardtest.Request(string(make([]byte, size)))

@@ -24,10 +24,10 @@ func leadBySyncing(t testing.TB, c *forwardtest.Cluster) {
 	c.Holder.Publish(route.New(route.Spec{ClusterID: forwardtest.ClusterID, Term: 1, Leader: forwardtest.BareNode{ClientConn: conn}}))
 }
 
-// Beside clients that send all they can, the p99 of a client that produces single records is at
-// most three times what it is alone. This is about the order of sending: in virtual time no
-// goroutine waits for a CPU. The p99 is about the sync under way and the client's own, each
-// with 64 KiB of the flood. (../DESIGN.md X17)
+// While other clients send all they can, the p99 latency of a client that produces single records is at most three
+// times its p99 without them. The test checks only the order of sending: in virtual time no goroutine waits for a CPU.
+// The p99 is roughly the time of two syncs, the one under way and the one with the client's record. Each of them
+// includes 64 KiB of the flood. (../DESIGN.md X17)
 func TestAFloodDoesNotStarveALightClient(t *testing.T) {
 	for name, flood := range map[string]floodFunc{
 		"calls":                    floodCalls(32, 8000),
@@ -51,7 +51,7 @@ func TestAFloodDoesNotStarveALightClient(t *testing.T) {
 				var wg sync.WaitGroup
 				flood(ctx, t, p.NewClient(), &got, &wg)
 				time.Sleep(100 * time.Millisecond)
-				new(timings).measure(t, light, 1, pause, &got) // meets full batches
+				new(timings).measure(t, light, 1, pause, &got) // not counted: the first record still waits for full batches
 				beside.measure(t, light, 50, pause, &got)
 				cancel()
 				wg.Wait()

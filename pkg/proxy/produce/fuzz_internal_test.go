@@ -24,11 +24,12 @@ func FuzzRecordOfRequest(f *testing.F) {
 		var r, back logv1.Record
 		require.NoError(t, proto.Unmarshal(rec, &r))
 		var m logv1.ProduceRequest
-		// A record in parts may be whole when they are put together, and a part not.
+		// A request may carry its record in several pieces. The joined pieces may be valid although one piece alone is
+		// not, and then the request does not decode.
 		if proto.Unmarshal(b, &m) == nil && m.GetRecord() != nil {
 			require.True(t, proto.Equal(m.GetRecord(), &r))
 		}
-		// On its way out it gets its offset, and is otherwise as it was.
+		// The response to a consumer adds the offset, and leaves the rest of the record unchanged.
 		out := record.AppendConsumeResponse(nil, rec, 77)
 		require.Len(t, out, record.ConsumeResponseSize(len(rec), 77))
 		var c logv1.ConsumeResponse

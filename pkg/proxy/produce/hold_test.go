@@ -115,8 +115,8 @@ func TestHoldEnds(t *testing.T) {
 	})
 }
 
-// The records of all clients together are bounded, and a client that finds no room is told when
-// to come again. A client that leaves frees its places at once. (../DESIGN.md X18, X20)
+// The proxy holds a bounded amount of records for all clients together, and tells a client that finds no room when to
+// retry. When a client leaves, the proxy releases its records at once. (../DESIGN.md X18, X20)
 func TestHoldIsBounded(t *testing.T) {
 	for name, tc := range map[string]struct {
 		edit func(*forward.Config)
@@ -147,7 +147,7 @@ func TestHoldIsBounded(t *testing.T) {
 			require.Equal(t, codes.ResourceExhausted, status.Code(err))
 			require.ErrorContains(t, err, "the proxy has reached its limit of held produces")
 			require.Equal(t, []string{"250"}, trailer["grpc-retry-pushback-ms"])
-			// Cancellation releases the bounds, with no leader to help.
+			// Cancellation releases the held records, even without a leader.
 			cancel()
 			for range tc.fit {
 				require.Equal(t, codes.Canceled, status.Code(<-errs))
@@ -253,7 +253,7 @@ func TestReadersDoNotHoldUpProduces(t *testing.T) {
 	})
 }
 
-// A client does not hear DRAINING because a node stops: it would think that the proxy stops.
+// A client does not get DRAINING when a node stops, because it would conclude that the proxy is stopping.
 func TestANodeThatDrainsIsNoProxyThatDoes(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")
@@ -266,8 +266,8 @@ func TestANodeThatDrainsIsNoProxyThatDoes(t *testing.T) {
 	})
 }
 
-// A batch of very small records has no more of them than a node can add timestamps to within
-// its limit.
+// The proxy limits the number of very small records in a batch, so that the batch stays within the node's size limit
+// after the node has added a timestamp to each record.
 func TestBatchOfVeryManyRecords(t *testing.T) {
 	const n = 40_000
 	c := forwardtest.NewCluster(t, "a")

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// A hold is one event, however many produces and principals wait.
+// A period in which the proxy holds records causes one event, however many produces and principals wait.
 func TestAHoldIsOneEvent(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	log := events.New()
@@ -45,7 +45,7 @@ func TestAHoldIsOneEvent(t *testing.T) {
 	counts := p.Forwarder.Produces.Counts()
 	require.Equal(t, p.Metric("held_records_total"), counts.Held)
 
-	// If the leader goes while no client waits, that is no hold.
+	// Losing the leader while no client waits does not count as a hold.
 	c.Lead("")
 	c.Lead("a")
 	require.NoError(t, <-forwardtest.ProduceAsync(t, p, "y"))

@@ -133,8 +133,8 @@ func TestNotLeaderIsOneHop(t *testing.T) {
 	require.Equal(t, 1, c.Nodes["b"].Streams)
 }
 
-// A batch whose outcome is unknown is sent again even if its client has gone, and the next
-// batch does not take its numbers.
+// A batch whose outcome is unknown is sent again even if its client has gone, and the next batch does not reuse its
+// sequence numbers.
 func TestSentBatchOutlivesItsClient(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
@@ -153,8 +153,8 @@ func TestSentBatchOutlivesItsClient(t *testing.T) {
 	require.Equal(t, []string{"gone", "next"}, c.Values())
 }
 
-// After a batch was sent again, UNKNOWN_PRODUCER leaves its outcome unknown. The clients are
-// told so, no record is sent under new numbers, and the producer goes on.
+// After a batch was sent again, UNKNOWN_PRODUCER leaves its outcome unknown. The clients are told so, no record is sent
+// again under new sequence numbers, and the producer goes on.
 func TestForgottenProducer(t *testing.T) {
 	for name, forget := range map[string]func(c *forwardtest.Cluster){
 		"unknown producer": func(c *forwardtest.Cluster) { c.Producers = map[string]*forwardtest.Producer{} },
@@ -194,8 +194,8 @@ func TestForgottenProducer(t *testing.T) {
 	}
 }
 
-// A batch that is refused for its numbers when it is first sent was not appended. It is sent
-// again, and the client does not notice.
+// If the leader refuses a batch for its sequence numbers at the first attempt, the batch was not appended. The proxy
+// sends it again, and the client does not notice.
 func TestForgottenProducerOnAFirstSend(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")

@@ -100,7 +100,7 @@ func TestLinger(t *testing.T) {
 	forwardtest.Run(t, "a steady rate waits only for commits", func(t *testing.T) {
 		l := newSlowLog(t, commit)
 		l.calls(500, time.Microsecond)
-		for _, took := range l.calls(1000, commit/10)[100:990] { // without its start and its end
+		for _, took := range l.calls(1000, commit/10)[100:990] { // ignore the first and the last calls
 			require.LessOrEqual(t, took, 2*commit)
 		}
 	})
@@ -109,7 +109,8 @@ func TestLinger(t *testing.T) {
 // A record that lingers gets its outcome, and is appended at most once, whatever happens meanwhile.
 func TestLingerMeetsTrouble(t *testing.T) {
 	const commit, wait = time.Millisecond, 4 * time.Millisecond
-	// run gives test a stream whose record "x" lingers. want are the values that reach the log from then on.
+	// run starts a subtest with a stream whose record "x" lingers. It checks that the values in want reach the log from
+	// then on.
 	run := func(name string, want []string, test func(t *testing.T, l slowLog, recv func() error)) {
 		forwardtest.Run(t, name, func(t *testing.T) {
 			l := newSlowLog(t, commit)
@@ -149,7 +150,8 @@ func TestLingerMeetsTrouble(t *testing.T) {
 	})
 	run("a refused batch does not linger again", []string{"x", full, "y"}, func(t *testing.T, l slowLog, recv func() error) {
 		a, b := l.nodes.Nodes["a"], l.nodes.Nodes["b"]
-		a.Set(func() { b.Set(func() { a.OnAppend, b.OnAppend = nil, a.OnAppend }) }) // a refuses at once, and b is slow
+		// Node a refuses at once, and node b is slow.
+		a.Set(func() { b.Set(func() { a.OnAppend, b.OnAppend = nil, a.OnAppend }) })
 		l.nodes.Elect("b")
 		require.Equal(t, 2*commit, l.call(full), "it ends the wait, and travels behind x")
 		require.Equal(t, commit, l.call("y"))

@@ -24,8 +24,8 @@ func forget(c *forwardtest.Cluster) {
 	clear(c.Producers)
 }
 
-// forgetUnless is forget, but does nothing if doubt returns true. No batch is appended between
-// the two.
+// forgetUnless is like forget, but does nothing if the callback returns true. No batch is appended between the callback
+// and the removal of the producers.
 func forgetUnless(c *forwardtest.Cluster, doubt func() bool) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
@@ -51,8 +51,8 @@ func TestForgottenProducerStartsAnew(t *testing.T) {
 	require.Len(t, c.Values(), 10)
 }
 
-// A batch that may have been appended before the log forgot its producer is never sent under
-// other numbers, since the log would not recognise it. Its client gets OUTCOME_UNKNOWN. (P3)
+// A batch that may have been appended before the log forgot its producer is never sent under other sequence numbers,
+// since the log would not recognise it. Its client gets OUTCOME_UNKNOWN. (P3)
 func TestForgottenProducerWithAnUnknownOutcome(t *testing.T) {
 	for name, appended := range map[string]bool{"it was appended": true, "it was not": false} {
 		t.Run(name, func(t *testing.T) {
@@ -87,8 +87,8 @@ func TestForgottenProducerWithAnUnknownOutcome(t *testing.T) {
 	}
 }
 
-// A producer id that belongs to another principal is refused, whatever its numbers. That
-// happens when a proxy's certificate gets another name. The proxy takes a new id.
+// The leader refuses a producer id that belongs to another principal, whatever the sequence numbers are. That happens
+// when a proxy's certificate gets another name. The proxy takes a new id.
 func TestTheProxyReplacesAProducerIDOfAnotherPrincipal(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a")
 	c.Lead("a")
@@ -114,7 +114,8 @@ func TestTheProxyReplacesAProducerIDOfAnotherPrincipal(t *testing.T) {
 	require.Equal(t, []string{"0", "1", "2", "3"}, c.Values())
 }
 
-// X11: the client may have repeated its record elsewhere, so long ago that the log has forgotten the request id.
+// X11: the proxy does not resend an abandoned batch. The client may have sent its record again elsewhere, so long ago
+// that the log has forgotten the request id.
 func TestAnAbandonedBatchIsNotSentAgain(t *testing.T) {
 	for _, topic := range []string{"t", "default"} {
 		play(t, nil, func(t *testing.T, s scene) {
@@ -131,8 +132,9 @@ func TestAnAbandonedBatchIsNotSentAgain(t *testing.T) {
 	}
 }
 
-// X21: hold_timeout ends an appended record just as its stream's last chance ends. DRAINING would ask the client
-// to send the record again. Either timer may fire first, so the test tries often.
+// X21: hold_timeout expires for an appended record just when a drain stops waiting for the stream (see lastChance). The
+// client must get OUTCOME_UNKNOWN, since DRAINING would ask it to send the record again. Either timer may fire first,
+// so the test tries often.
 func TestDrainingHidesNoUnknownOutcome(t *testing.T) {
 	for range 30 {
 		testutil.Bubble(t, func(t *testing.T) {

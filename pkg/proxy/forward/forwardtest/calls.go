@@ -35,7 +35,7 @@ func (n *Node) Next(req proto.Message) *Call {
 // End ends the call with err.
 func (c *Call) End(err error) { c.end <- err }
 
-// Answer ends the call with resp, as a node that shows position.
+// Answer ends the call with resp, and reports the given position in the trailer, as a node does.
 func (c *Call) Answer(resp proto.Message, position int) {
 	c.SetTrailer(metadata.Pairs(record.MetadataPosition, fmt.Sprint(ClusterID, ":", position)))
 	c.End(c.SendMsg(resp))

@@ -53,14 +53,14 @@ type Cluster struct {
 	deleted           map[string]bool
 	refused           map[string]error      // by topic
 	groups            map[string]keyedGroup // by first topic and request key
-	finished          map[string]bool       // inputs, by their done
+	finished          map[string]bool       // the inputs that have an output, by their Done token
 }
 
 // Producer is what the log knows of a producer id.
 type Producer struct {
 	Epoch uint32
 	Next  uint64                   // the next sequence number
-	Last  []*nodev1.AppendResponse // the last ones appended
+	Last  []*nodev1.AppendResponse // the responses to the most recently appended batches
 }
 
 // Node is a node of a Cluster. The hooks run on the goroutines of its handlers.
@@ -82,7 +82,7 @@ type Node struct {
 	Lag         uint64                              // records that it does not have yet; guarded by Mu, as are those around it
 	Lowest      uint64                              // the oldest offset that it serves, if that is above the Cluster's
 	MaxRecord   int                                 // the most bytes of a record; 0: any number
-	OnStream    func(principal string) <-chan error // the channel ends Append streams of the principal; nil: nothing does
+	OnStream    func(principal string) <-chan error // an error on the returned channel ends the Append stream; may be nil
 	OnAppend    func(*nodev1.AppendRequest) error   // before a batch is appended
 	OnAcked     func(*nodev1.AppendRequest) error   // after it was appended, before the answer
 	OnFetch     func(*nodev1.FetchRequest) error
@@ -91,14 +91,14 @@ type Node struct {
 	NoTopics    bool // the node is of a version without topics
 	OnEnable    func(*nodev1.EnableTopicsRequest) error
 	Enables     int           // calls of EnableTopics
-	tails       *ending       // of the FetchStreams that are open
+	tails       *ending       // ends the open FetchStreams
 	Metadata    []metadata.MD // of each call
 	Fetches     []*nodev1.FetchRequest
 	Appends     int // batches received
 	Streams     int // Append streams opened
 }
 
-// ending ends the FetchStreams that wait for it.
+// ending is a signal that makes FetchStreams end with a given error.
 type ending struct {
 	over chan struct{}
 	err  error // set before over is closed

@@ -14,21 +14,21 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// view is a topic as a node shows it to one caller at one moment.
+// view is the state of a topic that a node reports to one caller at one moment.
 type view struct {
 	c            *Cluster
 	topic        *topic
 	id           uint64 // of the topic, if the caller named it
 	lowest, next uint64 // offsets
-	position     uint64 // a position if positions is set, else next
+	position     uint64 // the node's position, or the next offset if the field positions is false
 	positions    bool   // the caller knows positions, and the cluster has enabled topics
 	leads, lags  bool
 	leaderless   error // the refusal while no node leads
 	grew         chan struct{}
 }
 
-// look returns n's view of the topic with a name and, unless that is 0, an id. The name is empty
-// for the methods that have none.
+// look returns n's view of the named topic. If id is not 0, the topic must have that id. The name is empty for methods
+// whose requests name no topic.
 func (n *Node) look(name string, id uint64, positions bool) (view, error) {
 	n.Mu.Lock()
 	lag, lowest, old := n.Lag, n.Lowest, n.NoTopics
@@ -103,7 +103,8 @@ func (v view) batchStart(offset uint64) uint64 {
 	return offset
 }
 
-// batch returns up to most records from first on, as far as their positions are consecutive.
+// batch returns a batch that begins at the given offset and has at most the given number of records. It ends early
+// where the positions of the records are not consecutive.
 func (v view) batch(first, most uint64) *nodev1.Batch {
 	v.c.Mu.Lock()
 	defer v.c.Mu.Unlock()
@@ -207,7 +208,7 @@ func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.
 		if v, err = n.look(name, v.id, r.Positions); err != nil {
 			return err
 		}
-		n.Mu.Lock() // after look, so that a test's settings apply to the records that it appends next
+		n.Mu.Lock() // lock after n.look, so that a test's settings apply to the records that it appends next
 		dead, edit, noBeat := n.dead, n.OnBatch, n.NoHeartbeat
 		n.Mu.Unlock()
 		if at < v.next {

@@ -18,7 +18,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// append is the state machine.
+// append applies r to the shared log, as the real state machine does.
 func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, largest int) (*nodev1.AppendResponse, error) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
@@ -32,7 +32,8 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, largest int) (*nodev1
 		return nil, err
 	}
 	if at, ok := c.keys[string(r.RequestKey)]; ok && !bytes.Equal(r.Records, testutil.Batch(c.Records[at])) {
-		return nil, apierr.RequestIDReused{Offset: c.nextAt(c.topics[defaultTopic], at)}.AsInvalid() // before it counts as the producer's
+		// This refusal comes before the batch uses up the producer's sequence numbers.
+		return nil, apierr.RequestIDReused{Offset: c.nextAt(c.topics[defaultTopic], at)}.AsInvalid()
 	}
 	p := c.Producers[string(r.ProducerId)]
 	id := fmt.Sprintf("%x/%d/%d", r.ProducerId, r.Epoch, r.FirstSequence)
@@ -178,7 +179,7 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 		before, after, largest := n.OnAppend, n.OnAcked, n.MaxRecord
 		n.Appends++
 		if n.NoTopics {
-			q.r.Parts = nil // an unknown field
+			q.r.Parts = nil // a version without topics does not know this field
 		}
 		n.Mu.Unlock()
 		if largest > 0 && len(q.r.Records) > largest+binary.MaxVarintLen16 {

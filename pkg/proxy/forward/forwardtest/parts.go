@@ -25,7 +25,7 @@ func (c *Cluster) Refuse(name string, err error) {
 	c.refused[name] = err
 }
 
-// split returns the records of a batch or part, or false if they are not count records.
+// split returns the records of a batch or part. ok is false if they are malformed or their number differs from count.
 func split(records []byte, count uint32) (recs [][]byte, ok bool) {
 	recs, ok = testutil.Records[[]byte](records)
 	return recs, ok && len(recs) == int(count)

@@ -162,14 +162,15 @@ func Request(v string) *logv1.ProduceRequest {
 	return &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte(v)}}
 }
 
-// RequireReason ends the test if err does not have the reason want.
+// RequireReason ends the test if err does not have the expected reason.
 func RequireReason(t testing.TB, want apierr.Reason, err error) {
 	t.Helper()
 	require.Error(t, err)
 	require.Equal(t, want, apierr.ReasonOf(err), "%v", err)
 }
 
-// Expect reads n records of a stream, and ends the test if they are not those of Fill, in order.
+// Expect reads n records of a stream, and ends the test unless they are the records that Fill wrote, in order from the
+// given offset.
 func Expect(t *testing.T, s grpc.ServerStreamingClient[logv1.ConsumeResponse], from, n int) {
 	t.Helper()
 	for i := from; i < from+n; i++ {

@@ -24,7 +24,7 @@ const (
 // topic says which of a Cluster's records belong to a name. The Cluster's Mu guards it.
 type topic struct {
 	id        uint64
-	created   uint64   // the position at that time
+	created   uint64   // the cluster's position when the topic was created
 	lowest    uint64   // the oldest offset that nodes serve
 	positions []uint64 // by offset; nil for the default topic
 }
