@@ -64,7 +64,7 @@ func TestUnixSocket(t *testing.T) {
 	ca := tlstest.NewCA(t, cluster)
 	n := startNode(t, ca)
 	path := filepath.Join(t.TempDir(), "logproxy.sock")
-	// Left behind by a process that was killed.
+	// Leave a socket file behind, as a killed process does.
 	lis, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	require.NoError(t, err)
 	lis.SetUnlinkOnClose(false)
@@ -303,7 +303,7 @@ func TestListenerWithTLS(t *testing.T) {
 	n := startNode(t, ca)
 	c := conf(t, ca, n)
 	f := ca.Files(t, tlsconf.RoleProxy, "px")
-	c.Listener.Address = "0.0.0.0:0" // allowed now
+	c.Listener.Address = "0.0.0.0:0" // allowed because the listener has TLS
 	c.Listener.TLS = config.TLS{CAFile: f.CA, CertFile: f.Cert, KeyFile: f.Key}
 	r := run(t, c)
 	r.isReady(t)
@@ -341,7 +341,7 @@ func TestListenerWithTLS(t *testing.T) {
 	} {
 		require.Equal(t, codes.Unavailable, status.Code(echo(creds)), what)
 	}
-	testutil.Eventually(t, bound, func() error { // a client gets its alert before the proxy counts
+	testutil.Eventually(t, bound, func() error { // a client gets its TLS alert before the proxy counts the failure
 		if n := r.gauge(t, "logproxy_handshakes_failed_total"); n < 4 {
 			return fmt.Errorf("%v handshakes have failed", n)
 		}

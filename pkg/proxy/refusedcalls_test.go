@@ -15,7 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/internal/throttle/throttletest"
 )
 
-// refusals are calls of each kind that the limit of all calls refuses.
+// refusals has one call of each kind that the proxy refuses once it has reached MaxCalls.
 var refusals = map[string]func(context.Context, *grpc.ClientConn) error{
 	"unary": func(ctx context.Context, cc *grpc.ClientConn) error {
 		_, err := logv1.NewLogClient(cc).Produce(ctx, &logv1.ProduceRequest{Record: &logv1.Record{Value: []byte("x")}})
@@ -40,7 +40,7 @@ func full(t testing.TB) (*running, *grpc.ClientConn) {
 	return r, cc
 }
 
-// A call that is refused leaves nothing behind, however far its deadline is.
+// A refused call leaks no memory, however distant its deadline is.
 func TestRefusedCallsLeaveNothing(t *testing.T) {
 	const calls = 1000
 	for name, call := range refusals {
@@ -53,7 +53,7 @@ func TestRefusedCallsLeaveNothing(t *testing.T) {
 					cancel()
 				}
 			}
-			refuse(calls / 10) // pools and maps have grown
+			refuse(calls / 10) // warm up, so that pools and maps have grown
 			before := testutil.Objects()
 			refuse(calls)
 			testutil.Eventually(t, bound, func() error { // the last of them may still be ending

@@ -21,7 +21,7 @@ type situation struct {
 	do   func(context.Context, *grpc.ClientConn) outcome
 	ok   func(*testing.T, *node, outcome)
 
-	refused bool // by the first server that it reaches, so trailers are not compared
+	refused bool // the first server that the call reaches refuses it, so trailers are not compared
 }
 
 func situations() []situation {
@@ -94,7 +94,7 @@ func situations() []situation {
 					o.ends(nil, err)
 					return o
 				}
-				for s.SendMsg(text("more")) == nil { // until it has ended
+				for s.SendMsg(text("more")) == nil { // until the stream has ended
 				}
 				o.takes(s)
 				return o
@@ -167,7 +167,7 @@ func situations() []situation {
 		{
 			name: "the client's deadline passes",
 			do: func(ctx context.Context, cc *grpc.ClientConn) (o outcome) {
-				// On a machine that is busy it may pass before the node has the call.
+				// On a busy machine, the deadline may pass before the call reaches the node.
 				for patience := 300 * time.Millisecond; ; patience *= 2 {
 					ctx, cancel := context.WithTimeout(ctx, patience)
 					defer cancel()

@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
-// stands waits until /readyz, the health service and the status agree on whether reads are
-// answered, and the reason contains why.
+// stands waits until /readyz, the health service and the status all report the given readiness for reads, with a reason
+// that contains the given text.
 func (r *running) stands(t *testing.T, ready bool, why string) {
 	t.Helper()
 	h := healthv1.NewHealthClient(testutil.Dial(t, r.Addr(), nil))
@@ -68,7 +68,7 @@ func TestStandingWithoutALeader(t *testing.T) {
 		}
 		return nil
 	})
-	testutil.Eventually(t, bound, offsets) // a machine that stalls misses the hold timeout
+	testutil.Eventually(t, bound, offsets) // retried, because a call on a stalled machine can exceed the hold timeout
 }
 
 // Nodes that wait for others to form a cluster are not reported as unreachable.

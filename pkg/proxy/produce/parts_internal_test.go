@@ -26,7 +26,7 @@ func TestAMalformedAnswerAcknowledgesNoPart(t *testing.T) {
 	require.NoError(t, a.acknowledge(&nodev1.AppendResponse{Count: 1, Parts: []*nodev1.PartResult{{}}}, "a"))
 }
 
-// Tiny records for many topics take few bytes, but must not take all parts. (../DESIGN.md X17)
+// A client's tiny records for many topics take few bytes, but must not use up all parts of a batch. (../DESIGN.md X17)
 func TestPartsAreSharedEvenly(t *testing.T) {
 	a := undrivenInParts(t)
 	for _, from := range []addr{newAddr(), newAddr()} {

@@ -12,8 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// check requires that the line is a heap of exactly the clients with something
-// waiting.
+// check requires that q.line is a heap of exactly the clients that have waiting ops.
 func (q *fairQueue) check(t *testing.T, clients []*client) {
 	t.Helper()
 	n := 0
@@ -60,9 +59,8 @@ func TestARecallCostsNothing(t *testing.T) {
 	}
 }
 
-// Whatever comes, goes and is put back, a client's ops leave in their order. Of two clients
-// that always have waiting ops, neither is served more than the other by more than a record and
-// a step.
+// A client's ops leave the queue in order, however ops are added, removed and put back. Two clients that always have
+// waiting ops are served equally: their bytes differ by at most one record and one chargeStep for each client.
 func TestFairQueue(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -71,8 +69,8 @@ func TestFairQueue(t *testing.T) {
 		var q fairQueue
 		clients := make([]*client, 1+rng.IntN(20))
 		model := map[*client][]*op{}
-		served := map[*client]int{} // since the two were last idle
-		var a, b *client            // never without something waiting
+		served := map[*client]int{} // bytes served, by client
+		var a, b *client            // two clients that always have waiting ops
 		for i := range clients {
 			clients[i] = &client{}
 		}
@@ -109,13 +107,13 @@ func TestFairQueue(t *testing.T) {
 					}
 					pop(q.first())
 				}
-			case 3: // its caller has left
+			case 3: // an op is removed because its caller has left
 				if n := c.waiting.n; n > 1 {
 					i := rng.IntN(n)
 					q.remove(model[c][i])
 					model[c] = slices.Delete(slices.Clone(model[c]), i, i+1)
 				}
-			case 4: // a batch that comes back
+			case 4: // a batch is served and then put back
 				var batch []*op
 				for range rng.IntN(10) {
 					if q.first() == nil {
@@ -128,7 +126,7 @@ func TestFairQueue(t *testing.T) {
 					model[o.client] = append([]*op{o}, model[o.client]...)
 					served[o.client] -= o.size
 				}
-			case 5: // one that goes ahead
+			case 5: // an op is served out of turn
 				if c.waiting.n > 0 && c != a && c != b {
 					pop(c)
 				}
@@ -141,8 +139,8 @@ func TestFairQueue(t *testing.T) {
 	}
 }
 
-// A client that was away is served before a client that was served meanwhile. It gains nothing
-// by being away for longer.
+// A client that was idle is served before a client that was served meanwhile. Being idle for longer earns it no more
+// credit.
 func TestFairQueueDoesNotSaveUp(t *testing.T) {
 	var q fairQueue
 	flooder, light := &client{}, &client{}
@@ -188,7 +186,7 @@ func TestFairQueueIgnoresTheChargesOfAnEarlierQueue(t *testing.T) {
 	require.InDelta(t, 50, got[old], 1)
 }
 
-// A batch takes at most about twice the memory that it counts, whatever its size.
+// A batch's buffer is at most about twice as large as its records, whatever their size.
 func TestABatchTakesAtMostAboutTwiceItsSize(t *testing.T) {
 	for size := 1; size <= 1<<20; size += 1 + size/3 {
 		rec := make([]byte, size)

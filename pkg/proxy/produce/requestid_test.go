@@ -73,7 +73,7 @@ func TestAReusedRequestIDAndANewLeader(t *testing.T) {
 				c.Lead("a")
 				lost := make(chan struct{})
 				c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { <-lost; return forwardtest.ErrCut }
-				refused := 0 // on the goroutine of one stream after the other
+				refused := 0 // needs no lock: the streams' goroutines use it one after the other
 				c.Nodes["b"].OnAppend = func(r *nodev1.AppendRequest) error {
 					if !bytes.Contains(r.Records, []byte("reused")) || refused > 0 && !refusal.always {
 						return nil

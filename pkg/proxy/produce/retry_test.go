@@ -41,10 +41,10 @@ func TestNothingWaitsForCompany(t *testing.T) {
 // A produce waits exactly as long as it should, and then gets the right error. (../DESIGN.md X18,
 // X21)
 func TestHoldTimes(t *testing.T) {
-	const step = 5 * time.Millisecond // between two looks
+	const step = 5 * time.Millisecond // the interval between two checks for expired records
 	for name, tc := range map[string]struct {
-		before func(*forwardtest.Cluster) // before the produce
-		client time.Duration              // its deadline; 0: none
+		before func(*forwardtest.Cluster) // prepares the cluster before the produce
+		client time.Duration              // the client's timeout; 0: none
 		wait   time.Duration
 		reason apierr.Reason
 		code   codes.Code
@@ -67,10 +67,10 @@ func TestHoldTimes(t *testing.T) {
 				c.Nodes["a"].OnAppend = func(*nodev1.AppendRequest) error { c.Lead(""); return forwardtest.ErrCut }
 			},
 			client: 4 * time.Second, wait: 3750 * time.Millisecond, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
-		"the leader took it and is silent": { // since it was sent
+		"the leader took it and is silent": { // the wait counts from when the record was sent
 			before: func(c *forwardtest.Cluster) { c.Lead("a"); c.Nodes["a"].Freeze() },
 			wait:   10 * time.Second, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
-		"the leader took it and is silent, and a client in a hurry": { // not yet missed
+		"the leader took it and is silent, and a client in a hurry": { // the client's deadline comes first
 			before: func(c *forwardtest.Cluster) { c.Lead("a"); c.Nodes["a"].Freeze() },
 			client: time.Second, wait: 900 * time.Millisecond, reason: apierr.ReasonOutcomeUnknown, code: codes.Aborted},
 	} {
@@ -97,9 +97,9 @@ func TestHoldTimes(t *testing.T) {
 	}
 }
 
-// A retry of an append stream costs a token that all principals share, and waits a second
-// without one. So a leader that refuses a thousand principals is not asked a thousand times as
-// often. No principal is left out. (../DESIGN.md X22)
+// A retry of an append stream costs a token from a budget that all principals share. If no token is left, the retry
+// waits a second. So a leader that refuses a thousand principals is not asked a thousand times as often. No principal
+// is starved. (../DESIGN.md X22)
 func TestAppendStreamsAreBudgeted(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		const principals = 200
@@ -145,9 +145,8 @@ func TestAppendStreamsAreBudgeted(t *testing.T) {
 	})
 }
 
-// When a stream's client leaves, its waiting records are released at once. The records that
-// were sent are sent again, with the same bytes, until their outcome is known. Later records
-// have other numbers. (../DESIGN.md X11, X20)
+// When a stream's client leaves, its waiting records are released at once. The records that were sent are sent again,
+// with the same bytes, until their outcome is known. Later records get other sequence numbers. (../DESIGN.md X11, X20)
 func TestAStreamThatLeaves(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")
@@ -171,7 +170,7 @@ func TestAStreamThatLeaves(t *testing.T) {
 		got := make(chan error, 1)
 		go func() { _, err := p.Produce(context.Background(), forwardtest.Request("o-0")); got <- err }()
 		synctest.Wait()
-		c.Lead("b") // a is still frozen: its part is unknown
+		c.Lead("b") // node "a" is still frozen, so the outcome of the batches sent to it is unknown
 		require.NoError(t, <-got)
 		vs := c.Values()
 		require.Len(t, vs, sent+1)
@@ -183,8 +182,8 @@ func TestAStreamThatLeaves(t *testing.T) {
 	})
 }
 
-// A stream waits for room as long as a produce is held. Then its client is told that there was
-// none, and when to come again. (../DESIGN.md X21)
+// A stream waits for room in the proxy until the hold timeout. Then its client is told that there is no room, and when
+// to retry. (../DESIGN.md X21)
 func TestAStreamThatFindsNoRoom(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a")

@@ -35,12 +35,12 @@ func TestProduceSim(t *testing.T) {
 	}
 }
 
-// told has what clients were told about their records.
+// told collects the outcomes that clients got for their records.
 type told struct {
 	mu     sync.Mutex
-	at     map[string]uint64 // acknowledged
-	absent map[string]bool   // certainly not sent
-	sum    map[string]int    // by kind
+	at     map[string]uint64 // the offset of each acknowledged record
+	absent map[string]bool   // the records that were certainly not sent
+	sum    map[string]int    // the number of outcomes of each kind
 }
 
 func (o *told) note(v string, offset uint64, err error) {
@@ -76,7 +76,7 @@ func simulate(t *testing.T, seed uint64, sum map[string]int) {
 			wg.Go(func() {
 				for n := 0; ctx.Err() == nil; n++ {
 					call, cancel := context.Background(), context.CancelFunc(func() {})
-					if i%4 == 1 { // every third id is that of the record before
+					if i%4 == 1 { // every third record reuses the request id of the previous one
 						call = metadata.AppendToOutgoingContext(call, "logd-request-id", fmt.Sprint(i, "-", n-n%3/2))
 					}
 					switch i % 5 {

@@ -137,7 +137,7 @@ func TestIdleStreamCloses(t *testing.T) {
 		require.Eventually(t, func() bool { return n.InFlight() == 0 }, 10*time.Second, time.Millisecond)
 	}
 	require.Len(t, c.Values(), 3)
-	require.Len(t, c.Producers, 1) // the id is kept
+	require.Len(t, c.Producers, 1) // the proxy keeps its producer id
 }
 
 func TestAppendersAreBounded(t *testing.T) {

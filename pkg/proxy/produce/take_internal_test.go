@@ -23,7 +23,7 @@ func undriven(t *testing.T, cfg Config) *appender {
 	return a
 }
 
-// queues queues n records of a kilobyte, from a connection or of a lane.
+// queues enqueues n records of a kilobyte each, for either a connection's address or a lane (a ProduceStream).
 func (a *appender) queues(t *testing.T, from net.Addr, l *lane, n int) {
 	t.Helper()
 	for range n {
@@ -72,8 +72,8 @@ func newAddr() addr { return addr{&net.TCPAddr{}} }
 
 func (a *appender) client(from net.Addr) *client { return a.clients[from] }
 
-// Beside a heavy client, light clients have places in the window for themselves. They take
-// turns there, whichever came first and with however much. (../DESIGN.md X17)
+// While a heavy client is active, some batches of the window are reserved for light clients. The light clients take
+// turns in those batches, regardless of which came first and how much each has queued. (../DESIGN.md X17)
 func TestLightClientsTakeTurns(t *testing.T) {
 	a := undriven(t, Config{BatchBytes: 4 << 10})
 	heavy, many, one := newAddr(), newAddr(), newAddr()
@@ -115,7 +115,7 @@ func TestAHeavyClientDoesNotBecomeLightByWaiting(t *testing.T) {
 	first, last := newAddr(), newAddr()
 	a.queues(t, first, nil, 100)
 	a.mu.Lock()
-	a.client(first).most = peak{} // it is long ago
+	a.client(first).most = peak{} // as if the client's peak had expired
 	a.mu.Unlock()
 	a.queues(t, last, nil, 100)
 	a.mu.Lock()
@@ -152,7 +152,7 @@ func TestManyLightClientsDoNotStarveAHeavyOne(t *testing.T) {
 	require.GreaterOrEqual(t, had, all/2/(len(light)+1))
 }
 
-// A ProduceStream may outlive its appender. It can be light with the next one as well.
+// A ProduceStream may outlive its appender. It can count as a light client of the next appender too.
 func TestALightStreamOutlivesItsAppender(t *testing.T) {
 	l := newLane()
 	for range 2 {
@@ -166,7 +166,7 @@ func TestALightStreamOutlivesItsAppender(t *testing.T) {
 			a.settles()
 		}
 		a.queues(t, nil, l, 1)
-		a.queue.serve(&l.client, 1) // it was its turn anyway
+		a.queue.serve(&l.client, 1) // the op is served in its regular turn
 		a.mu.Lock()
 		a.forgetLights()
 		a.mu.Unlock()
@@ -215,7 +215,7 @@ func TestPeak(t *testing.T) {
 	p.see(3, 10*period+1)
 	require.EqualValues(t, 5, p.lately(11*period-1))
 	p.see(4, 11*period)
-	p.see(6, 11*period-1) // late
+	p.see(6, 11*period-1) // a value with a time in the previous period
 	require.EqualValues(t, 6, p.lately(11*period))
 	p.see(1, 12*period)
 	require.EqualValues(t, 6, p.lately(12*period))
@@ -223,8 +223,9 @@ func TestPeak(t *testing.T) {
 	require.Zero(t, p.lately(20*period))
 }
 
-// Clients that each wait for an answer make batches of half of them, and not one of the first
-// that comes back. A few clients do not wait for each other. (../DESIGN.md X16)
+// If many clients each wait for an answer before they send again, the appender gathers half of them into a batch. It
+// does not send a batch for the first client that returns. If there are only a few clients, they do not wait for each
+// other. (../DESIGN.md X16)
 func TestACrowdGathers(t *testing.T) {
 	a := undriven(t, Config{BatchBytes: 0})
 	from := newAddr()
@@ -237,7 +238,7 @@ func TestACrowdGathers(t *testing.T) {
 	require.Nil(t, a.sends())
 	a.settles()
 	require.Equal(t, of(30), a.sends())
-	a.settles() // the thirty are in flight, and the two come back
+	a.settles() // thirty records are in flight, and the first two callers send again
 	a.queues(t, from, nil, 2)
 	require.Nil(t, a.sends())
 	a.settles()
@@ -252,7 +253,7 @@ func TestACrowdGathers(t *testing.T) {
 	a.queues(t, from, nil, 3)
 	require.Nil(t, a.sends())
 	a.mu.Lock()
-	a.crowd = peak{} // it is long ago
+	a.crowd = peak{} // as if the crowd's peak had expired
 	a.mu.Unlock()
 	require.Equal(t, of(3), a.sends())
 }

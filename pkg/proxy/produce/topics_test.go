@@ -27,7 +27,7 @@ import (
 
 var errForbidden = apierr.PermissionDenied{Why: "not this topic"}
 
-// to returns records with these values for a topic.
+// to builds a request part for a topic, with one record for each value.
 func to(topic string, values ...string) *logv1.TopicRecords {
 	p := &logv1.TopicRecords{Topic: topic}
 	for _, v := range values {
@@ -36,7 +36,7 @@ func to(topic string, values ...string) *logv1.TopicRecords {
 	return p
 }
 
-// onlyAt adds a condition to p.
+// onlyAt makes p conditional on the expected offset, and returns p.
 func onlyAt(offset uint64, p *logv1.TopicRecords) *logv1.TopicRecords {
 	p.ExpectedOffset = &offset
 	return p
@@ -56,7 +56,7 @@ func send(ctx context.Context, c logv1.TopicsClient, parts ...*logv1.TopicRecord
 	return resp.GetOffsets(), err
 }
 
-// scene is a proxy before the nodes a and b, of which a leads, in virtual time.
+// scene is a proxy in front of the nodes "a" and "b", in virtual time. Node "a" leads.
 type scene struct {
 	*forwardtest.Cluster
 	t    *testing.T
@@ -111,8 +111,8 @@ func (c *pending) gets(offsets ...uint64) {
 	require.Equal(c.t, offsets, c.offsets)
 }
 
-// gather makes the proxy keep new records, on an open stream to a, until a node leads again. It returns a
-// function that lists the number of parts of each batch that a has got since.
+// gather opens a stream to node "a", and then makes the proxy hold new records until a node leads again. It returns a
+// function that lists the number of parts in each batch that node "a" has received since.
 func (s scene) gather() func() []int {
 	require.NoError(s.t, s.call(to("warm", "up")).wait())
 	s.Lead("")

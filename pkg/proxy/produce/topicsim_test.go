@@ -22,8 +22,8 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// TestTopicsSim is TestProduceSim over five topics, with conditions, batches, repeated request ids
-// and a right that comes and goes. (../DESIGN.md X10–X14, X21, X23–X25)
+// TestTopicsSim is TestProduceSim over five topics, with conditions, batches, repeated request ids and a permission
+// that is repeatedly granted and revoked. (../DESIGN.md X10–X14, X21, X23–X25)
 func TestTopicsSim(t *testing.T) {
 	sum := fromSeeds(t, func(t *testing.T, seed uint64, sum map[string]int) {
 		if err := simulateTopics(t, seed, sum, false); err != nil {
@@ -44,10 +44,10 @@ func TestTopicsSimCatchesARefusalThatEndsTheStream(t *testing.T) {
 	t.Log(err)
 }
 
-// The right on "flaky" comes and goes. Clients also write to "deleted" now and then.
+// The permission to write to "flaky" is repeatedly granted and revoked. Clients also write to "deleted" now and then.
 var simTopics = []string{"default", "orders", "audit", "events", "flaky"}
 
-// errUnanswered is the outcome of the records behind the one at which a stream has failed.
+// errUnanswered is the outcome of the records that follow a stream's failed record.
 var errUnanswered = errors.New("unanswered")
 
 // attempt is a request, and what its client was told.
@@ -68,13 +68,13 @@ type simClient struct {
 	logv1.TopicsClient
 	id, sent int
 	rng      *rand.Rand
-	next     map[string]uint64 // its guess for each topic
+	next     map[string]uint64 // the client's guess of each topic's next offset
 	attempts []attempt
 }
 
 func (c *simClient) nap() { time.Sleep(upTo(c.rng, 500*time.Millisecond)) }
 
-// part returns n new records. The chance of a condition is 1/rarely.
+// part returns n new records for a random topic. The part has an expected offset with a probability of 1/rarely.
 func (c *simClient) part(n, rarely int) *logv1.TopicRecords {
 	p := &logv1.TopicRecords{Topic: simTopics[c.rng.IntN(len(simTopics))]}
 	if c.rng.IntN(50) == 0 {
@@ -147,12 +147,12 @@ func (c *simClient) stream(t *testing.T) {
 			a.offsets, a.err = []uint64{resp.GetOffset()}, err
 			c.next[p.Topic] = resp.GetOffset() + 1
 		}
-		a.absent = isCertain(err) // a refusal is about all later records too
+		a.absent = isCertain(err) // a refusal applies to all later records too
 		c.attempts = append(c.attempts, a)
 	}
 }
 
-// simulateTopics returns the first broken promise that it finds.
+// simulateTopics runs one simulation, and returns an error for the first violated guarantee.
 func simulateTopics(t *testing.T, seed uint64, sum map[string]int, refusalEndsStream bool) error {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c, p := newSim(t, rng)
@@ -224,7 +224,7 @@ func checkTopics(c *forwardtest.Cluster, clients []*simClient, sum map[string]in
 	return nil
 }
 
-// checkRefusal returns an error if the request gave no cause for the refusal what.
+// checkRefusal returns an error if nothing in the request justifies the named kind of refusal.
 func (a attempt) checkRefusal(what string) error {
 	isCause := map[string]func(*logv1.TopicRecords) bool{
 		"CONFLICT":          func(p *logv1.TopicRecords) bool { return p.ExpectedOffset != nil },
@@ -238,7 +238,8 @@ func (a attempt) checkRefusal(what string) error {
 	return nil
 }
 
-// check compares the attempt with the log. next has the offsets behind the client's earlier records.
+// check compares the attempt with the log. For each topic, next[topic] is the offset that follows the client's earlier
+// records.
 func (a attempt) check(log map[string]spot, next map[string]uint64) error {
 	_, appended := log[string(a.parts[0].Records[0].Value)]
 	switch {

@@ -99,7 +99,7 @@ func TestProduceContent(t *testing.T) {
 	badKey := field(1, field(6, field(1, []byte{0xff, 0xfe})))
 	for name, tc := range map[string]struct {
 		req   []byte
-		field string // of the refusal; "-": accepted
+		field string // the field that the refusal names; "-": the request is accepted
 		want  string // the value stored
 	}{
 		"empty record":               {field(1, nil), "-", ""},

@@ -21,10 +21,10 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 )
 
-// refusals is how a node answers the append streams of a principal that may not produce.
+// refusals makes a node refuse the append streams of the principal bob while he may not produce.
 type refusals struct {
 	mu   sync.Mutex
-	open []chan error // of streams of bob that are open
+	open []chan error // one channel for each of bob's open streams
 	not  bool         // bob may not produce
 }
 
@@ -34,7 +34,7 @@ func (r *refusals) stream(principal string) <-chan error {
 	if principal != "bob" {
 		return nil
 	}
-	c := make(chan error, 1) // 1: the one refusal
+	c := make(chan error, 1) // has room for the one refusal
 	if r.not {
 		c <- apierr.PermissionDenied{Why: "bob may not produce"}
 	} else {
@@ -43,7 +43,7 @@ func (r *refusals) stream(principal string) <-chan error {
 	return c
 }
 
-// set sets whether bob may produce. It also ends his open streams.
+// set sets whether bob may produce. If he may not, it also ends his open streams.
 func (r *refusals) set(may bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -111,16 +111,16 @@ func TestAllThatWaitsIsRefused(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, p, r := withBob(t)
 		c.Nodes["a"].Freeze()
-		// More than a stream's window of bob's, and a little of alice's.
+		// Bob sends more than fits into a stream's window, and alice sends one record.
 		const calls = 200
-		errs := make(chan error, calls) // one each
+		errs := make(chan error, calls) // has room for each call's result
 		for i := range calls {
 			go func() {
 				_, err := p.Produce(as("bob"), forwardtest.Request(fmt.Sprint(i, string(make([]byte, 100<<10)))))
 				errs <- err
 			}()
 		}
-		alice := make(chan error, 1) // 1: the result
+		alice := make(chan error, 1) // has room for the one result
 		go func() { _, err := p.Produce(as("alice"), forwardtest.Request("x")); alice <- err }()
 		synctest.Wait()
 		r.set(false)
@@ -173,8 +173,8 @@ func TestAnOpenStreamEndsWhenItsPrincipalIsRefused(t *testing.T) {
 	})
 }
 
-// A record that is too large for the leader is refused by the proxy. The leader's refusal would
-// end the stream for all. The next leader may take the record.
+// The proxy itself refuses a record that is too large for the leader, because the leader's refusal would end the stream
+// for all clients that share it. The next leader may accept the record.
 func TestARecordTooLargeForTheLeader(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := forwardtest.NewCluster(t, "a", "b")

@@ -37,7 +37,7 @@ func TestPickReader(t *testing.T) {
 		followers []route.Upstream
 		policy    balance.Policy
 		skip      func(string) bool
-		want      []string // any of them; empty: no node
+		want      []string // the acceptable nodes; empty: no node
 	}{
 		{"a follower", lead, []route.Upstream{f1, f2}, balance.NewRoundRobin(), nil, []string{"f1", "f2"}},
 		{"the other follower", lead, []route.Upstream{f1, f2}, balance.NewRoundRobin(), skipping("f1"), []string{"f2"}},
@@ -94,8 +94,8 @@ func TestPublishSupersedesOnlyTheOldTable(t *testing.T) {
 	}
 }
 
-// A waiter that follows Load's advice sees the last table, however publishing
-// and waiting interleave.
+// A goroutine that loads a table, checks it and then waits for its Superseded always sees the last table, however
+// publishing and waiting interleave.
 func TestNoPublishIsMissed(t *testing.T) {
 	const last = 500
 	var h route.Holder

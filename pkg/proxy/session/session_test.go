@@ -42,7 +42,7 @@ func TestSessionReadsItsOwnWrites(t *testing.T) {
 		_, err := p.Consume(forwardtest.Context(t, 5*time.Second), &logv1.ConsumeRequest{Offset: 19})
 		require.NoError(t, err)
 	}
-	require.Len(t, c.Nodes["a"].Fetches, before) // b has caught up: the leader is spared
+	require.Len(t, c.Nodes["a"].Fetches, before) // node "b" has caught up, so the leader gets no read
 }
 
 func TestSessionsAreApart(t *testing.T) {
@@ -65,14 +65,14 @@ func TestSessionsAreApart(t *testing.T) {
 	c.Fill(10)
 	require.NoError(t, read("logd-session", "s1"))
 	require.EqualValues(t, 6, last()) // s1 has seen no more than that
-	// A position sent along binds the session that sends it, without asking the leader.
+	// A position in a call's metadata becomes the session's minimum position. The proxy does not ask the leader.
 	asks := p.Metric("session_asks_total")
 	require.NoError(t, read("logd-session", "s2", "logd-position", forwardtest.ClusterID+":12"))
 	require.EqualValues(t, 12, last())
 	require.NoError(t, read("logd-session", "s2"))
 	require.EqualValues(t, 12, last())
 	require.Equal(t, asks, p.Metric("session_asks_total"))
-	// Without a session it binds the one call.
+	// Without a session, the position applies only to that call.
 	require.NoError(t, read())
 	require.EqualValues(t, 16, last())
 	c.Fill(10)
@@ -88,7 +88,7 @@ func TestSessionsAreApart(t *testing.T) {
 	forwardtest.RequireReason(t, apierr.ReasonPositionUnknown, read("logd-position", forwardtest.ClusterID+":1000"))
 	require.NoError(t, read()) // a forged position does not affect other clients
 	forwardtest.RequireReason(t, apierr.ReasonPositionUnknown, read("logd-session", "s3", "logd-position", forwardtest.ClusterID+":1000"))
-	require.NoError(t, read("logd-session", "s3")) // nor its own session
+	require.NoError(t, read("logd-session", "s3")) // nor does it affect later calls of its own session
 }
 
 func TestSessionsAreBounded(t *testing.T) {
@@ -107,7 +107,7 @@ func TestSessionsAreBounded(t *testing.T) {
 	require.Equal(t, asks, p.Metric("session_asks_total"))
 	_, err = p.Consume(forwardtest.Context(t, 5*time.Second, "logd-session", "0"), &logv1.ConsumeRequest{})
 	require.NoError(t, err)
-	require.Equal(t, asks+1, p.Metric("session_asks_total")) // forgotten, so it asks again
+	require.Equal(t, asks+1, p.Metric("session_asks_total")) // the session was evicted, so the proxy asks again
 }
 
 // A restarted proxy does not show a client less than it saw before.
@@ -175,7 +175,7 @@ func TestReadsWithoutALeader(t *testing.T) {
 	}
 }
 
-// The position of a program that only tails is known, too.
+// The proxy also learns the position for a client that only tails the log, and so can serve it without a leader.
 func TestATailIsReadForWithoutALeader(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
@@ -193,8 +193,8 @@ func TestATailIsReadForWithoutALeader(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// If the log ends before what clients have seen, they are told both offsets, until the log has
-// reached that position again.
+// If the log ends before the position that clients have seen, reads fail with an error that names both positions. They
+// succeed again once the log has grown back to the position seen.
 func TestALogThatWasPutBack(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b")
 	c.Lead("a")
@@ -374,9 +374,8 @@ func TestSessionMovesBetweenProxies(t *testing.T) {
 	require.Positive(t, behind)
 }
 
-// A record of a stream counts for the session from the moment that the client can have it, and
-// not only when the rest of its batch has been delivered. A client may read one record and ask
-// elsewhere while the stream waits for it. (P5)
+// A streamed record advances its session's position as soon as the client can receive it, not only when the rest of its
+// batch has been delivered. A client may read one record and then make another call while the stream is blocked. (P5)
 func TestEachDeliveredRecordBindsItsSession(t *testing.T) {
 	c := forwardtest.NewCluster(t, "a", "b", "c")
 	c.Lead("a")
@@ -389,7 +388,7 @@ func TestEachDeliveredRecordBindsItsSession(t *testing.T) {
 	big, err := proto.Marshal(&logv1.Record{Value: make([]byte, 512<<10)})
 	require.NoError(t, err)
 	c.Mu.Lock()
-	for range 3 { // one batch, of more than the client's windows take
+	for range 3 { // one batch that is larger than the client's flow-control windows
 		c.Records = append(c.Records, big)
 	}
 	close(c.Grew)

@@ -12,7 +12,7 @@ func TestDefaultIsTheConfigurations(t *testing.T) {
 	require.Equal(t, config.DefaultProxy().Session.MaxSessions, New(Config{}, nil).cfg.Max)
 }
 
-// X28: a stream may outlive the place of its session.
+// X28: a stream may still run after its session was evicted. It then advances the new session with the same id.
 func TestAForgottenSessionAdvancesItsSuccessor(t *testing.T) {
 	s := New(Config{Max: 1}, nil)
 	streaming := s.get(key{id: "me"})

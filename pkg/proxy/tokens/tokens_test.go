@@ -55,7 +55,7 @@ func TestChangesAreFollowed(t *testing.T) {
 		require.NoError(t, err)
 		go func() { _ = f.Run(t.Context(), hclog.NewNullLogger()) }()
 		alice, bob := f.Find("a"), f.Find("b")
-		keep("", time.Second) // an editor has truncated it
+		keep("", time.Second) // an editor has truncated the file
 		keep("a mistake", time.Minute)
 		require.NoError(t, bob.Valid.Err())
 		keep(sum("a")+" alice\n"+sum("b")+" carol", 2*time.Second)

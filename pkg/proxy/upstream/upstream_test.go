@@ -216,7 +216,7 @@ func TestANodeThatLeavesFinishesItsCalls(t *testing.T) {
 	require.NoError(t, <-got)
 	require.NotEqual(t, connectivity.Shutdown, n.State())
 	release()
-	release() // a second one changes nothing
+	release() // a second release changes nothing
 	require.Zero(t, n.InFlight())
 	await(t, n, connectivity.Shutdown)
 }
@@ -227,7 +227,7 @@ func TestCallsAreCounted(t *testing.T) {
 	a, b := n.Acquire(), n.Acquire()
 	require.EqualValues(t, 2, n.InFlight())
 	a()
-	a() // of no effect
+	a() // a second release changes nothing
 	require.EqualValues(t, 1, n.InFlight())
 	b()
 	require.EqualValues(t, 0, n.InFlight())
