@@ -12,7 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Raft reads 64 entries and the one before for each request, which takes 4 MiB of them.
+// For each request Raft reads 64 entries and the one before them, but the request carries only 4 MiB of entries. The
+// cache keeps the rest for the next requests, within its memory limit.
 func TestColdEntriesAreReadOnceAndBounded(t *testing.T) {
 	for _, size := range []int{100 << 10, 350 << 10, 1 << 20} {
 		testutil.Bubble(t, func(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// Raft reads 64 entries for one RPC, which may take a quarter of them; the others
-// are not read from disk again for the next one.
+// Raft reads 64 entries for one RPC, but the RPC may carry only a quarter of them. The others are not read from disk
+// again for the next RPC.
 func TestEntriesAreNotReadFromDiskTwice(t *testing.T) {
-	var reads atomic.Int64 // of segments, which were made as .free
+	var reads atomic.Int64 // reads of segments, whose files were opened under the name *.free
 	fs := faultfs.Wrap(memfs.New(), faultfs.When(faultfs.All(faultfs.Is(faultfs.Read), faultfs.Name("*.free")), func(faultfs.Op) (int, error) {
 		reads.Add(1)
 		return -1, nil

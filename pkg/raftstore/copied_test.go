@@ -102,7 +102,8 @@ func TestLaterSegmentsOutliveTheStartRecordAndTheFirstSegment(t *testing.T) {
 	}
 }
 
-// If the store goes on without an installed checkpoint, that must not empty the log at a later start.
+// If the store continues without the unreadable checkpoint of an interrupted Install, that checkpoint must not empty
+// the log at a later start.
 func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 	fs := memfs.New()
 	s, err := quarantine(fs)
@@ -127,7 +128,8 @@ func TestAnUnreadableInstallDoesNotComeBack(t *testing.T) {
 	}
 }
 
-// Open spares the files if no checkpoint is readable. That of an interrupted Install must go before the store goes on.
+// If no checkpoint is readable, Open keeps all checkpoint files. The file of an interrupted Install must still be
+// removed before the store continues.
 func TestASparedInstallDoesNotComeBack(t *testing.T) {
 	fs := whole(t)
 	s, err := quarantine(fs)

@@ -28,12 +28,12 @@ const (
 	damageTerm              = 9
 )
 
-// quarantine opens a store over whatever is there.
+// quarantine opens the store in fs, even if it is damaged.
 func quarantine(fs vfs.FS) (*raftstore.Store, error) {
 	return raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048, AllowDamage: true})
 }
 
-// whole makes an intact store with a moved start, checkpoints and a vote.
+// whole returns the filesystem of an intact store that has checkpoints, a vote, and a log whose start has moved.
 func whole(t *testing.T) *memfs.FS {
 	fs := memfs.New()
 	s, err := quarantine(fs)
@@ -98,8 +98,7 @@ func repairStore(t *testing.T, s *raftstore.Store, what string) (stable, base bo
 	return stable, base
 }
 
-// starts does what NewRaft and the state machine do with a store, and checks
-// that they find all of it.
+// starts uses a store as NewRaft and the state machine do at startup, and checks that no data is missing.
 func starts(t *testing.T, s *raftstore.Store, stable bool, what string) {
 	t.Helper()
 	term, err := s.GetUint64([]byte("CurrentTerm"))
@@ -188,7 +187,7 @@ func TestEveryKindOfDamage(t *testing.T) {
 		require.NoError(t, err)
 		used := len(strings.TrimRight(string(b), "\x00"))
 		place := rng.IntN(min(len(b), used+64))
-		if name == "data/raft-state" { // between its slots there is nothing
+		if name == "data/raft-state" { // aim at the two slots, since the bytes between them are unused
 			place = 4096*rng.IntN(2) + rng.IntN(120)
 		}
 		kind := []string{"flip", "flip", "flip", "zeros", "cut", "noise", "gone"}[rng.IntN(7)]

@@ -70,7 +70,7 @@ func TestAnInstallThatIsHalfDoneIsFatal(t *testing.T) {
 // copy. Intact files stay until there is room.
 func TestOpenOnAFullDiskKeepsWholeCheckpoints(t *testing.T) {
 	mem := whole(t)
-	names := checkpointFiles(t, mem) // 10, its copy, 20 to 60
+	names := checkpointFiles(t, mem) // the checkpoint at index 10, its copy, and those at 20 to 60
 	require.NoError(t, mem.Remove(names[1]))
 	require.NoError(t, mem.Rename(names[3], "data/checkpoints/other"))
 	require.NoError(t, mem.Rename(names[4], names[3]))

@@ -20,11 +20,11 @@ type model struct {
 	start, startTerm uint64
 	last             uint64
 	entries          map[uint64]*raft.Log
-	checks           map[uint64]string // by index: the state in it
+	checks           map[uint64]string // the state in each checkpoint, by index
 	newest           uint64            // index of the newest checkpoint
 	commit           uint64
 	term             uint64 // of the next entry to be stored
-	current          uint64 // Raft's
+	current          uint64 // Raft's current term
 }
 
 // drive makes the calls that a script encodes on a store and on a map, and compares the two. It crashes the
@@ -100,7 +100,7 @@ func drive(t *testing.T, script []byte) {
 			}
 			require.NoError(t, s.Close())
 			s = open(t, fs, nil)
-			// What a restart does: back to the newest checkpoint, and on from there.
+			// As in a restart, rewind to the newest checkpoint and apply the later entries again.
 			from := max(m.newest, m.start)
 			require.NoError(t, s.Log().Rewind(from*2))
 			m.publish(t, s, from)
@@ -110,7 +110,7 @@ func drive(t *testing.T, script []byte) {
 	require.NoError(t, s.Close())
 }
 
-// publish applies the entries behind from that are committed: two records each.
+// publish applies the committed entries after the given index. Each entry counts as two records.
 func (m *model) publish(t *testing.T, s *raftstore.Store, from uint64) {
 	t.Helper()
 	var applied []commitlog.Applied

@@ -12,8 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// after is a filesystem that calls a function once a read is done and before its
-// reader goes on.
+// after wraps a filesystem. It calls a hook when a read has finished, before the read returns to its caller.
 type after struct {
 	vfs.FS
 	call atomic.Pointer[func()]

@@ -31,7 +31,7 @@ func TestDamagedVote(t *testing.T) {
 		require.NoError(t, fs.Corrupt(name, int64(place), 1<<(place%8)))
 		what := fmt.Sprintf("byte %d", place)
 		if place%4096 >= 512 && place%64 > 0 {
-			continue // between the slots, some of them
+			continue // test only every 64th of the unused bytes between the slots
 		}
 		strict, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 2048})
 		if place%4096 >= 512 {
@@ -127,7 +127,7 @@ func checkpointFiles(t *testing.T, fs vfs.FS) (names []string) {
 func TestDamagedCheckpoint(t *testing.T) {
 	mem := whole(t)
 	names := checkpointFiles(t, mem)
-	require.Len(t, names, 7) // 10 to 60, the base twice
+	require.Len(t, names, 7) // the checkpoints at 10 to 60, and a copy of the base
 	for _, name := range names {
 		b, err := vfs.ReadFile(mem, name)
 		require.NoError(t, err)
@@ -138,10 +138,10 @@ func TestDamagedCheckpoint(t *testing.T) {
 			s, err := quarantine(fs)
 			require.NoError(t, err, what)
 			require.False(t, s.Damage().Blocked, what)
-			list := indexes(t, s.Snapshots()) // the states are what they were
+			list := indexes(t, s.Snapshots()) // also checks that each checkpoint's state is unchanged
 			require.NoError(t, s.Scrub(t.Context(), 0, free), what)
 			switch index := path.Base(name)[18:20]; {
-			case index == "10": // there twice
+			case index == "10": // the base, which has a copy
 				require.Equal(t, []uint64{60, 50, 40, 30, 20, 10}, list, what)
 				now, err := vfs.ReadFile(fs, name)
 				require.NoError(t, err, what)
@@ -149,7 +149,7 @@ func TestDamagedCheckpoint(t *testing.T) {
 			default:
 				require.Len(t, list, 5, what)
 				require.NotContains(t, fmt.Sprint(list), index, what)
-				if _, err := fs.Stat(name); err == nil { // or Open has removed it
+				if _, err := fs.Stat(name); err == nil { // Open may have removed the file
 					require.Equal(t, []string{path.Base(name)}, s.Damage().Checkpoints, what)
 				} else {
 					require.Empty(t, s.Damage().Checkpoints, what)
@@ -160,8 +160,8 @@ func TestDamagedCheckpoint(t *testing.T) {
 	}
 }
 
-// A store whose checkpoints are all damaged takes one from a peer that lies
-// within its log, and no other.
+// A store whose checkpoints are all damaged accepts a peer's checkpoint only if that checkpoint lies within the store's
+// log.
 func TestNoCheckpointLeft(t *testing.T) {
 	fs := whole(t)
 	for _, name := range checkpointFiles(t, fs) {
@@ -255,7 +255,7 @@ func TestLostOffsetIndex(t *testing.T) {
 	}
 }
 
-// Raft may read a damaged entry that is applied, for a follower. It gets an error and keeps running, and the
+// Raft may read an applied but damaged entry to send it to a follower. Raft gets an error and keeps running, and the
 // replica is told of the damage.
 func TestGetLogInsideDamage(t *testing.T) {
 	fs := whole(t)
@@ -301,8 +301,7 @@ func TestGetLogInsideDamage(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// The scrub of a store in use writes a damaged slot of the vote again, and a
-// checkpoint from its copy.
+// Scrubbing an open store rewrites a damaged slot of the vote, and restores a damaged checkpoint from its copy.
 func TestScrubOfAStore(t *testing.T) {
 	fs := whole(t)
 	s, err := quarantine(fs)
@@ -338,7 +337,7 @@ func TestScrubOfAStore(t *testing.T) {
 // file is reported only as long as it exists.
 func TestMisnamedCheckpoints(t *testing.T) {
 	mem := whole(t)
-	names := checkpointFiles(t, mem) // 10, its copy, 20 to 60
+	names := checkpointFiles(t, mem) // the checkpoint at index 10, its copy, and those at 20 to 60
 	read := func(fs vfs.FS, name string) string {
 		b, err := vfs.ReadFile(fs, name)
 		require.NoError(t, err)
@@ -380,8 +379,8 @@ func TestMisnamedCheckpoints(t *testing.T) {
 	require.False(t, d.HasAny())
 }
 
-// A log that lost its end, below what a checkpoint shows to be committed, and the
-// offset index with it, waits for a repair like any other.
+// A log has lost its offset index and its last entries, some of which a checkpoint shows to be committed. The store
+// waits for a repair, as with any other damage.
 func TestALostEndBesideALostOffsetIndex(t *testing.T) {
 	fs := whole(t)
 	require.NoError(t, fs.Remove("data/log/durable-end"))

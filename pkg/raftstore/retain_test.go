@@ -56,7 +56,7 @@ func TestRetentionRepairsTheCheckpointAtTheStart(t *testing.T) {
 			require.True(t, moved)
 			want, err := vfs.ReadFile(fs, name)
 			require.NoError(t, err)
-			if reopened { // from the copy, and then there are two again
+			if reopened { // Open reads the copy, and restores the original from it
 				require.NoError(t, s.Close())
 				require.NoError(t, fs.Corrupt(name, 9, 1))
 				s = open(t, fs, func(err error) { fatal = err })

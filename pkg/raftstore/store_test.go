@@ -33,7 +33,7 @@ func entries(from, to, term uint64) (out []*raft.Log) {
 	return out
 }
 
-// publish makes one record of each entry readable, from offset first-1 on, to match the helper checkpoint.
+// publish makes one record of each entry readable. Entry i gets offset i-1, as the checkpoint function expects.
 func publish(t testing.TB, s *raftstore.Store, es []*raft.Log) {
 	var bs []commitlog.Applied
 	for _, e := range es {
@@ -92,7 +92,7 @@ func TestStableStore(t *testing.T) {
 	for i := range uint64(5) {
 		require.NoError(t, s.SetUint64([]byte("CurrentTerm"), i))
 		require.NoError(t, s.Set([]byte("LastVoteCand"), fmt.Appendf(nil, "n.%08d", i)))
-		// Durable on return: whatever a crash leaves, it is there.
+		// The values are durable once the calls have returned, so they survive any crash.
 		for seed := range uint64(4) {
 			c := open(t, fs.Crash(seed), nil)
 			term, err := c.GetUint64([]byte("CurrentTerm"))
@@ -108,7 +108,7 @@ func TestStableStore(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// A crash at any operation of a set leaves the old value or the new one.
+// A crash at any disk operation of SetUint64 leaves the old value or the new one.
 func TestStableStoreCrashesAnywhere(t *testing.T) {
 	fs := memfs.New()
 	s := open(t, fs, nil)
@@ -142,7 +142,7 @@ func TestStableStoreRefusesDamage(t *testing.T) {
 	}
 }
 
-// After a fatal fault no call returns to Raft, and OnFatal hears of the first.
+// After a fatal fault no call returns to Raft, and OnFatal gets the first fault.
 func TestNothingReturnsAfterAFatalFault(t *testing.T) {
 	for name, fault := range map[string]func(s *raftstore.Store){
 		"a gap":                    func(s *raftstore.Store) { _ = s.StoreLogs(entries(9, 9, 2)) },
@@ -244,7 +244,7 @@ func TestCheckpointsListFlipAndRetain(t *testing.T) {
 	require.Equal(t, raft.ErrLogNotFound, s.GetLog(29, &l))
 	require.NoError(t, s.Close())
 
-	// The checkpoint at the start is there twice.
+	// The checkpoint at the log's start has a second copy.
 	s = open(t, fs, nil)
 	require.Equal(t, []uint64{50, 40, 30}, indexes(t, s.Snapshots()))
 	require.NoError(t, s.Close())
@@ -256,7 +256,7 @@ func TestCheckpointsListFlipAndRetain(t *testing.T) {
 	s = open(t, fs, nil)
 	require.Equal(t, []uint64{50, 40, 30}, indexes(t, s.Snapshots()))
 	require.NoError(t, s.Close())
-	// A damaged newest one is passed over.
+	// If the newest checkpoint is damaged, the store skips it.
 	require.NoError(t, fs.Corrupt("data/checkpoints/00000000000000000050-2.ckp", 90, 1))
 	s = open(t, fs, nil)
 	require.Equal(t, []uint64{40, 30}, indexes(t, s.Snapshots()))
@@ -319,7 +319,7 @@ func TestInstallSurvivesACrashAnywhere(t *testing.T) {
 	require.NotZero(t, installed)
 }
 
-// Retention moves the start durably before anything below it goes.
+// Retention moves the log's start durably before it removes anything below the start.
 func TestRetainSurvivesACrashAnywhere(t *testing.T) {
 	fs := memfs.New()
 	s, err := raftstore.Open(raftstore.Options{FS: fs, Dir: "data", SegmentBytes: 512})
