@@ -62,7 +62,7 @@ func FuzzProduceRequest(f *testing.F) {
 		}
 		var m logv1.ProduceRequest
 		if proto.Unmarshal(b, &m) != nil {
-			return // the record itself is unchecked
+			return // OfRequest does not validate the record itself
 		}
 		var r logv1.Record
 		require.NoError(t, proto.Unmarshal(rec, &r))
@@ -153,7 +153,7 @@ func FuzzFetchResponse(f *testing.F) {
 		}
 		var m nodev1.FetchResponse
 		if proto.Unmarshal(b, &m) != nil {
-			return // groups and the like, which are skipped here
+			return // EachBatch skips fields that protobuf may refuse, such as groups
 		}
 		require.Len(t, got, len(m.GetBatches()))
 		for i, w := range m.GetBatches() {

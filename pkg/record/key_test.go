@@ -16,7 +16,7 @@ func TestKeyBelongsToPrincipalAndID(t *testing.T) {
 		require.NoError(t, err)
 		return k
 	}
-	sum := sha256.Sum256([]byte("3:app1")) // logs have it, so it may not change
+	sum := sha256.Sum256([]byte("3:app1")) // existing logs store these keys, so the formula must not change
 	require.Equal(t, record.Key(sum[:16]), key("app", "1"))
 	require.NotEqual(t, key("app", "1"), key("ap", "p1"))
 	long := strings.Repeat("x", 512)

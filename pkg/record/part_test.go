@@ -50,7 +50,7 @@ func FuzzParts(f *testing.F) {
 		}
 		var want, got nodev1.AppendRequest
 		if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, &want) != nil {
-			return // the traceparent is unchecked
+			return // ParseAppend does not validate the traceparent
 		}
 		require.NoError(t, proto.Unmarshal(again, &got))
 		require.True(t, slices.EqualFunc(want.Parts, got.Parts, func(a, b *nodev1.Part) bool { return proto.Equal(a, b) }))
@@ -94,7 +94,7 @@ func FuzzTopicProduceRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := record.ParseTopicProduce(b, "last")
 		var m logv1.TopicProduceRequest
-		if err != nil || proto.Unmarshal(b, &m) != nil { // the record is unchecked
+		if err != nil || proto.Unmarshal(b, &m) != nil { // the parser does not validate the record
 			require.NotEqual(t, seed, b, err)
 			return
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// A record in very many pieces costs no more than its bytes.
+// Joining a record that arrives in very many pieces does not cost an allocation for each piece.
 func TestRecordInManyPieces(t *testing.T) {
 	req := bytes.Repeat([]byte{1<<3 | 2, 2, 1<<3 | 2, 0}, 100_000)
 	rec, err := record.OfRequest(req)

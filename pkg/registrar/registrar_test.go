@@ -74,7 +74,7 @@ func (z *zoo) do(f func()) {
 	f()
 }
 
-// cut ends every connection; the sessions go on at the server until expire.
+// cut ends every connection. The sessions stay alive at the server until the test calls expire.
 func (z *zoo) cut() {
 	z.do(func() {
 		for _, v := range z.visits {
@@ -214,7 +214,7 @@ func run(t *testing.T, z *zoo) *keep {
 	return k
 }
 
-// has requires that the member with that number is the only one after d.
+// has sleeps for d, and then requires that the only member is the one with the given sequence number.
 func (k *keep) has(d time.Duration, number int) {
 	k.t.Helper()
 	time.Sleep(d)
@@ -356,7 +356,7 @@ func TestAnOldMemberThatMayNotBeRemoved(t *testing.T) {
 	}
 }
 
-// A member whose creation was not confirmed goes with its session, and is not made twice.
+// A member whose creation was not confirmed disappears with its session, so the node is not registered twice.
 func TestAnAnswerThatIsLost(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		k := run(t, newZoo())
