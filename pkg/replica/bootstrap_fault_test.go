@@ -43,8 +43,8 @@ type willing struct{}
 
 func (willing) Promise(context.Context, string, bootstrap.Promise) error { return nil }
 
-// begin runs the node's bootstrap on fsys, with others as its peers, until it ends or fails. It returns the
-// node's promise at that point.
+// begin runs the node's bootstrap on fsys with the given peers, until it ends or fails. It returns the node's promise
+// at that point.
 func (b *beginner) begin(fsys vfs.FS, others ...string) (p bootstrap.Promise, promised bool, err error) {
 	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: fsys, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second})
 	if err != nil {
@@ -150,13 +150,14 @@ func TestTroubleWhileItBegins(t *testing.T) {
 	require.NotZero(t, interrupted, "term 1 without entry 1 was met")
 }
 
-// halfway counts the disks that a failed BootstrapCluster left at term 1 without entry 1.
+// halfway checks whether a failed BootstrapCluster has stored term 1 on fsys, but not entry 1. If so, it increments
+// *count and requires that the replica reports no state.
 func halfway(t *testing.T, fsys *memfs.FS, count *int) {
 	t.Helper()
 	r, err := replica.Open(replica.Config{ID: nodeID(1), FS: fsys, Dir: "data", SegmentBytes: 1 << 20, Heartbeat: time.Second})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, r.Close()) }()
-	term, _ := r.Store().GetUint64([]byte("CurrentTerm")) // none yet: 0
+	term, _ := r.Store().GetUint64([]byte("CurrentTerm")) // 0 if no term is stored yet
 	last, err := r.Store().LastIndex()
 	require.NoError(t, err)
 	if term == 1 && last == 0 {

@@ -142,8 +142,7 @@ func TestCommitIsClamped(t *testing.T) {
 	}
 }
 
-// checkpointOf produces, on a cluster of its own, a checkpoint at an entry with
-// k records below it.
+// checkpointOf appends k records to a separate cluster, and returns a checkpoint that covers them.
 func checkpointOf(t testing.TB, k int) (*raft.SnapshotMeta, []byte) {
 	c := boot(t, 1, nil)
 	for i := range k {
@@ -174,8 +173,8 @@ func (p *puppet) install(to string, term uint64, meta *raft.SnapshotMeta, metaTe
 	return resp, err
 }
 
-// I7: a follower whose log conflicts with the leader's checkpoint and reaches
-// beyond it is emptied and goes on. Left to Raft it can never proceed.
+// I7: if a follower's log conflicts with the leader's checkpoint and reaches beyond it, the follower empties its log
+// and continues. If Raft handles the install by itself, the follower never makes progress.
 func TestInstallOverALongerDivergentLog(t *testing.T) {
 	t.Parallel()
 	meta, state := checkpointOf(t, 5)
@@ -219,7 +218,7 @@ func TestInstallOverALongerDivergentLog(t *testing.T) {
 			require.Equal(t, uint64(5), lowest)
 			require.Equal(t, []string{fmt.Sprint("new ", meta.Index+1), fmt.Sprint("new ", meta.Index+2)}, msgs)
 
-			// The node already holds a checkpoint at or below the start of its log.
+			// A checkpoint at or below the start of the node's log counts as already installed.
 			install, err = p.install(n.id, 4, meta, 4, state)
 			require.NoError(t, err)
 			require.True(t, install.Success)
@@ -345,7 +344,7 @@ func TestPrefaceRefusals(t *testing.T) {
 			n.r.Accept(far, tc.cert)
 			c.mu.Unlock()
 			require.NoError(t, near.SetDeadline(time.Now().Add(testPatience)))
-			_, _ = near.Write(tc.pre) // may be refused before it is whole
+			_, _ = near.Write(tc.pre) // the node may refuse the preface before it has read all of it
 			_, err := near.Read(make([]byte, 1))
 			require.ErrorIs(t, err, io.EOF)
 		})

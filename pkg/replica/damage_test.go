@@ -117,7 +117,7 @@ func ruin(t require.TestingT, fs *memfs.FS, name, how string, rng *rand.Rand) st
 	require.NoError(t, err)
 	end := len(b)
 	for end > 0 && b[end-1] == 0 {
-		end-- // preallocated
+		end-- // skip the preallocated zeros
 	}
 	if end == 0 {
 		return ""

@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
-// sick returns a cluster and its leader. Once on is set, the leader's disk answers the operations that match
-// when with then.
+// sick returns a cluster, its leader and a switch. While the switch is set, the leader's disk applies the given action
+// to every operation that matches the predicate.
 func sick(t *testing.T, when faultfs.Predicate, then faultfs.Action) (c *cluster, n *node, on *faultfs.Switch) {
 	switches := map[string]*faultfs.Switch{}
 	for i := 1; i <= 3; i++ {
@@ -43,7 +43,7 @@ type diskFault struct {
 	then faultfs.Action
 }
 
-// diskFaults returns the faults that are tried on both leaders and followers, together with more.
+// diskFaults returns the faults that are tried on both leaders and followers, plus the given ones.
 func diskFaults(more map[string]diskFault) map[string]diskFault {
 	faults := map[string]diskFault{
 		"write":              {faultfs.All(faultfs.Is(faultfs.Write), isSegment), faultfs.Fail(syscall.EIO)},
@@ -77,7 +77,7 @@ func TestALeadersDiskFails(t *testing.T) {
 				var fatal *replica.FatalError
 				require.ErrorAs(t, <-n.ended, &fatal)
 				r := n.detach()
-				_ = r.Close() // on a broken disk
+				_ = r.Close() // may fail, since the disk is broken
 				on.Set(false)
 				n.fs = n.fs.Crash(7)
 				n.start()

@@ -66,11 +66,11 @@ func (s *sim) follower() *node {
 	return nil
 }
 
-// ended waits for a node's Run and takes the node down.
+// ended waits for a node's Run to return, stops the node, and returns Run's error. It returns nil on timeout.
 func (s *sim) ended(n *node, within time.Duration) error {
 	select {
 	case err := <-n.ended:
-		n.ended <- err // for stop
+		n.ended <- err // put it back, because n.stop reads it too
 		require.Equal(s.t, err, n.stop())
 		return err
 	case <-time.After(within):
@@ -411,8 +411,8 @@ func TestADoubtEndsWithItsCause(t *testing.T) {
 	})
 }
 
-// A follower in a doubt that no voter can decide becomes ready again on an idle log. Its question makes the
-// leader announce its state.
+// A follower whose doubt no voter can resolve becomes ready again, even on an idle log. Its request for a comparison
+// makes the leader announce its state.
 func TestADoubtEndsOnAnIdleLog(t *testing.T) {
 	diverging(t, nil, func(s *sim) {
 		s.work(6 * unit)

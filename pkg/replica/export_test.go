@@ -94,7 +94,7 @@ func (r *Replica) RemovePeer(ctx context.Context, id string) error {
 	return r.RemovePeerFrom(ctx, id, r.Peers())
 }
 
-// BeforeStoring makes the replica call wait before Raft stores entries.
+// BeforeStoring sets a hook that the replica calls each time before Raft stores entries.
 func (r *Replica) BeforeStoring(wait func()) {
 	r.probe = &probe{stores: func(s *raftstore.Store) (raft.LogStore, raft.StableStore) { return waitingLog{s, wait}, s }}
 }
@@ -149,8 +149,8 @@ func (r *Replica) Flip(what string) {
 	defer f.mu.Unlock()
 	b := f.m.Encode()
 	le := binary.LittleEndian
-	fields := 2 + int(b[1])      // behind the version and the cluster
-	producer := fields + 6*8 + 4 // the first one
+	fields := 2 + int(b[1])      // after the version and the cluster id
+	producer := fields + 6*8 + 4 // where the first producer begins
 	keys := producer
 	for range le.Uint32(b[producer-4:]) {
 		keys += 37 + 20*int(b[keys+36])
@@ -178,8 +178,8 @@ func (r *Replica) Flip(what string) {
 	f.m = m
 }
 
-// Compared counts the announced states that agreed with this node's, differed,
-// and were of entries it does not remember.
+// Compared returns how many announced states agreed with this node's, how many differed, and how many were for entries
+// that the node does not remember.
 func (r *Replica) Compared() (agree, differ, unknown int) {
 	value := func(c prometheus.Counter) int {
 		reg := prometheus.NewRegistry()
@@ -199,12 +199,12 @@ func (r *Replica) IsInDoubt() bool {
 	return e != nil && e.detector.IsInDoubt()
 }
 
-// Doubt begins a doubt about an entry that no node remembers.
+// Doubt puts the node in doubt about its state at an entry that no node remembers.
 func (r *Replica) Doubt() {
 	r.engine.Load().detector.Differs(divergence.Note{Index: 1, Digest: 1}, "", 0)
 }
 
-// HoldApply keeps the state machine from applying anything until release.
+// HoldApply keeps the state machine from applying entries until the returned function is called.
 func (r *Replica) HoldApply() (release func()) {
 	f := r.engine.Load().fsm
 	f.mu.Lock()

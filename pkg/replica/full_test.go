@@ -77,7 +77,7 @@ func fullAt(t *testing.T, n int64, nodes int, leads bool) (ops int64) {
 		for i := range 20 {
 			c.produce(p, uint64(i), fmt.Sprintf("record %d", i))
 		}
-		// leads decides whether the leader has one of the full disks.
+		// Choose the nodes whose disks get full. The leader is among them if the test case asks for that.
 		l := c.leader()
 		sick := 0
 		for _, x := range c.up() {

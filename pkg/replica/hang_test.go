@@ -34,7 +34,7 @@ func TestAHungWriteEndsTheNode(t *testing.T) {
 	c.produce([16]byte{1}, 0, "before")
 	n.awaitNext(1)
 	n.await("ready", func(v replica.View) bool { return v.Ready })
-	c.eventually(func() bool { // a node that has just started is no candidate at first
+	c.eventually(func() bool { // a node that has just started delays its candidacy
 		for _, x := range c.up() {
 			if x != n && x.r.View().IsLeader {
 				_ = x.r.Transfer(context.Background(), id)

@@ -135,7 +135,7 @@ func (c *cluster) dial(from, to string) (net.Conn, error) {
 	return near, nil
 }
 
-// reach returns the replica of node to, or nil if node from cannot connect to it.
+// reach returns the replica of the destination node, or nil if the source node cannot connect to it.
 func (c *cluster) reach(from, to string) *replica.Replica {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -213,7 +213,7 @@ func (n *node) stop() error {
 	return err
 }
 
-// lose is stop with a power loss.
+// lose stops the node as a power loss does: data that was not synced may be lost.
 func (n *node) lose(seed uint64) {
 	crashed := n.fs.Crash(seed) // while it still runs
 	_ = n.stop()
@@ -322,7 +322,7 @@ func (n *node) await(what string, ok func(replica.View) bool) {
 	}
 }
 
-// awaitNext waits until n shows every record below off.
+// awaitNext waits until every record below the given offset is visible on n.
 func (n *node) awaitNext(off uint64) {
 	n.c.t.Helper()
 	if off == 0 {
@@ -388,7 +388,7 @@ func (c *cluster) eventually(ok func() bool, msg string, args ...any) {
 	require.Eventually(c.t, ok, testPatience, 2*time.Millisecond, append([]any{msg}, args...)...)
 }
 
-// awaitNext waits until all running nodes show every record below off.
+// awaitNext waits until every record below the given offset is visible on all running nodes.
 func (c *cluster) awaitNext(off uint64) {
 	c.t.Helper()
 	for _, n := range c.up() {
@@ -396,7 +396,7 @@ func (c *cluster) awaitNext(off uint64) {
 	}
 }
 
-// checkpoint makes each running node write a checkpoint once it shows every record below off.
+// checkpoint makes each running node write a checkpoint once every record below the given offset is visible on it.
 func (c *cluster) checkpoint(off uint64) {
 	c.t.Helper()
 	for _, n := range c.up() {

@@ -13,7 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// oldNode is the only node that cannot read topics in a test of overlapping.
+// oldNode is the only node in this file's tests whose version does not support topics.
 const oldNode = "old.0000000a"
 
 // overlap is the leader of three voters. A test can make it wait while it stores entries.
@@ -51,7 +51,8 @@ func overlapping(t *testing.T, test func(*testing.T, *overlap)) {
 	})
 }
 
-// begin holds the stores until resume, and runs call until it blocks.
+// begin keeps the leader from storing entries until o.resume is called. It starts the given function in a goroutine,
+// and waits until that blocks.
 func (o *overlap) begin(call func() error) <-chan error {
 	o.holds.Store(true)
 	result := make(chan error, 1)
@@ -60,7 +61,7 @@ func (o *overlap) begin(call func() error) <-chan error {
 	return result
 }
 
-// abandon begins a change, and gives up when it blocks.
+// abandon starts a membership change, and cancels its context once it blocks.
 func (o *overlap) abandon(change func(context.Context, string) error, id string) {
 	ctx, cancel := context.WithCancel(o.t.Context())
 	result := o.begin(func() error { return change(ctx, id) })
@@ -68,7 +69,7 @@ func (o *overlap) abandon(change func(context.Context, string) error, id string)
 	require.ErrorIs(o.t, <-result, context.Canceled)
 }
 
-// finish begins call, releases the stores, and returns the call's result.
+// finish starts the given function, lets the leader store entries again, and returns the function's result.
 func (o *overlap) finish(call func() error) error {
 	result := o.begin(call)
 	o.resume()

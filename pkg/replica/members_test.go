@@ -124,7 +124,7 @@ func TestBind(t *testing.T) {
 	require.Equal(t, n.id, c.leader().id)
 }
 
-// A crash at any operation inside Bootstrap can be followed by another one.
+// After a crash at any operation inside Bootstrap, the node can run Bootstrap again.
 func TestBootstrapCrashesAnywhere(t *testing.T) {
 	c := newCluster(t, nil)
 	n := c.add(nodeID(1))

@@ -11,8 +11,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 )
 
-// promoted boots two nodes and adds a third, young. While late is stopped, young becomes a voter and gets more
-// records. before resets the leader's disk to its state before the promotion.
+// promoted boots two nodes, "lead" and "late", and adds a third, "young". While "late" is stopped, "young" becomes a
+// voter and gets more records. The returned function resets the leader's disk to its state before the promotion.
 func promoted(t *testing.T) (c *cluster, lead, late, young *node, before func()) {
 	c = boot(t, 2, nil)
 	c.produce([16]byte{1}, 0, numbered(0, 10)...)
@@ -88,9 +88,9 @@ func TestANodeThatComesBackLeavesTheLeaderInPeace(t *testing.T) {
 	})
 }
 
-// replacedAndRestored returns a cluster in which young has replaced a voter, and has all 40 records. The removed voter
-// runs again, the leader is gone, and old is stopped with a disk from before the removal. old and the removed voter are
-// a majority of their configuration, which does not name young.
+// replacedAndRestored boots c and replaces one voter with the node "young", which has all 40 records. Afterwards the
+// removed voter runs again, the leader is gone, and the node "old" is stopped with a disk from before the removal.
+// "old" and the removed voter are a majority of their configuration, which does not include "young".
 func replacedAndRestored(t *testing.T, c *cluster) (old, young *node) {
 	c.boot(3)
 	c.produce([16]byte{1}, 0, numbered(0, 10)...)
@@ -124,7 +124,7 @@ func TestANodeFromBeforeAReplacementAsksAWitness(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.Witnesses = func() []string { return []string{nodeID(4)} } })
 		net := pathsOf(c)
 		old, young := replacedAndRestored(t, c)
-		net.lose(young, old, every) // its requests, so that the other two have time for an election
+		net.lose(young, old, every) // drop the new voter's requests, so that the other two have time for an election
 		old.start()
 		time.Sleep(15 * time.Second)
 		net.lose(young, old, nil)

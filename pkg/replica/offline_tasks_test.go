@@ -339,7 +339,7 @@ func TestALogOfAnotherClusterEndsTheNode(t *testing.T) {
 	n.fs = fs
 	n.start()
 	err := <-n.ended
-	n.ended <- err // for stop
+	n.ended <- err // put it back, because n.stop reads it too
 	var fatal *replica.FatalError
 	var mismatch *identity.MismatchError
 	require.ErrorAs(t, err, &fatal)

@@ -46,7 +46,7 @@ func stopped(t testing.TB) (*memfs.FS, string) {
 		}
 	}
 	more(15)
-	require.NoError(t, n.r.Checkpoint()) // one below the later floor; others are automatic
+	require.NoError(t, n.r.Checkpoint()) // a checkpoint below the lowest position set later; others are automatic
 	more(25)
 	require.NoError(t, n.r.Checkpoint())
 	more(40)

@@ -45,8 +45,9 @@ type stoppedTopics struct {
 	records []savedRecord
 }
 
-// stopWithTopics returns a node with records from before topics, refused parts, a deleted name that
-// returned, and an empty topic. Topics without an age have given up their records below floor.
+// stopWithTopics returns a stopped node. It has records from before topics were enabled, refused parts, a topic that
+// was deleted and created again, and an empty topic. Topics without their own retention age keep no records below the
+// given floor.
 func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 	c := newCluster(t, func(cfg *replica.Config) { cfg.SegmentBytes, cfg.CheckpointEntries, cfg.Dir = 4096, 8, "/data" })
 	n := c.startNamed("n1")
@@ -119,7 +120,7 @@ func stopWithTopics(t *testing.T, floor int) (s stoppedTopics) {
 	return s
 }
 
-// only returns the records [from, to) of a topic.
+// only filters the saved records: it returns those of one topic with offsets in [from, to).
 func (s stoppedTopics) only(topic string, from, to record.Offset) (all []savedRecord) {
 	for _, r := range s.records {
 		if r.topic == topic && from <= r.offset && r.offset < to {
@@ -167,7 +168,7 @@ func recordsOfExport(t *testing.T, file []byte) (all []savedRecord) {
 
 func TestExportImportAndRecoverKeepTopics(t *testing.T) {
 	t.Parallel()
-	// Before topics were enabled, at that moment, inside a batch, and behind almost everything.
+	// The floor lies before topics were enabled, at that moment, inside a batch, and near the end of the log.
 	for _, floor := range []int{3, 6, 53, 170} {
 		t.Run(fmt.Sprint("floor ", floor), func(t *testing.T) {
 			t.Parallel()

@@ -74,8 +74,8 @@ func TestRepeatedBatchesInFlightAreAppendedOnce(t *testing.T) {
 // past holds batches that were appended once and are sent again, with the verdicts that they must get.
 type past struct {
 	t       *testing.T
-	batches []replica.Batch  // a producer's, in sequence
-	results []replica.Result // of the first time
+	batches []replica.Batch  // one producer's batches, in sequence
+	results []replica.Result // their results when they were first appended
 	keyed   replica.Batch
 	keyedAt uint64
 }
@@ -174,7 +174,7 @@ func TestRepeatsAreRecognisedForEver(t *testing.T) {
 		n.await("ready", func(v replica.View) bool { return v.Ready })
 	}
 	require.NoError(t, old.r.Transfer(ctx, ""))
-	for c.leader() == old { // until it has noticed
+	for c.leader() == old { // until the old leader has noticed that it no longer leads
 		<-old.r.Changes()
 	}
 	h.repeat(c.leader(), "by the next leader")

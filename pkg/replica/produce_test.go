@@ -186,7 +186,7 @@ func TestOutcomesWhenRaftStops(t *testing.T) {
 	require.Equal(t, proposed && len(pending) > 0, unknown > 0)
 }
 
-// I13: leadership is handed on without a batch of unknown outcome.
+// I13: a leadership transfer leaves no batch with an unknown outcome.
 func TestTransferDrainsFirst(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c := boot(t, 3, nil)
@@ -232,8 +232,8 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 	})
 }
 
-// I25: a transfer to a voter that is behind and away, tried again and again, leaves a leader
-// that takes records.
+// I25: the leader still accepts records after repeated attempts to transfer leadership to a voter that is behind and
+// down.
 func TestTransferToAnAbsentVoterLeavesTheLeaderWorking(t *testing.T) {
 	t.Parallel()
 	c := boot(t, 3, nil)

@@ -17,8 +17,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// storing is a cluster in virtual time in which the leader and its followers take some time to
-// store entries.
+// storing returns a cluster and its leader, for use in virtual time. The leader and the followers take the given times
+// to store entries.
 func storing(t *testing.T, leads, follows time.Duration, off ...replica.Switch) (s *sim, leader *node) {
 	var slow atomic.Value // the id of the leader; empty: everything is fast
 	slow.Store("")
@@ -51,7 +51,7 @@ func TestACommitTakesOneSync(t *testing.T) {
 		testutil.Bubble(t, func(t *testing.T) {
 			s, l := storing(t, sync, sync, off...)
 			shortest = time.Hour
-			for i := range 10 { // the cluster stores entries of its own between them
+			for i := range 10 { // several tries, because the cluster's own entries can delay a record
 				began := time.Now()
 				p, err := l.r.Submit(one(fmt.Sprint(i)))
 				require.NoError(t, err)

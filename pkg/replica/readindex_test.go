@@ -73,7 +73,7 @@ func (c *gated) Close() error {
 	return c.Conn.Close()
 }
 
-// until waits while blocked returns true. It calls blocked under the gate's mu.
+// until waits as long as the given condition is true. It evaluates the condition under the gate's mu.
 func (c *gated) until(blocked func() bool) error {
 	for {
 		c.g.mu.Lock()
@@ -159,7 +159,7 @@ func slowLeader(t *testing.T, off ...replica.Switch) (*cluster, *node, *gate) {
 	}
 }
 
-// leaderBut waits until a node other than old leads.
+// leaderBut waits until a node other than the given one leads, and returns that leader.
 func (c *cluster) leaderBut(old *node) *node {
 	for {
 		for _, n := range c.up() {
@@ -183,7 +183,8 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 				c, old, g := slowLeader(t, off...)
 				defer c.close()
 				defer g.open()
-				// Until a follower is ready it reads at the leader too, and its round would take the held answer.
+				// A follower that is not ready calls ReadIndex on the leader too, and that call's round would consume
+				// the held answer.
 				for _, n := range c.up() {
 					n.await("is ready", func(v replica.View) bool { return v.Ready })
 				}
@@ -235,7 +236,7 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 				_, err = old.r.ReadIndex(bounded)
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 
-				// Nor does it report a position as unknown just because it lacks it.
+				// The deposed leader also does not report a position as unknown just because its own log ends earlier.
 				var behind *replica.BehindError
 				require.ErrorAs(t, old.r.WaitPosition(ctx, 3, 50*time.Millisecond), &behind)
 

@@ -33,7 +33,8 @@ func TestANodeFromThePastWaitsForARepairingVoter(t *testing.T) {
 	}
 }
 
-// I27: the other 29 records are intact, and an operator can save them.
+// I27: the only copy of 30 records has one damaged record. No node may lead, because the other 29 are intact and an
+// operator can save them.
 func TestANodeFromThePastElectsNoLeaderWhileTheOnlyCopyIsDamaged(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
@@ -132,7 +133,7 @@ func TestANodeFromThePastAsksARepairingVoterThatStartsLater(t *testing.T) {
 		old, late := rest[0], rest[1]
 		before := old.fs.Kill()
 		c.produce([16]byte{1}, 5, numbered(5, 10)...)
-		time.Sleep(2 * time.Second) // late hears of old's frontier
+		time.Sleep(2 * time.Second) // node "late" learns the frontier of node "old"
 		_ = late.stop()
 		c.produce([16]byte{1}, 10, numbered(10, 20)...)
 		c.produce([16]byte{1}, 20, numbered(20, 40)...)

@@ -29,7 +29,7 @@ func (n *node) flipAt(data []byte, header bool) {
 		require.NoError(n.c.t, err)
 		if at := bytes.Index(b, data); at >= 0 {
 			if header {
-				at -= 40 // into the index
+				at -= 40 // the header's field for the entry index
 			}
 			require.NoError(n.c.t, n.fs.Corrupt(name, int64(at), 4))
 			return
@@ -204,7 +204,7 @@ func TestEntriesAreTakenOnlyWithProof(t *testing.T) {
 	require.False(t, run(t, replica.NoProof), "without the rule the test must see it")
 }
 
-// firstStale answers as stale in the place of every peer, the first few times.
+// firstStale is a repair.Source that offers altered entries (see the type stale) before each honest peer's entries.
 type firstStale struct {
 	peers
 	stale string
@@ -301,8 +301,8 @@ func TestDamageOfASingleNode(t *testing.T) {
 	require.NoError(t, r.Close())
 }
 
-// A node that found damage delays its candidacy for two election timeouts, and no longer. Once in some hundred
-// runs the others need more time, because their vote is split.
+// A node that found damage delays its candidacy for two election timeouts, and no longer. Once in several hundred runs
+// the others need more time because their vote is split, so the test tolerates one win of the damaged node.
 func TestADamagedNodeDelaysItsCandidacy(t *testing.T) {
 	twice := func(t *testing.T, times int, off ...replica.Switch) bool {
 		damaged := 0

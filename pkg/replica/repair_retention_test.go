@@ -54,7 +54,7 @@ func (s *retaining) removeBase(n *node) {
 	s.remove(n, "data/checkpoints", path.Base(files(s.t, n.fs, "checkpoint")[0]))
 }
 
-// write appends records, and leaves retention the time to follow.
+// write appends records, and waits for retention to catch up.
 func (s *retaining) write(records int) {
 	for range records {
 		s.put([16]byte{1})
@@ -63,7 +63,7 @@ func (s *retaining) write(records int) {
 	time.Sleep(3 * time.Second)
 }
 
-// hasAll checks that n has every acknowledged record from the position lowest on.
+// hasAll checks that n has every acknowledged record at or above the given position.
 func (s *retaining) hasAll(n *node, lowest uint64) {
 	s.eventually(func() bool { return n.r.Stats().AppliedIndex == s.leader().r.Stats().AppliedIndex }, "%s catches up", n.id)
 	first, msgs := n.read()
@@ -74,8 +74,9 @@ func (s *retaining) hasAll(n *node, lowest uint64) {
 	}
 }
 
-// I34: a node is damaged while it is away. Meanwhile retention moves the others' starts by any distance and stops, and
-// they take more checkpoints. The node must get all retained records back, and pass them on to a new node.
+// I34: a node is damaged while it is down. Meanwhile retention advances the start of the other nodes' logs by a random
+// distance and then stops, and those nodes take more checkpoints. The node must get all retained records back, and pass
+// them on to a new node.
 func TestARepairDropsNoRetainedRecord(t *testing.T) {
 	first := simSeed(t)
 	for kind, ruin := range baseDamage {
@@ -212,7 +213,7 @@ func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
 	})
 }
 
-// The state in memory is the last copy, so the nodes go on and write it down.
+// The state in memory is the last copy, so the nodes keep running and write new checkpoints from it.
 func TestRunningNodesThatLoseAllCheckpointsTakeNewOnes(t *testing.T) {
 	retention(t, 1, replica.Retain{}, nil, nil, func(s *retaining) {
 		lowest := s.overtake(200)
@@ -240,7 +241,7 @@ func (s *retaining) loseCheckpoints(nodes ...*node) {
 	}
 }
 
-// doubt returns the Doubt of a stopped node's verdict.
+// doubt verifies a stopped node offline, and returns the Doubt field of the result.
 func (n *node) doubt() string {
 	o, err := offline.Open(n.fs, ".", "data")
 	require.NoError(n.c.t, err)

@@ -49,7 +49,7 @@ func (n *node) awaitRepair() {
 	var ended error
 	select {
 	case ended = <-n.ended:
-		n.ended <- ended // for stop
+		n.ended <- ended // put it back, because n.stop reads it too
 	default:
 	}
 	require.Fail(n.c.t, "not repaired", "%s: %s, %d damaged, waits for %q, ended with: %v", n.id, s.State, s.Damaged, n.r.WaitsFor(), ended)

@@ -92,8 +92,8 @@ func TestAnOldLogIsReplacedByACheckpoint(t *testing.T) {
 	})
 }
 
-// goesBackAndGetsSome starts old on an earlier disk, and lets it catch up until enough returns true. Then whole
-// stops again, and no node may lead until it is back.
+// goesBackAndGetsSome starts the node "old" on an earlier disk, and lets it catch up from the node "whole" until
+// enough() returns true. Then "whole" stops again, and no node may lead until it is back.
 func (c *cluster) goesBackAndGetsSome(net *paths, old *node, before *memfs.FS, whole, late *node, enough func() bool) {
 	_ = old.stop()
 	_ = whole.stop()

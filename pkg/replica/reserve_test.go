@@ -286,7 +286,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 				if _, err = x.Result(); err == nil {
 					next++
 				}
-				time.Sleep(20 * time.Millisecond) // a megabyte a second, on disks of four
+				time.Sleep(20 * time.Millisecond) // 1 MB a second, on disks of 4 MiB
 			}
 			if off != nil {
 				require.Positive(t, full(), "without a reserve the disk gets full")

@@ -17,8 +17,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// I18: a block keeps a topic for an hour. An entry that lowers its age is in flight when the leader raises the floor
-// of that lower age for another topic.
+// I18: the configuration declares a retention age of an hour for a topic. An entry that lowers this age is in flight
+// when the leader raises the floor of the lower age for another topic. The declared topic must keep its records.
 func TestAFloorSparesADeclaredTopicWhoseLowerAgeIsInFlight(t *testing.T) {
 	const source, short = "00000000-0000-4000-8000-000000000001", 5 * time.Second
 	bind := func(ctx context.Context, r *replica.Replica, age time.Duration) error {

@@ -16,8 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
-// lostMemory returns a stopped cluster of three. whole has all records, old had them but went back to an
-// earlier disk, and late was away while the last ones were written.
+// lostMemory returns a stopped cluster of three. The node "whole" has all records. The node "old" had them, but went
+// back to an earlier disk. The node "late" was down while the last records were written.
 func lostMemory(t *testing.T, off ...replica.Switch) (c *cluster, whole, old, late *node) {
 	c = boot(t, 3, nil, off...)
 	p := [16]byte{1}
@@ -51,7 +51,7 @@ func TestARolledBackNodeElectsNoLeaderThatLacksItsEntries(t *testing.T) {
 		c, whole, old, late := lostMemory(t)
 		old.start()
 		late.start()
-		time.Sleep(2 * time.Second) // the whole one takes longer to start
+		time.Sleep(2 * time.Second) // the node with all records takes longer to start
 		whole.start()
 		require.Equal(t, whole, c.leader())
 		c.requireNumbered(40)
@@ -71,7 +71,7 @@ func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
 			}
 			old.awaitNext(40)
 			late.awaitNext(40)
-			time.Sleep(5 * time.Second) // late learns how far old's log reaches
+			time.Sleep(5 * time.Second) // node "late" learns how far the log of node "old" reaches
 			_ = late.stop()
 			c.produce([16]byte{1}, 40, numbered(40, 50)...)
 			c.close()
@@ -91,8 +91,8 @@ func TestANodeThatKnowsOfItsPastWaitsForASilentVoter(t *testing.T) {
 	}
 }
 
-// The node remembers what it learnt about its past. The complete node stops again before the old one has
-// fetched anything, and no node leads until it is back.
+// A rolled-back node remembers across a restart that it has lost entries. The node with all records stops again before
+// the rolled-back node has fetched any, and no node leads until it is back.
 func TestARolledBackNodeRemembersItsLossAcrossARestart(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, whole, old, late := lostMemory(t)

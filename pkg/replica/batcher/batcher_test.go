@@ -23,7 +23,7 @@ type slowCommit struct {
 
 	mu      sync.Mutex
 	flying  int   // guarded by mu
-	most    int   // of flying, so far; guarded by mu
+	most    int   // the most entries in flight at once so far; guarded by mu
 	entries []int // batches in each entry; guarded by mu
 }
 
@@ -56,7 +56,7 @@ func (f *slowFuture) Response() any {
 }
 func (f *slowFuture) Index() uint64 { return 1 }
 
-// batching runs test in virtual time, with a batcher whose entries need the duration takes to commit.
+// batching runs a test in virtual time, with a batcher whose entries each take the given time to commit.
 func batching(t *testing.T, takes time.Duration, test func(t *testing.T, b *Batcher, s *slowCommit)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s := &slowCommit{takes: takes}
@@ -100,7 +100,7 @@ func TestSmallEntriesAreNotInFlightTogether(t *testing.T) {
 	})
 }
 
-// A new term ends only the batches that were checked before it, wherever they are in the queue.
+// A new term fails only the batches whose check ran in an earlier term, wherever they are in the queue.
 func TestACheckHoldsForOneTerm(t *testing.T) {
 	batching(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		var term atomic.Uint64
@@ -130,8 +130,8 @@ func TestACheckHoldsForOneTerm(t *testing.T) {
 	})
 }
 
-// I32: another leader may have given the request id to other records. The machine would then finish the input
-// without its output.
+// I32: a queued batch with a request id and a done mark fails if the term changes. Another leader may have used the
+// request id for other records. The machine would then mark the input as done without appending its output.
 func TestAKeyedDoneDoesNotOutliveItsTerm(t *testing.T) {
 	batching(t, time.Millisecond, func(t *testing.T, b *Batcher, s *slowCommit) {
 		var term atomic.Uint64

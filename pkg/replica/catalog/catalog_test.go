@@ -75,7 +75,7 @@ func (n *node) tail(name string) <-chan error {
 
 var enable = entry.SetLimits(entry.Limits{Max: 9})
 
-// write returns an entry with one record for each topic, or one without parts if there are none.
+// write returns an entry with one record for each topic. If no topic is given, the entry has one record and no parts.
 func write(time int64, topics ...string) []byte {
 	b, records := entry.Batch{Count: uint32(max(len(topics), 1)), Timestamp: time}, []byte{1, 'x'}
 	if topics == nil {
@@ -91,7 +91,8 @@ func change(op entry.Op, name string) []byte {
 	return entry.ChangeTopic(entry.TopicChange{Op: op, Name: name})
 }
 
-// A follower waits for Changes before a backup, which must not miss a rewind.
+// Before a backup, a follower waits until its count of Changes has reached the leader's. So a rewind must count only
+// once it is visible, or the backup could miss it.
 func TestARewindCountsAsAChangeOnceItShows(t *testing.T) {
 	n, name := open(t), record.Consumer{Topic: "a", Name: "c"}
 	n.apply(enable, write(1, "a"))

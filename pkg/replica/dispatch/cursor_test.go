@@ -14,7 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// next requires that billing delivers the record at offset, and returns its done.
+// next requires that the cursor "billing" delivers the record at offset. It returns the token that marks the record as
+// done.
 func (l *leader) next(done string, offset record.Offset) string {
 	l.t.Helper()
 	s, err := l.d.Next(l.ctx, alice, billing, done, time.Minute)

@@ -22,7 +22,8 @@ var (
 	patient = dispatch.Ask{Wait: dispatch.MaxWait}
 )
 
-// receive requires that mail delivers want, as "offset/attempt ...", and returns the receipts.
+// receive requires that the queue "mail" makes the wanted deliveries, written as "offset/attempt ...". It returns their
+// receipts.
 func (l *leader) receive(ask dispatch.Ask, want string) (receipts []string) {
 	l.t.Helper()
 	deliveries, _, err := l.d.Receive(l.ctx, alice, mail, ask)
@@ -35,7 +36,7 @@ func (l *leader) receive(ask dispatch.Ask, want string) (receipts []string) {
 	return receipts
 }
 
-// receiveAfter is receive for one record, which has to come after exactly that time.
+// receiveAfter is like receive for a single record, which must arrive after exactly d.
 func (l *leader) receiveAfter(d time.Duration, want string) string {
 	l.t.Helper()
 	began := time.Now()
@@ -252,14 +253,14 @@ func TestRecordsOfOneKeyGoInOrder(t *testing.T) {
 		for _, receipt := range append(r, l.receive(all, "7/1")...) {
 			l.ack(dispatch.Done, receipt, machine.Accepted)
 		}
-		l.receiveAfter(lease, "1/1") // its worker has the lease from before the change
+		l.receiveAfter(lease, "1/1") // the record's worker still has the lease from before the setting changed
 		l.elect()
 		l.receiveAfter(time.Second, "1/1")
 	})
 }
 
-// A record that the new leader appended does not wait for earlier leases, also if it comes before the first
-// receiver.
+// A record with a new key that the new leader appended does not wait for an earlier leader's leases, even if it was
+// appended before the first Receive of the term.
 func TestANewKeyDoesNotWaitForAnEarlierLeader(t *testing.T) {
 	lead(t, func(_ *testing.T, l *leader) {
 		l.set(entry.SetsByKey, entry.Settings{ByKey: true})

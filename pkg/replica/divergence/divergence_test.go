@@ -62,7 +62,7 @@ func TestNotes(t *testing.T) {
 				require.Equal(t, k*10, digest)
 			}
 		}
-		// The first of them still needs its own comparison. After that no announcement is due.
+		// The first note still needs an announcement that compares it. After that no announcement is due.
 		require.Equal(t, i == 1, s.IsDue(), i)
 	}
 	_, ok := s.Find(0)

@@ -23,7 +23,7 @@ func TestFrontiersOnlyRise(t *testing.T) {
 	}
 }
 
-// The node ignores anything but frontiers in the field for frontiers, and never keeps more than maxNodes of them.
+// A node ignores data from a peer that does not decode as frontiers, and never keeps more than maxNodes frontiers.
 func TestFrontiersFromPeers(t *testing.T) {
 	a, b := newFrontiers("n"), newFrontiers("n")
 	for i := range 2 * maxNodes {

@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/pkg/raftstore"
 )
 
-// The restored node a may have elected b, which is repairing. A second vote in that term would give two entries the
-// same index and term.
+// The restored node "a" may have elected node "b", which is repairing. A second vote in that term would give two
+// entries the same index and term.
 func TestTheTermOfARepairingNodeIsNotFree(t *testing.T) {
 	old := raftstore.EntryID{Index: 10, Term: 2}
 	for name, tc := range map[string]struct {

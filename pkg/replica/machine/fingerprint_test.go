@@ -50,7 +50,7 @@ func TestFingerprint(t *testing.T) {
 		"kept":     func(m *Machine) { front(m).kept-- },
 		"order":    func(m *Machine) { m.producers.order.MoveToBack(m.producers.order.Front()) },
 		"keys":     func(m *Machine) { m.keys.add([16]byte{9, 9}, 1) },
-		"a key": func(m *Machine) { // of the sixteenth that is looked at
+		"a key": func(m *Machine) { // changes all keys, since a fingerprint covers only a sixteenth of them
 			for k := range m.keys.byKey {
 				m.keys.byKey[k] ^= 1 << 30
 			}

@@ -121,8 +121,8 @@ func TestRequestKeysExpireByPlaceInTheLog(t *testing.T) {
 	require.Equal(t, []uint64{2, 3, 4}, order)
 }
 
-// I2, I3: a machine restored from the state at any entry, and given the entries
-// again from any earlier one on, ends up where the first one did.
+// I2, I3: a machine is restored from the state at any entry, and the log is replayed from any earlier entry. The
+// machine ends in the same state as one that was never restored.
 func TestRestartAtEveryEntryAppliesNothingTwice(t *testing.T) {
 	seed := int64(7)
 	t.Logf("seed %d", seed)

@@ -18,7 +18,7 @@ const (
 	thirdUUID  = "cccccccc-0000-4000-8000-000000000003"
 )
 
-// target is a machine that goes through a checkpoint after each entry.
+// target is a machine that is checkpointed and restored after each entry.
 type target struct {
 	*machine.Machine
 	t *testing.T
@@ -76,7 +76,7 @@ func TestOnlyTheOriginWritesACopyUntilThePromotion(t *testing.T) {
 	m.want(machine.Conflict, binding(entry.Binding{Name: "taken", SourceID: 6, TargetID: 2, First: 5}))
 	m.want(machine.NotFound, binding(entry.Binding{Name: "unmatched", SourceID: 6}))
 	m.want(machine.Accepted, binding(entry.Binding{Name: "t", SourceID: 7, First: 10, Seen: 20, Age: time.Hour}))
-	m.want(machine.Accepted, binding(entry.Binding{Name: "t", SourceID: 7, First: 15, Age: time.Hour})) // of a second mirror
+	m.want(machine.Accepted, binding(entry.Binding{Name: "t", SourceID: 7, First: 15, Age: time.Hour})) // as a second mirror would send it
 	m.want(machine.Conflict, binding(entry.Binding{Name: "t", SourceID: 8, First: 10}))
 	m.want(machine.Mirrored, writing("t"))
 	m.want(machine.Mirrored, entry.ChangeTopic(entry.TopicChange{Op: entry.Start, Name: "t", First: 99}))
@@ -152,7 +152,8 @@ func TestACutChangeOfAMirrorIsRefused(t *testing.T) {
 	}
 }
 
-// On the way back, the topic has the age from before the first promotion.
+// In a failback, the target's topic still has its retention age from before the first promotion. The source's age
+// replaces it.
 func TestANewCopyGetsTheAgeOfItsSource(t *testing.T) {
 	m := newTarget(t)
 	m.want(machine.Accepted, entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "t", Age: time.Second}))

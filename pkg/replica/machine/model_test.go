@@ -20,7 +20,7 @@ var onceSeed = flag.Uint64("once-seed", 1, "first seed of the differential test 
 // knows the most recent producers, ordered by their last batch, and the last record.Window batches of each in its
 // current epoch. It knows the most recent request keys, ordered by their first record.
 type history struct {
-	producers, keys int // the caps
+	producers, keys int // how many producers and keys the tables hold at most
 	next            record.Offset
 	placed          []placed // everything that took a sequence, in log order
 	keyed           []keyed  // every key that was added, in log order
@@ -37,8 +37,8 @@ type keyed struct {
 	offset record.Offset
 }
 
-// of returns a producer's batches in its current epoch, since it was last unknown. They are nil if the
-// producer is not known.
+// of looks up a producer. It returns the batches of the producer's current epoch since the producer last entered the
+// table, or nil batches if the producer is not known.
 func (m *history) of(id [16]byte) (owner uint64, epoch uint32, batches []placed) {
 	others := map[[16]byte]bool{}
 	last := -1
@@ -134,7 +134,7 @@ type script struct {
 
 func (s *script) next() entry.Batch {
 	r := s.rng
-	if r.IntN(8) == 0 { // directly to a node
+	if r.IntN(8) == 0 { // a batch without a producer, as if sent directly to a node
 		h := entry.Batch{Count: 1 + r.Uint32N(3)}
 		if r.IntN(2) == 0 {
 			h.Count, h.Key = 1, [16]byte{byte(1 + r.IntN(12))}
@@ -148,9 +148,9 @@ func (s *script) next() entry.Batch {
 		last := sent[n-1]
 		h.Epoch, h.FirstSeq = last.Epoch, last.FirstSeq+uint64(last.Count)
 		switch r.IntN(16) {
-		case 0, 1, 2, 3, 4: // again, from anywhere in the window and a little beyond
+		case 0, 1, 2, 3, 4: // repeat a batch from the window, or a slightly older one
 			h = sent[n-1-r.IntN(min(n, record.Window+2))]
-		case 5: // with another count
+		case 5: // repeat a batch with another count
 			h = sent[n-1-r.IntN(n)]
 			h.Count = 1 + r.Uint32N(4)
 		case 6:
@@ -214,7 +214,8 @@ func TestOnceAgainstTheWholeLog(t *testing.T) {
 	}
 }
 
-// The figures README states, and that full tables fit a checkpoint.
+// The machine remembers 4,096 producers with five batches each, and 65,536 request keys. The full tables fit into a
+// checkpoint.
 func TestTheWindow(t *testing.T) {
 	m := New()
 	id := func(i int) (id [16]byte) {

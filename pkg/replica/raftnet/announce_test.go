@@ -17,7 +17,8 @@ func TestACommitWaitsOnlyWhileEntriesFollowClosely(t *testing.T) {
 			defer tr.push.mu.Unlock()
 			f(&tr.push.pace)
 		}
-		// waiting returns how many of 100 commits wait, if an entry follows each after gap.
+		// waiting makes 100 commits, each followed by an entry after the given gap. It returns how many of them delay
+		// their announcement.
 		waiting := func(news int, gap time.Duration) (n int) {
 			for range 100 {
 				tr.Committed(news)

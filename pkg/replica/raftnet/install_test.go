@@ -14,8 +14,9 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// A follower closes the connection when it installs a checkpoint. An attempt without the state would end
-// with a timeout, and a short retention would overtake the follower meanwhile, again and again.
+// A follower closes the connection when it installs a checkpoint, so the leader retries. A retry that lacked the
+// checkpoint's state would time out. With a short retention, the leader's log would meanwhile move past the follower,
+// again and again.
 func TestEveryAttemptSendsTheWholeCheckpoint(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		const peer = "b.00000002"

@@ -54,7 +54,8 @@ func TestPersistEnds(t *testing.T) {
 	})
 }
 
-// I15: the codec wraps the errors of a connection, and Raft still sees no timeout.
+// I15: the transport retries after a timeout even though the codec wraps the connection's error, so Raft never sees the
+// timeout.
 func TestATimeoutIsRetried(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 1, nil)

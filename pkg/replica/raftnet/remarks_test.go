@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A follower's remarks reach the leader together with the state of its disk. A leader that knows neither sees
-// an id.
+// A follower's remarks reach the leader together with the state of its disk. A leader whose version supports neither
+// takes the whole field for a node id.
 func TestRemarksInAnAnswer(t *testing.T) {
 	answer := func() raft.RPCResponse {
 		return raft.RPCResponse{Response: &raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: []byte("n1.00000001")}, Success: true}}

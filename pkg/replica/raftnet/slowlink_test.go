@@ -35,7 +35,7 @@ func (c *narrowConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// SetWriteDeadline does nothing, since the wait in Write stands for the reading.
+// SetWriteDeadline does nothing, because the delay in Write simulates time spent on reading.
 func (c *narrowConn) SetWriteDeadline(time.Time) error { return nil }
 
 func (c *narrowConn) pay() {

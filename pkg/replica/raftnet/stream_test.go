@@ -37,7 +37,7 @@ type lagging struct {
 	leader, follower *Transport
 	log              []*raft.Log
 	dials            atomic.Int32
-	perCall          int  // entries that the library passes
+	perCall          int  // how many entries the Raft library passes in one call
 	refuses          bool // new connections fail
 
 	mu     sync.Mutex
@@ -55,8 +55,8 @@ func (c slowConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// newLagging returns a leader of that many entries. accept takes the follower's connections; if it is nil, the
-// follower's Transport does.
+// newLagging returns a leader with the given number of entries, and its follower. The accept function receives the
+// follower's connections; if it is nil, the follower's Transport does.
 func newLagging(t *testing.T, entries int, accept func(net.Conn)) *lagging {
 	l := &lagging{perCall: 4 * perRequest}
 	for i := range entries {
@@ -125,7 +125,8 @@ func (l *lagging) has() []*raft.Log {
 	return l.stored
 }
 
-// step makes one call as the library does, and returns the entries that the library then counts for the follower.
+// step makes one AppendEntries call as the Raft library does. It returns how many entries the library then believes the
+// follower to have.
 func (l *lagging) step(t *testing.T, counted int) (int, raft.AppendEntriesResponse, error) {
 	req := &raft.AppendEntriesRequest{
 		RPCHeader: rpcHeader(leaderID), Term: 1, PrevLogEntry: uint64(counted), PrevLogTerm: 1, LeaderCommitIndex: uint64(counted),
@@ -158,7 +159,7 @@ func (l *lagging) open() int {
 	return len(l.leader.conns)
 }
 
-// I9: network and disk work at the same time, and no request is larger for it.
+// I9: the follower's network and disk work at the same time, without requests getting larger.
 func TestAFollowerReadsTheNextRequestWhileItStores(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		const requests = 20
@@ -180,7 +181,8 @@ func TestAFollowerReadsTheNextRequestWhileItStores(t *testing.T) {
 	})
 }
 
-// The library gets the outcome of an ordinary request, whatever happens to a request of the stream.
+// If a request on the stream fails in any way, the transport sends an ordinary request, and the Raft library gets that
+// request's outcome.
 func TestAFailedStreamGivesWayToAnOrdinaryRequest(t *testing.T) {
 	faults := map[string]func(*lagging, raft.RPC){
 		"an error":  func(_ *lagging, rpc raft.RPC) { rpc.Respond(nil, errors.New("no")) },
@@ -238,7 +240,8 @@ func TestTheLibraryLearnsOfANewerTermDuringAStream(t *testing.T) {
 	})
 }
 
-// An answer belongs to its own entries, also if the library asks for others.
+// An answer on the stream counts only for the entries of its own request, even if the Raft library has moved on to
+// other entries.
 func TestAStreamAnswersOnlyForItsEntries(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 8*perRequest, nil)
@@ -278,7 +281,8 @@ func TestAStreamReportsItsAnswers(t *testing.T) {
 	})
 }
 
-// A stream of a full request and a small rest would double the follower's syncs.
+// If a stream followed each full request with a small one for the remaining entries, the follower would sync twice as
+// often.
 func TestAStreamSendsOnlyFullRequests(t *testing.T) {
 	for perCall := perRequest + 1; perCall <= 3*perRequest; perCall++ {
 		testutil.Bubble(t, func(t *testing.T) {
@@ -323,7 +327,7 @@ func TestAnAbandonedStreamCloses(t *testing.T) {
 	})
 }
 
-// I16: the answer to a request that went ahead of a read says nothing about the time after the read.
+// I16: the answer to a request that was sent before a read began does not confirm the leader for that read.
 func TestARequestAheadOfAReadDoesNotConfirmIt(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		l := newLagging(t, 6*perRequest, nil)

@@ -21,7 +21,7 @@ import (
 
 const transportCluster = "00000000-0000-4000-8000-000000000000"
 
-// link is two transports, a dialling b.
+// link returns two transports. Transport "a" dials transport "b".
 func link(t *testing.T, r planted.Transport) (a, b *Transport) {
 	ids := []string{"a.00000001", "b.00000002"}
 	ts := make([]*Transport, 2)
@@ -123,7 +123,7 @@ func TestAppendEntriesAreCutByBytes(t *testing.T) {
 	}
 }
 
-// A connection that died in the pool costs an election nothing.
+// A vote request succeeds even if the pooled connections to the peer have died.
 func TestVotesSurviveConnectionsThatDiedInThePool(t *testing.T) {
 	a, b := link(t, planted.Transport{})
 	var wg sync.WaitGroup
@@ -163,7 +163,7 @@ func TestVotesSurviveConnectionsThatDiedInThePool(t *testing.T) {
 	wg.Wait()
 }
 
-// The names are ids, unchanged: Raft persists votes in this form.
+// Raft's addresses are the node ids, unchanged: Raft persists votes in this form.
 func TestAddressesAreIDs(t *testing.T) {
 	a, _ := link(t, planted.Transport{})
 	require.Equal(t, raft.ServerAddress(a.opt.ID), a.LocalAddr())
@@ -261,9 +261,9 @@ func TestOneAppendEntriesIsUnderWay(t *testing.T) {
 	}
 }
 
-// A peer that refuses records gets what comes before them and the commit index,
-// at a measured pace, and Raft reads back what was really sent. Without the rule
-// Raft is told of the failure, and would wait longer and longer.
+// If a peer refuses entries with records, the transport pauses, and then sends only the entries before them and the
+// commit index. It shortens Raft's request, so Raft sees which entries were sent. Without the rule Raft gets the
+// failure, and would back off for longer and longer.
 func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		testutil.Bubble(t, func(t *testing.T) {
@@ -324,8 +324,8 @@ func TestARefusalLeavesTheRecordsOut(t *testing.T) {
 	}
 }
 
-// A follower whose store refuses entries for its disk does not say Success=false:
-// its leader would go back in the log.
+// A follower whose disk is too full to store entries answers with an error. Success=false would make its leader go back
+// in the log.
 func TestAFullStoreIsAnError(t *testing.T) {
 	resp := &raft.RPCResponse{Response: &raft.AppendEntriesResponse{RPCHeader: rpcHeader("b.00000002")}}
 	addLowSuffix(resp, true)

@@ -73,7 +73,8 @@ func TestTheEntriesOfARequestAreBounded(t *testing.T) {
 	}
 }
 
-// A connection reuses its slots, so a request must get neither the entries nor the memory of an earlier one.
+// A connection reuses the slots into which it decodes entries. A request must still get neither the entries nor the
+// memory of an earlier one.
 func TestRequestsArriveAsTheyWereSent(t *testing.T) {
 	full := &raft.AppendEntriesRequest{
 		RPCHeader: rpcHeader(leaderID), Term: 7, PrevLogEntry: 10, PrevLogTerm: 6, LeaderCommitIndex: 9,
@@ -83,7 +84,7 @@ func TestRequestsArriveAsTheyWereSent(t *testing.T) {
 		},
 	}
 	holes := entriesOf(3, 2)
-	holes.Entries[0], holes.Entries[2] = nil, nil // the checks refuse such a request, if they see it
+	holes.Entries[0], holes.Entries[2] = nil, nil // nil entries must arrive as nil, so that the checks can refuse them
 	sent := []*raft.AppendEntriesRequest{entriesOf(5, 3), full, entriesOf(0, 0), holes, entriesOf(1, 1)}
 	var stream bytes.Buffer
 	for _, req := range sent {
@@ -100,7 +101,7 @@ func TestRequestsArriveAsTheyWereSent(t *testing.T) {
 	require.Equal(t, newEntrySlots(), w.slots)
 }
 
-// A leader that dies within a request has sent no malformed data, and the log must not say so.
+// If a leader dies in the middle of a request, the follower reports the connection's error, not malformed data.
 func TestACutRequestHasTheErrorOfItsConnection(t *testing.T) {
 	whole := encoded(t, kindAppendEntries, entriesOf(2, 10_000))
 	cut := io.MultiReader(bytes.NewReader(whole[:len(whole)/2]), iotest.ErrReader(syscall.ECONNRESET))
@@ -116,7 +117,7 @@ func TestALargeEntryIsAllocatedOnce(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A peer that sends something else than a request loses its connection, and so does one that stops in a checkpoint.
+// A peer loses its connection if it sends anything other than a request, or stops in the middle of a checkpoint.
 func TestABrokenRequestEndsItsConnection(t *testing.T) {
 	install := func(size int64) []byte {
 		return encoded(t, kindInstallSnapshot, &raft.InstallSnapshotRequest{RPCHeader: rpcHeader(leaderID), Size: size})
@@ -158,7 +159,8 @@ func FuzzRequest(f *testing.F) {
 		var req raft.WithRPCHeader
 		var err error
 		w := newWire(bufferConn{r: bytes.NewReader(b)}, forAnswers)
-		// Data that claims to be long takes MaxInitLen bytes, and one byte can stand for an empty entry.
+		// The decoder allocates up to MaxInitLen bytes for data that claims to be long, and an entry for as little as
+		// one byte.
 		require.Less(t, testutil.Allocated(func() { req, err = w.readRequest() }), uint64(8<<20+256*len(b)))
 		require.Equal(t, err == nil, req != nil)
 	})

@@ -64,7 +64,7 @@ func TestSafeTerm(t *testing.T) {
 	for name, tc := range map[string]struct {
 		voters []string
 		said   []witness
-		want   uint64 // 0: too few
+		want   uint64 // 0: too few voters reported their term
 	}{
 		"all were heard":                {three, []witness{said("b", 7, ""), said("c", 9, "")}, 10},
 		"our log knows a later term":    {three, []witness{said("b", 2, ""), said("c", 3, "")}, 5},

@@ -22,7 +22,7 @@ import (
 // starting is a node on which Raft is being started.
 type starting struct {
 	started atomic.Bool
-	rounds  chan struct{} // one value for each call of Resume before started
+	rounds  chan struct{} // gets one value for each call of Resume until Raft has started
 	stopped chan struct{} // closed when Raft is stopped since it has lost a goroutine
 }
 

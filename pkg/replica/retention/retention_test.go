@@ -57,7 +57,7 @@ func TestPolicy(t *testing.T) {
 		retain Limits
 		now    time.Duration // since t0
 		clock  bool
-		lowest uint64 // before
+		lowest uint64 // the lowest position before the decision
 		want   record.Position
 		asked  int
 	}{
@@ -171,7 +171,7 @@ func TestClocksAgree(t *testing.T) {
 				r := new(Clocks)
 				for id, s := range tc.said {
 					sent := time.Now()
-					clock := sent.Add(s.ahead) // it is read as the question comes
+					clock := sent.Add(s.ahead) // the peer reads its clock when the request arrives
 					time.Sleep(s.took)
 					r.Note(id, clock, sent, time.Now())
 					time.Sleep(s.ago)
@@ -205,7 +205,7 @@ func TestPaceOfSweeping(t *testing.T) {
 	require.Equal(t, 1, s.Due(now, sweepBacklog+1))
 	require.Equal(t, 10, s.Due(now, 10*sweepBacklog+1))
 	// However fast the log grows, the backlog is bounded by its rate of growth.
-	for _, each := range []int{1, 10, 100} { // segments a period
+	for _, each := range []int{1, 10, 100} { // new segments per period
 		waiting := 0
 		for range 1000 {
 			waiting += each
